@@ -164,7 +164,7 @@ int snapshot_name_new(const char *pattern, int64_t now_ns, const struct snapshot
         return (int)err->code;
     }
     if (index == SIZE_MAX && !snapshot_names_has(taken, base)) {
-        snprintf(out, SNAPSHOT_NAME_BYTES_MAX + 1, "%s", base);
+        snprintf(out, SNAPSHOT_NAME_BYTES_MAX + 1, "%.*s", SNAPSHOT_NAME_BYTES_MAX, base);
         return STATUS_OK;
     }
     if (index == SIZE_MAX) { /* the same name again: NAME-0, NAME-1 … */
