@@ -129,7 +129,7 @@ static void make_arguments(const struct network *network, struct arguments *list
     add(list, "dnsmasq");
     add(list, "--pid-file=%s/dnsmasq.pid", network->dir); /* second: how a running one is known again */
     char *raw = raw_file(network);
-    add(list, "--conf-file=%s", raw); /* nothing of the host's own configuration */
+    add(list, "--conf-file=%s", *raw ? raw : "/dev/null"); /* with an empty name it reads /etc/dnsmasq.conf */
     free(raw);
     add(list, "--strict-order");
     add(list, "--bind-interfaces");
