@@ -102,6 +102,13 @@ static int check_evacuate(const char *value, struct error *err)
                         err);
 }
 
+static int check_shutdown_action(const char *value, struct error *err)
+{
+    if (str_eq(value, "stateful-stop"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Stateful stops are not supported: use stop or force-stop");
+    return check_one_of(value, (const char *const[]){"stop", "force-stop", NULL}, err);
+}
+
 static int check_spread(const char *value, struct error *err)
 {
     return check_one_of(value, (const char *const[]){"member", "failure-domain", NULL}, err);
@@ -315,9 +322,11 @@ static const struct instance_key {
     {"agent.nic_config", NONE, check_bool, false},
     {"backups.keep", NONE, check_kept, false},
     {"backups.schedule", NONE, check_backup_schedule, false},
+    {"boot.autorestart", LIVE, check_bool, false},
     {"boot.autostart", START, check_bool, false},
     {"boot.autostart.delay", START, check_count, false},
     {"boot.autostart.priority", START, check_integer, false},
+    {"boot.host_shutdown_action", LIVE, check_shutdown_action, false},
     {"boot.host_shutdown_timeout", START, check_count, false},
     {"boot.stop.priority", START, check_integer, false},
     {"cloud-init.network-config", START, NULL, false},
