@@ -77,6 +77,10 @@ int get_instance_file(struct rpc_call *call, const ProtobufCMessage *message, Pr
         return (int)err->code;
     }
     int status = send_head(call, request->path, &info, err);
+    if (request->attributes_only) {
+        host_file_end(file, false, ERROR_IGNORED); /* the helper fails because nobody reads the content */
+        return status;
+    }
     if (status == STATUS_OK && (info.size <= BYTES_CHUNK_MAX || !gateway_has_pipe(call, fd, false))) {
         status = bytes_send(call, fd, info.size, 0, err);
     }
