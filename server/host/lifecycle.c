@@ -119,11 +119,13 @@ int instances__create(struct host *host, const Covey__Internal__V1__CreateInstan
     int rc = instances__check_spec(request->spec, err);
     if (!rc)
         rc = instances__judge(host, request->spec, err);
-    if (!rc && request->source)
+    if (rc)
+        return rc;
+    if (request->source)
         return volumes__copy_instance(host, request->source, request->like, request->spec, err);
     if (!str_empty(request->backup))
         return backups__restore_instance(host, request->backup, request->spec, err);
-    if (!rc && !str_empty(request->image))
+    if (!str_empty(request->image))
         rc = images__paths(host, request->image, &files.image, &files.rootfs, err);
     if (!rc)
         rc = instances__make(host, request->spec, &content, err);
