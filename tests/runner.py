@@ -1,196 +1,221 @@
-"""Runs tests, COVEY_TEST_JOBS at a time (default: see default_jobs), and reports: `ok NAME SECONDS`, `skip NAME: WHY` or `FAIL NAME SECONDS` with the end of its output.
+"""Selects tests, runs them and reports the results. tests/run builds first and then calls this program.
 
-Usage: runner.py BUILD_FOLDER [PREFIX…]. Called by tests/run, which builds first. Names are unit/<folder>/<noun> (ctest), lint/<part>,
-cluster/<test> and compat/<test>. Each test has its own process, time limit and folder; what it leaves behind is removed by its id.
-Up to AGAIN_MAX failed tests are tried again, alone; "passed only at the second try" names them. Exit 0 only if at least one test passed and none failed.
+Test names are unit/DIRECTORY/NOUN, lint/PART, cluster/NAME, compat/NAME, vm/NAME, and asan/ followed by one of these.
+The exit status is 0 only if at least one test passed and none failed. A failed test is never repeated.
 """
+import argparse
 import concurrent.futures
+import dataclasses
+import fnmatch
 import glob
+import json
 import os
 import re
-import shutil
 import signal
 import subprocess
 import sys
 import tempfile
-import threading
-import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "cluster"))
-import leftovers  # noqa: E402
+ROOT = os.path.dirname(HERE)
+MODULES = [os.path.join(HERE, "lib"), os.path.join(HERE, "cluster")]
+sys.path[:0] = MODULES
+sys.dont_write_bytecode = True
+from scheduler import Scheduler, Test  # noqa: E402
 
 UNIT_SECONDS = 180
-AGAIN_MAX = 5  # failed tests that are tried again
+LINT_SECONDS = 3600  # linters run at the lowest priority
 OUTPUT_HEAD_LINES = 40
 OUTPUT_TAIL_LINES = 80
-SLOWER = {"asan": 4, "tsan": 8}  # time limits of instrumented builds, as a factor
+SLOWEST_SHOWN = 10
+SKIPPED = 77  # exit status of a scenario
+TIME_FACTOR = {"asan": 4, "tsan": 8}  # for the time limits of instrumented builds
+
+
+def read_patterns(name):
+    """The shell patterns in a file of tests/suites, one per line."""
+    with open(os.path.join(HERE, "suites", name), encoding="utf-8") as file:
+        return [line.split("#")[0].strip() for line in file if line.split("#")[0].strip()]
+
+
+def matches(name, patterns):
+    return any(fnmatch.fnmatchcase(name, pattern) for pattern in patterns)
+
+
+def environment():
+    suppressions = os.path.join(HERE, "tsan.supp")
+    defaults = {"TSAN_OPTIONS": f"suppressions={suppressions}:second_deadlock_stack=1:ignore_noninstrumented_modules=1",
+                "LSAN_OPTIONS": "print_suppressions=0", "UBSAN_OPTIONS": "print_stacktrace=1:halt_on_error=1"}
+    return defaults | dict(os.environ, PYTHONPATH=os.pathsep.join(MODULES), PYTHONDONTWRITEBYTECODE="1")
 
 
 def unit_tests(build):
-    """(name, seconds, command, folder, alone) of what ctest knows."""
-    import json
-    listing = subprocess.run(["ctest", "--test-dir", build, "--show-only=json-v1"], capture_output=True, text=True, check=False)
+    listing = subprocess.run(["ctest", "--test-dir", build, "--show-only=json-v1"], capture_output=True, text=True,
+                             check=False)
     if listing.returncode:
         sys.exit(f"runner: ctest cannot list the unit tests:\n{listing.stdout}{listing.stderr}")
     tests = []
     for one in json.loads(listing.stdout)["tests"]:
-        folder = next((item["value"] for item in one.get("properties", []) if item["name"] == "WORKING_DIRECTORY"), build)
-        seconds = next((item["value"] for item in one.get("properties", []) if item["name"] == "TIMEOUT"), UNIT_SECONDS)
-        command = one.get("command")  # absent: the program was not built, which the run then reports
-        tests.append((f"unit/{one['name']}", seconds, command or ["/nonexistent/not-built"], folder, False))
+        properties = {item["name"]: item["value"] for item in one.get("properties", [])}
+        program = one.get("command") or ["/nonexistent/not-built"]
+        tests.append(Test(f"unit/{one['name']}", properties.get("TIMEOUT", UNIT_SECONDS),
+                          [sys.executable, os.path.join(HERE, "lib", "user_host.py"), *program],
+                          properties.get("WORKING_DIRECTORY", build), environment()))
     return tests
 
 
-def scenario_tests(folder):
-    tests = []
-    for path in sorted(glob.glob(os.path.join(HERE, folder, "*.py"))):
-        if os.path.basename(path) in ("harness.py", "rest.py", "leftovers.py", "namespaces.py"):
-            continue
-        listing = subprocess.run([sys.executable, path, "--list"], capture_output=True, text=True, check=False,
-                                 env=environment(), timeout=60)
-        if listing.returncode:
-            tests.append((f"{folder}/{os.path.basename(path)[:-3]}", 10, [sys.executable, path, "--list"], HERE, False))
-            continue
-        for line in listing.stdout.splitlines():
-            name, seconds, *alone = line.split()
-            tests.append((f"{folder}/{name}", float(seconds), [sys.executable, path, name], HERE, bool(alone)))
-    return tests
+def scenarios_of_file(path, prefixes):
+    directory = os.path.basename(os.path.dirname(path))
+    with open(path, encoding="utf-8") as file:
+        defined = re.findall(r"^@(?:harness\.)?test\(.*\n(?:.*\n)*?def (\w+)", file.read(), re.MULTILINE)
+    if not any(f"{directory}/{name}".startswith(prefixes) for name in defined):
+        return []
+    command = [sys.executable, path]
+    listing = subprocess.run([*command, "--list"], capture_output=True, text=True, check=False, env=environment(),
+                             timeout=120)
+    if listing.returncode:  # each of its tests then fails with the reason
+        return [Test(f"{directory}/{name}", 120, [*command, name], HERE, environment()) for name in defined]
+    return [Test(f"{directory}/{name}", float(seconds), [*command, name], HERE, environment(), alone=bool(alone))
+            for name, seconds, *alone in map(str.split, listing.stdout.splitlines())]
+
+
+def scenario_tests(prefixes):
+    paths = [path for directory in ("cluster", "compat", "vm")
+             for path in sorted(glob.glob(os.path.join(HERE, directory, "*.py")))]
+    with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
+        return [test for tests in pool.map(lambda path: scenarios_of_file(path, prefixes), paths) for test in tests]
 
 
 def lint_tests(build):
-    """What tests/lint checks of newer files."""
-    return [(f"lint/{part}", 1800, [os.path.join(HERE, "lint"), part, build], HERE, False) for part in ("format", "tidy", "python", "errors", "house")]
+    return [Test(f"lint/{part}", LINT_SECONDS, [os.path.join(HERE, "lint"), part, build], HERE, environment())
+            for part in ("format", "tidy", "python", "errors", "house")]
 
 
-def environment(**more):
-    path = os.path.join(HERE, "cluster")
-    options = {"TSAN_OPTIONS": f"suppressions={os.path.join(HERE, 'tsan.supp')}:second_deadlock_stack=1:ignore_noninstrumented_modules=1", "LSAN_OPTIONS": "print_suppressions=0"}
-    return dict(options | dict(os.environ), PYTHONPATH=path, PYTHONDONTWRITEBYTECODE="1", **more)
+def sanitized_tests(build, scenarios):
+    """The tests of suites/sanitizers, for a build with AddressSanitizer and UndefinedBehaviorSanitizer."""
+    patterns = read_patterns("sanitizers")
+    return [dataclasses.replace(test, name=f"asan/{test.name}", seconds=test.seconds * TIME_FACTOR["asan"],
+                                environment=dict(test.environment, COVEY_PREFIX=os.path.join(build, "stage")))
+            for test in unit_tests(build) + scenarios if matches(test.name, patterns)]
 
 
-LIVE = set()  # processes of tests that run now
-STOPPING = threading.Event()
+def suite_of(name, slow):
+    if name.startswith("vm/") and not name.startswith("vm/ci_"):
+        return "vm"
+    return "slow" if name.startswith(("vm/", "asan/")) or matches(name, slow) else "main"
 
 
-def interrupted(number, _):
-    """Ends the running tests, which clean up, and starts no more."""
-    STOPPING.set()
-    for process in list(LIVE):
-        process.send_signal(signal.SIGTERM)
-    sys.exit(128 + number)
+def select(options):
+    prefixes = tuple(options.prefixes) or ("",)
+    scenarios = scenario_tests(tuple(prefix.removeprefix("asan/") for prefix in prefixes))
+    tests = unit_tests(options.build) + lint_tests(options.build) + scenarios
+    for test in tests:
+        test.seconds *= TIME_FACTOR.get(os.path.basename(options.build), 1)
+    if options.sanitized_build:
+        tests += sanitized_tests(options.sanitized_build, scenarios)
+    names = [test.name for test in tests]
+    duplicates = sorted({name for name in names if names.count(name) > 1})
+    if duplicates:
+        sys.exit(f"runner: more than one test is named {', '.join(duplicates)}")
+    for prefix in prefixes:
+        if not any(name.startswith(prefix) for name in names):
+            sys.exit(f"runner: no test has a name that begins with {prefix}")
+    tests = [test for test in tests if test.name.startswith(prefixes)]
+    if options.suite == "vm":
+        tests = [test for test in tests if test.name.startswith("vm/")]
+    elif options.suite != "main" or not options.prefixes:
+        slow = read_patterns("slow")
+        tests = [test for test in tests if suite_of(test.name, slow) == options.suite]
+    background = read_patterns("background")
+    for test in tests:
+        test.background = matches(test.name, background)
+    # A long test that starts last would run on an otherwise idle machine.
+    return sorted(tests, key=lambda test: -test.seconds)
 
 
-def run(name, seconds, command, folder):
-    """Runs one test; returns (exit code or None after the time limit, output, seconds, what it left behind)."""
-    if STOPPING.is_set():
-        return None, "not started\n", 0, []
-    test_id = f"coveytest-{os.getpid()}-{os.urandom(4).hex()}"
-    record = tempfile.NamedTemporaryFile(prefix=f"{test_id}-record", delete=False).name
-    started = time.monotonic()
-    code, left = None, []
-    with tempfile.TemporaryFile() as output:
-        try:
-            process = subprocess.Popen(command, cwd=folder, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
-                                       start_new_session=True, env=environment(COVEY_TEST_ID=test_id, COVEY_TEST_RECORD=record))
-        except OSError as error:
-            os.unlink(record)
-            return 127, f"cannot run {command[0]}: {error}\n", 0, []
-        LIVE.add(process)
-        try:
-            code = process.wait(seconds)
-        except subprocess.TimeoutExpired:
-            process.send_signal(signal.SIGTERM)
-            try:
-                process.wait(20)
-            except subprocess.TimeoutExpired:
-                os.killpg(process.pid, signal.SIGKILL)
-                process.wait(10)
-        finally:
-            LIVE.discard(process)
-            spent = time.monotonic() - started
-            left = leftovers.clean(test_id, record, keep=True)
-            os.unlink(record)
-        output.seek(0)
-        text = output.read().decode(errors="replace")
-    return code, text, spent, left
+class Report:
+    def __init__(self, strict):
+        self.allowed_skips = read_patterns("allowed-skips") if strict else ["*"]
+        self.passed = 0
+        self.skipped = 0
+        self.failed = []
+        self.times = []
 
+    def add_skip(self, name, reason):
+        if matches(name.removeprefix("asan/"), self.allowed_skips):
+            self.skipped += 1
+            print(f"skip {name}: {reason}")
+        else:
+            self.failed.append(name)
+            print(f"FAIL {name}: skipped ({reason}), and tests/suites/allowed-skips does not list it")
 
-def default_jobs(build):
-    """Most of a scenario is waiting, so two at a time share two cores well; instrumented programs need a core each."""
-    return 1 if os.path.basename(build) in SLOWER else min(2, os.cpu_count() or 1)
+    def add_failure(self, result):
+        self.failed.append(result.test.name)
+        limit = "" if result.code is not None else f" (time limit of {result.test.seconds:.0f} s)"
+        print(f"FAIL {result.test.name} {result.seconds:.1f}{limit}")
+        lines = result.output.splitlines()
+        if len(lines) > OUTPUT_HEAD_LINES + OUTPUT_TAIL_LINES:
+            lines = lines[:OUTPUT_HEAD_LINES] + ["…"] + lines[-OUTPUT_TAIL_LINES:]
+        if result.left_behind:
+            lines.append(f"left behind: {', '.join(result.left_behind)}")
+        for line in lines:
+            print(f"  | {line}")
 
+    def add(self, result):
+        name = result.test.name
+        self.times.append((result.seconds, name))
+        if result.code == SKIPPED:
+            reason = re.search(r"skipped: (.*)", result.output)
+            self.add_skip(name, reason.group(1) if reason else "no reason given")
+        elif result.code != 0 or result.left_behind:
+            self.add_failure(result)
+        else:
+            self.passed += 1
+            print(f"ok   {name} {result.seconds:.1f}")
+            # cmocka names a skipped case twice: when it is skipped, and in its summary.
+            for case in dict.fromkeys(re.findall(r"^\[  SKIPPED \] (?!.*test\(s\))(.+)$", result.output, re.MULTILINE)):
+                self.add_skip(f"{name}:{case}", "a case of this program")
+        sys.stdout.flush()
 
-def run_all(tests, factor, jobs):
-    """Yields (test, result of run) as they end."""
-    with concurrent.futures.ThreadPoolExecutor(jobs) as pool:
-        started = {pool.submit(run, name, seconds * factor, command, folder): (name, seconds, command, folder) for name, seconds, command, folder in tests}
-        for one in concurrent.futures.as_completed(started):
-            yield started[one], one.result()
+    def finish(self):
+        if len(self.times) > SLOWEST_SHOWN:
+            slowest = sorted(self.times, reverse=True)[:SLOWEST_SHOWN]
+            print("slowest:", ", ".join(f"{name} {seconds:.0f} s" for seconds, name in slowest))
+        if self.failed:
+            print("failed:", *self.failed)
+        skipped = f", {self.skipped} skipped" if self.skipped else ""
+        print(f"{self.passed} passed, {len(self.failed)} failed{skipped}")
+        return 0 if self.passed and not self.failed else 1
 
 
 def main():
-    build, prefixes = sys.argv[1], sys.argv[2:] or [""]
-    factor = SLOWER.get(os.path.basename(build), 1)
-    tests = []
-    if any(prefix.startswith("unit") or "unit/".startswith(prefix) for prefix in prefixes):
-        tests += unit_tests(build)
-    if any("lint/".startswith(prefix) or prefix.startswith("lint") for prefix in prefixes):
-        tests += lint_tests(build)
-    for folder in ("cluster", "compat"):
-        if any(prefix.startswith(folder) or folder.startswith(prefix.rstrip("/")) for prefix in prefixes):
-            tests += scenario_tests(folder)
-    tests = [one for one in tests if any(one[0].startswith(prefix) for prefix in prefixes)]
-    for prefix in prefixes:
-        if not any(one[0].startswith(prefix) for one in tests):
-            print(f"no test has a name that begins with {prefix}")
-    jobs = int(os.environ.get("COVEY_TEST_JOBS") or default_jobs(build))
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("build", type=os.path.abspath, help="build directory")
+    parser.add_argument("prefixes", nargs="*", help="run only the tests whose names begin with one of these")
+    parser.add_argument("--suite", choices=("main", "slow", "vm"), default="main")
+    parser.add_argument("--sanitized-build", type=os.path.abspath, help="build directory for the asan/ tests")
+    options = parser.parse_intermixed_args()
+    jobs = int(os.environ.get("COVEY_TEST_JOBS") or 0)
+    if options.suite == "vm" or os.path.basename(options.build) in TIME_FACTOR:
+        jobs = jobs or 1
+    scheduler = Scheduler(jobs)
+
+    def interrupted(number, _):
+        scheduler.terminate()
+        sys.exit(128 + number)
     signal.signal(signal.SIGTERM, interrupted)
     signal.signal(signal.SIGINT, interrupted)
-    count = {"ok": 0, "skip": 0}
-    failed = []
 
-    def take(test, code, text, spent, left):
-        name, seconds = test[:2]
-        if code == 0 and left:
-            code, text = 1, text + f"left behind: {', '.join(left)}\n"
-        if code == 0:
-            count["ok"] += 1
-            print(f"ok   {name} {spent:.1f}", flush=True)
-        elif code == 77:
-            count["skip"] += 1
-            why = re.search(r"skipped: (.*)", text)
-            print(f"skip {name}: {why.group(1) if why else 'no reason given'}", flush=True)
-        else:
-            failed.append(test)
-            print(f"FAIL {name} {spent:.1f}" + ("" if code is not None else f" (time limit of {seconds * factor:.0f} s)"))
-            lines = text.splitlines()
-            if len(lines) > OUTPUT_HEAD_LINES + OUTPUT_TAIL_LINES:
-                lines = lines[:OUTPUT_HEAD_LINES] + ["…"] + lines[-OUTPUT_TAIL_LINES:]
-            for line in lines:
-                print(f"  | {line}")
-            sys.stdout.flush()
-
-    for alone in (False, True):
-        for test, result in run_all([one[:4] for one in tests if one[4] == alone], factor, 1 if alone else jobs):
-            take(test, *result)
-    unsteady = []
-    if len(tests) > AGAIN_MAX >= len(failed):
-        # Daemons on a busy machine: a few failures among many tests are looked at once more, with nothing beside them, and named either way.
-        again, failed[:] = list(failed), []
-        for test, result in run_all(again, factor, 1):
-            print(f"again {test[0]}")
-            take(test, *result)
-        unsteady = [one[0] for one in again if one not in failed]
-    if unsteady:
-        print("passed only at the second try:", *unsteady)
-    if failed:
-        print("failed:", *(one[0] for one in failed))
-    print(f"{count['ok']} passed, {len(failed)} failed")
-    sys.exit(0 if count["ok"] and not failed else 1)
+    report = Report(strict=bool(os.environ.get("CI")))
+    with tempfile.TemporaryDirectory(prefix="covey-test-image-") as directory:
+        image = os.environ.setdefault("COVEY_TEST_IMAGE", os.path.join(directory, "busybox.tar.gz"))
+        if not os.path.exists(image):
+            subprocess.run([os.path.join(ROOT, "deploy", "make-busybox-image"), image], check=True,
+                           stdout=subprocess.DEVNULL)
+        for result in scheduler.run(select(options)):
+            report.add(result)
+    return report.finish()
 
 
 if __name__ == "__main__":
-    if shutil.which("ip") is None:
-        sys.exit("runner: iproute2 is missing")
-    main()
+    sys.exit(main())

@@ -22,6 +22,9 @@ import traceback
 import leftovers
 from rest import Client, EventStream, RestError, execute  # noqa: F401 (scenarios import them from here)
 
+sys.path.append(os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "lib"))
+import user_host  # noqa: E402
+
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 START_SECONDS = 60     # a member from exec to ready
 STOP_SECONDS = 60      # a member from SIGTERM to gone
@@ -542,18 +545,21 @@ def busybox_image():
 TESTS = {}
 
 
-def test(seconds=120, alone=False):
-    """Marks a test and its time limit; `alone`: it takes what others need (a port of all addresses), so that nothing may run beside it."""
+def test(seconds=120, alone=False, real_network=False):
+    """Marks a test and its time limit. `alone`: no other test may run at the same time. `real_network`: the test downloads
+    packages, so it uses this host's network instead of a namespace without a way out."""
     def add(function):
         if function.__module__ == "__main__":  # not those of a file that is imported for its helpers
-            TESTS[function.__name__] = (function, seconds, alone)
+            TESTS[function.__name__] = (function, seconds, alone, real_network)
         return function
     return add
 
 
 def _run_one(name):
     global CURRENT
-    function = TESTS[name][0]
+    function, _, _, real_network = TESTS[name]
+    user_host.enter(real_network)
+    mounts = user_host.mounts()
     CURRENT = Test(name)
     failure = skipped = None
     try:
@@ -605,7 +611,7 @@ def _run_one(name):
 
 def main():
     if sys.argv[1:] == ["--list"]:
-        for name, (_, seconds, alone) in TESTS.items():
+        for name, (_, seconds, alone, _) in TESTS.items():
             print(name, seconds, "alone" if alone else "")
         return
     if os.geteuid() != 0:
@@ -613,10 +619,11 @@ def main():
     # Ctrl-C and a time limit of the runner must still clean up.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("told to stop"))
     names = sys.argv[1:] or list(TESTS)
+    if len(names) == 1:
+        sys.exit(_run_one(names[0]))
     worst = 0
-    for name in names:
-        code = _run_one(name)
-        if len(names) > 1:
-            print(f"{'ok' if code == 0 else 'skip' if code == 77 else 'FAIL'} {name}", flush=True)
-        worst = worst or (code if code != 77 or len(names) == 1 else 0)
+    for name in names:  # each on a test host of its own
+        code = subprocess.run([sys.executable, sys.argv[0], name], check=False).returncode
+        print(f"{'ok' if code == 0 else 'skip' if code == 77 else 'FAIL'} {name}", flush=True)
+        worst = worst or (code if code != 77 else 0)
     sys.exit(worst)

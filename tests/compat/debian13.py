@@ -6,7 +6,7 @@ import harness
 from harness import ROOT, main, needs_covey, test
 
 
-@test(1800)
+@test(1800, real_network=True)
 def debian13():
     needs_covey("it builds covey")
     folder = os.path.join(harness.CURRENT.dir, "root")

@@ -80,7 +80,7 @@ def in_node(folder):
     return ["node", os.path.join(folder, "launch.mjs")], {"PROTO": PROTO}
 
 
-@test(600)
+@test(600, real_network=True)
 def examples():
     needs_covey("covey's own contract")
     cluster = Cluster(3)

@@ -105,7 +105,7 @@ def check_first_page(hosts):
     assert re.match(r"\d+\.\d+\.\d+\.\d+ \(eth0\)", address.strip('"')), address
 
 
-@test(1200)
+@test(1200, real_network=True)
 def guide():
     needs_covey("covey's own guide")
     chapters = [(name, list(blocks(name))) for name in pages()]

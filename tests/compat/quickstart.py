@@ -14,7 +14,7 @@ from harness import PORT, ROOT, Skip, main, needs_covey, test, wait_until
 OWN_CGROUP = re.compile(r"lxc\.pivot$|lxc\.(monitor|payload)\.(c[123]|debian)(-\d+)?$")
 
 
-@test(300, alone=True)
+@test(300, alone=True, real_network=True)
 def quickstart():
     needs_covey("covey's own script")
     for last in (11, 12, 13):

@@ -98,7 +98,7 @@ def check_units(host, answers):
     host("systemctl is-active covey-shutdown")  # else nobody stops the containers when the host goes down
 
 
-@test(900)
+@test(900, real_network=True)
 def systemd():
     needs_covey("covey's own units")
     installed = first_version()
