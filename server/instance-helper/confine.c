@@ -128,13 +128,32 @@ int helper__give_up_rights(struct error *err)
     return STATUS_OK;
 }
 
+int helper__make_root(unsigned long flags, const char *options, struct error *err)
+{
+    if (unshare(CLONE_NEWNS) < 0 || mount(NULL, "/", NULL, MS_REC | MS_PRIVATE, NULL) < 0)
+        return error_errno(err, errno, "Failed to create a mount namespace");
+    if (mount("none", "/proc", "tmpfs", flags, options) < 0 || chdir("/proc") < 0)
+        return error_errno(err, errno, "Failed to create an empty root directory");
+    return STATUS_OK;
+}
+
+int helper__pivot_root(struct error *err)
+{
+    if (syscall(SYS_pivot_root, ".", ".") == 0) {
+        if (umount2(".", MNT_DETACH) < 0)
+            return error_errno(err, errno, "Failed to detach the host's mounts");
+    } else if (errno != EINVAL || chroot(".") < 0) { /* EINVAL: the host runs from its initial RAM disk, which cannot be detached */
+        return error_errno(err, errno, "Failed to change the root directory");
+    }
+    return chdir("/") < 0 ? error_errno(err, errno, "Failed to enter the root directory") : STATUS_OK;
+}
+
 /* An empty root folder that nothing can be written to. */
 static int enter_nothing(struct error *err)
 {
-    if (mount(NULL, "/", NULL, MS_REC | MS_PRIVATE, NULL) < 0 || mount("none", "/proc", "tmpfs", MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC, "size=4k") < 0 ||
-        chroot("/proc") < 0 || chdir("/") < 0)
-        return error_errno(err, errno, "Failed to enter an empty folder");
-    return STATUS_OK;
+    if (helper__make_root(MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC, "size=4k", err))
+        return err->code;
+    return helper__pivot_root(err);
 }
 
 int helper__enter_root(const struct confined *in, struct error *err)
@@ -195,7 +214,8 @@ static int child_begin(const struct confined *in, int ready, int go, struct erro
     char byte = 0;
     if (in->folder >= 0 && fchdir(in->folder) < 0)
         return error_errno(err, errno, "Failed to enter the target folder");
-    if (helper__limit(CHILD_MEMORY_BYTES_MAX, CLONE_NEWNS | (in->uid >= 0 ? CLONE_NEWUSER : 0), err))
+    /* No mount namespace: its copies of the host's mounts would keep the devices of unrelated volumes open. */
+    if (helper__limit(CHILD_MEMORY_BYTES_MAX, in->uid >= 0 ? CLONE_NEWUSER : 0, err))
         return err->code;
     if (write(ready, "r", 1) != 1 || read(go, &byte, 1) != 1)
         return error_set(err, STATUS_INTERNAL, "Failed to synchronise the unpacking process");

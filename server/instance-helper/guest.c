@@ -52,7 +52,8 @@ static int make_folder(int dev, struct error *err)
 
 static int show(struct lxc_container *c, const char *folder, struct error *err)
 {
-    struct mount_attr attr = {.attr_set = MOUNT_ATTR_RDONLY};
+    /* Private, or mounts that the container makes on /dev/lxd would propagate to the host. */
+    struct mount_attr attr = {.attr_set = MOUNT_ATTR_RDONLY, .propagation = MS_PRIVATE};
     int tree = open_tree(AT_FDCWD, folder, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
     if (tree < 0 || mount_setattr(tree, "", AT_EMPTY_PATH, &attr, sizeof(attr)) < 0)
         return error_errno(err, errno, "Failed to bind %s", folder);

@@ -131,6 +131,10 @@ int helper__give_folder(const struct confined *to, struct error *err);
 int helper__confined(const struct confined *in, helper_confined_work work, void *ud, struct confined_result *out, struct error *err);
 /* For `work`: the folder becomes its root, before anything hostile is looked at. */
 int helper__enter_root(const struct confined *in, struct error *err);
+/* Moves this process into a private mount namespace, with an empty tmpfs (mount `flags` and `options`) as its working directory. */
+int helper__make_root(unsigned long flags, const char *options, struct error *err);
+/* Makes that directory the root and detaches all mounts of the host, so that this process keeps none of them busy. */
+int helper__pivot_root(struct error *err);
 /* subvolumes.c */
 struct subvolumes { /* paths, owned */
     char **paths;

@@ -92,27 +92,37 @@ static void drop_foreign(int volume)
     unlinkat(volume, BACKUP_CONFIG, 0);
 }
 
+/* A clone of a shared mount is a peer of the original, so what is mounted on it would appear on the host. Returns a
+ * private clone, or -1. */
+static int clone_tree(int directory, const char *path)
+{
+    struct mount_attr private = {.propagation = MS_PRIVATE};
+    int tree = open_tree(directory, path, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_EMPTY_PATH | AT_RECURSIVE);
+    if (tree >= 0 && mount_setattr(tree, "", AT_EMPTY_PATH | AT_RECURSIVE, &private, sizeof(private)) < 0) {
+        close(tree);
+        return -1;
+    }
+    return tree;
+}
+
 static int tree_of(int folder)
 {
-    return folder < 0 ? -1 : open_tree(folder, "", OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_EMPTY_PATH | AT_RECURSIVE);
+    return folder < 0 ? -1 : clone_tree(folder, "");
 }
 
 /* In the namespace in which they were opened: another one does not let us. */
 static struct folders trees_of(const struct folders *open)
 {
-    return (struct folders){tree_of(open->volume), tree_of(open->other),
-                            open_tree(AT_FDCWD, "/usr", OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_RECURSIVE),
-                            open_tree(AT_FDCWD, "/dev/null", OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC)};
+    return (struct folders){tree_of(open->volume), tree_of(open->other), clone_tree(AT_FDCWD, "/usr"),
+                            clone_tree(AT_FDCWD, "/dev/null")};
 }
 
 static int enter(const struct job *job, struct error *err)
 {
     static const char *const links[][2] = {{"usr/bin", "bin"}, {"usr/lib", "lib"}, {"usr/lib64", "lib64"}};
-    if (mount(NULL, "/", NULL, MS_REC | MS_PRIVATE, NULL) < 0)
-        return error_errno(err, errno, "Failed to separate the mounts of rsync");
     const struct folders *trees = &job->trees;
-    if (mount("none", "/proc", "tmpfs", MS_NOSUID | MS_NODEV, "size=64k,mode=0700") < 0 || chdir("/proc") < 0)
-        return error_errno(err, errno, "Failed to make a root folder for rsync");
+    if (helper__make_root(MS_NOSUID | MS_NODEV, "size=64k,mode=0700", err))
+        return err->code;
     if (graft(trees->usr, "usr", true, err) || graft_null(trees->null, err) ||
         graft(trees->volume, "volume", !job->receives, err) ||
         (job->open.other >= 0 && graft(trees->other, "other", true, err)) || (guards_marks(job) && guard_marks(err)))
@@ -120,8 +130,8 @@ static int enter(const struct job *job, struct error *err)
     for (size_t i = 0; i < sizeof(links) / sizeof(links[0]); i++)
         if (symlink(links[i][0], links[i][1]) < 0)
             return error_errno(err, errno, "Failed to make a root folder for rsync");
-    if (chroot(".") < 0 || chdir("/") < 0)
-        return error_errno(err, errno, "Failed to enter the root folder of rsync");
+    if (helper__pivot_root(err))
+        return err->code;
     return job->stream ? helper__keep_receive_rights(job->privileged, err)
                        : helper__keep_file_rights(job->privileged, err);
 }
@@ -236,7 +246,7 @@ static int judge(int exit_status, bool receives, const char *program, const char
 static void child(const struct job *job, int said)
 {
     struct error err = ERROR_INIT;
-    if (helper__limit(MEMORY_BYTES_MAX, CLONE_NEWNS | CLONE_NEWPID, &err)) {
+    if (helper__limit(MEMORY_BYTES_MAX, CLONE_NEWPID, &err)) {
         dprintf(said, "%s\n", err.text);
         _exit(127);
     }
