@@ -65,3 +65,9 @@ int compression_read(const char *text, struct compression *out, struct error *er
     }
     return STATUS_OK;
 }
+
+int compression_check(const char *setting, struct error *err)
+{
+    struct compression parsed;
+    return compression_read(setting, &parsed, err);
+}

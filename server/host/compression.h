@@ -11,6 +11,8 @@ struct compression {
 
 /* "" means gzip. INVALID_ARGUMENT names what is not known. */
 int compression_read(const char *text, struct compression *out, struct error *err);
+/* Validates a configuration value or a request's setting: whatever it accepts can be used. */
+int compression_check(const char *setting, struct error *err);
 
 /* In front of what MakeBackupRequest.compression says: volumes are streams of their pool's driver. A member of a version that has no such backups refuses the
  * text as a whole. */
