@@ -3,6 +3,7 @@
 #include "schedule.h"
 
 #include "proto/core/core.h"
+#include "timezone.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,6 +11,7 @@
 #include <time.h>
 
 enum { FIELDS = 5, MINUTES_OF_HOUR = 60, HOURS_OF_DAY = 24, TEXT_BYTES_MAX = 255 };
+enum { CLOCK_CHANGE_MINUTES_MAX = 180 }; /* a larger jump is a change of zone or date, not daylight saving time */
 enum { MINUTE, HOUR, DAY, MONTH, WEEKDAY };
 
 static const struct {
@@ -83,10 +85,11 @@ static bool read_field(const char *text, size_t len, int field, uint64_t *set)
         }
         if (*at == '/') {
             char *end = NULL;
-            step = (int)strtol(at + 1, &end, 10);
-            if (end == at + 1 || step < 1) {
+            const long given = strtol(at + 1, &end, 10);
+            if (end == at + 1 || given < 1) {
                 return false;
             }
+            step = given < MINUTES_OF_HOUR ? (int)given : MINUTES_OF_HOUR; /* all larger steps leave the range too */
             at = end;
         }
         for (int i = from; i <= to; i += step) {
@@ -200,28 +203,79 @@ static bool is_due(const char *cron, const struct tm *now)
     return hits[MINUTE] && hits[HOUR] && hits[MONTH] && day;
 }
 
-static bool is_name_due(const char *cron, const struct tm *now, uint64_t who)
+/* The five fields that a name stands for. */
+static void expand_name(const char *cron, uint64_t who, char out[TEXT_BYTES_MAX + 1])
 {
-    char text[64], hour[8];
+    char hour[8];
     snprintf(hour, sizeof hour, "%d", (int)(who / MINUTES_OF_HOUR % HOURS_OF_DAY));
     const char *rest = strchr(cron, ' ') + 1;
     bool any_minute = str_prefix(cron, "%M"), any_hour = str_prefix(rest, "%H");
-    snprintf(text, sizeof text, "%d %s%s", any_minute ? (int)(who % MINUTES_OF_HOUR) : 0, any_hour ? hour : "",
+    snprintf(out, TEXT_BYTES_MAX + 1, "%d %s%s", any_minute ? (int)(who % MINUTES_OF_HOUR) : 0, any_hour ? hour : "",
              any_hour ? rest + 2 : rest);
-    return is_due(text, now);
+}
+
+/* Whether it names times of day, rather than an interval: neither minute nor hour begins with "*". */
+static bool has_fixed_time(const char *cron)
+{
+    const char *hour = cron + strcspn(cron, " ");
+    return *cron != '*' && hour[strspn(hour, " ")] != '*';
+}
+
+/* What the wall clock shows in one minute. */
+struct wall_minute {
+    int64_t minute;  /* since 1970, in local time */
+    int64_t skipped; /* minutes before it that the clock has just jumped over */
+    bool repeated;   /* the clock was set back and showed this minute before */
+};
+
+static int64_t offset_minutes(const struct zone *zone, int64_t unix_minute)
+{
+    return timezone_offset(zone, unix_minute * 60).east_s / 60;
+}
+
+static struct wall_minute read_wall_clock(const struct zone *zone, int64_t unix_minute)
+{
+    const int64_t offset = offset_minutes(zone, unix_minute);
+    const int64_t forward = offset - offset_minutes(zone, unix_minute - 1);
+    const int64_t back = offset_minutes(zone, unix_minute - CLOCK_CHANGE_MINUTES_MAX) - offset;
+    return (struct wall_minute){.minute = unix_minute + offset,
+                                .skipped = forward > 0 && forward <= CLOCK_CHANGE_MINUTES_MAX ? forward : 0,
+                                .repeated = back > 0 && offset_minutes(zone, unix_minute - back) == offset + back};
+}
+
+static bool is_due_at(const char *cron, const struct wall_minute *wall)
+{
+    const bool fixed = has_fixed_time(cron);
+    if (fixed && wall->repeated) {
+        return false;
+    }
+    for (int64_t minute = wall->minute - (fixed ? wall->skipped : 0); minute <= wall->minute; minute++) {
+        const time_t seconds = (time_t)(minute * 60);
+        struct tm now;
+        if (gmtime_r(&seconds, &now) != NULL && is_due(cron, &now)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool schedule_due_in(const struct zone *zone, const char *schedule, int64_t unix_minute, uint64_t who)
+{
+    const struct wall_minute wall = read_wall_clock(zone, unix_minute);
+    char part[TEXT_BYTES_MAX + 1];
+    for (const char *at = schedule; next_part(&at, part);) {
+        const int name = name_index(part);
+        if (name >= 0 && names[name].schedule != NULL) {
+            expand_name(names[name].schedule, who, part);
+        }
+        if (part[0] != '@' && is_due_at(part, &wall)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 bool schedule_due(const char *schedule, int64_t unix_minute, uint64_t who)
 {
-    time_t seconds = (time_t)(unix_minute * 60);
-    char part[TEXT_BYTES_MAX + 1];
-    struct tm now;
-    bool due = false;
-    gmtime_r(&seconds, &now);
-    for (const char *at = schedule; !due && next_part(&at, part);) {
-        int name = part[0] == '@' ? name_index(part) : -1;
-        const char *cron = name >= 0 ? names[name].schedule : NULL;
-        due = part[0] != '@' ? is_due(part, &now) : cron != NULL && is_name_due(cron, &now, who);
-    }
-    return due;
+    return schedule_due_in(NULL, schedule, unix_minute, who);
 }

@@ -44,7 +44,7 @@ static void due(void **state)
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct error err = ERROR_INIT;
         assert_int_equal(schedule_check(cases[i].schedule, &err), STATUS_OK);
-        if (schedule_due(cases[i].schedule, THURSDAY, who) != cases[i].due) {
+        if (schedule_due_in(NULL, cases[i].schedule, THURSDAY, who) != cases[i].due) {
             fail_msg("\"%s\" should%s be due", cases[i].schedule, cases[i].due ? "" : " not");
         }
     }
@@ -64,7 +64,7 @@ static void refused(void **state)
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct error err = ERROR_INIT;
         assert_int_equal(schedule_check(cases[i], &err), STATUS_INVALID_ARGUMENT);
-        assert_false(schedule_due(cases[i], THURSDAY, 0) && cases[i][0] != '@');
+        assert_false(schedule_due_in(NULL, cases[i], THURSDAY, 0) && cases[i][0] != '@');
     }
 }
 
