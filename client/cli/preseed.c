@@ -475,6 +475,18 @@ int preseed_apply(struct cli *cli, struct covey_client *client, json_t *preseed,
     return status;
 }
 
+static int default_profile_has_nic(struct covey_client *client, bool *found, struct error *err)
+{
+    json_t *profile, *device;
+    const char *name;
+    if (client_call(client, "Profiles/GetProfile", json_pack("{s:s}", "name", "default"), &profile, err) != STATUS_OK)
+        return (int)err->code;
+    json_object_foreach(json_object_get(profile, "devices"), name, device)
+        *found = *found || str_eq(json_text(device, "type"), "nic");
+    json_decref(profile);
+    return STATUS_OK;
+}
+
 int preseed_add_bridge(struct covey_client *client, json_t *preseed, struct error *err)
 {
     json_t *reply, *network, *profiles = json_object_get(preseed, "profiles");
@@ -495,6 +507,11 @@ int preseed_add_bridge(struct covey_client *client, json_t *preseed, struct erro
     }
     json_decref(reply);
     if (managed || !name[0])
+        return STATUS_OK;
+    bool connected = false;
+    if (default_profile_has_nic(client, &connected, err) != STATUS_OK)
+        return (int)err->code;
+    if (connected)
         return STATUS_OK;
     json_array_append_new(json_object_get(preseed, "networks"), json_pack("{s:s,s:s,s:s,s:{}}", "name", name, "type", "bridge", "project", "default", "config"));
     if (!json_array_size(profiles))
