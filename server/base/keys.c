@@ -1,14 +1,15 @@
-/* The table of server keys and the checks of their values. Pure but for `tool_exists`, which looks into PATH, and `scriptlet_check`, which runs a program. Thread: any. */
+/* The table of server keys and the checks of their values. Pure but for `compression_check`, which looks for programs, and `scriptlet_check`, which runs a program. Thread: any. */
 #include "keys.h"
 
 #include "instance_types.h"
+#include "server/host/compression.h"
+#include "server/host/timezone.h"
 #include "server/scriptlet/runner.h"
 #include <arpa/inet.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 enum {
     VOTERS_MAX = 1023,      /* as many as there may be members */
@@ -60,40 +61,6 @@ static int check_not_negative(const char *value, struct error *err)
 {
     int64_t n = 0;
     return check_int(value, 0, NUMBER_MAX, "Value must not be negative", &n, err);
-}
-
-static bool tool_exists(const char *tool)
-{
-    const char *path = getenv("PATH");
-    char *copy = xstrdup(path != NULL ? path : "/usr/bin:/bin"), *save = NULL;
-    bool found = false;
-    for (char *dir = strtok_r(copy, ":", &save); dir != NULL && !found; dir = strtok_r(NULL, ":", &save)) {
-        char *file = xasprintf("%s/%s", dir, tool);
-        found = access(file, X_OK) == 0;
-        free(file);
-    }
-    free(copy);
-    return found;
-}
-
-static int check_compression(const char *value, struct error *err)
-{
-    static const char *const known[] = {"bzip2", "gzip", "lz4", "lzma", "lzop", "xz", "zstd", "pigz", "squashfs", "tar2sqfs"};
-    char tool[32];
-    size_t len = strcspn(value, " ");
-    if (strcmp(value, "none") == 0) {
-        return STATUS_OK;
-    }
-    bool ok = false;
-    snprintf(tool, sizeof tool, "%.*s", (int)(len < sizeof tool ? len : sizeof tool - 1), value);
-    for (size_t i = 0; i < sizeof known / sizeof *known; i++) {
-        ok = ok || (strlen(known[i]) == len && strcmp(known[i], tool) == 0);
-    }
-    if (!ok) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Compression algorithm \"%s\" isn't currently supported", tool);
-    }
-    const char *program = strcmp(tool, "squashfs") == 0 ? "tar2sqfs" : tool;
-    return tool_exists(program) ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "exec: \"%s\": executable file not found in $PATH", program);
 }
 
 static int check_architecture(const char *value, struct error *err)
@@ -163,7 +130,7 @@ static int check_debug(const char *value, struct error *err)
 }
 
 static const struct config_key keys[] = { /* sorted by name */
-    {"backups.compression_algorithm", false, false, KEY_STRING, "gzip", check_compression, "Compression of new backups"},
+    {"backups.compression_algorithm", false, false, KEY_STRING, "gzip", compression_check, "Compression of new backups"},
     {"candid.api.key", false, false, KEY_STRING, "", NULL, "Stored only"},
     {"candid.api.url", false, false, KEY_STRING, "", check_unbuilt, "Not built: authentication by Candid"},
     {"candid.domains", false, false, KEY_STRING, "", NULL, "Stored only"},
@@ -184,7 +151,7 @@ static const struct config_key keys[] = { /* sorted by name */
     {"core.https_allowed_credentials", false, false, KEY_BOOL, "false", NULL, "Pages of other origins may use the browser's client certificate"},
     {"core.https_allowed_headers", false, false, KEY_STRING, "", check_header, "Headers that pages of other origins may send"},
     {"core.https_allowed_methods", false, false, KEY_STRING, "", check_header, "Methods that pages of other origins may use"},
-    {"core.https_allowed_origin", false, false, KEY_STRING, "", check_header, "Origin whose pages a browser lets use the API; * = any"},
+    {"core.https_allowed_origin", false, false, KEY_STRING, "", check_header, "Origin whose web pages may use the API (CORS); `*` allows any. Requests and WebSockets from other origins are refused"},
     {"core.https_trusted_proxy", false, false, KEY_STRING, "", check_addresses, "Proxies that may say, by the PROXY protocol, which client they bring"},
     {"core.metrics_address", true, false, KEY_ADDRESS, "", NULL, "Where metrics are served, and nothing else", .port = METRICS_PORT},
     {"core.metrics_authentication", false, false, KEY_BOOL, "true", NULL, "Metrics are for trusted clients only"},
@@ -193,11 +160,12 @@ static const struct config_key keys[] = { /* sorted by name */
     {"core.proxy_ignore_hosts", false, false, KEY_STRING, "", NULL, "Hosts that are reached without it, with commas between"},
     {"core.remote_token_expiry", false, false, KEY_EXPIRY, "", NULL, "Life of a client certificate token; empty = for ever"},
     {"core.shutdown_timeout", false, false, KEY_INT, "5", check_not_negative, "Minutes to wait for operations at shutdown"},
+    {"core.timezone", false, false, KEY_STRING, "UTC", timezone_check, "Time zone of all schedules and dated names: an IANA name, or `host` for the zone of the leader's host", true},
     {"core.trust_ca_certificates", false, false, KEY_BOOL, "false", NULL, "Clients are trusted whose certificate `server.ca` has signed"},
     {"core.trust_password", false, true, KEY_STRING, "", NULL, "Password for clients to establish trust; stored hashed"},
     {"images.auto_update_cached", false, false, KEY_BOOL, "true", NULL, "Update cached images"},
     {"images.auto_update_interval", false, false, KEY_INT, "6", check_not_negative, "Hours between image updates; 0 = off"},
-    {"images.compression_algorithm", false, false, KEY_STRING, "gzip", check_compression, "Compression of new images"},
+    {"images.compression_algorithm", false, false, KEY_STRING, "gzip", compression_check, "Compression of new images"},
     {"images.default_architecture", false, false, KEY_STRING, "", check_architecture, "Architecture preferred for images"},
     {"images.remote_cache_expiry", false, false, KEY_INT, "10", check_not_negative, "Days until an unused cached image goes"},
     {"instances.placement.scriptlet", false, false, KEY_STRING, "", scriptlet_check, "Program (Starlark) that chooses the member of an instance", true},

@@ -175,6 +175,7 @@ static const struct key {
     {"restricted.devices.gpu", .words = ALLOW},
     {"restricted.devices.infiniband", .words = ALLOW},
     {"restricted.devices.nic", .words = "allow block managed"},
+    {"restricted.devices.nic.routes", .words = ALLOW},
     {"restricted.devices.pci", .words = ALLOW},
     {"restricted.devices.proxy", .words = ALLOW},
     {"restricted.devices.unix-block", .words = ALLOW},
