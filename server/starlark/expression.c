@@ -155,7 +155,7 @@ struct node *expression__parse(struct parser *parser, bool in_brackets)
         struct place comma = parser->token->start;
         parser__next(parser);
         if (parser__is(parser, ")") || parser__is(parser, "]") || parser__is(parser, "}") || parser__is(parser, "=") ||
-            parser->token->type == TOKEN_END || parser->token->type == TOKEN_NEWLINE || parser__is(parser, ";")) {
+            parser__at_line_end(parser) || parser__is(parser, ";")) {
             if (!in_brackets) {
                 run__refuse(parser->run, comma, "unparenthesized tuple with trailing comma");
             }
@@ -560,6 +560,7 @@ static struct node *parse_binary(struct parser *parser, enum binding least)
 
 struct node *expression__test(struct parser *parser)
 {
+    run__nest(parser->run);
     if (parser__is(parser, "lambda")) {
         return parse_lambda(parser);
     }

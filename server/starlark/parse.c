@@ -17,6 +17,12 @@ bool parser__is(const struct parser *parser, const char *symbol)
     return parser->token->type == TOKEN_SYMBOL && strcmp(parser->token->symbol, symbol) == 0;
 }
 
+bool parser__at_line_end(const struct parser *parser)
+{
+    return parser->token->type == TOKEN_NEWLINE || parser->token->type == TOKEN_OUTDENT ||
+           parser->token->type == TOKEN_END;
+}
+
 bool parser__take(struct parser *parser, const char *symbol)
 {
     if (!parser__is(parser, symbol)) {
@@ -250,7 +256,7 @@ static struct node *parse_simple(struct parser *parser)
     struct node *node = parser__node(parser, NODE_EXPRESSION, place, place);
     if (parser__take(parser, "return")) {
         node->type = NODE_RETURN;
-        if (parser->token->type != TOKEN_NEWLINE && parser->token->type != TOKEN_END && !parser__is(parser, ";")) {
+        if (!parser__at_line_end(parser) && !parser__is(parser, ";")) {
             node->as.part.a = expression__parse(parser, false);
         }
         return node;
@@ -282,10 +288,10 @@ static void parse_statement(struct parser *parser, struct block *block)
     }
     do {
         block__add(parser->run, block, parse_simple(parser));
-    } while (parser__take(parser, ";") && parser->token->type != TOKEN_NEWLINE && parser->token->type != TOKEN_END);
+    } while (parser__take(parser, ";") && !parser__at_line_end(parser));
     if (parser->token->type == TOKEN_NEWLINE) {
         parser__next(parser);
-    } else if (parser->token->type != TOKEN_END && parser->token->type != TOKEN_OUTDENT) {
+    } else if (!parser__at_line_end(parser)) {
         parser__unexpected(parser, "newline");
     }
 }

@@ -14,6 +14,8 @@ struct parser {
 /* parse.c */
 void parser__next(struct parser *parser);
 bool parser__is(const struct parser *parser, const char *symbol);
+/* The last line of a text may lack its newline; the end of its block or of the text follows instead. */
+bool parser__at_line_end(const struct parser *parser);
 bool parser__take(struct parser *parser, const char *symbol); /* goes on when it is this one */
 void parser__expect(struct parser *parser, const char *symbol);
 _Noreturn void parser__unexpected(struct parser *parser, const char *want);

@@ -4,8 +4,28 @@
 
 enum { TAB_WIDTH = 8 };
 
+/* A text without any line feed uses carriage returns as line ends. Elsewhere a lone one may be part of a string. */
+static const char *convert_line_ends(struct starlark *run, const char *text, size_t len)
+{
+    if (len == 0 || memchr(text, '\n', len) != NULL || memchr(text, '\r', len) == NULL) {
+        return text;
+    }
+    char *converted = run__allocate(run, len);
+    for (size_t i = 0; i < len; i++) {
+        converted[i] = text[i] == '\r' ? '\n' : text[i];
+    }
+    return converted;
+}
+
 void scan__begin(struct scanner *scanner, struct starlark *run, const char *text, size_t len)
 {
+    static const char byte_order_mark[] = "\xef\xbb\xbf";
+    const size_t mark_len = sizeof(byte_order_mark) - 1;
+    if (len >= mark_len && memcmp(text, byte_order_mark, mark_len) == 0) {
+        text += mark_len;
+        len -= mark_len;
+    }
+    text = convert_line_ends(run, text, len);
     *scanner = (struct scanner){.run = run, .at = text, .end = text + len, .place = {1, 1}, .line_start = true};
     scan__next(scanner);
 }
@@ -114,6 +134,28 @@ static bool scan_indentation(struct scanner *scanner)
     return false;
 }
 
+/* Text that was pasted from a web page or a word processor contains characters that look like valid ones. */
+static void refuse_lookalike(struct scanner *scanner)
+{
+    static const struct {
+        const char *bytes, *name;
+    } lookalikes[] = {
+        {"\u00a0", "U+00A0 (no-break space)"},
+        {"\u200b", "U+200B (zero width space)"},
+        {"\ufeff", "U+FEFF (byte order mark)"},
+        {"\u2018", "U+2018 (typographic quotation mark)"},
+        {"\u2019", "U+2019 (typographic quotation mark)"},
+        {"\u201c", "U+201C (typographic quotation mark)"},
+        {"\u201d", "U+201D (typographic quotation mark)"},
+    };
+    for (size_t i = 0; i < sizeof(lookalikes) / sizeof(lookalikes[0]); i++) {
+        const size_t len = strlen(lookalikes[i].bytes);
+        if ((size_t)(scanner->end - scanner->at) >= len && memcmp(scanner->at, lookalikes[i].bytes, len) == 0) {
+            run__refuse(scanner->run, scanner->place, "unexpected input character %s", lookalikes[i].name);
+        }
+    }
+}
+
 static void scan_name(struct scanner *scanner)
 {
     static const char *const keywords[] = {"and", "break",  "continue", "def", "elif", "else", "for",    "if",
@@ -124,6 +166,9 @@ static void scan_name(struct scanner *scanner)
     struct token *token = &scanner->token;
     const char *from = scanner->at;
     while (is_name_start(peek(scanner, 0)) || is_digit(peek(scanner, 0))) {
+        if ((unsigned char)*scanner->at >= 0x80) {
+            refuse_lookalike(scanner);
+        }
         step(scanner);
     }
     size_t len = (size_t)(scanner->at - from);

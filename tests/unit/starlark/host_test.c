@@ -182,12 +182,42 @@ static void refused_text(void **state)
     assert_string_equal(error.traceback, "instance_placement:1:9: undefined: foo");
 }
 
+static void texts_as_editors_save_them(void **state)
+{
+    static const char *const accepted[] = {
+        "def f():\n    return",
+        "def f():\n    return # comment",
+        "def f():\n    if f:\n        return  ",
+        "def f():\n    pass;",
+        "def f():\r\n    return\r\n",
+        "def f():\r    # comment\r    return\rf()\r",
+        "\ufeffdef f():\n    return '\u00a0'\n",
+    };
+    static const char *const refused[][2] = {
+        {"def f():\n\u00a0\u00a0return\n", "test:2:1: unexpected input character U+00A0 (no-break space)"},
+        {"x = \u201ca\u201d\n", "test:1:5: unexpected input character U+201C (typographic quotation mark)"},
+        {"x = 1\ry = z\r", "test:2:5: undefined: z"},
+    };
+    struct starlark_program *program;
+    for (size_t i = 0; i < sizeof(accepted) / sizeof(accepted[0]); i++) {
+        if (starlark_compile(&program, "test", accepted[i], strlen(accepted[i]), NULL, 0, &error) != STARLARK_OK) {
+            fail_msg("text %zu: %s", i, error.traceback);
+        }
+        starlark_program_free(program);
+    }
+    for (size_t i = 0; i < sizeof(refused) / sizeof(refused[0]); i++) {
+        assert_int_equal(starlark_compile(&program, "test", refused[i][0], strlen(refused[i][0]), NULL, 0, &error),
+                         STARLARK_REFUSED);
+        assert_string_equal(error.traceback, refused[i][1]);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_placement),      cmocka_unit_test(arguments_of_host_functions),
         cmocka_unit_test(frozen_top_level), cmocka_unit_test(traceback),
-        cmocka_unit_test(refused_text),
+        cmocka_unit_test(refused_text),     cmocka_unit_test(texts_as_editors_save_them),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
