@@ -5,9 +5,11 @@
 #include "covey/v1/project.pb-c.h"
 #include "covey/v1/server.pb-c.h"
 #include "records.h"
+#include "scriptlet_turn.h"
 #include "server/base/project.h"
 #include "server/cluster/noun.h"
 #include "server/events/events.h"
+#include "server/operations/operations.h"
 #include "server/scriptlet/runner.h"
 #include "server/scriptlet/values.h"
 #include "wanted.h"
@@ -295,6 +297,25 @@ struct count {
     int64_t count;
 };
 
+/* Adds the instances for which a move to the member has been decided and has not ended. */
+static int add_arrivals(struct sql *sql, struct count *in, int64_t member, struct error *err)
+{
+    bool kept = false;
+    int64_t arrivals = 0;
+    int status = placements_kept(sql, &kept, err);
+    if (status != STATUS_OK || !kept) {
+        return status;
+    }
+    status = sql_get_int(sql, &arrivals, err,
+                         "SELECT count(*) FROM instances_placements p JOIN operations o ON o.uuid = p.operation"
+                         " JOIN instances i ON i.id = p.instance_id JOIN projects ON projects.id = i.project_id"
+                         " WHERE p.operation <> '' AND o.status = ?1 AND p.node_id = ?2 AND i.node_id <> ?2"
+                         " AND (?3 = '' OR projects.name = ?3)",
+                         "iis", (int64_t)OP_RUNNING, member, in->project);
+    in->count += arrivals;
+    return status;
+}
+
 static int read_count(struct sql *sql, void *ud, struct error *err)
 {
     struct count *in = ud;
@@ -308,11 +329,15 @@ static int read_count(struct sql *sql, void *ud, struct error *err)
     if (status != STATUS_OK) {
         return status == STATUS_NOT_FOUND ? error_set(err, status, "Cluster member not found") : status;
     }
-    return sql_get_int(sql, &in->count, err,
-                       "SELECT count(*) FROM instances JOIN projects ON projects.id = project_id"
-                       " JOIN nodes ON nodes.id = node_id WHERE (?1 = '' OR projects.name = ?1)"
-                       " AND (?2 = '' OR nodes.name = ?2) AND (phase <> 1 OR ?3)",
-                       "ssi", in->project, in->location, (int64_t)in->pending);
+    status = sql_get_int(sql, &in->count, err,
+                         "SELECT count(*) FROM instances JOIN projects ON projects.id = project_id"
+                         " JOIN nodes ON nodes.id = node_id WHERE (?1 = '' OR projects.name = ?1)"
+                         " AND (?2 = '' OR nodes.name = ?2) AND (phase <> 1 OR ?3)",
+                         "ssi", in->project, in->location, (int64_t)in->pending);
+    if (status != STATUS_OK || !in->pending || str_empty(in->location)) {
+        return status;
+    }
+    return add_arrivals(sql, in, id, err);
 }
 
 static int get_count(struct count count, struct buf *value, struct error *err)
@@ -502,12 +527,24 @@ struct served {
 
 static atomic_uint serving;
 
+/* Starlark cannot compute the name of a function, so a scriptlet that reads instances contains one of their names. */
+static bool scriptlet_reads_instances(void)
+{
+    const struct view *view = view_get();
+    const char *source = view_config(view, SCRIPTLET_KEY);
+    const bool reads = source != NULL && strstr(source, "get_instances") != NULL;
+    view_unref(view);
+    return reads;
+}
+
 static void *serve(void *ud)
 {
     struct served *served = ud;
     struct error err = ERROR_INIT;
     ProtobufCMessage *response = NULL;
+    const uint64_t ticket = scriptlet_reads_instances() ? scriptlet_turn_take() : 0;
     int status = served->handler(served->call, served->request, &response, &err, NULL);
+    scriptlet_turn_release(ticket);
     rpc_finish(served->call, response, status, &err);
     rpc_call_unref(served->call);
     atomic_fetch_sub(&serving, 1);
