@@ -2,12 +2,11 @@
 #ifndef COVEY_SERVER_VOLUMES_SNAPSHOT_NAMES_H
 #define COVEY_SERVER_VOLUMES_SNAPSHOT_NAMES_H
 
-#include "proto/core/core.h"
+#include "server/host/snapshot_pattern.h"
 #include "storage/sql.h"
 
 enum {
-    SNAPSHOTS_MAX = 10000, /* of one object */
-    SNAPSHOT_NAME_BYTES_MAX = 63,
+    SNAPSHOTS_MAX = 10000,     /* of one object */
     SNAPSHOTS_SWEEP_MAX = 256, /* expired ones of one kind in one round of the leader's sweep */
 };
 
@@ -16,7 +15,6 @@ struct snapshot_names { /* that an object has; in arena */
     size_t count;
 };
 
-int snapshot_name_check(const char *name, struct error *err);
 /* A name by snapshots.pattern ("snap%d"); *index: where "%d" stood, SIZE_MAX = nowhere. `now_ns`: for {{
  * creation_date|date:'2006-01-02' }}. */
 int snapshot_pattern(const char *pattern, int64_t now_ns, char out[SNAPSHOT_NAME_BYTES_MAX + 1], size_t *index,

@@ -3,6 +3,7 @@
 
 #include "covey/v1/operation.pb-c.h"
 #include "server/base/daemon.h"
+#include "server/base/local_time.h"
 #include "server/host/schedule.h"
 #include <stdlib.h>
 #include <string.h>
@@ -54,7 +55,7 @@ int64_t snapshot_due(const struct snapshot_minutes *minutes, const char *schedul
 {
     int64_t first = created_ns / 1000000000 / 60;
     for (int64_t minute = minutes->to; minute >= minutes->from && minute >= first; minute--) {
-        if (schedule_due(schedule, minute, (uint64_t)object * 97)) {
+        if (local_time_due(schedule, minute, (uint64_t)object * 97)) {
             return minute;
         }
     }
