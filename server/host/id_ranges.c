@@ -151,6 +151,30 @@ static int compare(const void *one, const void *other)
     return a->inside < b->inside ? -1 : a->inside > b->inside;
 }
 
+void id_ranges_compose(const struct id_ranges *from, const struct id_ranges *to, struct id_ranges *out)
+{
+    struct id_range all[] = {{.size = UINT32_MAX}, {.group = true, .size = UINT32_MAX}};
+    const struct id_ranges identity = {all, 2};
+    from = from->count > 0 ? from : &identity;
+    to = to->count > 0 ? to : &identity;
+    for (size_t i = 0; i < from->count; i++) {
+        for (size_t k = 0; k < to->count; k++) {
+            const struct id_range *a = &from->items[i], *b = &to->items[k];
+            const int64_t first = a->inside > b->inside ? a->inside : b->inside;
+            const int64_t a_end = a->inside + a->size, b_end = b->inside + b->size;
+            const int64_t end = a_end < b_end ? a_end : b_end;
+            if (a->group != b->group || first >= end) {
+                continue;
+            }
+            out->items = xrealloc(out->items, (out->count + 1) * sizeof *out->items);
+            out->items[out->count++] = (struct id_range){.group = a->group,
+                                                         .inside = a->host + first - a->inside,
+                                                         .host = b->host + first - b->inside,
+                                                         .size = end - first};
+        }
+    }
+}
+
 bool id_ranges_equal(const struct id_ranges *a, const struct id_ranges *b)
 {
     if (a->count != b->count)

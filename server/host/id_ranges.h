@@ -26,6 +26,9 @@ int id_ranges_add_lines(struct id_ranges *set, const char *lines, struct error *
 /* The other side of an id, or -1. Without ranges each id is its own. */
 int64_t id_ranges_outside(const struct id_ranges *set, bool group, int64_t inside);
 int64_t id_ranges_inside(const struct id_ranges *set, bool group, int64_t host);
+/* Adds to `out` the map between the host IDs that two maps give to the same container IDs: `inside` is the ID in
+ * `from`, `host` the ID in `to`. An empty map is the identity. */
+void id_ranges_compose(const struct id_ranges *from, const struct id_ranges *to, struct id_ranges *out);
 bool id_ranges_equal(const struct id_ranges *a, const struct id_ranges *b); /* in any order */
 /* The form of LXD's volatile keys: [{"Isuid":true,"Isgid":false,"Hostid":100000,"Nsid":0,"Maprange":65536},…]. */
 json_t *id_ranges_json(const struct id_ranges *set);

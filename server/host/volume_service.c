@@ -3,6 +3,7 @@
 #include "devices.h"
 #include "links.h"
 #include "rsync.h"
+#include "volume_ids.h"
 #include "volume_kinds.h"
 #include "volumes.h"
 #include <dirent.h>
@@ -76,13 +77,22 @@ static int open_volume(struct host *host, const VolumeSpec *spec, struct volume 
     return volumes__find(&out->pool, out->path, err);
 }
 
+static int check_exists(const struct volume *volume, struct error *err)
+{
+    if (access(volume->path, F_OK) == 0) {
+        return STATUS_OK;
+    }
+    if (volumes__check_mounted(&volume->pool, volume->path, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return error_set(err, STATUS_NOT_FOUND, "This member has no volume \"%s\" in storage pool \"%s\"", volume->spec->id,
+                     volume->spec->pool->name);
+}
+
 static int open_existing(struct host *host, const VolumeSpec *spec, struct volume *out, struct error *err)
 {
-    int status = open_volume(host, spec, out, err);
-    if (!status && access(out->path, F_OK) < 0)
-        status = error_set(err, STATUS_NOT_FOUND, "This member has no volume \"%s\" in storage pool \"%s\"", spec->id,
-                           spec->pool->name);
-    return status;
+    const int status = open_volume(host, spec, out, err);
+    return status != STATUS_OK ? status : check_exists(out, err);
 }
 
 /* ---- what new volumes are made of ---- */
@@ -92,14 +102,25 @@ struct new_volume {
     const VolumeSpec *spec;
 };
 
+/* As in LXD, users other than root can pass through the root directory of a new volume but not list it. */
+static int set_root_mode(const char *folder, struct error *err)
+{
+    char *root = xasprintf("%s/rootfs", folder);
+    const int status =
+        chmod(root, 0711) < 0 ? error_errno(err, errno, "Failed to set the mode of %s", root) : STATUS_OK;
+    free(root);
+    return status;
+}
+
 int volumes__fill_empty(struct host *host, const VolumeSpec *spec, const char *folder, struct error *err)
 {
     struct id_ranges ids = {0};
-    id_ranges_plain(&ids, host->map.uid, host->map.gid, host->map.size);
+    volume_ids__new(host, spec, &ids);
     json_t *in =
         json_pack("{s:s, s:s, s:s, s:o}", "image", "", "rootfs", "", "target", folder, "ids", id_ranges_json(&ids));
     int status = in ? host__helper(host, "unpack", in, HELPER_UNPACK_MS_MAX, NULL, err)
                     : error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", folder);
+    status = status ? status : set_root_mode(folder, err);
     status = status ? status : idmap__record(host, folder, &ids, err);
     status = status || !spec->block ? status : disk__resize(folder, spec->size, err);
     id_ranges_free(&ids);
@@ -272,6 +293,7 @@ int volumes__delete(struct host *host, const VolumeSpec *spec, struct error *err
     int status = open_volume(host, spec, &volume, err);
     if (!status && is_root(spec))
         status = error_set(err, STATUS_INVALID_ARGUMENT, "The root of an instance is removed with the instance");
+    status = status ? status : volumes__check_mounted(&volume.pool, volume.path, err);
     status = status ? status : volumes__remove(host, volume.path, err);
     close_volume(&volume);
     return status;
@@ -320,9 +342,8 @@ static int copy(struct host *host, const VolumeSpec *from, const VolumeSpec *to,
         status = error_set(err, STATUS_INVALID_ARGUMENT, "A snapshot is in the pool of its volume");
     if (!status && access(target.path, F_OK) < 0) {
         struct volume_plan plan = {.pool = &target.pool, .path = target.path, .size = quota(&target.pool, to)};
-        if (access(source.path, F_OK) < 0)
-            status = error_set(err, STATUS_NOT_FOUND, "This member has no volume \"%s\" in storage pool \"%s\"",
-                               from->id, from->pool->name);
+        status = volumes__check_creation(&target.pool, target.path, err);
+        status = status ? status : check_exists(&source, err);
         status = status ? status : make_of(host, &source, NULL, NULL, &target.pool, make_plan, &plan, err);
     }
     close_volume(&source);
@@ -402,6 +423,7 @@ int volumes__resize(struct host *host, const VolumeSpec *spec, struct error *err
         status = volumes__limit(&volume.pool, volume.path, quota(&volume.pool, spec), err);
     if (!status && spec->block)
         status = disk__resize(volume.path, spec->size, err);
+    status = status ? status : volume_ids__record_unmapped(host, spec, volume.path, err);
     close_volume(&volume);
     return status;
 }
@@ -571,6 +593,8 @@ int volumes__copy_instance(struct host *host, const VolumeSpec *from, const Volu
     struct volume source, former = {0};
     struct pool pool = {0};
     struct new_instance target = {host, spec};
+    if (volumes__check_root_creation(host, spec, err) != STATUS_OK)
+        return (int)err->code;
     int status = open_existing(host, from, &source, err);
     status = status || !like ? status : open_existing(host, like, &former, err);
     status = status ? status : pool__open(host, spec->pool, &pool, err);

@@ -250,6 +250,24 @@ static bool was_removed(const char *path)
     return i < REMOVED_MAX;
 }
 
+int volumes__check_mounted(const struct pool *pool, const char *path, struct error *err)
+{
+    pthread_mutex_lock(&removed.lock);
+    const bool gone = was_removed(path);
+    pthread_mutex_unlock(&removed.lock);
+    return gone ? STATUS_OK : pool__there(pool, err);
+}
+
+int volumes__check_creation(const struct pool *pool, const char *path, struct error *err)
+{
+    const int status = pool__there(pool, err);
+    if (status != STATUS_OK) {
+        struct error unused = ERROR_INIT; /* nobody reads a volume that does not exist */
+        note_removed(number_of(path), &unused);
+    }
+    return status;
+}
+
 static int put_new(const struct volume_plan *plan, const char *folder, struct error *err)
 {
     int status = STATUS_OK;
@@ -294,7 +312,7 @@ int volumes__make(const struct volume_plan *plan, struct error *err)
 {
     char *folder = temporary(plan->path, VOLUME_UNFINISHED);
     struct error why = ERROR_INIT;
-    int status = pool__there(plan->pool, err);
+    int status = plan->replace ? pool__there(plan->pool, err) : volumes__check_creation(plan->pool, plan->path, err);
     status = status ? status : volumes__make_folders(plan->pool->folder, err); /* a pool of an older version has less */
     status = status ? status : fill(plan, folder, err);
     status = status ? status : settle(plan, folder, err);
@@ -530,6 +548,18 @@ int volumes__root_make(struct host *host, const InstanceSpec *spec, const struct
     return status;
 }
 
+int volumes__check_root_creation(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    struct pool pool;
+    char *path = NULL;
+    int status = pool__open(host, spec->pool, &pool, err);
+    status = status ? status : root_place(&pool, spec, &path, err);
+    status = status ? status : volumes__check_creation(&pool, path, err);
+    free(path);
+    pool__close(&pool);
+    return status;
+}
+
 int volumes__root_limit(struct host *host, const InstanceSpec *spec, struct error *err)
 {
     struct pool pool;
@@ -560,8 +590,12 @@ int64_t volumes__root_used(struct host *host, const InstanceSpec *spec)
 
 int volumes__root_delete(struct host *host, const InstanceSpec *spec, struct error *err)
 {
+    struct pool pool;
     char *path = NULL;
-    int status = volumes__root(host, spec, &path, err);
+    int status = pool__open(host, spec->pool, &pool, err);
+    status = status ? status : root_place(&pool, spec, &path, err);
+    status = status ? status : volumes__check_mounted(&pool, path, err);
+    pool__close(&pool);
     /* One that is called like its instance may be a later instance's of the same name; ids are used once. */
     if (!status && (!str_empty(spec->volume) || owner_of(path, spec->uuid) != OWNER_OTHER))
         status = (str_empty(spec->volume) ? volumes__drop : volumes__remove)(host, path, err);

@@ -19,6 +19,11 @@ struct volume_plan {
     const struct volume_content *content;
 };
 int volumes__make(const struct volume_plan *plan, struct error *err);
+/* FAILED_PRECONDITION while the pool's disk is not mounted: a volume that is not found at `path` may still exist. */
+int volumes__check_mounted(const struct pool *pool, const char *path, struct error *err);
+/* The same before a new volume is created. A refused one counts as removed, so that its cleanup needs no disk. */
+int volumes__check_creation(const struct pool *pool, const char *path, struct error *err);
+int volumes__check_root_creation(struct host *host, const InstanceSpec *spec, struct error *err);
 /* Gone by its name when this returns; absent is fine. */
 int volumes__drop(struct host *host, const char *path, struct error *err);
 /* The same for good, of a volume whose id is used once: who is still making it, or begins to, fails (ABORTED).

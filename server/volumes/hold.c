@@ -4,6 +4,7 @@
 #include "volumes.h"
 
 #include "server/cluster/members.h"
+#include "server/pools/rules.h"
 #include <string.h>
 
 struct holding {
@@ -65,6 +66,24 @@ int volume_hold(const struct volume *volume, const char *action, struct error *e
     if (status != STATUS_OK) {
         volume_release(volume);
     }
+    return status;
+}
+
+int volume_check_pool_mounted(uint64_t member, const Covey__Internal__V1__VolumeSpec *volume, struct error *err)
+{
+    if (pool_driver_remote(volume->pool->driver) || !member_online(the_daemon, member)) {
+        return STATUS_OK;
+    }
+    struct arena arena;
+    struct error why = ERROR_INIT;
+    ProtobufCMessage *answer = NULL;
+    arena_init(&arena);
+    const int status = agent_call(the_daemon, member, "GetVolumeUsage", &volume->base, &answer, &arena, 0, &why);
+    arena_clear(&arena);
+    if (status != STATUS_FAILED_PRECONDITION) {
+        return STATUS_OK;
+    }
+    *err = why;
     return status;
 }
 

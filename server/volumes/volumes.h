@@ -82,6 +82,10 @@ char *volume_resources(const struct volume_filter *filter, struct arena *arena);
 int volume_hold(const struct volume *volume, const char *action, struct error *err);
 void volume_release(const struct volume *volume);
 
+/* Before a deletion: FAILED_PRECONDITION when the member reports that the disk of the volume's pool is not mounted. A
+ * member that cannot be asked does not prevent it: the files are removed when it is back. Blocks. */
+int volume_check_pool_mounted(uint64_t member, const Covey__Internal__V1__VolumeSpec *volume, struct error *err);
+
 /* ---- snapshots.c: those of custom volumes, inside of a transaction ---- */
 struct volume_snapshot {
     int64_t id, volume_id, created_ns, expires_ns; /* expires_ns 0 = never */
