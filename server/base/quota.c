@@ -97,65 +97,91 @@ static const char volumes_query[] =
     "SELECT name, (SELECT value FROM storage_volumes_config WHERE storage_volume_id = storage_volumes.id AND"
     " key = 'size') FROM storage_volumes WHERE project_id = ?1 AND type = 2 ORDER BY name";
 
-static int without_limit(struct sql *sql, int64_t project, const char *query, enum quota quota, const char *name,
-                         struct error *err)
+/* What a value adds to a total; 0 for one that sets no limit. */
+static int64_t amount_of(enum quota quota, const char *value)
+{
+    int64_t amount = 0;
+    return value != NULL && quota_parse(quota, value, &amount) == 0 ? amount : 0;
+}
+
+static int64_t add_saturated(int64_t total, int64_t amount)
+{
+    return amount > INT64_MAX - total ? INT64_MAX : total + amount;
+}
+
+/* The error for an instance or volume whose value is missing, 0, or not an amount (a list of CPUs, a percentage). */
+static int refuse_unlimited(struct sql *sql, int64_t project, bool volume, enum quota quota, const char *name,
+                            const char *value, struct error *err)
 {
     char *in = project_name(sql, project);
-    if (query == volumes_query) {
-        error_set(err, STATUS_INVALID_ARGUMENT, "Custom volume \"%s\" in project \"%s\" has no \"size\" config set",
-                  name, in);
-    } else if (query == root_disks_query) {
+    int64_t amount = 0;
+    const char *hint = value != NULL ? " (0 means no limit)" : "";
+    if (value != NULL && quota_parse(quota, value, &amount) != 0) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "Failed parsing \"%s\" for instance \"%s\" in project \"%s\"",
+                  names[quota], name, in);
+    } else if (volume) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "Custom volume \"%s\" in project \"%s\" has no \"size\" config set%s",
+                  name, in, hint);
+    } else if (quota == QUOTA_DISK) {
         error_set(err, STATUS_INVALID_ARGUMENT,
                   "Instance \"%s\" in project \"%s\" has no \"size\" config set on the root device either directly or "
-                  "via a profile",
-                  name, in);
+                  "via a profile%s",
+                  name, in, hint);
     } else {
         error_set(err, STATUS_INVALID_ARGUMENT,
-                  "Instance \"%s\" in project \"%s\" has no \"%s\" config, either directly or via a profile", name, in,
-                  names[quota]);
+                  "Instance \"%s\" in project \"%s\" has no \"%s\" config, either directly or via a profile%s", name,
+                  in, names[quota], hint);
     }
     free(in);
     return (int)err->code;
 }
 
-static int add_up(struct sql *sql, int64_t project, const char *query, enum quota quota, bool complete, int64_t *used,
-                  struct error *err)
+enum required { REQUIRE_NOTHING, REQUIRE_AMOUNT, REQUIRE_LIMIT /* an amount other than 0 */ };
+
+static bool is_amount(enum quota quota, const char *value)
+{
+    int64_t amount = 0;
+    return value != NULL && quota_parse(quota, value, &amount) == 0;
+}
+
+static int add_up(struct sql *sql, int64_t project, const char *query, enum quota quota, enum required required,
+                  int64_t *used, struct error *err)
 {
     int status = STATUS_OK;
     struct sql_stmt *s = query == settings_query ? sql_query(sql, query, "is", project, names[quota])
                                                  : sql_query(sql, query, "i", project);
     while (status == STATUS_OK && sql_next(s)) {
-        int64_t one = 0;
-        if (!sql_null(s, 1) && quota_parse(quota, sql_text(s, 1), &one) == 0) {
-            *used = one > INT64_MAX - *used ? INT64_MAX : *used + one;
-        } else if (complete && sql_null(s, 1)) {
-            status = without_limit(sql, project, query, quota, sql_text(s, 0), err);
-        } else if (complete) { /* a list of CPUs, a part of the host's memory */
-            char *in = project_name(sql, project);
-            status =
-                error_set(err, STATUS_INVALID_ARGUMENT, "Failed parsing \"%s\" for instance \"%s\" in project \"%s\"",
-                          names[quota], sql_text(s, 0), in);
-            free(in);
+        const char *value = sql_null(s, 1) ? NULL : sql_text(s, 1);
+        const int64_t amount = amount_of(quota, value);
+        *used = add_saturated(*used, amount);
+        if ((required == REQUIRE_LIMIT && amount == 0) || (required == REQUIRE_AMOUNT && !is_amount(quota, value))) {
+            status = refuse_unlimited(sql, project, query == volumes_query, quota, sql_text(s, 0), value, err);
         }
     }
     int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
     return status == STATUS_OK ? done : status;
 }
 
-int quota_used(struct sql *sql, int64_t project, enum quota quota, bool complete, int64_t *used, struct error *err)
+static int total_of(struct sql *sql, int64_t project, enum quota quota, enum required required, int64_t *used,
+                    struct error *err)
 {
     *used = 0;
     if (quota < QUOTA_CPU) {
         return count(sql, project, quota, used, err);
     }
     if (quota != QUOTA_DISK) {
-        return add_up(sql, project, settings_query, quota, complete, used, err);
+        return add_up(sql, project, settings_query, quota, required, used, err);
     }
-    int status = add_up(sql, project, volumes_query, quota, complete, used, err);
-    return status == STATUS_OK ? add_up(sql, project, root_disks_query, quota, complete, used, err) : status;
+    int status = add_up(sql, project, volumes_query, quota, required, used, err);
+    return status == STATUS_OK ? add_up(sql, project, root_disks_query, quota, required, used, err) : status;
 }
 
-/* ---- after a change ---- */
+int quota_used(struct sql *sql, int64_t project, enum quota quota, bool complete, int64_t *used, struct error *err)
+{
+    return total_of(sql, project, quota, complete ? REQUIRE_LIMIT : REQUIRE_NOTHING, used, err);
+}
+
+/* ---- changes ---- */
 
 static int exceeded(struct sql *sql, int64_t project, enum quota quota, const char *limit, struct error *err)
 {
@@ -173,25 +199,32 @@ static int exceeded(struct sql *sql, int64_t project, enum quota quota, const ch
     return (int)err->code;
 }
 
-int quota_check(struct sql *sql, int64_t project, const char *change, struct error *err)
+struct limit {
+    enum quota quota;
+    const char *text; /* as the user wrote it */
+    int64_t amount;
+};
+typedef int limit_fn(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err);
+
+/* Calls `check` for each limit that the project sets on instances and volumes, until one fails. */
+static int each_limit(struct sql *sql, int64_t project, limit_fn *check, const void *ud, const char *change,
+                      struct error *err)
 {
     int status = STATUS_OK;
     struct sql_stmt *s = sql_query(
         sql, "SELECT key, value FROM projects_config WHERE project_id = ?1 AND key LIKE 'limits.%' ORDER BY key", "i",
         project);
     while (status == STATUS_OK && sql_next(s)) {
-        enum quota quota = quota_of(sql_text(s, 0));
-        int64_t limit = 0, used = 0;
-        if (quota == QUOTAS || quota == QUOTA_NETWORKS || quota_parse(quota, sql_text(s, 1), &limit) != 0) {
+        struct limit limit = {.quota = quota_of(sql_text(s, 0)), .text = sql_text(s, 1)};
+        if (limit.quota == QUOTAS || limit.quota == QUOTA_NETWORKS || limit.quota == QUOTA_VIRTUAL_MACHINES ||
+            quota_parse(limit.quota, limit.text, &limit.amount) != 0) {
             continue;
         }
-        status = quota_used(sql, project, quota, true, &used, err);
-        if (status == STATUS_INVALID_ARGUMENT) {
+        status = check(sql, project, &limit, ud, err);
+        if (status == STATUS_INVALID_ARGUMENT && change != NULL) {
             error_prefix(err, "Failed getting usage of project entities");
-        } else if (status == STATUS_OK && used > limit) {
-            status = exceeded(sql, project, quota, sql_text(s, 1), err);
         }
-        if (status != STATUS_OK && quota >= QUOTA_CPU && change != NULL) {
+        if (status != STATUS_OK && limit.quota >= QUOTA_CPU && change != NULL) {
             error_prefix(err, "Failed checking if %s allowed", change);
         }
     }
@@ -199,28 +232,144 @@ int quota_check(struct sql *sql, int64_t project, const char *change, struct err
     return status == STATUS_OK ? done : status;
 }
 
-int quota_check_users(struct sql *sql, int64_t profile, struct error *err)
+/* Whether the stored total has room for `growth` more. */
+static int check_total(struct sql *sql, int64_t project, const struct limit *limit, int64_t growth, struct error *err)
 {
-    int status = STATUS_OK;
-    struct sql_stmt *s = sql_query(sql,
-                                   "SELECT DISTINCT project_id FROM instances JOIN instances_profiles ON"
-                                   " instance_id = instances.id WHERE profile_id = ?1",
-                                   "i", profile);
-    while (status == STATUS_OK && sql_next(s)) {
-        status = quota_check(sql, sql_int(s, 0), NULL, err);
+    int64_t used = 0;
+    if (quota_used(sql, project, limit->quota, false, &used, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
-    return status == STATUS_OK ? done : status;
+    if (add_saturated(used, growth) > limit->amount) {
+        return exceeded(sql, project, limit->quota, limit->text, err);
+    }
+    return STATUS_OK;
+}
+
+/* What an instance is limited to; every instance is one of the counted ones. */
+static const char *instance_value(const struct spec *expanded, enum quota quota)
+{
+    if (expanded == NULL) {
+        return NULL;
+    }
+    if (quota < QUOTA_CPU) {
+        return "1";
+    }
+    if (quota != QUOTA_DISK) {
+        return settings_get(&expanded->config, names[quota]);
+    }
+    const struct device_settings *root = root_device(&expanded->devices);
+    return root != NULL ? settings_get(&root->options, "size") : NULL;
+}
+
+struct claims {
+    const struct quota_claim *items;
+    size_t count;
+};
+
+static bool is_accepted_zero(const struct quota_claim *claim, enum quota quota, const char *value)
+{
+    return is_amount(quota, value) && str_eq(value, instance_value(claim->accepted, quota));
+}
+
+static int check_claims(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err)
+{
+    const struct claims *claims = ud;
+    const enum quota quota = limit->quota;
+    int64_t released = 0, claimed = 0;
+    for (size_t i = 0; i < claims->count; i++) {
+        const struct quota_claim *claim = &claims->items[i];
+        const char *before = instance_value(claim->before, quota), *after = instance_value(claim->after, quota);
+        if (claim->before != NULL && str_eq(before, after)) {
+            continue;
+        }
+        if (amount_of(quota, after) == 0 && !is_accepted_zero(claim, quota, after)) {
+            return refuse_unlimited(sql, project, false, quota, claim->name, after, err);
+        }
+        released = add_saturated(released, amount_of(quota, before));
+        claimed = add_saturated(claimed, amount_of(quota, after));
+    }
+    return claimed > released ? check_total(sql, project, limit, claimed - released, err) : STATUS_OK;
+}
+
+int quota_admit(struct sql *sql, int64_t project, const struct quota_claim *claims, size_t count, const char *change,
+                struct error *err)
+{
+    return each_limit(sql, project, check_claims, &(struct claims){claims, count}, change, err);
+}
+
+static int check_instance_limit(struct sql *sql, int64_t project, const struct limit *limit, const void *ud,
+                                struct error *err)
+{
+    const struct quota_claim *claim = ud;
+    const char *value = instance_value(claim->after, limit->quota);
+    if (amount_of(limit->quota, value) == 0) {
+        return refuse_unlimited(sql, project, false, limit->quota, claim->name, value, err);
+    }
+    return STATUS_OK;
+}
+
+int quota_check_instance_limits(struct sql *sql, int64_t project, const char *name, const struct spec *expanded,
+                                struct error *err)
+{
+    const struct quota_claim claim = {.name = name, .after = expanded};
+    return each_limit(sql, project, check_instance_limit, &claim, NULL, err);
+}
+
+struct volume_claim {
+    const char *name, *before, *after;
+};
+
+static int check_volume(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err)
+{
+    const struct volume_claim *claim = ud;
+    if (limit->quota != QUOTA_DISK) {
+        return STATUS_OK;
+    }
+    const int64_t size = amount_of(QUOTA_DISK, claim->after);
+    if (size == 0) {
+        return refuse_unlimited(sql, project, true, QUOTA_DISK, claim->name, claim->after, err);
+    }
+    const int64_t growth = size - amount_of(QUOTA_DISK, claim->before);
+    return growth > 0 ? check_total(sql, project, limit, growth, err) : STATUS_OK;
+}
+
+int quota_check_volume(struct sql *sql, int64_t project, const char *name, bool is_new, const char *size_before,
+                       const char *size_after, struct error *err)
+{
+    if (!is_new && str_eq(size_before, size_after)) {
+        return STATUS_OK;
+    }
+    const struct volume_claim claim = {name, is_new ? NULL : size_before, size_after};
+    return each_limit(sql, project, check_volume, &claim, is_new ? "volume creation" : "volume update", err);
+}
+
+static int check_stored(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err)
+{
+    int64_t used = 0;
+    if (total_of(sql, project, limit->quota, REQUIRE_AMOUNT, &used, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return used > limit->amount ? exceeded(sql, project, limit->quota, limit->text, err) : STATUS_OK;
+}
+
+int quota_check(struct sql *sql, int64_t project, const char *change, struct error *err)
+{
+    return each_limit(sql, project, check_stored, NULL, change, err);
 }
 
 int quota_left(struct sql *sql, int64_t project, int64_t *bytes, struct error *err)
 {
-    int64_t used = 0;
+    int64_t used = 0, images = 0;
     int status = quota_limit(sql, project, QUOTA_DISK, bytes, err);
     if (status != STATUS_OK || *bytes == QUOTA_NONE) {
         return status;
     }
-    status = quota_used(sql, project, QUOTA_DISK, true, &used, err);
+    if (quota_used(sql, project, QUOTA_DISK, false, &used, err) != STATUS_OK ||
+        sql_get_int(sql, &images, err, "SELECT coalesce(sum(size), 0) FROM images WHERE project_id = ?1", "i",
+                    project) != STATUS_OK) {
+        return (int)err->code;
+    }
+    used = add_saturated(used, images);
     *bytes = used < *bytes ? *bytes - used : 0;
-    return status;
+    return STATUS_OK;
 }

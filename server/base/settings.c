@@ -78,22 +78,30 @@ bool devices_same(const struct device_set *a, const struct device_set *b)
     return same;
 }
 
-struct device_settings *devices_find(const struct device_set *devices, const char *name)
+/* The index of the first device whose name does not sort before `name`. */
+static size_t devices_at(const struct device_set *devices, const char *name)
 {
-    for (size_t i = 0; i < devices->count; i++) {
-        if (strcmp(devices->items[i].name, name) == 0) {
-            return &devices->items[i];
+    size_t low = 0, high = devices->count;
+    while (low < high) {
+        const size_t middle = (low + high) / 2;
+        if (strcmp(devices->items[middle].name, name) < 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
         }
     }
-    return NULL;
+    return low;
+}
+
+struct device_settings *devices_find(const struct device_set *devices, const char *name)
+{
+    const size_t at = devices_at(devices, name);
+    return at < devices->count && strcmp(devices->items[at].name, name) == 0 ? &devices->items[at] : NULL;
 }
 
 struct device_settings *devices_add(struct device_set *devices, const char *name, struct arena *arena)
 {
-    size_t at = 0;
-    while (at < devices->count && strcmp(devices->items[at].name, name) < 0) {
-        at++;
-    }
+    const size_t at = devices_at(devices, name);
     if (at < devices->count && strcmp(devices->items[at].name, name) == 0) {
         return &devices->items[at];
     }
@@ -125,11 +133,61 @@ void devices_remove(struct device_set *devices, const char *name)
     }
 }
 
+/* Merges from the end, so that each key moves once however many are inserted before it. */
+void settings_overlay(struct settings *to, const struct settings *from, struct arena *arena)
+{
+    size_t kept = to->count, count = to->count;
+    for (size_t i = 0; i < from->count; i++) {
+        if (settings_get(to, from->items[i].key) == NULL) {
+            to->items = arena_grow(arena, to->items, count++, sizeof *to->items);
+        }
+    }
+    to->count = count;
+    for (size_t i = from->count; i-- > 0;) {
+        const struct setting *item = &from->items[i];
+        while (kept > 0 && strcmp(to->items[kept - 1].key, item->key) > 0) {
+            to->items[--count] = to->items[--kept];
+        }
+        if (kept > 0 && strcmp(to->items[kept - 1].key, item->key) == 0) {
+            kept--;
+        }
+        to->items[--count] = (struct setting){arena_strdup(arena, item->key), arena_strdup(arena, item->value)};
+    }
+}
+
+bool spec_same(const struct spec *a, const struct spec *b)
+{
+    return settings_same(&a->config, &b->config) && devices_same(&a->devices, &b->devices);
+}
+
+struct settings settings_changed(const struct settings *before, const struct settings *after, struct arena *arena)
+{
+    struct settings changed = {0};
+    for (size_t i = 0; i < after->count; i++) {
+        if (!str_eq(settings_get(before, after->items[i].key), after->items[i].value)) {
+            changed.items = arena_grow(arena, changed.items, changed.count, sizeof *changed.items);
+            changed.items[changed.count++] = after->items[i];
+        }
+    }
+    return changed;
+}
+
+struct device_set devices_changed(const struct device_set *before, const struct device_set *after, struct arena *arena)
+{
+    struct device_set changed = {0};
+    for (size_t i = 0; i < after->count; i++) {
+        const struct device_settings *old = devices_find(before, after->items[i].name);
+        if (old == NULL || !settings_same(&old->options, &after->items[i].options)) {
+            changed.items = arena_grow(arena, changed.items, changed.count, sizeof *changed.items);
+            changed.items[changed.count++] = after->items[i];
+        }
+    }
+    return changed;
+}
+
 void spec_overlay(struct spec *to, const struct spec *from, struct arena *arena)
 {
-    for (size_t i = 0; i < from->config.count; i++) {
-        settings_set(&to->config, from->config.items[i].key, from->config.items[i].value, arena);
-    }
+    settings_overlay(&to->config, &from->config, arena);
     for (size_t i = 0; i < from->devices.count; i++) {
         struct device_settings *device = devices_add(&to->devices, from->devices.items[i].name, arena);
         memset(&device->options, 0, sizeof device->options);
@@ -166,19 +224,74 @@ struct device_message { /* covey.v1.Device */
     struct text_entry **options;
 };
 
+struct map_position {
+    const char *key;
+    size_t index;
+};
+
+static int by_key_then_index(const void *a, const void *b)
+{
+    const struct map_position *x = a, *y = b;
+    const int order = strcmp(x->key, y->key);
+    return order != 0 ? order : (x->index > y->index) - (x->index < y->index);
+}
+
+/* The entries of a map in the order of their keys; of equal keys the last one stays last. Inserting in any other
+ * order moves the sorted array each time, which takes quadratic time. */
+static struct map_position *map_order(void *entries, size_t count, struct arena *arena)
+{
+    struct text_entry **map = entries; /* the key is at the same place in every kind of entry */
+    struct map_position *order = arena_alloc(arena, (count + 1) * sizeof *order);
+    for (size_t i = 0; i < count; i++) {
+        order[i] = (struct map_position){map[i]->key, i};
+    }
+    qsort(order, count, sizeof *order, by_key_then_index);
+    return order;
+}
+
+int settings_check_count(size_t keys, size_t devices, struct error *err)
+{
+    if (keys > SETTINGS_MAX) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Too many configuration keys (at most %d)", SETTINGS_MAX);
+    }
+    if (devices > DEVICES_MAX) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Too many devices (at most %d)", DEVICES_MAX);
+    }
+    return STATUS_OK;
+}
+
+int spec_check_maps(size_t key_count, void *device_entries, size_t device_count, struct error *err)
+{
+    struct device_entry **map = device_entries;
+    if (settings_check_count(key_count, device_count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < device_count; i++) {
+        if (map[i]->value != NULL && map[i]->value->n_options > DEVICE_OPTIONS_MAX) {
+            return error_set(err, STATUS_INVALID_ARGUMENT,
+                             "Invalid devices: Device validation failed for \"%.64s\": Too many options (at most %d)",
+                             map[i]->key, DEVICE_OPTIONS_MAX);
+        }
+    }
+    return STATUS_OK;
+}
+
 void settings_from_map(struct settings *settings, void *entries, size_t count, struct arena *arena)
 {
     struct text_entry **map = entries;
+    const struct map_position *order = map_order(entries, count, arena);
     for (size_t i = 0; i < count; i++) {
-        settings_set(settings, map[i]->key, map[i]->value, arena);
+        settings_set(settings, order[i].key, map[order[i].index]->value, arena);
     }
 }
 
 void changes_from_map(struct settings *changes, void *entries, size_t count, struct arena *arena)
 {
     struct text_entry **map = entries;
+    const struct map_position *order = map_order(entries, count, arena);
     for (size_t i = 0; i < count; i++) {
-        settings_put(changes, map[i]->key, map[i]->value != NULL ? map[i]->value : "", arena);
+        const char *value = map[order[i].index]->value;
+        settings_put(changes, order[i].key, value != NULL ? value : "", arena);
     }
 }
 
@@ -196,11 +309,13 @@ bool changes_apply(struct settings *settings, const struct settings *changes, st
 void devices_from_map(struct device_set *devices, void *entries, size_t count, struct arena *arena)
 {
     struct device_entry **map = entries;
+    const struct map_position *order = map_order(entries, count, arena);
     for (size_t i = 0; i < count; i++) {
-        struct device_settings *device = devices_add(devices, map[i]->key, arena);
+        const struct device_message *given = map[order[i].index]->value;
+        struct device_settings *device = devices_add(devices, order[i].key, arena);
         memset(&device->options, 0, sizeof device->options);
-        if (map[i]->value != NULL) {
-            settings_from_map(&device->options, map[i]->value->options, map[i]->value->n_options, arena);
+        if (given != NULL) {
+            settings_from_map(&device->options, given->options, given->n_options, arena);
         }
     }
 }

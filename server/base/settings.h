@@ -39,6 +39,15 @@ const struct device_settings *root_device(const struct device_set *devices); /* 
 void devices_remove(struct device_set *devices, const char *name);
 /* `from` on top of `to`: config key by key, devices whole (profile order, spec/api.md 7.1). */
 void spec_overlay(struct spec *to, const struct spec *from, struct arena *arena);
+bool spec_same(const struct spec *a, const struct spec *b);
+void settings_overlay(struct settings *to, const struct settings *from, struct arena *arena);
+/* The keys or devices of `after` that are new or differ from `before`. The result borrows their text. */
+struct settings settings_changed(const struct settings *before, const struct settings *after, struct arena *arena);
+struct device_set devices_changed(const struct device_set *before, const struct device_set *after, struct arena *arena);
+/* INVALID_ARGUMENT for more than SETTINGS_MAX keys or DEVICES_MAX devices. */
+int settings_check_count(size_t keys, size_t devices, struct error *err);
+/* The same for the maps of a message, and for the options of each device, without reading keys or values. */
+int spec_check_maps(size_t key_count, void *device_entries, size_t device_count, struct error *err);
 /* Removes devices of type none. */
 void spec_finish_expansion(struct spec *spec);
 
@@ -63,5 +72,9 @@ int config_check(const struct settings *config, bool profile, struct error *err)
 int device_set_check(const struct device_set *devices, bool need_root, struct error *err);
 /* Refuses devices that are not built yet, and those that cannot work. Those of `before` (NULL: none) stay as they are: older versions stored them. */
 int device_set_supported(const struct device_set *before, const struct device_set *devices, struct error *err);
+/* Refuses only devices that this version does not implement. */
+int device_set_implemented(const struct device_set *devices, struct error *err);
+/* Rules that released versions did not apply to the whole of a configuration. What `before` violates too is accepted. */
+int config_check_new(const struct settings *before, const struct settings *config, struct error *err);
 
 #endif

@@ -44,8 +44,14 @@ static int write_homecoming(struct sql *sql, void *ud, struct buf *result, struc
     const struct placement_query *query = &in->relocation.query;
     const char *operation = op_uuid(in->transfer->op);
     int status = relocation_decide(sql, &in->relocation, operation, err);
-    if (status != STATUS_OK || placement_check_rules(placement_member_of(query, query->target), &in->why) == STATUS_OK) {
+    if (status != STATUS_OK) {
         return status;
+    }
+    const struct placement_member *home = placement_member_of(query, query->target);
+    if (!home->project_may) {
+        error_set(&in->why, STATUS_PERMISSION_DENIED, "Project isn't allowed to use this cluster member: \"%s\"", home->name);
+    } else if (placement_check_rules(home, &in->why) == STATUS_OK) {
+        return STATUS_OK;
     }
     return placement_forget(sql, in->relocation.instance->id, operation, err);
 }

@@ -289,16 +289,63 @@ static int read_users(struct sql *sql, void *ud, struct error *err)
     return instances_load(sql, &users->filter, true, users->arena, &users->list, &users->count, err);
 }
 
-int apply_profile(int64_t profile, const struct spec *now, const struct spec *next, struct error *err)
+static const char *root_size(const struct spec *spec)
+{
+    const struct device_settings *root = root_device(&spec->devices);
+    return root != NULL ? settings_get(&root->options, "size") : NULL;
+}
+
+struct resized {
+    struct users before, after; /* in the same order */
+};
+
+static int read_resized(struct sql *sql, void *ud, struct error *err)
+{
+    struct resized *users = ud;
+    return read_users(sql, &users->before, err) == STATUS_OK ? read_users(sql, &users->after, err) : (int)err->code;
+}
+
+static int hold_resized(int64_t profile, const struct spec *next, struct held_instances *held, struct arena *arena,
+                        struct error *err)
+{
+    struct resized users = {.before = {.filter = {.profile = profile}, .arena = arena},
+                            .after = {.filter = {.profile = profile, .profile_as = next}, .arena = arena}};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_resized, &users, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    held->ids = xcalloc(users.after.count + 1, sizeof *held->ids);
+    for (size_t i = 0; i < users.after.count; i++) {
+        const struct instance *instance = &users.after.list[i];
+        if (str_eq(root_size(&users.before.list[i].expanded), root_size(&instance->expanded))) {
+            continue;
+        }
+        if (instance_enter(instance->id, "update", false, err) != STATUS_OK) {
+            return error_prefix(err, "Instance \"%s\" uses this profile", instance->name);
+        }
+        held->ids[held->count++] = instance->id;
+    }
+    return STATUS_OK;
+}
+
+void apply_release(struct held_instances *held)
+{
+    for (size_t i = 0; i < held->count; i++) {
+        instance_leave(held->ids[i]);
+    }
+    free(held->ids);
+    *held = (struct held_instances){0};
+}
+
+int apply_profile(int64_t profile, const struct spec *now, const struct spec *next, struct held_instances *held,
+                  struct error *err)
 {
     struct round round = {.known = &now->devices};
     arena_init(&round.arena);
     struct users users = {.filter = {.profile = profile, .profile_as = next}, .arena = &round.arena};
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_users, &users, NULL, err);
-    for (size_t i = 0; i < users.count && status == STATUS_OK; i++) {
-        if (device_set_check(&users.list[i].expanded.devices, true, err) != STATUS_OK) {
-            status = error_prefix(err, "Instance \"%s\" uses this profile", users.list[i].name);
-        }
+    int status =
+        devices_same(&now->devices, &next->devices) ? STATUS_OK : hold_resized(profile, next, held, &round.arena, err);
+    if (status == STATUS_OK) {
+        status = daemon_read(the_daemon, DB_LINEARIZABLE, read_users, &users, NULL, err);
     }
     if (status == STATUS_OK && (status = group(&round, users.list, users.count, err)) == STATUS_OK) {
         members_each(round.count, ask_member, &round);
@@ -339,6 +386,20 @@ static bool sweep_due(unsigned now, uint64_t term)
     return term != 0 && due;
 }
 
+/* An instance that is starting may have read its limits before they changed, and is not yet among the running ones. */
+static bool any_starting(const struct users *users)
+{
+    static const char *const actions[] = {"start", "restart", "restore"};
+    for (size_t i = 0; i < users->count; i++) {
+        for (size_t k = 0; k < sizeof actions / sizeof *actions; k++) {
+            if (busy_with(BUSY_INSTANCE, users->list[i].id, actions[k])) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 void apply_sweep(void)
 {
     unsigned now = atomic_load(&changes);
@@ -350,8 +411,11 @@ void apply_sweep(void)
     struct round round = {.running_only = true};
     arena_init(&round.arena);
     struct users users = {.arena = &round.arena};
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_users, &users, NULL, &err) == STATUS_OK &&
-        group(&round, users.list, users.count, &err) == STATUS_OK) {
+    const bool read = daemon_read(the_daemon, DB_LINEARIZABLE, read_users, &users, NULL, &err) == STATUS_OK;
+    if (read && any_starting(&users)) {
+        apply_later();
+    }
+    if (read && group(&round, users.list, users.count, &err) == STATUS_OK) {
         members_each(round.count, ask_member, &round);
         last.changes = now;
         last.term = term;

@@ -1,6 +1,7 @@
 /* Requests for new instances. Everything that can be judged is judged in the transaction that inserts the operation and the row (phase 1), the choice of
  * the member too (create_plan.c): so concurrent requests see each other and spread. The rest is the operation's run (create_run.c). */
 #include "create.h"
+#include "admission.h"
 #include "backup_source.h"
 
 #include "migration.h"
@@ -27,7 +28,7 @@ static int read_preview(struct sql *sql, void *ud, struct error *err)
     struct preview *in = ud;
     struct creation *work = in->work;
     int status = creation_judge(sql, work, err);
-    if (status != STATUS_OK || (status = creation_check_name(sql, work, err)) != STATUS_OK) {
+    if (status != STATUS_OK) {
         return status;
     }
     in->profiles = arena_alloc(work->arena, (work->profile_count + 1) * sizeof *in->profiles);
@@ -120,6 +121,10 @@ static int pick_name(struct creation *work, struct error *err)
 
 static int check_request(const Covey__V1__CreateInstanceRequest *request, struct error *err)
 {
+    if (admission_check_size(request->n_config, request->devices, request->n_devices,
+                             request->profiles != NULL ? request->profiles->n_values : 0, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (!str_empty(request->type) && strcmp(request->type, "virtual-machine") == 0) {
         return error_set(err, STATUS_UNIMPLEMENTED, "not implemented: virtual machines");
     }
@@ -188,6 +193,7 @@ static int create_now(struct rpc_call *call, const ProtobufCMessage *message, Pr
     stored.name = work.name;
     stored.project = (char *)work.project;
     stored.source = &source;
+    stored.start = request->start;
     struct op_spec op = {.kind = &instance_create_kind,
                          .project = work.project,
                          .member = work.place.target,
@@ -221,12 +227,11 @@ int create_instance(struct rpc_call *call, const ProtobufCMessage *message, Prot
 int create_from_backup(struct rpc_call *call, const Covey__V1__CreateInstanceRequest *request,
                        const struct backup_source *from, Covey__V1__Operation **out, struct error *err)
 {
-    /* Where the file is was not the caller's choice: rules about targets do not count. */
     struct creation work = {.arena = rpc_arena(call),
                             .request = request,
                             .project = project_or_default(request->project),
                             .clustered = daemon_clustered(the_daemon),
-                            .admin = true,
+                            .admin = !rpc_caller(call)->restricted,
                             .backup = from,
                             .place.target = from->member};
     if (check_request(request, err) != STATUS_OK || pick_name(&work, err) != STATUS_OK) {

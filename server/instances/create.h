@@ -36,7 +36,6 @@ struct creation {
 void creation_note_members(struct creation *work);
 /* In a transaction: everything that can be judged before there is a row, the place included; place.member is 0 when nobody may take it. */
 int creation_judge(struct sql *sql, struct creation *work, struct error *err);
-int creation_check_name(struct sql *sql, const struct creation *work, struct error *err);
 /* For op_spec.prepare, `ud` is a struct creation: judges, and makes the row. */
 int creation_prepare(struct sql *sql, void *ud, const char *uuid, struct error *err);
 

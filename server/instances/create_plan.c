@@ -1,17 +1,14 @@
 /* What a new instance will be, and where: judged in the transaction that inserts the operation and its row. */
+#include "admission.h"
 #include "backup_source.h"
 #include "create.h"
 #include "guest_changes.h"
 #include "relocate.h"
-#include "restricted.h"
 #include "server/base/instance_types.h"
 #include "server/base/keys.h"
 #include "server/base/levels.h"
 #include "server/base/project.h"
-#include "server/base/quota.h"
 #include "server/cluster/cluster.h"
-#include "server/networks/devices.h"
-#include "server/volumes/devices.h"
 #include <string.h>
 
 void creation_note_members(struct creation *work)
@@ -41,7 +38,7 @@ static int check_target(const struct creation *work, const struct placement_memb
     }
     if (!target->project_may) {
         return error_set(err, STATUS_PERMISSION_DENIED, "Project isn't allowed to use this cluster member: \"%.128s\"",
-                         work->request->target);
+                         target->name);
     }
     return placement_check_rules(target, err);
 }
@@ -66,7 +63,8 @@ static int place(struct sql *sql, struct creation *work, struct error *err)
         return status;
     }
     if (query->group != NULL || query->target != 0) {
-        status = restriction_check_target(sql, &query->limits, query->group, work->admin, err);
+        /* The member that holds an uploaded backup was not the caller's choice. */
+        status = restriction_check_target(sql, &query->limits, query->group, work->admin || work->backup != NULL, err);
     }
     if (status == STATUS_OK && query->target != 0) {
         status = check_target(work, placement_member_of(query, query->target), err);
@@ -173,6 +171,42 @@ static const char *leave_behind(struct settings *config, struct arena *arena)
     return image != NULL ? image : "";
 }
 
+/* Whether the settings come from another instance, here or elsewhere, or from its backup. */
+static bool has_original(const struct creation *work)
+{
+    return source_is_copy(work->request->source) || source_is_migration(work->request->source) || work->backup != NULL;
+}
+
+static int admit(struct sql *sql, struct creation *work, struct error *err)
+{
+    struct instance next = {.project = work->project,
+                            .project_id = work->project_id,
+                            .name = work->name,
+                            .profile_ids = work->profile_ids,
+                            .profile_count = work->profile_count,
+                            .own = work->own};
+    struct admission admission = {.change = "instance creation",
+                                  .next = &next,
+                                  .admin = work->admin,
+                                  .drops_volatile = has_original(work),
+                                  .is_copy = has_original(work),
+                                  .from_backup = work->backup != NULL};
+    if (work->backup != NULL) {
+        admission.snapshots = work->backup->count;
+        admission.inherited = &next.expanded;
+    } else if (source_is_copy(work->request->source)) {
+        admission.snapshots = work->from.other_count;
+        admission.inherited =
+            work->from.instance->project_id == work->project_id ? &work->from.instance->expanded : NULL;
+    }
+    if (admission_check(sql, &admission, work->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    work->own = next.own;
+    work->expanded = next.expanded;
+    return STATUS_OK;
+}
+
 static int compose(struct sql *sql, struct creation *work, struct error *err)
 {
     const Covey__V1__CreateInstanceRequest *request = work->request;
@@ -202,37 +236,20 @@ static int compose(struct sql *sql, struct creation *work, struct error *err)
         return status;
     }
     settings_from_map(&work->own.config, request->config, request->n_config, arena);
-    settings_set(&work->own.config, QUOTA_LEFT, NULL, arena);
     devices_from_map(&work->own.devices, request->devices, request->n_devices, arena);
-    static const struct settings nothing;
-    if (!copy && !source_is_migration(request->source) && work->backup == NULL &&
-        restricted_check_volatile(sql, work->project, work->name, &nothing, &work->own.config, err) != STATUS_OK) {
-        return err->code;
-    }
     if (source_is_migration(request->source)) {
         base_image = leave_behind(&work->own.config, arena);
     }
-    status = config_check(&work->own.config, false, err);
-    status = status == STATUS_OK ? device_set_check(&work->own.devices, false, err) : status;
-    status = status == STATUS_OK
-                 ? instance_expand(sql, work->profile_ids, work->profile_count, &work->own, &work->expanded, arena, err)
-                 : status;
-    if (status == STATUS_OK && work->backup != NULL) {
+    if (work->backup != NULL) {
+        if (instance_expand(sql, work->profile_ids, work->profile_count, &work->own, &work->expanded, arena, err) !=
+            STATUS_OK) {
+            return (int)err->code;
+        }
         backup_source_root(work->backup, &work->own, &work->expanded, arena);
     }
-    if (status == STATUS_OK && (status = device_set_check(&work->expanded.devices, true, err)) != STATUS_OK &&
-        err->cause == CAUSE_NO_ROOT_DISK) {
-        return instance_no_root(err);
-    }
-    status = status == STATUS_OK ? device_set_supported(NULL, &work->expanded.devices, err) : status;
-    status = status == STATUS_OK ? networks_check_devices(sql, NULL, &work->expanded.devices, 0, err) : status;
-    status =
-        status == STATUS_OK ? volumes_check_devices(sql, work->project_id, 0, &work->expanded.devices, err) : status;
-    status = status == STATUS_OK ? restricted_check(sql, work->project, "container", work->name, &work->expanded, err)
-                                 : status;
-    status = status == STATUS_OK ? instance_find_pool(sql, &work->expanded.devices, &work->pool_id, err) : status;
-    if (status != STATUS_OK) {
-        return status;
+    if (admit(sql, work, err) != STATUS_OK ||
+        instance_find_pool(sql, &work->expanded.devices, &work->pool_id, err) != STATUS_OK) {
+        return (int)err->code;
     }
     settings_set(&work->own.config, "volatile.uuid", NULL, arena);
     guest_renew_id(&work->own.config, arena);
@@ -260,9 +277,6 @@ static int insert(struct sql *sql, struct creation *work, const char *uuid, stru
                  "iisiiisis", (int64_t)member->id, work->project_id, work->name, architecture,
                  (int64_t)work->request->ephemeral, work->backup != NULL ? work->backup->created_ns : time_unix_ns(),
                  work->request->description, work->pool_id, uuid);
-    if (status == STATUS_ALREADY_EXISTS) {
-        return error_set(err, STATUS_ALREADY_EXISTS, "Instance \"%s\" already exists", work->name);
-    }
     int64_t id = status == STATUS_OK ? sql_last_id(sql) : 0;
     for (size_t i = 0; i < work->profile_count && status == STATUS_OK; i++) {
         status = sql_exec(sql, err,
@@ -284,23 +298,7 @@ static int insert(struct sql *sql, struct creation *work, const char *uuid, stru
                                : status;
 }
 
-/* Everything that can be judged before there is a row, the place included. */
-int creation_judge(struct sql *sql, struct creation *work, struct error *err)
-{
-    int status = project_id(sql, work->project, &work->project_id, err);
-    if (status != STATUS_OK || (status = resolve(sql, work, err)) != STATUS_OK ||
-        (status = compose(sql, work, err)) != STATUS_OK || (status = place(sql, work, err)) != STATUS_OK) {
-        return status;
-    }
-    /* What is made of an instance has the devices that this was allowed. */
-    const bool made =
-        source_is_copy(work->request->source) || source_is_migration(work->request->source) || work->backup != NULL;
-    const struct instance who = {.project_id = work->project_id, .name = work->name, .member = work->place.member};
-    return made || who.member == 0 ? STATUS_OK
-                                   : instance_check_nics(sql, &who, NULL, &work->expanded.devices, work->arena, err);
-}
-
-int creation_check_name(struct sql *sql, const struct creation *work, struct error *err)
+static int check_name(struct sql *sql, const struct creation *work, struct error *err)
 {
     int64_t taken = 0;
     int status = sql_get_int(sql, &taken, err, "SELECT count(*) FROM instances WHERE project_id = ?1 AND name = ?2",
@@ -308,6 +306,27 @@ int creation_check_name(struct sql *sql, const struct creation *work, struct err
     return status == STATUS_OK && taken > 0
                ? error_set(err, STATUS_ALREADY_EXISTS, "Instance \"%s\" already exists", work->name)
                : status;
+}
+
+/* Everything that can be judged before there is a row, the place included. */
+int creation_judge(struct sql *sql, struct creation *work, struct error *err)
+{
+    if (project_id(sql, work->project, &work->project_id, err) != STATUS_OK || resolve(sql, work, err) != STATUS_OK ||
+        check_name(sql, work, err) != STATUS_OK || compose(sql, work, err) != STATUS_OK ||
+        place(sql, work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (has_original(work) || work->place.member == 0) {
+        return STATUS_OK;
+    }
+    /* Admission did not know the member, and so not the instances beside which this one will be. */
+    const struct instance who = {.project = work->project,
+                                 .project_id = work->project_id,
+                                 .name = work->name,
+                                 .member = work->place.member,
+                                 .own = work->own,
+                                 .expanded = work->expanded};
+    return instance_check_nics(sql, &who, NULL, &work->expanded.devices, work->arena, err);
 }
 
 int creation_prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
@@ -323,14 +342,11 @@ int creation_prepare(struct sql *sql, void *ud, const char *uuid, struct error *
     }
     if (source_is_remote(work->request->source)) {
         work->op->member = work->place.member; /* it gets the image */
-        status = creation_check_name(sql, work, err);
-        return status == STATUS_OK ? sql_exec(sql, err, "UPDATE operations SET node_id = ?2 WHERE uuid = ?1", "si",
-                                              uuid, (int64_t)work->place.member)
-                                   : status;
+        return sql_exec(sql, err, "UPDATE operations SET node_id = ?2 WHERE uuid = ?1", "si", uuid,
+                        (int64_t)work->place.member);
     }
-    if (insert(sql, work, uuid, err) != STATUS_OK ||
-        quota_check(sql, work->project_id, "instance creation", err) != STATUS_OK) {
-        return err->code;
+    if (insert(sql, work, uuid, err) != STATUS_OK) {
+        return (int)err->code;
     }
     work->op->member = work->place.member;
     return STATUS_OK;

@@ -1,5 +1,6 @@
 /* The run of an operation that creates an instance: it fetches the image, lets the member make the volume and sets phase 0; when a step fails, volume
  * and row go again. Each step may be repeated by a new leader. */
+#include "admission.h"
 #include "backup_source.h"
 #include "create.h"
 #include "migration.h"
@@ -161,6 +162,9 @@ static int bring_image(struct op *op, const Covey__V1__CreateInstanceRequest *re
 static int write_coming(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct created *in = ud;
+    if (admission_check_snapshots(sql, in->instance, in->coming.count, op_arena(in->op), err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return copies_give_up(sql, instance_uuid(in->instance), err) == STATUS_OK /* of runs before this one */
                ? incomings_note(sql, &in->coming, in->instance, op_uuid(in->op), err)
                : (int)err->code;
@@ -186,15 +190,10 @@ static int receive(struct created *in, const Covey__V1__InstanceSource *source, 
     return status;
 }
 
-static int create_run(struct op *op, struct error *err)
+static int create_stopped(struct op *op, const Covey__V1__CreateInstanceRequest *request, struct error *err)
 {
-    const Covey__V1__CreateInstanceRequest *request =
-        (const Covey__V1__CreateInstanceRequest *)op_request(op, &covey__v1__create_instance_request__descriptor, err);
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
-    if (request == NULL) {
-        return err->code;
-    }
     int status = source_is_remote(request->source) ? bring_image(op, request, err) : STATUS_OK;
     status = status == STATUS_OK ? instance_find(request->project, request->name, op_arena(op), &instance, &spec, err)
                                  : status;
@@ -255,6 +254,55 @@ static int create_run(struct op *op, struct error *err)
     }
     instance_leave(instance->id);
     return status;
+}
+
+/* With the instance held. */
+static int start_held(struct op *op, int64_t id, const Covey__V1__CreateInstanceRequest *request,
+                      struct instance **instance, struct error *err)
+{
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    if (instance_find(request->project, request->name, op_arena(op), instance, &spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if ((*instance)->id != id || (*instance)->phase != PHASE_CREATED) {
+        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+    }
+    if ((*instance)->member_state == MEMBER_EVACUATED) {
+        return error_set(err, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
+    }
+    spec->operation = (char *)op_uuid(op);
+    if (instance_start(op, *instance, spec, op_arena(op), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    instance_event("instance-started", *instance, op_requestor(op), NULL);
+    return STATUS_OK;
+}
+
+/* When this fails the instance stays, stopped. */
+static int start_created(struct op *op, const Covey__V1__CreateInstanceRequest *request, struct error *err)
+{
+    struct instance *instance = NULL;
+    if (instance_find(request->project, request->name, op_arena(op), &instance, NULL, err) != STATUS_OK ||
+        instance_enter(instance->id, "start", false, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int64_t id = instance->id;
+    const int status = start_held(op, id, request, &instance, err);
+    instance_leave(id);
+    if (status == STATUS_OK) {
+        snapshots_at_start(instance, op_uuid(op));
+    }
+    return status;
+}
+
+static int create_run(struct op *op, struct error *err)
+{
+    const Covey__V1__CreateInstanceRequest *request =
+        (const Covey__V1__CreateInstanceRequest *)op_request(op, &covey__v1__create_instance_request__descriptor, err);
+    if (request == NULL || create_stopped(op, request, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return request->start ? start_created(op, request, err) : STATUS_OK;
 }
 
 const struct op_kind instance_create_kind = {

@@ -1,12 +1,12 @@
-/* What an instance becomes when it moves. Only the member changes in most moves, and then nothing is judged anew but its
- * volumes: an instance that an older version made can be evacuated whatever today's rules are. */
+/* What an instance becomes when it moves. Only the member changes in most moves, and admission checks only what changes:
+ * an instance that an older version made can be evacuated whatever today's rules are. */
 #include "destination.h"
 
+#include "admission.h"
 #include "guest_changes.h"
 #include "server/base/project.h"
-#include "server/base/quota.h"
-#include "server/volumes/devices.h"
 #include "server/warnings/warnings.h"
+#include "snapshots.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -87,6 +87,20 @@ static int name_member(struct sql *sql, struct arena *arena, struct instance *th
     return status == STATUS_NOT_FOUND ? error_set(err, STATUS_NOT_FOUND, "Cluster member not found") : status;
 }
 
+static int apply_request(struct sql *sql, const struct instance *now, const Covey__Internal__V1__MoveRequest *more,
+                         struct arena *arena, struct instance *there, struct error *err)
+{
+    there->own = (struct spec){0};
+    spec_overlay(&there->own, &now->own, arena);
+    settings_from_map(&there->own.config, more->config, more->n_config, arena);
+    devices_from_map(&there->own.devices, more->devices, more->n_devices, arena);
+    if (choose_profiles(sql, now, more->profiles, arena, there, err) != STATUS_OK ||
+        expand(sql, there, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return choose_pool(sql, now, more, arena, there, err);
+}
+
 int destination_compose(struct sql *sql, const struct instance *now, const struct destination *to, struct arena *arena,
                         struct instance *there, struct error *err)
 {
@@ -106,22 +120,24 @@ int destination_compose(struct sql *sql, const struct instance *now, const struc
             return err->code;
         }
     }
-    if (there->project_id == now->project_id && to->more == NULL) {
-        return there->member == now->member
-                   ? STATUS_OK
-                   : volumes_check_devices(sql, now->project_id, there->member, &now->expanded.devices, err);
+    if ((there->project_id != now->project_id || to->more != NULL) &&
+        apply_request(sql, now, more, arena, there, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    there->own = (struct spec){0};
-    spec_overlay(&there->own, &now->own, arena);
-    settings_from_map(&there->own.config, more->config, more->n_config, arena);
-    devices_from_map(&there->own.devices, more->devices, more->n_devices, arena);
-    instance_keep_volatile(&now->own.config, &there->own.config, arena);
-    if (choose_profiles(sql, now, more->profiles, arena, there, err) != STATUS_OK ||
-        expand(sql, there, arena, err) != STATUS_OK || choose_pool(sql, now, more, arena, there, err) != STATUS_OK) {
-        return err->code;
+    int64_t snapshots = 0;
+    if (there->project_id != now->project_id && !more->instance_only &&
+        snapshots_ready(sql, ERROR_IGNORED) == STATUS_OK &&
+        sql_get_int(sql, &snapshots, err, "SELECT count(*) FROM instances_snapshots WHERE instance_id = ?1", "i",
+                    now->id) != STATUS_OK) {
+        return (int)err->code;
     }
-    struct spec checked = {0};
-    return instance_check_spec(sql, there, &there->own, there->profile_ids, there->profile_count, &checked, arena, err);
+    const struct admission admission = {.change = "instance move",
+                                        .now = now,
+                                        .next = there,
+                                        .drops_volatile = !to->asked,
+                                        .root_may_move = true,
+                                        .snapshots = (size_t)snapshots};
+    return admission_check(sql, &admission, arena, err);
 }
 
 int destination_store(struct sql *sql, const struct instance *now, const struct instance *there, struct arena *arena,
@@ -143,10 +159,6 @@ int destination_store(struct sql *sql, const struct instance *now, const struct 
             return err->code;
         }
     }
-    if (there->project_id != now->project_id &&
-        quota_check(sql, there->project_id, "instance move", err) != STATUS_OK) {
-        return err->code;
-    }
     if (warnings_follow(sql, instance_url(arena, "instances", now->project, now->name),
                         instance_url(arena, "instances", there->project, there->name), there->project_id,
                         err) != STATUS_OK) {
@@ -159,4 +171,23 @@ int destination_store(struct sql *sql, const struct instance *now, const struct 
     guest_renew_id(&renewed, arena);
     status = config_put(sql, now->id, GUEST_ID_KEY, settings_get(&renewed, GUEST_ID_KEY), err);
     return status == STATUS_OK ? instance_defer_template(sql, now->id, "rename", err) : status;
+}
+
+static int write_ran(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    buf_puts(result, *(const bool *)ud ? "1" : "0");
+    return STATUS_OK;
+}
+
+int instance_note_ran(struct op *op, const struct instance *instance, bool runs, bool *ran, struct error *err)
+{
+    const bool stopped_by_request = str_eq(settings_get(&instance->own.config, "volatile.last_state.power"), "STOPPED");
+    bool wanted = runs || (*ran && !stopped_by_request);
+    struct buf stored = {0};
+    const int status = op_write(op, "ran", write_ran, &wanted, &stored, err);
+    if (status == STATUS_OK) {
+        *ran = runs || (stored.len > 0 && stored.data[0] == '1');
+    }
+    buf_free(&stored);
+    return status;
 }

@@ -9,6 +9,7 @@ struct destination {
     uint64_t member; /* 0 = where it is */
     bool abandoned;  /* where it is now nothing runs, and its pool, which all members see, is closed to that member */
     bool restored;   /* it comes home with its member, and is marked as one that was away until it is started there */
+    bool asked;      /* the request has just arrived: protected volatile keys in it are refused, not dropped */
     const char *project, *name;                   /* NULL = as it is */
     const Covey__Internal__V1__MoveRequest *more; /* pool, configuration, devices, profiles; NULL = as they are */
 };
@@ -22,5 +23,10 @@ int destination_keep_pool(struct sql *sql, const struct instance *now, const cha
 /* Lets the instance become that. */
 int destination_store(struct sql *sql, const struct instance *now, const struct instance *there, struct arena *arena,
                       struct error *err);
+
+/* For a run that will stop the instance and start it again, once it holds the instance; not inside a transaction.
+ * *ran is whether it ran when the request came, and becomes whether it must run afterwards: a start or stop may have
+ * been ahead of this operation. The answer is stored for later runs, which may find the instance stopped by this one. */
+int instance_note_ran(struct op *op, const struct instance *instance, bool runs, bool *ran, struct error *err);
 
 #endif

@@ -175,12 +175,6 @@ char *instance_etag(const struct instance *instance, struct arena *arena);
 /* The identity and the ids of a container are not the user's to lose or change: programs that know no volatile keys send configurations without them. */
 /* A running instance gets the devices that are stored for it by now: all of them, or it keeps those that it has until its next start. May block. */
 int instance_follow_devices(const char *project, const char *name, struct arena *arena, struct error *err);
-/* Whether the instance may become `next` with these profiles; *expanded is what they make of it. Inside a transaction. */
-int instance_check_next(struct sql *sql, const struct instance *instance, const struct spec *next, const int64_t *profiles, size_t profile_count,
-                        struct spec *expanded, struct arena *arena, struct error *err);
-/* The same, wherever its root is to be. */
-int instance_check_spec(struct sql *sql, const struct instance *instance, const struct spec *next, const int64_t *profiles, size_t profile_count,
-                        struct spec *expanded, struct arena *arena, struct error *err);
 /* Whether its NICs can be in one network with each other, and with those of its member's other instances (nics.c). Those that it had `before` stay. Of `who`
  * project, name and member count. Inside a transaction. */
 int instance_check_nics(struct sql *sql, const struct instance *who, const struct device_set *before, const struct device_set *devices,

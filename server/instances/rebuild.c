@@ -1,5 +1,6 @@
 /* Rebuilding a stopped instance: it gets the root of an image, or an empty one, and keeps its name, settings and devices. The new root is a volume of its own;
  * one transaction lets the instance change over, so whoever dies leaves the former or the new one, whole. Handler and run on the leader. */
+#include "admission.h"
 #include "snapshots.h"
 #include "source.h"
 
@@ -36,23 +37,49 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
                     err);
 }
 
-static int store_image(struct sql *sql, const struct rebuild *in, struct error *err)
+/* The instance's own configuration with the image.* keys of the new image, admitted. */
+static int compose_config(struct sql *sql, const struct rebuild *in, struct instance **now, struct settings *config,
+                          struct error *err)
 {
-    const int64_t id = in->instance->id;
     struct image_record image = {0};
     Covey__V1__InstanceSource source = COVEY__V1__INSTANCE_SOURCE__INIT;
     source.fingerprint = (char *)in->image;
-    if (*in->image != '\0' && image_find(sql, in->instance->project_id, &source, in->arena, &image, err) != STATUS_OK) {
-        return err->code;
+    if (instance_load_id(sql, in->instance->id, in->arena, now, err) != STATUS_OK ||
+        (*in->image != '\0' && image_find(sql, (*now)->project_id, &source, in->arena, &image, err) != STATUS_OK)) {
+        return (int)err->code;
     }
-    int status =
-        sql_exec(sql, err, "DELETE FROM instances_config WHERE instance_id = ?1 AND key LIKE 'image.%'", "i", id);
-    for (size_t i = 0; i < image.properties.count && status == STATUS_OK; i++) {
+    struct instance next = **now;
+    next.own.config = (struct settings){0};
+    for (size_t i = 0; i < (*now)->own.config.count; i++) {
+        const struct setting *setting = &(*now)->own.config.items[i];
+        if (!str_prefix(setting->key, "image.")) {
+            settings_set(&next.own.config, setting->key, setting->value, in->arena);
+        }
+    }
+    for (size_t i = 0; i < image.properties.count; i++) {
         const struct setting *property = &image.properties.items[i];
         char *key = arena_printf(in->arena, "image.%s", property->key);
-        status = strlen(key) <= SETTING_KEY_MAX ? config_put(sql, id, key, property->value, err) : STATUS_OK;
+        if (strlen(key) <= SETTING_KEY_MAX) {
+            settings_set(&next.own.config, key, property->value, in->arena);
+        }
     }
-    return status == STATUS_OK ? config_put(sql, id, "volatile.base_image", in->image, err) : status;
+    settings_set(&next.own.config, "volatile.base_image", in->image, in->arena);
+    const struct admission admission = {.change = "instance rebuild", .now = *now, .next = &next};
+    if (admission_check(sql, &admission, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *config = next.own.config;
+    return STATUS_OK;
+}
+
+static int store_image(struct sql *sql, const struct rebuild *in, struct error *err)
+{
+    struct instance *now = NULL;
+    struct settings config = {0};
+    if (compose_config(sql, in, &now, &config, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return spec_replace(sql, "instance", now->id, &now->own, &(struct spec){config, now->own.devices}, err);
 }
 
 static int write_over(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -189,7 +216,9 @@ static int judge(struct sql *sql, void *ud, struct error *err)
         }
         in->image = arena_strdup(in->arena, image.fingerprint);
     }
-    return STATUS_OK;
+    struct instance *now = NULL;
+    struct settings config = {0};
+    return compose_config(sql, in, &now, &config, err);
 }
 
 int rebuild_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,

@@ -4,6 +4,7 @@
  * begins anew. Thread: an operation's. */
 #include "refresh.h"
 
+#include "admission.h"
 #include "copy_source.h"
 #include "incoming.h"
 #include "migration.h"
@@ -83,6 +84,9 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
 {
     struct refresh *in = ud;
     const char *operation = op_uuid(in->op);
+    if (admission_check_snapshots(sql, in->now, in->coming.count, op_arena(in->op), err) != STATUS_OK) {
+        return (int)err->code;
+    }
     /* The trigger stands before files travel: whoever pushed them reads the configuration when all have arrived, and stores
      * his own on condition that nobody has changed it since. */
     if (instance_defer_template(sql, in->now->id, "copy", err) != STATUS_OK ||

@@ -2,10 +2,13 @@
  * database: volumes and logs on hosts go by ids, and what a host keeps by name is for one run of the instance. So a
  * rename is one transaction, after the member has given up the former name. Thread: any; may block. */
 #include "covey/internal/v1/replica.pb-c.h"
+#include "admission.h"
+#include "apply.h"
 #include "destination.h"
 #include "migration.h"
 #include "relocate.h"
 #include "rules.h"
+#include "snapshots.h"
 #include "server/base/project.h"
 #include "server/cluster/members.h"
 #include "server/pools/rules.h"
@@ -112,6 +115,7 @@ struct run {
     InstanceSpec *spec;
     struct instance there; /* as it will be */
     bool abandoned;        /* its member is offline */
+    struct settings decided; /* by its host, for the new configuration */
 };
 
 /* By its id: an earlier run may have renamed it. */
@@ -174,22 +178,41 @@ static int write_there(struct sql *sql, void *ud, struct buf *result, struct err
     if (check_name(sql, run->change, err) != STATUS_OK || read_there(sql, run, err) != STATUS_OK) {
         return err->code;
     }
+    changes_apply(&run->there.own.config, &run->decided, op_arena(run->op));
+    if (run->change->more != NULL && run->change->more->instance_only &&
+        snapshots_drop(sql, &(struct snapshot_filter){.instance = run->instance->id}, NULL, err) != STATUS_OK) {
+        return err->code;
+    }
     return destination_store(sql, run->instance, &run->there, op_arena(run->op), err);
+}
+
+/* Whether it has the configuration, devices and profiles that the request asks for. After read_there. */
+static bool has_settings(const struct run *run)
+{
+    const struct instance *now = run->instance, *there = &run->there;
+    return spec_same(&now->own, &there->own) && now->profile_count == there->profile_count &&
+           (now->profile_count == 0 || memcmp(now->profile_ids, there->profile_ids, now->profile_count * sizeof *now->profile_ids) == 0);
 }
 
 /* Everything but member and pool: name, project, configuration. */
 static int change_in_place(struct run *run, struct error *err)
 {
     ProtobufCMessage *answer = NULL;
-    const MoveRequest *more = run->change->more;
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_there, run, NULL, err) != STATUS_OK) {
         return err->code;
     }
     const char *former = run->instance->name;
     const bool renamed = strcmp(former, run->there.name) != 0;
     const bool leaves = renamed || run->instance->project_id != run->there.project_id;
-    if (!leaves && (more == NULL || (more->n_config == 0 && more->n_devices == 0 && more->profiles == NULL))) {
+    if (!leaves && has_settings(run)) {
         return STATUS_OK;
+    }
+    if (apply_needed(&run->instance->expanded, &run->there.expanded)) {
+        struct instance asked = *run->instance;
+        asked.project_id = run->there.project_id; /* whose volumes its devices name */
+        if (apply_instance(&asked, &run->there.expanded, &run->decided, op_arena(run->op), err) != STATUS_OK) {
+            return err->code;
+        }
     }
     if (leaves && agent_call(the_daemon, run->instance->member, "ForgetInstance", &run->spec->base, &answer,
                              op_arena(run->op), 0, err) != STATUS_OK) {
@@ -201,6 +224,7 @@ static int change_in_place(struct run *run, struct error *err)
     }
     crash_point("rename:written");
     instance_names_follow(run->change->id);
+    copies_remove_later(instance_uuid(run->instance)); /* snapshots that were left out */
     if (renamed) {
         instance_event_renamed(&run->there, former, op_requestor(run->op));
     } else {
@@ -323,8 +347,16 @@ static int move_held(struct run *run, struct error *err)
         return move_abandoned(run, err);
     }
     const bool runs = code_alive(instance_live_status(run->instance, run->spec, op_arena(run->op)));
-    if (runs && run->change->ran && has_arrived(run)) {
-        return STATUS_OK; /* an earlier run did all */
+    if (runs && has_arrived(run)) {
+        if (daemon_read(the_daemon, DB_LINEARIZABLE, read_there, run, NULL, err) != STATUS_OK) {
+            return err->code;
+        }
+        if (has_settings(run)) {
+            return STATUS_OK; /* an earlier run did all */
+        }
+    }
+    if (!run->change->live && instance_note_ran(run->op, run->instance, runs, &run->change->ran, err) != STATUS_OK) {
+        return err->code;
     }
     int status = runs ? stop(run, err) : STATUS_OK;
     if (runs && status != STATUS_OK && run->change->live) {
@@ -475,6 +507,7 @@ static int change_prepare(struct sql *sql, void *ud, const char *uuid, struct er
         struct destination to = destination_of(change);
         struct instance *now = NULL;
         to.member = 0; /* judged below */
+        to.asked = true;
         if (instance_load_id(sql, change->id, change->arena, &now, err) != STATUS_OK ||
             destination_compose(sql, now, &to, change->arena, &change->there, err) != STATUS_OK) {
             return err->code;
@@ -498,6 +531,10 @@ static bool has_more(const Covey__V1__RenameInstanceRequest *request)
 
 static int check_request(const Covey__V1__RenameInstanceRequest *request, struct error *err)
 {
+    if (admission_check_size(request->n_config, request->devices, request->n_devices,
+                             request->profiles != NULL ? request->profiles->n_values : 0, err) != STATUS_OK) {
+        return err->code;
+    }
     if (!request->migration && !str_empty(request->target)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "A target needs \"migration\": true");
     }

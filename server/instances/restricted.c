@@ -1,21 +1,19 @@
-/* What a project with restricted=true forbids to instances and profiles. Inside transactions on the leader. */
+/* What a project with restricted=true forbids to instances and profiles. Pure. */
 #include "restricted.h"
 
-#include "instance.h"
-#include "server/base/restrictions.h"
 #include "server/host/id_ranges.h"
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #define INTERCEPT "security.syscalls.intercept."
 
-struct subject {
-    const char *kind, *name, *project;
-    bool profile;
-    const struct restrictions *rules;
-};
+static const char *kind_of(const struct restricted_subject *subject)
+{
+    return subject->profile ? "profile" : "container";
+}
 
-static bool rule_is(const struct subject *subject, const char *key, const char *value)
+static bool rule_is(const struct restricted_subject *subject, const char *key, const char *value)
 {
     return strcmp(restriction_value(subject->rules, key), value) == 0;
 }
@@ -54,12 +52,12 @@ static bool is_low_level_of_machines(const char *key)
     return AMONG(keys, key);
 }
 
-static int forbid_setting(const struct subject *subject, const struct setting *setting, const char *why,
+static int forbid_setting(const struct restricted_subject *subject, const struct setting *setting, const char *why,
                           struct error *err)
 {
     return error_set(err, STATUS_PERMISSION_DENIED,
                      "Invalid value \"%.64s\" for config \"%s\" on %s \"%s\" of project \"%s\": %s", setting->value,
-                     setting->key, subject->kind, subject->name, subject->project, why);
+                     setting->key, kind_of(subject), subject->name, subject->project, why);
 }
 
 /* Whether a list like "1000, 2000-2999" has all ids of the range. */
@@ -77,7 +75,7 @@ static bool covers(const char *list, const struct id_range *range)
     return covered;
 }
 
-static int check_ids(const struct subject *subject, const char *lines, struct error *err)
+static int check_ids(const struct restricted_subject *subject, const char *lines, struct error *err)
 {
     struct id_ranges ranges = {0};
     int status = id_ranges_add_lines(&ranges, lines, err);
@@ -86,14 +84,14 @@ static int check_ids(const struct subject *subject, const char *lines, struct er
         if (!covers(restriction_value(subject->rules, key), &ranges.items[i])) {
             status = error_set(err, STATUS_PERMISSION_DENIED,
                                "Use of low-level \"raw.idmap\" element %zu on %s \"%s\" of project \"%s\" is forbidden",
-                               i, subject->kind, subject->name, subject->project);
+                               i, kind_of(subject), subject->name, subject->project);
         }
     }
     id_ranges_free(&ranges);
     return status;
 }
 
-static int check_setting(const struct subject *subject, const struct setting *setting, struct error *err)
+static int check_setting(const struct restricted_subject *subject, const struct setting *setting, struct error *err)
 {
     const char *key = setting->key;
     const bool low_level = !rule_is(subject, "restricted.containers.lowlevel", "allow");
@@ -106,7 +104,7 @@ static int check_setting(const struct subject *subject, const struct setting *se
                                              !rule_is(subject, "restricted.virtual-machines.lowlevel", "allow"))) {
         return error_set(err, STATUS_PERMISSION_DENIED,
                          "Use of low-level config \"%s\" on %s \"%s\" of project \"%s\" is forbidden", key,
-                         subject->kind, subject->name, subject->project);
+                         kind_of(subject), subject->name, subject->project);
     }
     if (on && strcmp(key, "security.privileged") == 0 &&
         !rule_is(subject, "restricted.containers.privilege", "allow")) {
@@ -122,7 +120,7 @@ static int check_setting(const struct subject *subject, const struct setting *se
 }
 
 /* A container shares the ids of all others unless it says otherwise; a profile may leave it to others to say so. */
-static int check_isolation(const struct subject *subject, const struct settings *config, struct error *err)
+static int check_isolation(const struct restricted_subject *subject, const struct settings *config, struct error *err)
 {
     const char *value = settings_get(config, "security.idmap.isolated");
     const struct setting shown = {"security.idmap.isolated", value != NULL ? value : "false"};
@@ -136,7 +134,7 @@ static int check_isolation(const struct subject *subject, const struct settings 
 
 /* ---- devices ---- */
 
-static const char *forbidden_nic(const struct subject *subject, const struct settings *options)
+static const char *forbidden_nic(const struct restricted_subject *subject, const struct settings *options)
 {
     const char *network = settings_get(options, "network"), *parent = settings_get(options, "parent");
     if (rule_is(subject, "restricted.devices.nic", "block")) {
@@ -169,7 +167,7 @@ static bool is_below(const char *path, const char *list)
     return below && strstr(path, "/..") == NULL;
 }
 
-static const char *forbidden_disk(const struct subject *subject, const struct settings *options)
+static const char *forbidden_disk(const struct restricted_subject *subject, const struct settings *options)
 {
     const char *pool = settings_get(options, "pool"), *source = settings_get(options, "source"),
                *paths = restriction_value(subject->rules, "restricted.devices.disk.paths");
@@ -188,7 +186,7 @@ static const char *forbidden_disk(const struct subject *subject, const struct se
     return *paths == '\0' || (source != NULL && is_below(source, paths)) ? NULL : "Disk source path not allowed";
 }
 
-static const char *forbidden_device(const struct subject *subject, const struct settings *options)
+static const char *forbidden_device(const struct restricted_subject *subject, const struct settings *options)
 {
     static const struct {
         const char *type, *key, *why;
@@ -219,123 +217,123 @@ static const char *forbidden_device(const struct subject *subject, const struct 
 
 /* ---- both ---- */
 
-static int check_spec(const struct subject *subject, const struct spec *spec, struct error *err)
+static int forbid_device(const struct restricted_subject *subject, const char *name, const char *why, struct error *err)
 {
+    return error_set(err, STATUS_PERMISSION_DENIED, "Invalid device \"%s\" on %s \"%s\" of project \"%s\": %s", name,
+                     kind_of(subject), subject->name, subject->project, why);
+}
+
+int restricted_check(const struct restricted_subject *subject, const struct spec *before, const struct spec *spec,
+                     struct error *err)
+{
+    static const char isolated[] = "security.idmap.isolated";
+    if (!subject->rules->on) {
+        return STATUS_OK;
+    }
     for (size_t i = 0; i < spec->config.count; i++) {
-        if (check_setting(subject, &spec->config.items[i], err) != STATUS_OK) {
+        const struct setting *setting = &spec->config.items[i];
+        const bool stays = before != NULL && str_eq(settings_get(&before->config, setting->key), setting->value);
+        if (!stays && check_setting(subject, setting, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
     for (size_t i = 0; i < spec->devices.count; i++) {
-        const char *why = forbidden_device(subject, &spec->devices.items[i].options);
-        if (why != NULL) {
-            return error_set(err, STATUS_PERMISSION_DENIED, "Invalid device \"%s\" on %s \"%s\" of project \"%s\": %s",
-                             spec->devices.items[i].name, subject->kind, subject->name, subject->project, why);
+        const struct device_settings *device = &spec->devices.items[i];
+        const struct device_settings *old = before != NULL ? devices_find(&before->devices, device->name) : NULL;
+        const char *why = forbidden_device(subject, &device->options);
+        if (why != NULL && (old == NULL || !settings_same(&old->options, &device->options))) {
+            return forbid_device(subject, device->name, why, err);
         }
+    }
+    if (before != NULL && str_eq(settings_get(&before->config, isolated), settings_get(&spec->config, isolated))) {
+        return STATUS_OK;
     }
     return check_isolation(subject, &spec->config, err);
 }
 
-/* Whether the project, or for NULL any one, is restricted. */
-static int is_restricted(struct sql *sql, const char *project, bool *out, struct error *err)
+/* ---- rules that released versions did not have ---- */
+
+static const char routes_rule[] = "restricted.devices.nic.routes";
+static const char low_level_rule[] = "restricted.containers.lowlevel";
+
+static bool same_option(const struct device_settings *a, const struct device_settings *b, const char *key)
 {
-    *out = false;
-    struct sql_stmt *s = sql_query(sql,
-                                   "SELECT value FROM projects_config JOIN projects ON projects.id = project_id"
-                                   " WHERE key = 'restricted' AND (?1 IS NULL OR name = ?1)",
-                                   "s", project);
-    while (sql_next(s)) {
-        bool on = false;
-        *out = *out || (parse_bool(sql_text(s, 0), &on) == 0 && on);
-    }
-    return sql_done(s, err);
+    return str_eq(settings_get(&a->options, key), settings_get(&b->options, key));
 }
 
-int restricted_check(struct sql *sql, const char *project, const char *kind, const char *name, const struct spec *spec,
-                     struct error *err)
+/* A route on the host takes traffic from every other network there. */
+static bool adds_routes(const struct device_settings *old, const struct device_settings *device)
 {
-    struct restrictions rules;
-    struct arena arena;
-    int64_t id = 0;
-    arena_init(&arena);
-    int status = project_id(sql, project, &id, err);
-    status = status == STATUS_OK ? restrictions_load(sql, id, &rules, &arena, err) : status;
-    if (status == STATUS_OK && rules.on) {
-        const struct subject subject = {kind, name, project, strcmp(kind, "profile") == 0, &rules};
-        status = check_spec(&subject, spec, err);
+    static const char *const keys[] = {"ipv4.routes", "ipv6.routes", "ipv4.routes.external", "ipv6.routes.external"};
+    const bool same_network = old != NULL && same_option(old, device, "network") && same_option(old, device, "parent");
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        if (settings_get(&device->options, keys[i]) != NULL && !(same_network && same_option(old, device, keys[i]))) {
+            return true;
+        }
     }
-    arena_clear(&arena);
-    return status;
+    return false;
 }
 
-/* What says nothing of the host or the instance's identity. */
-static bool is_free(const char *key)
+int restricted_check_new(const struct restricted_subject *subject, const struct restrictions *former,
+                         const struct spec *accepted, const struct spec *spec, struct error *err)
+{
+    static const struct setting soft = {"limits.memory.enforce", "soft"};
+    const bool was_soft =
+        restriction_blocks(former, low_level_rule) && str_eq(settings_get(&accepted->config, soft.key), soft.value);
+    if (restriction_blocks(subject->rules, low_level_rule) && !was_soft &&
+        str_eq(settings_get(&spec->config, soft.key), soft.value)) {
+        return forbid_setting(subject, &soft, "Soft memory limits need restricted.containers.lowlevel=allow", err);
+    }
+    for (size_t i = 0; i < spec->devices.count && restriction_blocks(subject->rules, routes_rule); i++) {
+        const struct device_settings *device = &spec->devices.items[i];
+        const struct device_settings *old =
+            restriction_blocks(former, routes_rule) ? devices_find(&accepted->devices, device->name) : NULL;
+        if (adds_routes(old, device)) {
+            return forbid_device(subject, device->name, "Routes need restricted.devices.nic.routes=allow", err);
+        }
+    }
+    return STATUS_OK;
+}
+
+/* ---- volatile keys ---- */
+
+/* Keys that describe the host or the instance's identity. */
+static bool is_protected(const char *key)
 {
     static const char *const keys[] = {"volatile.apply_template", "volatile.base_image", "volatile.last_state.power"};
     const char *end = strrchr(key, '.');
-    return !str_prefix(key, "volatile.") || AMONG(keys, key) || strcmp(end, ".apply_quota") == 0 ||
-           strcmp(end, ".hwaddr") == 0;
+    return str_prefix(key, "volatile.") && !AMONG(keys, key) && strcmp(end, ".apply_quota") != 0 &&
+           strcmp(end, ".hwaddr") != 0;
 }
 
-int restricted_check_volatile(struct sql *sql, const char *project, const char *name, const struct settings *now,
+int restricted_check_volatile(const struct restricted_subject *subject, const struct settings *now,
                               const struct settings *next, struct error *err)
 {
-    size_t i = 0;
-    while (i < next->count &&
-           (is_free(next->items[i].key) || str_eq(settings_get(now, next->items[i].key), next->items[i].value))) {
-        i++;
+    for (size_t i = 0; i < next->count && restriction_blocks(subject->rules, low_level_rule); i++) {
+        const char *key = next->items[i].key, *stored = settings_get(now, key);
+        if (is_protected(key) && !str_eq(stored, next->items[i].value)) {
+            return error_set(err, STATUS_PERMISSION_DENIED,
+                             "%s \"%s\" on container \"%s\" in project \"%s\" is forbidden",
+                             stored != NULL ? "Changing" : "Setting", key, subject->name, subject->project);
+        }
     }
-    if (i == next->count) {
-        return STATUS_OK;
-    }
-    const char *key = next->items[i].key, *doing = settings_get(now, key) != NULL ? "Changing" : "Setting";
-    int64_t id = 0;
-    bool blocked = false;
-    if (project_id(sql, project, &id, err) != STATUS_OK ||
-        project_blocks(sql, id, "restricted.containers.lowlevel", &blocked, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return blocked
-               ? error_set(err, STATUS_PERMISSION_DENIED,
-                           "%s \"%s\" on container \"%s\" in project \"%s\" is forbidden", doing, key, name, project)
-               : STATUS_OK;
+    return STATUS_OK;
 }
 
-static int check_instances(struct sql *sql, const struct instance_filter *filter, struct arena *arena,
-                           struct error *err)
+void restricted_keep_volatile(const struct restrictions *rules, const struct settings *now, struct settings *next,
+                              struct arena *arena)
 {
-    struct instance *all = NULL;
-    size_t count = 0;
-    int status = instances_load(sql, filter, true, arena, &all, &count, err);
-    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        status = restricted_check(sql, all[i].project, "container", all[i].name, &all[i].expanded, err);
+    if (!restriction_blocks(rules, low_level_rule)) {
+        return;
     }
-    return status;
-}
-
-int restricted_check_users(struct sql *sql, int64_t profile, const struct spec *next, struct arena *arena,
-                           struct error *err)
-{
-    bool any;
-    int status = is_restricted(sql, NULL, &any, err);
-    if (status != STATUS_OK || !any) {
-        return status;
+    for (size_t i = next->count; i-- > 0;) {
+        if (is_protected(next->items[i].key)) {
+            settings_set(next, next->items[i].key, NULL, arena);
+        }
     }
-    return check_instances(sql, &(struct instance_filter){.profile = profile, .profile_as = next}, arena, err);
-}
-
-int restricted_check_project(struct sql *sql, const char *project, struct arena *arena, struct error *err)
-{
-    int status = check_instances(sql, &(struct instance_filter){.project = project}, arena, err);
-    struct sql_stmt *s = sql_query(sql,
-                                   "SELECT profiles.id, profiles.name FROM profiles JOIN projects ON projects.id = "
-                                   "project_id WHERE projects.name = ?1",
-                                   "s", project);
-    while (status == STATUS_OK && sql_next(s)) {
-        struct spec spec = {0};
-        status = spec_load(sql, "profile", sql_int(s, 0), &spec, arena, err);
-        status = status == STATUS_OK ? restricted_check(sql, project, "profile", sql_text(s, 1), &spec, err) : status;
+    for (size_t i = 0; i < now->count; i++) {
+        if (is_protected(now->items[i].key)) {
+            settings_set(next, now->items[i].key, now->items[i].value, arena);
+        }
     }
-    int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
-    return status == STATUS_OK ? done : status;
 }

@@ -1,19 +1,26 @@
-/* Rules of projects with restricted=true (restricted.c); PERMISSION_DENIED names what is forbidden. All inside transactions on the leader. */
+/* Rules of projects with restricted=true; PERMISSION_DENIED names what is forbidden. Pure; admission.h applies them. */
 #ifndef COVEY_SERVER_INSTANCES_RESTRICTED_H
 #define COVEY_SERVER_INSTANCES_RESTRICTED_H
 
-#include "server/base/settings.h"
+#include "server/base/restrictions.h"
 
-/* `kind` is "container" (with its expanded settings) or "profile". */
-int restricted_check(struct sql *sql, const char *project, const char *kind, const char *name, const struct spec *spec,
+struct restricted_subject {
+    const char *name, *project;
+    bool profile; /* else an instance, with its expanded settings */
+    const struct restrictions *rules;
+};
+
+/* Checks the keys and devices of `spec` that differ from `before` (NULL: all of them). */
+int restricted_check(const struct restricted_subject *subject, const struct spec *before, const struct spec *spec,
                      struct error *err);
-/* What a user says of volatile.* keys of an instance that has `now`: it is not theirs to change. */
-int restricted_check_volatile(struct sql *sql, const char *project, const char *name, const struct settings *now,
+/* Rules that released versions did not have. What `accepted` has in spite of the `former` rules may stay. */
+int restricted_check_new(const struct restricted_subject *subject, const struct restrictions *former,
+                         const struct spec *accepted, const struct spec *spec, struct error *err);
+/* Refuses protected volatile.* keys of `next` that differ from `now`. */
+int restricted_check_volatile(const struct restricted_subject *subject, const struct settings *now,
                               const struct settings *next, struct error *err);
-/* The instances, of any project, that use the profile, when it becomes `next`. */
-int restricted_check_users(struct sql *sql, int64_t profile, const struct spec *next, struct arena *arena,
-                           struct error *err);
-/* Everything in a project that has just become restricted. */
-int restricted_check_project(struct sql *sql, const char *project, struct arena *arena, struct error *err);
+/* Makes the protected volatile.* keys of `next` those of `now`. */
+void restricted_keep_volatile(const struct restrictions *rules, const struct settings *now, struct settings *next,
+                              struct arena *arena);
 
 #endif

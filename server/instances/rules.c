@@ -55,8 +55,8 @@ static int snapshot_keys_check(const struct settings *config, struct error *err)
 
 int config_check(const struct settings *config, bool profile, struct error *err)
 {
-    if (config->count > SETTINGS_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Too many configuration keys (at most %d)", SETTINGS_MAX);
+    if (settings_check_count(config->count, 0, err) != STATUS_OK) {
+        return (int)err->code;
     }
     for (size_t i = 0; i < config->count; i++) {
         const struct setting *setting = &config->items[i];
@@ -71,6 +71,33 @@ int config_check(const struct settings *config, bool profile, struct error *err)
         }
     }
     return snapshot_keys_check(config, err) == STATUS_OK ? syscalls_check(config, err) : (int)err->code;
+}
+
+/* Every later snapshot needs a number in its name: in place of "%d", or behind a hyphen at the end. */
+static int pattern_check_length(const char *pattern, struct error *err)
+{
+    char name[SNAPSHOT_NAME_BYTES_MAX + 1];
+    size_t index = 0;
+    if (snapshot_pattern(pattern, time_unix_ns(), name, &index, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int number_bytes = snprintf(NULL, 0, "%s%d", index == SIZE_MAX ? "-" : "", SNAPSHOTS_MAX);
+    if (strlen(name) + (size_t)number_bytes > SNAPSHOT_NAME_BYTES_MAX) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "snapshots.pattern: names would be longer than %d bytes with their number",
+                         SNAPSHOT_NAME_BYTES_MAX);
+    }
+    return STATUS_OK;
+}
+
+int config_check_new(const struct settings *before, const struct settings *config, struct error *err)
+{
+    const char *pattern = settings_get(config, "snapshots.pattern");
+    if (pattern != NULL && !str_eq(pattern, settings_get(before, "snapshots.pattern")) &&
+        pattern_check_length(pattern, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return syscalls_check(before, ERROR_IGNORED) == STATUS_OK ? syscalls_check(config, err) : STATUS_OK;
 }
 
 static struct device as_device(const struct device_settings *from)
@@ -90,13 +117,36 @@ static bool same_link(const struct device_settings *old, const struct device_set
     return same;
 }
 
+static bool stored_with_defect(const struct device_settings *old, const struct device_settings *now)
+{
+    if (!same_link(old, now)) {
+        return false;
+    }
+    const struct device stored = as_device(old);
+    return device_check_new(&stored, ERROR_IGNORED) != STATUS_OK;
+}
+
 int device_set_supported(const struct device_set *before, const struct device_set *devices, struct error *err)
 {
     for (size_t i = 0; i < devices->count; i++) {
         const struct device_settings *now = &devices->items[i], *old = before != NULL ? devices_find(before, now->name) : NULL;
         const struct device device = as_device(now);
-        if ((!same_link(old, now) && device_check_new(&device, err) != STATUS_OK) ||
-            ((old == NULL || !settings_same(&old->options, &now->options)) && device_supported(&device, err) != STATUS_OK)) {
+        if (old != NULL && settings_same(&old->options, &now->options)) {
+            continue;
+        }
+        if ((!stored_with_defect(old, now) && device_check_new(&device, err) != STATUS_OK) ||
+            device_supported(&device, err) != STATUS_OK) {
+            return error_prefix(err, "Invalid devices");
+        }
+    }
+    return STATUS_OK;
+}
+
+int device_set_implemented(const struct device_set *devices, struct error *err)
+{
+    for (size_t i = 0; i < devices->count; i++) {
+        const struct device device = as_device(&devices->items[i]);
+        if (device_supported(&device, err) != STATUS_OK) {
             return error_prefix(err, "Invalid devices");
         }
     }
@@ -105,8 +155,8 @@ int device_set_supported(const struct device_set *before, const struct device_se
 
 int device_set_check(const struct device_set *devices, bool need_root, struct error *err)
 {
-    if (devices->count > DEVICES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Too many devices (at most %d)", DEVICES_MAX);
+    if (settings_check_count(0, devices->count, err) != STATUS_OK) {
+        return (int)err->code;
     }
     struct device list[DEVICES_MAX];
     for (size_t i = 0; i < devices->count; i++) {

@@ -1,5 +1,6 @@
 /* Going back to a snapshot: root and configuration become what they were. A running instance is stopped for it and
  * started again. Every step may be repeated: the snapshot stays. */
+#include "admission.h"
 #include "destination.h"
 #include "snapshots.h"
 
@@ -13,7 +14,7 @@
 enum { ARG_INSTANCE, ARG_SNAPSHOT, ARG_RAN, ARG_COUNT };
 
 struct restored { /* what the instance becomes */
-    struct spec own, expanded;
+    struct spec own;
     int64_t profiles[INSTANCE_PROFILES_MAX];
     size_t profile_count;
 };
@@ -38,8 +39,8 @@ static int choose_profiles(struct sql *sql, const struct instance *now, const Co
 }
 
 /* Its identity stays; who owns the files is what it was when the snapshot was taken. What it was allowed then it must
- * be allowed now. */
-static int compose(struct sql *sql, const struct instance *now, const Covey__V1__InstanceSnapshot *was,
+ * be allowed now. Runs pass `admin`: the request was admitted for its caller, and the snapshot does not change. */
+static int compose(struct sql *sql, const struct instance *now, const Covey__V1__InstanceSnapshot *was, bool admin,
                    struct arena *arena, struct restored *out, struct error *err)
 {
     static const char owners[] = "volatile.last_state.idmap";
@@ -51,17 +52,28 @@ static int compose(struct sql *sql, const struct instance *now, const Covey__V1_
     settings_from_map(config, was->config, was->n_config, arena);
     devices_from_map(&out->own.devices, was->devices, was->n_devices, arena);
     const char *former = settings_get(config, owners);
-    instance_keep_volatile(&now->own.config, config, arena);
-    settings_set(config, owners, former, arena);
     settings_set(config, "volatile.last_state.power", "STOPPED", arena);
-    struct instance then = {.own = out->own, .profile_ids = out->profiles, .profile_count = out->profile_count};
+    struct instance then = *now;
+    then.own = out->own;
+    then.profile_ids = out->profiles;
+    then.profile_count = out->profile_count;
     const struct device_settings *root = root_device(&now->expanded.devices); /* it may have moved since */
     const char *pool = root != NULL ? settings_get(&root->options, "pool") : NULL;
     if (destination_keep_pool(sql, now, pool, &then, arena, err) != STATUS_OK) {
         return err->code;
     }
+    const struct admission admission = {.change = "snapshot restore",
+                                        .now = now,
+                                        .next = &then,
+                                        .admin = admin,
+                                        .drops_volatile = true,
+                                        .inherited = &then.expanded};
+    if (admission_check(sql, &admission, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     out->own = then.own;
-    return instance_check_next(sql, now, &out->own, out->profiles, out->profile_count, &out->expanded, arena, err);
+    settings_set(config, owners, former, arena);
+    return STATUS_OK;
 }
 
 struct restoring {
@@ -92,7 +104,8 @@ static int read_allowed(struct sql *sql, void *ud, struct error *err)
     struct restoring *in = ud;
     struct restored next;
     int status = read_restoring(sql, in, err);
-    return status == STATUS_OK ? compose(sql, in->instance, in->snapshot->was, op_arena(in->op), &next, err) : status;
+    return status == STATUS_OK ? compose(sql, in->instance, in->snapshot->was, true, op_arena(in->op), &next, err)
+                               : status;
 }
 
 static int write_restored(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -103,7 +116,7 @@ static int write_restored(struct sql *sql, void *ud, struct buf *result, struct 
     struct instance *now = NULL;
     struct restored next;
     if (instance_load_id(sql, in->instance_id, arena, &now, err) != STATUS_OK ||
-        compose(sql, now, was, arena, &next, err) != STATUS_OK ||
+        compose(sql, now, was, true, arena, &next, err) != STATUS_OK ||
         spec_store(sql, "instance", now->id, &next.own, arena, err) != STATUS_OK ||
         instance_store_profiles(sql, now, next.profiles, next.profile_count, err) != STATUS_OK ||
         volume_settings_restore(sql, now->id, in->snapshot_id, err) != STATUS_OK) {
@@ -115,7 +128,11 @@ static int write_restored(struct sql *sql, void *ud, struct buf *result, struct 
 
 static int stop(struct restoring *in, struct error *err)
 {
-    if (!code_alive(instance_live_status(in->instance, in->spec, op_arena(in->op)))) {
+    const bool runs = code_alive(instance_live_status(in->instance, in->spec, op_arena(in->op)));
+    if (instance_note_ran(in->op, in->instance, runs, &in->ran, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!runs) {
         return STATUS_OK;
     }
     int status = instance_shut_down(in->instance->member, in->spec, instance_shutdown_s(&in->instance->expanded.config),
@@ -212,6 +229,7 @@ static const struct op_kind restore_kind = {
 struct lookup {
     struct arena *arena;
     const char *project, *instance, *snapshot;
+    bool admin;
     struct instance *found;
     Covey__Internal__V1__InstanceSpec *spec;
     struct snapshot *found_snapshot;
@@ -226,7 +244,7 @@ static int look(struct sql *sql, void *ud, struct error *err)
         snapshot_load(sql, in->found->id, in->snapshot, in->arena, &in->found_snapshot, err) != STATUS_OK) {
         return err->code;
     }
-    return compose(sql, in->found, in->found_snapshot->was, in->arena, &next, err);
+    return compose(sql, in->found, in->found_snapshot->was, in->admin, in->arena, &next, err);
 }
 
 int instance_restore(struct rpc_call *call, const Covey__V1__UpdateInstanceRequest *request, Covey__V1__Operation **out,
@@ -235,6 +253,7 @@ int instance_restore(struct rpc_call *call, const Covey__V1__UpdateInstanceReque
     const char *slash = strrchr(request->restore, '/'); /* "c1/snap0" or "snap0" */
     struct lookup in = {
         .arena = rpc_arena(call), .project = project_or_default(request->project), .instance = request->name};
+    in.admin = !rpc_caller(call)->restricted;
     in.snapshot = slash != NULL ? slash + 1 : request->restore;
     if (request->stateful) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Snapshot \"%s\" does not hold the state of programs",

@@ -1,8 +1,8 @@
 /* Changing configuration, devices, profiles and description. The whole change is one transaction: for a full update (PUT) the one that inserts its
  * operation, so that refusals come at once; for a merge (PATCH) a plain one. Before it, the instance's host judges the change, puts limits in force and
  * gives a running instance its devices (apply.h), all or nothing; the rest is read by the next start. */
+#include "admission.h"
 #include "apply.h"
-#include "restricted.h"
 #include "server/base/change.h"
 #include "server/base/project.h"
 #include "server/base/quota.h"
@@ -13,15 +13,14 @@
 #include "server/base/mask.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
-#include "server/networks/devices.h"
-#include "server/volumes/devices.h"
+#include <stdatomic.h>
 #include <string.h>
 
 struct work {
     struct arena *arena;
     const Covey__V1__UpdateInstanceRequest *request;
     const char *project;
-    bool running;
+    bool admin, running;
     struct settings decided;           /* by its host */
     bool followed;                     /* it has the new devices already */
     const struct spec *before, *after; /* expanded, of a change that was made */
@@ -38,41 +37,6 @@ void instance_keep_volatile(const struct settings *old, struct settings *next, s
         }
     }
     settings_set(next, QUOTA_LEFT, settings_get(old, QUOTA_LEFT), arena);
-}
-
-static int check_root(const struct spec *old, const struct spec *next, struct error *err)
-{
-    const struct device_settings *before = root_device(&old->devices), *after = root_device(&next->devices);
-    const char *from = before != NULL ? settings_get(&before->options, "pool") : NULL,
-               *to = after != NULL ? settings_get(&after->options, "pool") : NULL;
-    return str_eq(from, to) ? STATUS_OK
-                            : error_set(err, STATUS_INVALID_ARGUMENT,
-                                        "Cannot update root disk device pool name to \"%.128s\"", to != NULL ? to : "");
-}
-
-int instance_check_spec(struct sql *sql, const struct instance *instance, const struct spec *next,
-                        const int64_t *profiles, size_t profile_count, struct spec *expanded, struct arena *arena,
-                        struct error *err)
-{
-    if (config_check(&next->config, false, err) != STATUS_OK ||
-        device_set_check(&next->devices, false, err) != STATUS_OK ||
-        instance_expand(sql, profiles, profile_count, next, expanded, arena, err) != STATUS_OK ||
-        device_set_check(&expanded->devices, true, err) != STATUS_OK ||
-        device_set_supported(&instance->expanded.devices, &expanded->devices, err) != STATUS_OK ||
-        networks_check_devices(sql, &instance->expanded.devices, &expanded->devices, instance->id, err) != STATUS_OK ||
-        volumes_check_devices(sql, instance->project_id, instance->member, &expanded->devices, err) != STATUS_OK ||
-        restricted_check(sql, instance->project, "container", instance->name, expanded, err) != STATUS_OK) {
-        return err->code;
-    }
-    return STATUS_OK;
-}
-
-int instance_check_next(struct sql *sql, const struct instance *instance, const struct spec *next,
-                        const int64_t *profiles, size_t profile_count, struct spec *expanded, struct arena *arena,
-                        struct error *err)
-{
-    int status = instance_check_spec(sql, instance, next, profiles, profile_count, expanded, arena, err);
-    return status == STATUS_OK ? check_root(&instance->expanded, expanded, err) : status;
 }
 
 /* Everything of a running instance changes at once or with its next start, but its root disk: of that only the size. */
@@ -172,17 +136,19 @@ static int make_plan(struct sql *sql, const struct work *work, struct plan *plan
     }
     settings_from_map(&next->config, request->config, request->n_config, arena);
     devices_from_map(&next->devices, request->devices, request->n_devices, arena);
-    if (restricted_check_volatile(sql, instance->project, instance->name, &instance->own.config, &next->config, err) !=
-        STATUS_OK) {
+    if (plan_profiles(sql, work, plan, err) != STATUS_OK) {
         return err->code;
     }
-    instance_keep_volatile(&instance->own.config, &next->config, arena);
-    if (plan_profiles(sql, work, plan, err) != STATUS_OK ||
-        instance_check_next(sql, instance, next, plan->profiles, plan->profile_count, expanded, arena, err) !=
-            STATUS_OK ||
-        instance_check_nics(sql, instance, &instance->expanded.devices, &expanded->devices, arena, err) != STATUS_OK) {
+    struct instance changed = *instance;
+    changed.own = *next;
+    changed.profile_ids = plan->profiles;
+    changed.profile_count = plan->profile_count;
+    const struct admission admission = {.change = "instance update", .now = instance, .next = &changed, .admin = work->admin};
+    if (admission_check(sql, &admission, arena, err) != STATUS_OK) {
         return err->code;
     }
+    *next = changed.own;
+    *expanded = changed.expanded;
     return work->running ? check_live(&instance->expanded, expanded, arena, err) : STATUS_OK;
 }
 
@@ -212,8 +178,7 @@ static int update(struct sql *sql, struct work *work, struct error *err)
     if (instance_fill_volatile(sql, &plan->next, &plan->expanded.devices, work->arena, err) != STATUS_OK ||
         store_row(sql, work, plan->instance, err) != STATUS_OK ||
         instance_store_profiles(sql, plan->instance, plan->profiles, plan->profile_count, err) != STATUS_OK ||
-        spec_store(sql, "instance", plan->instance->id, &plan->next, work->arena, err) != STATUS_OK ||
-        quota_check(sql, plan->instance->project_id, "instance update", err) != STATUS_OK) {
+        spec_store(sql, "instance", plan->instance->id, &plan->next, work->arena, err) != STATUS_OK) {
         return err->code;
     }
     work->before = &plan->instance->expanded;
@@ -265,6 +230,11 @@ static int ask_host(struct work *work, int64_t *held, struct error *err)
         return STATUS_OK;
     }
     const struct spec *before = &in.plan.instance->expanded, *next = &in.plan.expanded;
+    /* The operation that held it may have started or stopped it. */
+    work->running = code_alive(instance_live_status(in.plan.instance, in.spec, work->arena));
+    if (work->running && check_live(before, next, work->arena, err) != STATUS_OK) {
+        return err->code;
+    }
     if (apply_needed(before, next) &&
         apply_instance(in.plan.instance, next, &work->decided, work->arena, err) != STATUS_OK) {
         return err->code;
@@ -343,7 +313,30 @@ int instance_follow_devices(const char *project, const char *name, struct arena 
                : STATUS_OK;
 }
 
-/* ---- after a change of leader ---- */
+/* ---- devices that were left for later: by a former leader, or because the instance was busy ---- */
+
+static atomic_bool follows_noted;
+
+void instance_follow_profiles(const struct instance *instance, struct arena *arena)
+{
+    /* In this order: a start that has not begun yet reads the changed profile, and one that has ended shows as running. */
+    if (!instance_busy(instance->id) &&
+        !code_alive(instance_status(the_daemon, instance->member, instance->project, instance->name, NULL))) {
+        return;
+    }
+    struct error err = ERROR_INIT;
+    int64_t id = instance->id;
+    int status = instance_enter(id, "update", false, &err);
+    if (status == STATUS_OK) {
+        status = instance_follow_devices(instance->project, instance->name, arena, &err);
+        instance_leave(id);
+    } else if ((status = daemon_write(the_daemon, NULL, note_follows, &id, NULL, NULL, NULL, &err)) == STATUS_OK) {
+        atomic_store(&follows_noted, true);
+    }
+    if (status != STATUS_OK) {
+        log_warn("profile.devices", "instance=%s project=%s error=\"%s\"", instance->name, instance->project, err.text);
+    }
+}
 
 struct unsettled {
     struct arena arena;
@@ -375,7 +368,7 @@ static int read_unsettled(struct sql *sql, void *ud, struct error *err)
 static bool settle(const struct unsettled_one *one, struct arena *arena)
 {
     struct error err = ERROR_INIT;
-    if (!member_online(the_daemon, one->member) || instance_enter(one->id, "update", false, &err) != STATUS_OK) {
+    if (!member_online(the_daemon, one->member) || instance_busy(one->id) || instance_enter(one->id, "update", false, &err) != STATUS_OK) {
         return false;
     }
     const int status = instance_follow_devices(one->project, one->name, arena, &err);
@@ -391,6 +384,9 @@ void instances_settle_devices(void)
     static uint64_t settled; /* the term in which all was done; of the sweep's thread */
     const uint64_t term = daemon_leading_term(the_daemon);
     struct unsettled in = {0};
+    if (atomic_exchange(&follows_noted, false)) {
+        settled = 0;
+    }
     if (term == 0 || term == settled) {
         return;
     }
@@ -459,7 +455,8 @@ int update_instance(struct rpc_call *call, const ProtobufCMessage *message, Prot
 {
     const Covey__V1__UpdateInstanceRequest *request = (const Covey__V1__UpdateInstanceRequest *)message;
     struct arena *arena = rpc_arena(call);
-    struct work work = {.arena = arena, .request = request, .project = project_or_default(request->project)};
+    struct work work = {.arena = arena, .request = request, .project = project_or_default(request->project),
+                        .admin = !rpc_caller(call)->restricted};
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     int64_t held = 0;
@@ -469,7 +466,8 @@ int update_instance(struct rpc_call *call, const ProtobufCMessage *message, Prot
     if (!str_empty(request->restore)) {
         return instance_restore(call, request, &out->operation, err);
     }
-    if (instance_find(work.project, request->name, arena, &instance, &spec, err) != STATUS_OK ||
+    if (admission_check_size(request->n_config, request->devices, request->n_devices, request->n_profiles, err) != STATUS_OK ||
+        instance_find(work.project, request->name, arena, &instance, &spec, err) != STATUS_OK ||
         instance_reachable(instance, err) != STATUS_OK) {
         return err->code;
     }

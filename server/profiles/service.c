@@ -1,18 +1,16 @@
 /* covey.v1.Profiles: named sets of configuration and devices. All handlers run on the leader. */
 #include "covey/v1/profile.pb-c.h"
 #include "server/base/project.h"
-#include "server/base/quota.h"
 #include "server/base/change.h"
 #include "server/base/etag.h"
 #include "server/base/mask.h"
 #include "server/events/events.h"
 #include "server/guest/guest.h"
+#include "server/instances/admission.h"
 #include "server/instances/apply.h"
 #include "server/instances/instance.h"
-#include "server/instances/restricted.h"
 #include "server/instances/rules.h"
 #include "server/base/settings.h"
-#include "server/networks/devices.h"
 #include "server/cluster/noun.h"
 #include <inttypes.h>
 #include <stdlib.h>
@@ -188,8 +186,9 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
         return error_set(err, STATUS_ALREADY_EXISTS, "Error inserting \"%s\" into database: The profile already exists", work->name);
     }
     int64_t id = status == STATUS_OK ? sql_last_id(sql) : 0;
-    status = status == STATUS_OK ? networks_check_devices(sql, NULL, &work->spec.devices, 0, err) : status;
-    status = status == STATUS_OK ? restricted_check(sql, work->project, "profile", work->name, &work->spec, err) : status;
+    static const struct spec none;
+    const struct profile_admission admission = {.project = work->project, .name = work->name, .now = &none, .next = &work->spec};
+    status = status == STATUS_OK ? admission_check_profile(sql, &admission, work->arena, err) : status;
     return status == STATUS_OK ? spec_store(sql, "profile", id, &work->spec, work->arena, err) : status;
 }
 
@@ -213,7 +212,8 @@ static const struct change_kind creation = {.step = "create", .write = create_wr
 static int create_with_raw(struct rpc_call *call, void *ud, ProtobufCMessage **response, struct error *err)
 {
     const struct work *work = ud;
-    int status = host_check_raw_lxc(the_daemon->host, settings_get(&work->spec.config, "raw.lxc"), err);
+    int status = config_check(&work->spec.config, true, err);
+    status = status == STATUS_OK ? host_check_raw_lxc(the_daemon->host, settings_get(&work->spec.config, "raw.lxc"), err) : status;
     return status == STATUS_OK ? change_start(call, &creation, work, sizeof *work, err) : status;
 }
 
@@ -222,45 +222,16 @@ static int create_profile(struct rpc_call *call, const ProtobufCMessage *message
     const Covey__V1__CreateProfileRequest *request = (const Covey__V1__CreateProfileRequest *)message;
     struct work work = work_of(call, request->project, request->name);
     work.description = request->description;
-    settings_from_map(&work.spec.config, request->config, request->n_config, work.arena);
-    devices_from_map(&work.spec.devices, request->devices, request->n_devices, work.arena);
-    if (object_name_check("profile", work.name, err) != STATUS_OK ||
-        config_check(&work.spec.config, true, err) != STATUS_OK || device_set_check(&work.spec.devices, false, err) != STATUS_OK ||
-        device_set_supported(NULL, &work.spec.devices, err) != STATUS_OK) {
+    if (admission_check_size(request->n_config, request->devices, request->n_devices, 0, err) != STATUS_OK ||
+        object_name_check("profile", work.name, err) != STATUS_OK) {
         return err->code;
     }
+    settings_from_map(&work.spec.config, request->config, request->n_config, work.arena);
+    devices_from_map(&work.spec.devices, request->devices, request->n_devices, work.arena);
     if (!str_empty(settings_get(&work.spec.config, "raw.lxc"))) {
         return rpc_work(call, create_with_raw, arena_memdup(work.arena, &work, sizeof work));
     }
     return change_start(call, &creation, &work, sizeof work, err);
-}
-
-static const char *root_pool(const struct device_set *devices)
-{
-    const struct device_settings *root = root_device(devices);
-    return root != NULL ? settings_get(&root->options, "pool") : NULL;
-}
-
-/* Instances that use the profile keep the pool of their root volume, whoever names it: they, this profile or another. They are in each network once. */
-static int check_users(struct sql *sql, int64_t id, const struct spec *now, const struct spec *next, struct arena *arena, struct error *err)
-{
-    struct instance_filter filter = {.profile = id};
-    struct instance *before = NULL, *after = NULL;
-    size_t count = 0;
-    if (str_eq(root_pool(&now->devices), root_pool(&next->devices)) && !networks_change(&now->devices, &next->devices)) {
-        return STATUS_OK; /* there may be many */
-    }
-    int status = instances_load(sql, &filter, true, arena, &before, &count, err);
-    filter.profile_as = next;
-    status = status == STATUS_OK ? instances_load(sql, &filter, true, arena, &after, &count, err) : status;
-    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        if (!str_eq(root_pool(&before[i].expanded.devices), root_pool(&after[i].expanded.devices))) {
-            return error_set(err, STATUS_FAILED_PRECONDITION, "At least one instance relies on this profile's root disk device");
-        }
-        const struct device_set *devices = &after[i].expanded.devices;
-        status = networks_check_beside(sql, after[i].name, &before[i].expanded.devices, devices, devices, err);
-    }
-    return status;
 }
 
 /* Whether somebody outside of the database has a say in the change, or is to be told of it. */
@@ -304,10 +275,8 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
         spec_overlay(&next, &now, work->arena);
     }
     spec_overlay(&next, &work->spec, work->arena);
-    if (device_set_supported(&now.devices, &next.devices, err) != STATUS_OK || (used && check_users(sql, id, &now, &next, work->arena, err) != STATUS_OK) ||
-        networks_check_devices(sql, &now.devices, &work->spec.devices, 0, err) != STATUS_OK ||
-        restricted_check(sql, work->project, "profile", work->name, &next, err) != STATUS_OK ||
-        (used && restricted_check_users(sql, id, &next, work->arena, err) != STATUS_OK)) {
+    const struct profile_admission admission = {.project = work->project, .name = work->name, .id = used ? id : 0, .now = &now, .next = &next};
+    if (admission_check_profile(sql, &admission, work->arena, err) != STATUS_OK) {
         return err->code;
     }
     if (!work->hosts_agree && concerns_hosts(&now, &next, used)) {
@@ -316,8 +285,7 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (other_words && sql_exec(sql, err, "UPDATE profiles SET description = ?2 WHERE id = ?1", "is", id, work->description) != STATUS_OK) {
         return err->code;
     }
-    return spec_replace(sql, "profile", id, &now, &next, err) == STATUS_OK && used ? quota_check_users(sql, id, err)
-                                                                                   : (int)err->code;
+    return spec_replace(sql, "profile", id, &now, &next, err);
 }
 
 struct planning {
@@ -325,6 +293,7 @@ struct planning {
     int64_t id;
     struct spec now, next;
     bool told; /* guests can see the difference */
+    struct held_instances held;
 };
 
 static int read_next(struct sql *sql, void *ud, struct error *err)
@@ -353,7 +322,7 @@ static int ask_hosts(struct planning *in, bool *asked, struct error *err)
     if (!str_eq(raw, settings_get(&in->now.config, "raw.lxc")) && host_check_raw_lxc(the_daemon->host, raw, err) != STATUS_OK) {
         return err->code;
     }
-    return apply_profile(in->id, &in->now, &in->next, err);
+    return apply_profile(in->id, &in->now, &in->next, &in->held, err);
 }
 
 static void updated(struct rpc_call *call, const void *ud, const struct buf *result)
@@ -372,6 +341,7 @@ static int update_with_hosts(struct rpc_call *call, void *ud, ProtobufCMessage *
     int status = ask_hosts(&planning, &asked, err);
     work->hosts_agree = true;
     status = status == STATUS_OK ? change_write(call, &agreed_update, work, NULL, NULL, err) : status;
+    apply_release(&planning.held);
     if (asked) {
         apply_later(); /* for members that were away, and back to what is stored when this was refused */
     }
@@ -391,12 +361,11 @@ static int update_profile(struct rpc_call *call, const ProtobufCMessage *message
     work.if_match = request->if_match;
     work.patch = request->update_mask != NULL;
     work.description = mask_has(request->update_mask, "description") ? request->description : NULL;
-    settings_from_map(&work.spec.config, request->config, request->n_config, work.arena);
-    devices_from_map(&work.spec.devices, request->devices, request->n_devices, work.arena);
-    if (config_check(&work.spec.config, true, err) != STATUS_OK ||
-        device_set_check(&work.spec.devices, false, err) != STATUS_OK) {
+    if (admission_check_size(request->n_config, request->devices, request->n_devices, 0, err) != STATUS_OK) {
         return err->code;
     }
+    settings_from_map(&work.spec.config, request->config, request->n_config, work.arena);
+    devices_from_map(&work.spec.devices, request->devices, request->n_devices, work.arena);
     return change_start(call, &update, &work, sizeof work, err);
 }
 

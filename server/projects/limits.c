@@ -55,7 +55,13 @@ int projects__check_limits(struct sql *sql, int64_t id, const char *name, const 
             quota_parse(quota, value, &limit) != 0) {
             continue;
         }
-        if (quota_used(sql, id, quota, true, &used, err) != STATUS_OK ||
+        /* A limit can always be raised, also in a project that is over it or has objects without a limit. */
+        const char *old = settings_get(before, key);
+        int64_t former = 0;
+        if (old != NULL && quota_parse(quota, old, &former) == 0 && limit >= former) {
+            continue;
+        }
+        if (quota_used(sql, id, quota, old == NULL, &used, err) != STATUS_OK ||
             (used > limit && too_low(name, quota, used, err) != STATUS_OK)) {
             return (int)err->code;
         }

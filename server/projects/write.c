@@ -6,7 +6,7 @@
 #include "server/base/project.h"
 #include "server/cluster/members.h"
 #include "server/events/events.h"
-#include "server/instances/restricted.h"
+#include "server/instances/admission.h"
 #include "server/operations/operations.h"
 
 #include <stdlib.h>
@@ -35,6 +35,19 @@ static int check_name(const char *name, struct error *err)
                          name, PROJECT_NAME_MAX);
     }
     return STATUS_OK;
+}
+
+static int check_values(const struct settings *config, struct error *err)
+{
+    for (size_t i = 0; i < config->count; i++) {
+        const struct setting *setting = &config->items[i];
+        if (strlen(setting->key) > SETTING_KEY_MAX || strlen(setting->value) > SETTING_VALUE_MAX) {
+            return error_set(err, STATUS_INVALID_ARGUMENT,
+                             "Invalid project configuration key \"%.128s\": keys have at most %d bytes, values %d",
+                             setting->key, SETTING_KEY_MAX, SETTING_VALUE_MAX);
+        }
+    }
+    return projects__check_config(config, err);
 }
 
 /* ---- rows ---- */
@@ -152,8 +165,11 @@ int projects__create(struct rpc_call *call, const ProtobufCMessage *message, Pro
     static const char *const written[] = {"features.images", "features.profiles", "features.storage.volumes"};
     const Covey__V1__CreateProjectRequest *request = (const Covey__V1__CreateProjectRequest *)message;
     struct change in = {.arena = rpc_arena(call), .name = request->name, .description = request->description};
+    if (admission_check_size(request->n_config, NULL, 0, 0, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     settings_from_map(&in.config, request->config, request->n_config, in.arena);
-    if (check_name(in.name, err) != STATUS_OK || projects__check_config(&in.config, err) != STATUS_OK ||
+    if (check_name(in.name, err) != STATUS_OK || check_values(&in.config, err) != STATUS_OK ||
         projects__check_new(&(struct settings){0}, &in.config, err) != STATUS_OK ||
         check_profiles(&in.config, err) != STATUS_OK) {
         return (int)err->code;
@@ -215,17 +231,17 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (in->merge) {
         after = (struct settings){0};
         settings_from_map(&after, project->config, project->n_config, in->arena);
-        for (size_t i = 0; i < in->config.count; i++) {
-            settings_set(&after, in->config.items[i].key, in->config.items[i].value, in->arena);
-        }
+        settings_overlay(&after, &in->config, in->arena);
     }
-    if (projects__check_new(&before, &after, err) != STATUS_OK ||
+    const struct settings changed = settings_changed(&before, &after, in->arena);
+    if (settings_check_count(after.count > before.count ? after.count : 0, 0, err) != STATUS_OK ||
+        check_values(&changed, err) != STATUS_OK || projects__check_new(&before, &after, err) != STATUS_OK ||
         check_features(project, &before, &after, err) != STATUS_OK || check_profiles(&after, err) != STATUS_OK ||
         projects__check_limits(sql, id, in->name, &before, &after, err) != STATUS_OK ||
         switch_profiles(sql, id, in->name, projects__feature(&before, "features.profiles", false),
                         projects__feature(&after, "features.profiles", false), err) != STATUS_OK ||
         store_config(sql, id, &before, &after, err) != STATUS_OK ||
-        restricted_check_project(sql, in->name, in->arena, err) != STATUS_OK) {
+        admission_check_project(sql, in->name, &before, &after, in->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     return in->description == NULL
@@ -249,10 +265,10 @@ int projects__update(struct rpc_call *call, const ProtobufCMessage *message, Pro
                         .if_match = request->if_match,
                         .merge = request->update_mask != NULL,
                         .description = mask_has(request->update_mask, "description") ? request->description : NULL};
-    settings_from_map(&in.config, request->config, request->n_config, in.arena);
-    if (projects__check_config(&in.config, err) != STATUS_OK) {
+    if (admission_check_size(request->n_config, NULL, 0, 0, err) != STATUS_OK) {
         return (int)err->code;
     }
+    settings_from_map(&in.config, request->config, request->n_config, in.arena);
     static const struct change_kind update = {.step = "update", .write = update_write, .tell = updated};
     return change_start(call, &update, &in, sizeof in, err);
 }

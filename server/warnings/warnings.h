@@ -18,6 +18,7 @@ enum warning_kind {
     WARNING_REPLICA_STARTED = 9,     /* entity: an instance */
     WARNING_IMAGES_LOST = 10,        /* member: had them on a custom volume */
     WARNING_BACKUPS_LOST = 11,       /* likewise */
+    WARNING_STORED_VALUE = 12,       /* entity: has a stored value that a request could not set today */
 };
 enum warning_status { WARNING_NEW = 1, WARNING_ACKNOWLEDGED = 2, WARNING_RESOLVED = 3 };
 enum warning_severity { WARNING_LOW, WARNING_MODERATE, WARNING_HIGH };
