@@ -3,6 +3,8 @@
 
 #include "rules.h"
 #include "server/cluster/members.h"
+#include "server/host/device_rules.h"
+#include "server/volumes/backup_rows.h"
 #include "server/volumes/devices.h"
 #include "server/volumes/remote.h"
 #include <stdatomic.h>
@@ -128,6 +130,43 @@ static int load_pools(struct sized_list *list, struct error *err)
     return list->count > 0 ? daemon_read(the_daemon, DB_LINEARIZABLE, read_pools, list, NULL, err) : STATUS_OK;
 }
 
+/* INT64_MAX: the root has no size. */
+static int64_t root_size(const struct spec *expanded)
+{
+    const struct device_settings *root = root_device(&expanded->devices);
+    const char *size = root != NULL ? settings_get(&root->options, "size") : NULL;
+    int64_t bytes = 0;
+    return size != NULL && size_parse(size, &bytes) == 0 && bytes > 0 ? bytes : INT64_MAX;
+}
+
+static int read_backup_running(struct sql *sql, void *ud, struct error *err)
+{
+    const struct instance *instance = ud;
+    int64_t running = 0;
+    bool known = false;
+    if (backups_known(sql, &known, err) != STATUS_OK ||
+        (known &&
+         sql_get_int(sql, &running, err, "SELECT count(*) FROM backups WHERE instance_id = ?1 AND operation <> ''", "i",
+                     instance->id) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (running > 0) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "The root disk of instance \"%s\" cannot shrink while a backup of it is being made",
+                         instance->name);
+    }
+    return STATUS_OK;
+}
+
+/* With the instance held, which keeps moves and copies away. Backups do not hold it while they read its root. */
+static int check_shrink(const struct instance *instance, const struct spec *next, struct error *err)
+{
+    if (root_size(next) >= root_size(&instance->expanded)) {
+        return STATUS_OK;
+    }
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_backup_running, (void *)instance, NULL, err);
+}
+
 /* ---- asking ---- */
 
 /* What members that are away have missed is for the sweep. */
@@ -169,7 +208,7 @@ int apply_instance(const struct instance *instance, const struct spec *expanded,
     Covey__Internal__V1__InstanceSpec *spec = host_spec(instance, &instance->expanded.devices, expanded, arena);
     struct sized_list sized = {.arena = arena};
     note_size(&sized, instance, expanded, spec);
-    if (load_pools(&sized, err) != STATUS_OK) {
+    if (check_shrink(instance, expanded, err) != STATUS_OK || load_pools(&sized, err) != STATUS_OK) {
         return err->code;
     }
     int status = ask(instance->member, &spec, 1, false, &answer, arena, err);
@@ -289,12 +328,6 @@ static int read_users(struct sql *sql, void *ud, struct error *err)
     return instances_load(sql, &users->filter, true, users->arena, &users->list, &users->count, err);
 }
 
-static const char *root_size(const struct spec *spec)
-{
-    const struct device_settings *root = root_device(&spec->devices);
-    return root != NULL ? settings_get(&root->options, "size") : NULL;
-}
-
 struct resized {
     struct users before, after; /* in the same order */
 };
@@ -316,13 +349,16 @@ static int hold_resized(int64_t profile, const struct spec *next, struct held_in
     held->ids = xcalloc(users.after.count + 1, sizeof *held->ids);
     for (size_t i = 0; i < users.after.count; i++) {
         const struct instance *instance = &users.after.list[i];
-        if (str_eq(root_size(&users.before.list[i].expanded), root_size(&instance->expanded))) {
+        if (root_size(&users.before.list[i].expanded) == root_size(&instance->expanded)) {
             continue;
         }
         if (instance_enter(instance->id, "update", false, err) != STATUS_OK) {
             return error_prefix(err, "Instance \"%s\" uses this profile", instance->name);
         }
         held->ids[held->count++] = instance->id;
+        if (check_shrink(&users.before.list[i], &instance->expanded, err) != STATUS_OK) {
+            return (int)err->code;
+        }
     }
     return STATUS_OK;
 }

@@ -36,6 +36,8 @@ int projects__rename(struct rpc_call *call, const ProtobufCMessage *message, Pro
                      struct error *err, void *ud);
 int projects__delete(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
                      struct error *err, void *ud);
+/* Stops and deletes everything in the project but its default profile (purge.c). Blocks. */
+int projects__purge(const char *project, struct arena *arena, struct error *err);
 void projects__register(void); /* operation kinds */
 
 #endif

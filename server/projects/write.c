@@ -377,6 +377,9 @@ int projects__delete(struct rpc_call *call, const ProtobufCMessage *message, Pro
     if (strcmp(in.name, default_project) == 0) {
         return error_set(err, STATUS_PERMISSION_DENIED, "The 'default' project cannot be deleted");
     }
+    if (request->force && projects__purge(in.name, in.arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     static const struct change_kind deletion = {
         .step = "delete", .write = delete_write, .tell = deleted, .then = view_propagated, .then_blocks = true};
     return change_start(call, &deletion, &in, sizeof in, err);
