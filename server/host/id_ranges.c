@@ -235,6 +235,9 @@ int id_ranges_read(const json_t *json, struct id_ranges *set, struct error *err)
             id_ranges_free(set);
             return error_set(err, STATUS_DATA_LOSS, "The id map of the instance's files is damaged");
         }
+        if (group && json_is_true(json_object_get(one, "Isuid"))) { /* LXD has one range for users and groups */
+            append(set, (struct id_range){false, host, inside, size});
+        }
         append(set, (struct id_range){group, host, inside, size});
     }
     return json_is_array(json) ? STATUS_OK

@@ -33,6 +33,7 @@ static const struct {
 } compressions[] = {
     {".tar.gz", 0, 2, "\x1f\x8b"},       {".tar.bz2", 0, 2, "BZ"},     {".tar.xz", 0, 5, "\xfd" "7zXZ"}, {".tar.lzma", 0, 3, "\x5d\x00\x00"},
     {".tar.zst", 0, 4, "\x28\xb5\x2f\xfd"}, {".tar", 257, 5, "ustar"}, {".squashfs", 0, 4, "hsqs"},
+    {".tar.lz4", 0, 4, "\x04\x22\x4d\x18"},
 };
 
 /* The file name's end by the first bytes, NULL if not known. */
@@ -133,8 +134,6 @@ static int read_info(struct host *host, char *const path[2], int fd[2], const in
     const char *extension[2] = {extension_of(fd[0]), split ? extension_of(fd[1]) : ""};
     if (!extension[0] || !extension[1])
         return error_set(err, STATUS_INVALID_ARGUMENT, "Unsupported compression");
-    if (str_eq(extension[0], ".squashfs"))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Metadata tarball is missing metadata.yaml");
     json_t *answer = NULL, *in = json_pack("{s:s, s:s, s:b}", "path", path[0], "rootfs", split ? path[1] : "", "check", check);
     int rc = host__helper(host, "metadata", in, HELPER_METADATA_MS_MAX, &answer, err);
     if (rc)
