@@ -21,7 +21,8 @@ enum {
     THREAD_STACK_BYTES = 512 << 10,
     SUBID_FILE_BYTES_MAX = 1 << 20,
 };
-#define SUBID_BASE_FALLBACK INT64_C(1000000)     /* the range that systems of this kind use when none is written down for root */
+#define SUBID_BASE_FALLBACK                                                                                            \
+    INT64_C(1000000) /* the range that systems of this kind use when none is written down for root */
 #define SUBID_SIZE_FALLBACK INT64_C(1000000000)
 #define SUBID_SIZE_MIN INT64_C(65536)
 
@@ -31,8 +32,8 @@ static bool subid_entry(const char *text, const char *user, int64_t *base, int64
     size_t len = strlen(user);
     for (const char *line = text; line && *line; line = strchr(line, '\n') ? strchr(line, '\n') + 1 : NULL) {
         long long b, s;
-        if (strncmp(line, user, len) == 0 && line[len] == ':' && sscanf(line + len + 1, "%lld:%lld", &b, &s) == 2 && b > 0 &&
-            b <= UINT32_MAX && s >= SUBID_SIZE_MIN && s <= UINT32_MAX - b) {
+        if (strncmp(line, user, len) == 0 && line[len] == ':' && sscanf(line + len + 1, "%lld:%lld", &b, &s) == 2 &&
+            b > 0 && b <= UINT32_MAX && s >= SUBID_SIZE_MIN && s <= UINT32_MAX - b) {
             *base = b;
             *size = s;
             return true;
@@ -60,11 +61,13 @@ int host__find_idmap(const char *subuid, const char *subgid, struct idmap *map)
     struct buf uids = {0}, gids = {0};
     struct error err = ERROR_INIT;
     if (file_read(subuid, SUBID_FILE_BYTES_MAX, &uids, &err) || file_read(subgid, SUBID_FILE_BYTES_MAX, &gids, &err))
-        log_debug("host.subid", "text=\"%s\"", err.text); /* absent files are the normal case of a system without them */
+        log_debug("host.subid", "text=\"%s\"",
+                  err.text); /* absent files are the normal case of a system without them */
     bool found = false;
     for (size_t i = 0; i < sizeof(users) / sizeof(users[0]) && !found; i++) {
         int64_t uid_size, gid_size;
-        found = subid_entry(uids.data, users[i], &map->uid, &uid_size) && subid_entry(gids.data, users[i], &map->gid, &gid_size);
+        found = subid_entry(uids.data, users[i], &map->uid, &uid_size) &&
+                subid_entry(gids.data, users[i], &map->gid, &gid_size);
         if (found) {
             map->size = uid_size < gid_size ? uid_size : gid_size;
         }
@@ -85,7 +88,8 @@ bool host__name_ok(const char *name)
     if (!len || len > HOST_NAME_BYTES_MAX || name[0] == '.' || name[0] == '-')
         return false;
     for (const char *c = name; *c; c++)
-        if (!((*c >= 'a' && *c <= 'z') || (*c >= 'A' && *c <= 'Z') || (*c >= '0' && *c <= '9') || *c == '-' || *c == '_' || *c == '.'))
+        if (!((*c >= 'a' && *c <= 'z') || (*c >= 'A' && *c <= 'Z') || (*c >= '0' && *c <= '9') || *c == '-' ||
+              *c == '_' || *c == '.'))
             return false;
     return true;
 }
@@ -145,7 +149,8 @@ int host__thread(struct host *host, void (*run)(struct host *host, void *arg), v
     return host__deep_thread(host, 0, run, arg, err);
 }
 
-int host__deep_thread(struct host *host, size_t more, void (*run)(struct host *host, void *arg), void *arg, struct error *err)
+int host__deep_thread(struct host *host, size_t more, void (*run)(struct host *host, void *arg), void *arg,
+                      struct error *err)
 {
     pthread_mutex_lock(&host->lock);
     bool room = host->threads < THREADS_MAX;
@@ -168,18 +173,21 @@ int host__deep_thread(struct host *host, size_t more, void (*run)(struct host *h
 /* ---- helper ---- */
 
 /* Why a helper gave no answer. */
-static int helper_died(const char *name, const char *const argv[], const struct process_result *result, struct error *err)
+static int helper_died(const char *name, const char *const argv[], const struct process_result *result,
+                       struct error *err)
 {
     int signo = result->exit_code - 128;
     const char *command = argv[1];
     if (signo <= 0)
-        return error_set(err, STATUS_INTERNAL, "%s %s failed (exit code %d): %.500s", name, command, result->exit_code, result->err.data);
+        return error_set(err, STATUS_INTERNAL, "%s %s failed (exit code %d): %.500s", name, command, result->exit_code,
+                         result->err.data);
     return error_set(err, STATUS_INTERNAL, "%s %s was killed by signal %d%s", name, command, signo,
                      signo == SIGKILL ? ", as happens when the host's memory runs out" : "");
 }
 
 /* The answer of a helper: its error becomes ours. */
-static int helper_answer(const char *name, const char *const argv[], const struct process_result *result, json_t **out, struct error *err)
+static int helper_answer(const char *name, const char *const argv[], const struct process_result *result, json_t **out,
+                         struct error *err)
 {
     json_error_t why;
     json_t *answer = json_loadb(result->out.data, result->out.len, 0, &why);
@@ -206,23 +214,26 @@ int host_patience = 1;
 
 int host__step(struct error *err)
 {
-    return atomic_load(&host_failing_step) > 0 && atomic_fetch_sub(&host_failing_step, 1) == 1 ? error_set(err, STATUS_INTERNAL, "Failed, as a test has asked")
-                                                                                               : STATUS_OK;
+    return atomic_load(&host_failing_step) > 0 && atomic_fetch_sub(&host_failing_step, 1) == 1
+               ? error_set(err, STATUS_INTERNAL, "Failed, as a test has asked")
+               : STATUS_OK;
 }
 
 /* The commands of covey-archive. All others are covey-instance's, which loads fewer libraries. */
 static bool is_of_archives(const char *command)
 {
-    static const char *const names[] = {
-        "unpack", "pack", "restore", "receive", "publish", "backup", "backup-index", "metadata", "describe", "describe-anew",
-        "templates", "template-list", "template-read", "template-write", "template-remove"};
+    static const char *const names[] = {"unpack",        "pack",          "restore",        "receive",
+                                        "publish",       "backup",        "backup-index",   "backup-stream",
+                                        "metadata",      "describe",      "describe-anew",  "templates",
+                                        "template-list", "template-read", "template-write", "template-remove"};
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         if (str_eq(command, names[i]))
             return true;
     return false;
 }
 
-int host__helper(struct host *host, const char *command, json_t *in, int64_t timeout_ms, json_t **out, struct error *err)
+int host__helper(struct host *host, const char *command, json_t *in, int64_t timeout_ms, json_t **out,
+                 struct error *err)
 {
     static const char *const env[] = {HOST_TOOLS_ENV, "LC_ALL=C.UTF-8", NULL};
     const bool archives = is_of_archives(command);
@@ -230,7 +241,8 @@ int host__helper(struct host *host, const char *command, json_t *in, int64_t tim
     return host__program(archives ? "covey-archive" : "covey-instance", argv, env, in, timeout_ms, out, err);
 }
 
-int host__program(const char *name, const char *const argv[], const char *const env[], json_t *in, int64_t timeout_ms, json_t **out, struct error *err)
+int host__program(const char *name, const char *const argv[], const char *const env[], json_t *in, int64_t timeout_ms,
+                  json_t **out, struct error *err)
 {
     struct error local = ERROR_INIT;
     if (out)
@@ -262,7 +274,8 @@ static char *find_helper(const char *given, struct error *err)
 {
     if (given) {
         if (!usable(given))
-            error_set(err, STATUS_FAILED_PRECONDITION, "The instance helper %s cannot be run: %s", given, strerror(errno));
+            error_set(err, STATUS_FAILED_PRECONDITION, "The instance helper %s cannot be run: %s", given,
+                      strerror(errno));
         return usable(given) ? xstrdup(given) : NULL;
     }
     const char *dir = getenv("COVEY_LIBEXEC");
@@ -280,7 +293,8 @@ static char *find_helper(const char *given, struct error *err)
             return path;
         free(path);
     }
-    error_set(err, STATUS_FAILED_PRECONDITION, "The instance helper covey-instance was not found (set COVEY_LIBEXEC to its folder)");
+    error_set(err, STATUS_FAILED_PRECONDITION,
+              "The instance helper covey-instance was not found (set COVEY_LIBEXEC to its folder)");
     return NULL;
 }
 
@@ -291,7 +305,8 @@ static int make_dirs(struct host *host, struct error *err)
     static const struct {
         const char *name;
         mode_t mode;
-    } dirs[] = {{"images", 0700}, {"storage-pools", 0711}, {"containers", 0711}, {"logs", 0700}, {GUEST_FOLDER, 0755}, {SYSCALLS_FOLDER, 0700}, {NODES_FOLDER, 0711}};
+    } dirs[] = {{"images", 0700},     {"storage-pools", 0711}, {"containers", 0711}, {"logs", 0700},
+                {GUEST_FOLDER, 0755}, {SYSCALLS_FOLDER, 0700}, {NODES_FOLDER, 0711}};
     int rc = STATUS_OK;
     for (size_t i = 0; i < sizeof(dirs) / sizeof(dirs[0]) && !rc; i++) {
         char *path = xasprintf("%s/%s", host->state_dir, dirs[i].name);
@@ -312,12 +327,13 @@ static void look_around(struct host *host)
 {
     kernel__look("", HOST_TOOLS_PATH, &host->kernel);
     if (host__find_idmap("/etc/subuid", "/etc/subgid", &host->map) < 0)
-        log_warn("host.subid_fallback", "uid=%lld gid=%lld size=%lld text=\"no range for root in /etc/subuid and /etc/subgid\"",
+        log_warn("host.subid_fallback",
+                 "uid=%lld gid=%lld size=%lld text=\"no range for root in /etc/subuid and /etc/subgid\"",
                  (long long)host->map.uid, (long long)host->map.gid, (long long)host->map.size);
     struct stat st;
     if (stat(host->state_dir, &st) == 0 && !(st.st_mode & S_IXOTH))
-        log_warn("host.state_dir_mode", "path=%s mode=%o text=\"unprivileged containers need the x bit for others\"", host->state_dir,
-                 (unsigned)(st.st_mode & 07777));
+        log_warn("host.state_dir_mode", "path=%s mode=%o text=\"unprivileged containers need the x bit for others\"",
+                 host->state_dir, (unsigned)(st.st_mode & 07777));
 }
 
 static int watch_start(struct host *host, struct error *err)
@@ -385,7 +401,8 @@ int host_start(const struct host_config *config, struct host **out, struct error
     pthread_condattr_destroy(&attr);
     host->helper = find_helper(config->helper_path, &local);
     if (host->helper)
-        host->archive_helper = xasprintf("%.*s/covey-archive", (int)(strrchr(host->helper, '/') - host->helper), host->helper);
+        host->archive_helper =
+            xasprintf("%.*s/covey-archive", (int)(strrchr(host->helper, '/') - host->helper), host->helper);
     int rc = host->helper ? make_dirs(host, &local) : (int)local.code;
     if (!rc) {
         look_around(host);
