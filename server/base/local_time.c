@@ -2,11 +2,9 @@
 #include "local_time.h"
 
 #include "server/host/schedule.h"
-#include "server/host/timezone.h"
 #include "view.h"
 #include <pthread.h>
 #include <stdio.h>
-#include <time.h>
 
 enum { RELOAD_MS = 60 * 1000 }; /* an update of the tzdata package takes effect without a restart */
 
@@ -40,18 +38,16 @@ static const struct zone *lock_zone(void)
     return cache.zone;
 }
 
-size_t local_time_format(char *out, size_t size, const char *format, int64_t unix_s)
+void local_time_split(int64_t unix_s, struct tm *out, char zone[TIMEZONE_ABBREVIATION_BYTES])
 {
     const struct zone_offset offset = timezone_offset(lock_zone(), unix_s);
     pthread_mutex_unlock(&cache.lock);
     const time_t seconds = (time_t)(unix_s + offset.east_s);
-    struct tm local;
-    if (gmtime_r(&seconds, &local) == NULL) {
-        return 0;
-    }
-    local.tm_gmtoff = offset.east_s;
-    local.tm_zone = offset.abbreviation;
-    return strftime(out, size, format, &local);
+    *out = (struct tm){0};
+    gmtime_r(&seconds, out);
+    snprintf(zone, TIMEZONE_ABBREVIATION_BYTES, "%s", offset.abbreviation);
+    out->tm_gmtoff = offset.east_s;
+    out->tm_zone = zone;
 }
 
 bool local_time_due(const char *schedule, int64_t unix_minute, uint64_t who)

@@ -3,12 +3,13 @@
 #ifndef COVEY_SERVER_BASE_LOCAL_TIME_H
 #define COVEY_SERVER_BASE_LOCAL_TIME_H
 
+#include "server/host/timezone.h"
 #include <stdbool.h>
-#include <stddef.h>
 #include <stdint.h>
+#include <time.h>
 
-/* strftime() of a time in that zone; %Z and %z are the zone's. */
-size_t local_time_format(char *out, size_t size, const char *format, int64_t unix_s);
+/* Like localtime_r() in that zone; out->tm_zone points to `zone`. */
+void local_time_split(int64_t unix_s, struct tm *out, char zone[TIMEZONE_ABBREVIATION_BYTES]);
 /* schedule_due_in() of server/host/schedule.h in that zone. */
 bool local_time_due(const char *schedule, int64_t unix_minute, uint64_t who);
 

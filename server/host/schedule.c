@@ -274,8 +274,3 @@ bool schedule_due_in(const struct zone *zone, const char *schedule, int64_t unix
     }
     return false;
 }
-
-bool schedule_due(const char *schedule, int64_t unix_minute, uint64_t who)
-{
-    return schedule_due_in(NULL, schedule, unix_minute, who);
-}

@@ -9,9 +9,6 @@
 
 /* INVALID_ARGUMENT says which part is wrong. */
 int schedule_check(const char *schedule, struct error *err);
-/* Whether it is due in this minute (unix time, UTC). `who` spreads the names over minutes and hours, so that not all
- * come at once. */
-bool schedule_due(const char *schedule, int64_t unix_minute, uint64_t who);
 struct zone; /* timezone.h */
 /* Whether it is due in this minute (Unix time) by the clock of `zone` (NULL: UTC). `who` spreads the names over minutes
  * and hours, so that not all come at once. As in cron, a fixed time of day that daylight saving time skips is due right
