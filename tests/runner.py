@@ -88,7 +88,7 @@ def scenario_tests(prefixes):
 
 def lint_tests(build):
     return [Test(f"lint/{part}", LINT_SECONDS, [os.path.join(HERE, "lint"), part, build], HERE, environment())
-            for part in ("format", "tidy", "python", "errors", "house")]
+            for part in ("format", "tidy", "python", "errors", "house", "docs")]
 
 
 def sanitized_tests(build, scenarios):
