@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Checks that the folders of server/ include each other in one direction only.
 
-The order is the picture in docs/design/architecture.md ("The house of server/"): a folder may include what
+The order is the picture in docs/design/architecture.md ("Layers of server/"): a folder may include what
 stands on a lower line, or further right on its own. Those from `host` on know no database: nothing of storage/.
 """
 import re
@@ -16,7 +16,7 @@ NO_DATABASE_FROM = "host"
 def read_order() -> list[str]:
     """The folders from the roof to the ground."""
     text = PICTURE.read_text()
-    found = re.search(r"^## The house of server/$.*?^```\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
+    found = re.search(r"^## Layers of server/$.*?^```\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
     if found is None:
         sys.exit(f"house: {PICTURE} has no picture of server/")
     return [folder for line in found.group(1).splitlines() for folder in line.split("  ")[0].split()]

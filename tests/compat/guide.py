@@ -90,7 +90,7 @@ def serve_public_images(hosts):
     subprocess.run([os.path.join(ROOT, "deploy", "make-debian-image"), "--split", *files], check=True, timeout=300)
     with inside(hosts.outer):
         server = ImageServer(f"{NETWORK}.1", str(folder), name, 443)
-    server.offer("debian/12", "20260101", *(path.read_bytes() for path in files), kind="squashfs")
+    server.offer("debian/12/cloud", "20260101", *(path.read_bytes() for path in files), kind="squashfs")
     for number in range(1, COUNT + 1):
         hosts.run(number, f"echo {NETWORK}.1 {name} >>/etc/hosts")
         trust = "cat >/usr/local/share/ca-certificates/images.crt; update-ca-certificates"
