@@ -555,6 +555,14 @@ def test(seconds=120, alone=False, real_network=False):
     return add
 
 
+def _leaked_mounts(before):
+    """Mounts that the scenario added. These may stay: network namespaces, a disk that the scenario mounted as its own
+    or a member's directory, and storage pools, because stopping a daemon leaves its instances running."""
+    disks = [CURRENT.dir] + [member.dir for member in CURRENT.members]
+    parents = ["/run/netns"] + [os.path.join(member.dir, "storage-pools") for member in CURRENT.members]
+    return [point for point in user_host.mounts_since(before) if point not in disks and os.path.dirname(point) not in parents]
+
+
 def _run_one(name):
     global CURRENT
     function, _, _, real_network = TESTS[name]
@@ -595,6 +603,9 @@ def _run_one(name):
         defects = member.log_defects()
         if defects and not skipped:
             failure = (failure or "") + "\n".join(["defects in the logs:"] + defects[:20]) + "\n"
+    leaked = _leaked_mounts(mounts)
+    if leaked and not skipped:
+        failure = (failure or "") + "\n".join(["mounts left behind:"] + leaked[:20]) + "\n"
     leftovers.clean(CURRENT.id, CURRENT.record, keep=True)
     if failure:
         print(failure)
