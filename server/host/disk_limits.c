@@ -1,17 +1,13 @@
 /* Limits on reading and writing of disks. Control groups have them by block device, so that disks which share one share its limits, too: the average of what
  * they say. Given after the start, when all is mounted. */
+#include "block_devices.h"
 #include "device_rules.h"
 #include "devices.h"
 #include "network_private.h"
-#include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <sys/sysmacros.h>
-#include <unistd.h>
 
-enum { MOUNTS_BYTES_MAX = 16 << 20, RATES = 4 };
+enum { RATES = 4 };
 
 /* What is limited, by its names in both versions of control groups. */
 static const struct {
@@ -23,56 +19,6 @@ static const struct {
     {"limits.read", "blkio.throttle.read_iops_device", "riops", true},
     {"limits.write", "blkio.throttle.write_iops_device", "wiops", true},
 };
-
-/* ---- which block device ---- */
-
-/* Of a file system that has no device of its own, as btrfs: what it was mounted from. */
-static bool find_mounted(const char *path, dev_t *out)
-{
-    struct statx at;
-    struct stat st;
-    struct buf text = {0};
-    char from[256];
-    bool found = false;
-    if (statx(AT_FDCWD, path, 0, STATX_MNT_ID, &at) < 0 ||
-        file_read("/proc/self/mountinfo", MOUNTS_BYTES_MAX, &text, ERROR_IGNORED) != STATUS_OK) {
-        return false;
-    }
-    for (const char *line = text.data; line != NULL && *line != '\0' && !found; line = strchr(line, '\n')) {
-        line += *line == '\n';
-        if (strtoull(line, NULL, 10) == at.stx_mnt_id) {
-            const char *dash = strstr(line, " - ");
-            found =
-                dash != NULL && sscanf(dash, " - %*s %255s", from) == 1 && stat(from, &st) == 0 && S_ISBLK(st.st_mode);
-            break;
-        }
-    }
-    buf_free(&text);
-    *out = found ? st.st_rdev : 0;
-    return found;
-}
-
-/* The whole disk: the kernel limits no partitions. */
-static int find_block(const char *path, char out[32])
-{
-    struct stat st;
-    char folder[64], file[80];
-    struct buf text = {0};
-    if (stat(path, &st) < 0) {
-        return -1;
-    }
-    dev_t device = S_ISBLK(st.st_mode) ? st.st_rdev : st.st_dev;
-    if (major(device) == 0 && !find_mounted(path, &device)) {
-        return -1;
-    }
-    snprintf(folder, sizeof folder, "/sys/dev/block/%u:%u", major(device), minor(device));
-    snprintf(file, sizeof file, "%s/partition", folder);
-    snprintf(file, sizeof file, "%s/%sdev", folder, access(file, F_OK) == 0 ? "../" : "");
-    bool read = file_read(file, sizeof folder, &text, ERROR_IGNORED) == STATUS_OK && text.data != NULL;
-    snprintf(out, 32, "%.*s", read ? (int)strcspn(text.data, "\n") : 0, read ? text.data : "");
-    buf_free(&text);
-    return out[0] != '\0' ? 0 : -1;
-}
 
 /* ---- from devices to parts ---- */
 
@@ -103,7 +49,8 @@ static int find_source(struct device_view *view, const struct device *device, co
     *out = NULL;
     if (device_get(device, "source") == NULL) {
         int status = volumes__root(view->host, view->spec, &volume, err);
-        *out = status == STATUS_OK ? arena_strdup(view->arena, volume) : NULL;
+        /* On lvm, zfs and ceph only `rootfs` is on the volume's own device, not the directory that contains it. */
+        *out = status == STATUS_OK ? arena_printf(view->arena, "%s/rootfs", volume) : NULL;
         free(volume);
         return status;
     }
@@ -168,19 +115,21 @@ int disk_limits__describe(struct device_view *view, struct error *err)
     for (i = 0; i < view->count && err->code == STATUS_OK; i++) {
         const struct device *device = &view->devices[i];
         const char *source = NULL;
-        char block[32];
         if (!is_limited(device) || find_source(view, device, &source, err) != STATUS_OK || source == NULL) {
             continue;
         }
-        if (find_block(source, block) < 0) {
+        json_t *blocks = block_devices_of(source);
+        if (json_array_size(blocks) == 0) {
             error_set(
                 err, STATUS_FAILED_PRECONDITION,
                 "Failed to start device \"%s\": its files are on no block device of this host, so that they cannot be "
                 "limited",
                 device->name);
-        } else {
-            add_rates(part_of(limits, block), device);
         }
+        for (size_t k = 0; k < json_array_size(blocks); k++) {
+            add_rates(part_of(limits, json_string_value(json_array_get(blocks, k))), device);
+        }
+        json_decref(blocks);
     }
     json_array_foreach(limits, i, part)
     {

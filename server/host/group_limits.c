@@ -3,6 +3,7 @@
 
 #include "device_rules.h"
 #include "key_rules.h"
+#include <glob.h>
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -33,13 +34,26 @@ struct building {
     size_t count;
 };
 
+/* The root group of cgroup v2 has no limit files, so a child group shows whether the kernel accounts for swap. */
+static bool v2_accounts_swap(const struct building *b)
+{
+    glob_t found = {0};
+    bool accounts = access("/proc/swaps", F_OK) == 0;
+    if (accounts && glob(arena_printf(b->arena, "%s/*/memory.max", b->groups->root), 0, NULL, &found) == 0) {
+        globfree(&found);
+        accounts = glob(arena_printf(b->arena, "%s/*/memory.swap.max", b->groups->root), 0, NULL, &found) == 0;
+    }
+    globfree(&found);
+    return accounts;
+}
+
 /* Whether the host's control groups have the file, as far as their root shows. */
 static bool available(const struct building *b, const char *file)
 {
     const char *root = b->groups->root;
     int length = (int)strcspn(file, ".");
     if (!b->groups->v2) {
-        bool optional = str_prefix(file, "blkio.") || str_prefix(file, "hugetlb.");
+        bool optional = str_prefix(file, "blkio.") || str_prefix(file, "hugetlb.") || str_prefix(file, "memory.memsw.");
         return access(arena_printf(b->arena, "%s/%.*s/%s", root, length, file, optional ? file : ""), F_OK) == 0;
     }
     struct buf text = {0};
@@ -50,7 +64,7 @@ static bool available(const struct building *b, const char *file)
         for (const char *word = text.data; *word && !found; word += strcspn(word, " \n"), word += strspn(word, " \n"))
             found = (int)strcspn(word, " \n") == length && strncmp(word, file, (size_t)length) == 0;
     buf_free(&text);
-    return found && (!str_prefix(file, "memory.swap.") || access("/proc/swaps", F_OK) == 0);
+    return found && (!str_prefix(file, "memory.swap.") || v2_accounts_swap(b));
 }
 
 /* One value; NULL: the usual one. `places`: for v1 and v2. */
@@ -77,12 +91,39 @@ static int invalid(const char *key, const char *value, struct error *err)
     return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value for %s: %.200s", key, value);
 }
 
+/* cgroup v1 limits the sum of memory and swap, which must never be below the memory limit. The sum's limit is
+ * therefore lifted first and set last. It is left unset if raw.lxc sets the memory limit, which may be higher. */
+static int memory_v1(struct building *b, const char *hard, const char *soft, struct error *err)
+{
+    static const struct place hard_limit[2] = {{"memory.limit_in_bytes", "-1"}},
+                              soft_limit[2] = {{"memory.soft_limit_in_bytes", "-1"}},
+                              with_swap[2] = {{"memory.memsw.limit_in_bytes", "-1"}};
+    const char *raw = config__get(b->spec, "raw.lxc");
+    if (add(b, "limits.memory", with_swap, NULL, err) || add(b, "limits.memory", hard_limit, hard, err) ||
+        add(b, "limits.memory", soft_limit, soft, err))
+        return err->code;
+    if (!hard || !available(b, with_swap->file) || (raw && strstr(raw, hard_limit->file)))
+        return STATUS_OK;
+    return add(b, "limits.memory", with_swap, hard, err);
+}
+
+/* memory.max does not count swap, so a hard limit also turns swap off. A soft limit is memory.low. memory.high, which
+ * throttles even on an idle host, is only reset: earlier versions set it on containers that may still be running. */
+static int memory_v2(struct building *b, const char *hard, const char *soft, bool swapping, struct error *err)
+{
+    static const struct place hard_limit[2] = {[1] = {"memory.max", "max"}},
+                              soft_limit[2] = {[1] = {"memory.low", "0"}}, throttle[2] = {[1] = {"memory.high", "max"}},
+                              swap[2] = {[1] = {"memory.swap.max", "max"}};
+    if (add(b, "limits.memory", hard_limit, hard, err) || add(b, "limits.memory", soft_limit, soft, err) ||
+        add(b, "limits.memory", throttle, NULL, err))
+        return err->code;
+    bool no_swap = (hard && available(b, swap[1].file)) || (!swapping && access("/proc/swaps", F_OK) == 0);
+    return add(b, "limits.memory.swap", swap, no_swap ? "0" : NULL, err);
+}
+
 static int memory(struct building *b, struct error *err)
 {
-    static const struct place hard[] = {{"memory.limit_in_bytes", "-1"}, {"memory.max", "max"}},
-                              soft[] = {{"memory.soft_limit_in_bytes", "-1"}, {"memory.high", "max"}},
-                              swappiness[] = {{"memory.swappiness", "60"}, {NULL, NULL}},
-                              swap[] = {{NULL, NULL}, {"memory.swap.max", "max"}};
+    static const struct place swappiness[2] = {{"memory.swappiness", "60"}};
     const char *limit = config__get(b->spec, "limits.memory"), *may_swap = config__get(b->spec, "limits.memory.swap");
     const char *priority = config__get(b->spec, "limits.memory.swap.priority"), *value = NULL, *eagerness = NULL;
     struct sysinfo info;
@@ -95,17 +136,16 @@ static int memory(struct building *b, struct error *err)
     if (priority && parse_i64(priority, 0, PRIORITY_MAX, &level))
         return invalid("limits.memory.swap.priority", priority, err);
     value = limit ? number(b, bytes) : NULL;
-    if (!swapping && !b->groups->v2)
+    const char *hard = is_soft ? NULL : value, *soft = is_soft ? value : NULL;
+    if (b->groups->v2) /* cgroup v2 has no swappiness, so the priority has no effect there, as in LXD */
+        return memory_v2(b, hard, soft, swapping, err);
+    if (!swapping)
         eagerness = "0";
-    /* The lower the priority, the sooner it is swapped out. Version 2 has no such value; LXD leaves it out there. */
-    else if (swapping && level != PRIORITY_MAX && !b->groups->v2)
+    else if (level != PRIORITY_MAX) /* the lower the priority, the sooner its memory is swapped out */
         eagerness = number(b, SWAPPINESS_USUAL + PRIORITY_MAX - level);
-    if (add(b, "limits.memory", hard, is_soft ? NULL : value, err) ||
-        add(b, "limits.memory", soft, is_soft ? value : NULL, err) ||
-        add(b, swapping ? "limits.memory.swap.priority" : "limits.memory.swap", swappiness, eagerness, err))
+    if (memory_v1(b, hard, soft, err))
         return err->code;
-    return b->groups->v2 ? add(b, "limits.memory.swap", swap, swapping || access("/proc/swaps", F_OK) ? NULL : "0", err)
-                         : STATUS_OK;
+    return add(b, swapping ? "limits.memory.swap.priority" : "limits.memory.swap", swappiness, eagerness, err);
 }
 
 /* `count` of the CPUs in `set`, as a list; containers start at different ones by their names. */

@@ -106,11 +106,7 @@ static int open_stage(const struct ceph_disk *disk, char **stage, struct error *
     *stage = xasprintf("/run/%s", disk->image.name);
     int status = mkdir(*stage, 0700) < 0 && errno != EEXIST ? error_errno(err, errno, "Failed to make %s", *stage)
                                                             : disks__unmount(*stage, err);
-    if (!status)
-        status = *mount->options
-                     ? RUN(NULL, err, "mount", "-t", mount->type, "-o", mount->options, mount->device, *stage)
-                     : RUN(NULL, err, "mount", "-t", mount->type, mount->device, *stage);
-    return status;
+    return status ? status : own_mount__mount(mount, *stage, err);
 }
 
 static int close_stage(char *stage, int status, struct error *err)
@@ -225,31 +221,6 @@ static int sync_files(const char *volume, struct error *err)
     return status;
 }
 
-/* The snapshot that a clone needs is called like the clone. */
-static int clone_image(const struct pool *pool, const struct ceph_image *from, const struct ceph_image *to,
-                       struct error *err)
-{
-    const char *features = pools__key(pool->spec, "ceph.rbd.features"),
-               *data = pools__key(pool->spec, "ceph.osd.data_pool_name"),
-               *light = pools__key(pool->spec, "ceph.rbd.clone_copy");
-    char *snapshot = xasprintf("%s@%s", from->path, to->name);
-    bool shares = true;
-    features = features ? features : "layering";
-    int status = RBD(from, NULL, err, "snap", "create", "--no-progress", snapshot);
-    status = status ? status : RBD(from, NULL, err, "snap", "protect", snapshot);
-    if (!status)
-        status =
-            data ? RBD(from, NULL, err, "clone", "--image-feature", features, "--data-pool", data, snapshot, to->path)
-                 : RBD(from, NULL, err, "clone", "--image-feature", features, snapshot, to->path);
-    if (!status && light && parse_bool(light, &shares) == 0 && !shares) {
-        status = RBD(from, NULL, err, "flatten", "--no-progress", to->path);
-        status = status ? status : RBD(from, NULL, err, "snap", "unprotect", snapshot);
-        status = status ? status : RBD(from, NULL, err, "snap", "rm", "--no-progress", snapshot);
-    }
-    free(snapshot);
-    return status;
-}
-
 /* What the clone is made of, and what it will be. */
 static int origin_of(const struct pool *pool, const char *from, struct ceph_image *origin, struct ceph_disk *disk,
                      struct error *err)
@@ -266,6 +237,14 @@ static int origin_of(const struct pool *pool, const char *from, struct ceph_imag
                   : sync_files(from, err); /* what is written from now on may be in it or not, as after a power cut */
 }
 
+static enum ceph_origin origin_kind(const char *path)
+{
+    if (is_unpacked(path))
+        return CEPH_ORIGIN_UNPACKED;
+    bool snapshot = str_prefix(key_of(path), volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT));
+    return snapshot ? CEPH_ORIGIN_SNAPSHOT : CEPH_ORIGIN_VOLUME;
+}
+
 static int clone_volume(const struct pool *pool, const char *from, const char *to, struct error *err)
 {
     const bool unpacked = is_unpacked(from); /* all that belongs to it is in its file system */
@@ -276,7 +255,7 @@ static int clone_volume(const struct pool *pool, const char *from, const char *t
     if (!status && mkdir(to, 0700) < 0)
         status = error_errno(err, errno, "Failed to make the volume");
     status = status ? status : ceph__write_mark(pool->host, to, &disk, err);
-    status = status ? status : clone_image(pool, &origin, &disk.image, err);
+    status = status ? status : ceph__clone(pool, &origin, origin_kind(from), &disk.image, err);
     status = status ? status : ceph__map(pool->host, &disk.image, true, &disk.mount.device, err);
     status = status ? status : own_mount__tell_apart(&disk.mount, err);
     status = status || unpacked ? status : own_mount__copy_rest(from, to, err);

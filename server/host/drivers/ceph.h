@@ -69,6 +69,17 @@ int ceph__unmap(const struct host *host, const struct ceph_image *image, const c
 /* One that has clones is kept for these, and goes with the last one. */
 int ceph__remove_image(const struct ceph_image *image, struct error *err);
 
+/* Copies the data that a clone shares with its ancestors, so that it has none. */
+int ceph__flatten(const struct ceph_image *image, struct error *err);
+
+/* ---- ceph_clone.c ---- */
+enum ceph_origin { CEPH_ORIGIN_UNPACKED, CEPH_ORIGIN_SNAPSHOT, CEPH_ORIGIN_VOLUME };
+/* Creates `to` as a clone of `from`, or as a full copy if the kernel could not map one of them otherwise. */
+int ceph__clone(const struct pool *pool, const struct ceph_image *from, enum ceph_origin kind,
+                const struct ceph_image *to, struct error *err);
+/* Removes the RBD snapshot `name` after its clone was removed or flattened, unless other clones share it. */
+int ceph__release_snapshot(const struct ceph_image *image, const char *name, struct error *err);
+
 /* ---- ceph_mark.c ---- */
 /* NOT_FOUND: no volume of this driver. The caller frees out->mount. */
 int ceph__read_mark(const char *volume, struct ceph_disk *out, struct error *err);

@@ -8,15 +8,27 @@ enum { ARGUMENTS_MAX = 24, ID_FILE_BYTES_MAX = 64 };
 #define LOCK "covey-"        /* prefix of our locks */
 #define SHUT_OUT_S "2592000" /* longer than a host can have anything left to write */
 
-int ceph__run(const struct ceph_image *at, const char *program, struct buf *out, struct error *err,
-              const char *const argv[])
+static int run_for(const struct ceph_image *at, const char *program, struct buf *out, int64_t ms, struct error *err,
+                   const char *const argv[])
 {
     const char *all[ARGUMENTS_MAX] = {program, "--cluster", at->cluster, "--id", at->user};
     size_t count = 5;
     all[count++] = str_eq(program, "rbd") ? "--client_mount_timeout=30" : "--connect-timeout=30";
     for (size_t i = 0; argv[i] && count < ARGUMENTS_MAX - 1; i++)
         all[count++] = argv[i];
-    return disks__run(out, err, all);
+    return tool__run_for(all, NULL, out, ms, err);
+}
+
+int ceph__run(const struct ceph_image *at, const char *program, struct buf *out, struct error *err,
+              const char *const argv[])
+{
+    return run_for(at, program, out, DISK_TOOL_MS_MAX, err, argv);
+}
+
+int ceph__flatten(const struct ceph_image *image, struct error *err)
+{
+    const char *const argv[] = {"flatten", "--no-progress", image->path, NULL};
+    return run_for(image, "rbd", NULL, HELPER_TRANSFER_MS_MAX, err, argv);
 }
 
 json_t *ceph__ask(const struct ceph_image *at, const char *program, struct error *err, const char *const argv[])
@@ -303,11 +315,8 @@ int ceph__remove_image(const struct ceph_image *image, struct error *err)
             status = used ? keep_for_clones(&next, err) : RBD(&next, NULL, err, "rm", "--no-progress", next.path);
         if (!status && !used && parent) {
             ceph__name(&next, json_string_value(json_object_get(parent, "image")));
-            char *snapshot = xasprintf("%s@%s", next.path, json_string_value(json_object_get(parent, "snapshot")));
-            status = RBD(&next, NULL, err, "snap", "unprotect", snapshot);
-            status = status ? status : RBD(&next, NULL, err, "snap", "rm", "--no-progress", snapshot);
+            status = ceph__release_snapshot(&next, json_string_value(json_object_get(parent, "snapshot")), err);
             more = str_prefix(next.name, CEPH_FORMER); /* kept for this clone alone, perhaps */
-            free(snapshot);
         }
         json_decref(info);
     }

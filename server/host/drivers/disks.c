@@ -9,13 +9,13 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-enum { UNMOUNT_TRIES = 40, UNMOUNT_AGAIN_MS = 50, TOOL_MS_MAX = 5 * 60 * 1000 };
+enum { UNMOUNT_TRIES = 40, UNMOUNT_AGAIN_MS = 50 };
 #define LOOP_BYTES_MIN (INT64_C(5) << 30) /* of a file without `size`: a fifth of what is free, between these */
 #define LOOP_BYTES_MAX (INT64_C(30) << 30)
 
 int disks__run(struct buf *out, struct error *err, const char *const argv[])
 {
-    return tool__run_for(argv, NULL, out, TOOL_MS_MAX, err);
+    return tool__run_for(argv, NULL, out, DISK_TOOL_MS_MAX, err);
 }
 
 /* The first line of what a program prints; "" when it fails. */

@@ -5,7 +5,8 @@
 
 #include "drivers.h"
 
-/* The program has a few minutes: making a file system may discard a whole disk. */
+/* The time limit of disks__run: making a file system may discard a whole disk. */
+enum { DISK_TOOL_MS_MAX = 5 * 60 * 1000 };
 int disks__run(struct buf *out, struct error *err, const char *const argv[]);
 #define RUN(out, err, ...) disks__run(out, err, (const char *const[]){__VA_ARGS__, NULL})
 
@@ -44,6 +45,7 @@ int own_mount__read(const char *volume, struct own_mount *out, struct error *err
 /* The mark comes first: so what is made after it can be found and removed, whoever dies. */
 int own_mount__write(const char *volume, const struct own_mount *mount, struct error *err);
 int own_mount__forget(const char *volume, struct error *err); /* its device is gone */
+int own_mount__mount(const struct own_mount *mount, const char *target, struct error *err);
 int own_mount__begin(const char *volume, const struct own_mount *mount, struct error *err);
 int own_mount__end(const char *volume, struct error *err);
 /* Marks and what came with an image, to the folder of a clone. */
@@ -54,8 +56,8 @@ int64_t own_mount__used(const char *volume); /* bytes; -1 = not known */
 int64_t own_mount__size(const struct pool *pool,
                         int64_t bytes); /* of a new one: what was asked for, else what the pool gives to all */
 int own_mount__format(const char *device, const char *type, struct error *err);
-/* A copy has the identity of its original, which some file systems take ill. May change the options. */
-int own_mount__tell_apart(struct own_mount *mount, struct error *err);
+/* Gives a cloned btrfs file system its own UUID. Other file systems can be mounted with that of their origin. */
+int own_mount__tell_apart(const struct own_mount *mount, struct error *err);
 int64_t own_mount__device_bytes(const char *device); /* 0 = not known */
 struct own_device {
     /* The device gets this size; `smaller`: its file system has it already. */

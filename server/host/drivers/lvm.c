@@ -8,7 +8,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define EXTENT_BYTES (INT64_C(4) << 20) /* sizes are whole extents */
 #define FILESYSTEM "ext4"
 #define MOUNT_OPTIONS "discard" /* what is deleted is free for others */
 
@@ -106,11 +105,10 @@ static int clone_volume(const struct pool *pool, const char *from, const char *t
         status = own_mount__write(to, &mount, err);
     }
     /* The kernel stops the file system for the moment in which it is copied. */
-    status = status ? status
-                    : RUN(NULL, err, "lvcreate", "--yes", "--monitor", "n", "--snapshot", "--setactivationskip", "n",
-                          "--name", name, origin);
+    status =
+        status ? status
+               : RUN(NULL, err, "lvcreate", "--yes", "--snapshot", "--setactivationskip", "n", "--name", name, origin);
     status = status ? status : own_mount__tell_apart(&mount, err);
-    status = status ? status : own_mount__write(to, &mount, err);
     status = status ? status : own_mount__copy_rest(from, to, err);
     status = status ? status : own_mount__begin(to, &mount, err);
     own_mount__free(&mount);
@@ -167,7 +165,8 @@ static int resize(const char *path, int64_t bytes, struct error *err)
     if (!bytes) /* it keeps the size that it has */
         return STATUS_OK;
     int status = own_mount__read(path, &mount, err);
-    bytes = (bytes + EXTENT_BYTES - 1) / EXTENT_BYTES * EXTENT_BYTES;
+    if (!status)
+        bytes = lvm__round_size_for(mount.device, bytes);
     status = status ? status : own_mount__fit(path, &mount, bytes, &device, err);
     own_mount__free(&mount);
     return status;

@@ -9,6 +9,7 @@
 
 #define THIN_POOL "LXDThinPool" /* as stock servers call it, so that their pools and ours are looked after alike */
 #define MADE "covey"            /* tag of what is ours to remove */
+#define EXTENT_BYTES (INT64_C(4) << 20)
 #define FOLDER_BYTES (INT64_C(1) << 30)
 #define FOLDER_BYTES_PLAIN (INT64_C(128) << 20) /* where they are taken at once */
 
@@ -63,6 +64,26 @@ static bool exists(const char *group, const char *volume)
     return found;
 }
 
+static int64_t round_up(int64_t bytes, int64_t unit)
+{
+    int64_t missing = (unit - bytes % unit) % unit;
+    return bytes > INT64_MAX - missing ? bytes : bytes + missing; /* LVM rejects such a size anyway */
+}
+
+int64_t lvm__round_size(int64_t bytes)
+{
+    return round_up(bytes, EXTENT_BYTES);
+}
+
+int64_t lvm__round_size_for(const char *device, int64_t bytes)
+{
+    bytes = lvm__round_size(bytes);
+    if (bytes == own_mount__device_bytes(device))
+        return bytes;
+    int64_t extent = ask_number("lvs", "vg_extent_size", device), stripes = ask_number("lvs", "stripes", device);
+    return extent > 0 ? round_up(bytes, extent * (stripes > 1 ? stripes : 1)) : bytes;
+}
+
 static char *folder_volume(const struct pool *pool)
 {
     return xasprintf("covey-pool-%s", pool->spec->name);
@@ -83,6 +104,14 @@ static int make_group(const struct pool *pool, const char *group, const char *de
     return status;
 }
 
+/* A volume group counts as empty if its only logical volume is the thin pool that the storage pool is to use. */
+static bool is_empty_group(const struct pool *pool, const char *group)
+{
+    const char *thin = lvm__thin_pool(pool->spec);
+    int64_t count = ask_number("vgs", "lv_count", group);
+    return count == 0 || (count == 1 && thin && exists(group, thin));
+}
+
 /* The group is made by us (now or in an earlier try), or given by the administrator: then it has to be empty, or shared on purpose. */
 static int find_group(const struct pool *pool, const char *group, enum place place, const char *device,
                       struct error *err)
@@ -96,7 +125,7 @@ static int find_group(const struct pool *pool, const char *group, enum place pla
         status = make_group(pool, group, device, err);
     else if (place != GROUP && !str_eq(tags, MADE))
         status = error_set(err, STATUS_ALREADY_EXISTS, "Volume group \"%s\" already exists", group);
-    else if (place == GROUP && !exists(group, folder) && ask_number("vgs", "lv_count", group) > 0 &&
+    else if (place == GROUP && !exists(group, folder) && !is_empty_group(pool, group) &&
              (!reuse || parse_bool(reuse, &shared) || !shared))
         status = error_set(err, STATUS_FAILED_PRECONDITION, "Volume group \"%s\" is not empty", group);
     free(name);
@@ -113,16 +142,20 @@ static int make_thin_pool(const struct pool *pool, const char *group, const char
     int status = STATUS_OK;
     if (size && size_parse(size, &bytes))
         status = error_set(err, STATUS_INVALID_ARGUMENT, "Invalid lvm.thinpool_metadata_size: \"%.64s\"", size);
-    metadata = xasprintf("%lldb", (long long)bytes);
-    if (!status && !exists(group, thin)) {
-        status = bytes ? RUN(NULL, err, "lvcreate", "--yes", "--monitor", "n", "--addtag", MADE, "--type", "thin-pool",
+    metadata = xasprintf("%lldb", (long long)lvm__round_size(bytes));
+    char *type = lvm__ask("lvs", "segtype", name);
+    if (!status && *type && !str_eq(type, "thin-pool"))
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "Invalid lvm.thinpool_name: \"%s\" is not a thin pool", name);
+    if (!status && !*type) {
+        status = bytes ? RUN(NULL, err, "lvcreate", "--yes", "--addtag", MADE, "--type", "thin-pool",
                              "--poolmetadatasize", metadata, "--extents", "100%FREE", "--thinpool", name)
-                       : RUN(NULL, err, "lvcreate", "--yes", "--monitor", "n", "--addtag", MADE, "--type", "thin-pool",
-                             "--extents", "100%FREE", "--thinpool", name);
+                       : RUN(NULL, err, "lvcreate", "--yes", "--addtag", MADE, "--type", "thin-pool", "--extents",
+                             "100%FREE", "--thinpool", name);
         /* Who writes to a full pool is told so, and does not hang. */
         status = status ? status : RUN(NULL, err, "lvchange", "--errorwhenfull", "y", name);
     }
     free(name);
+    free(type);
     free(metadata);
     return status;
 }
@@ -132,15 +165,14 @@ int lvm__make_volume(const struct pool *pool, const char *name, int64_t bytes, c
     const char *group = lvm__group(pool->host, pool->spec), *thin = lvm__thin_pool(pool->spec),
                *stripes = pools__key(pool->spec, "volume.lvm.stripes"),
                *stripe = pools__key(pool->spec, "volume.lvm.stripes.size");
-    char *size = xasprintf("%lldb", (long long)bytes), *device = xasprintf("/dev/%s/%s", group, name),
+    char *size = xasprintf("%lldb", (long long)lvm__round_size(bytes)), *device = xasprintf("/dev/%s/%s", group, name),
          *stripe_size = NULL;
     int64_t stripe_bytes = 0;
     if (stripe && size_parse(stripe, &stripe_bytes) == 0)
         stripe_size = xasprintf("%lldb", (long long)stripe_bytes);
     int status;
     if (thin)
-        status = RUN(NULL, err, "lvcreate", "--yes", "--monitor", "n", "--virtualsize", size, "--thinpool", thin,
-                     "--name", name, group);
+        status = RUN(NULL, err, "lvcreate", "--yes", "--virtualsize", size, "--thinpool", thin, "--name", name, group);
     else if (stripes && stripe_size)
         status = RUN(NULL, err, "lvcreate", "--yes", "--size", size, "--stripes", stripes, "--stripesize", stripe_size,
                      "--name", name, group);
@@ -205,6 +237,16 @@ int lvm__create(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_K
 
 /* ---- mounting and removing ---- */
 
+/* Activates covey's logical volumes only: the group may also hold volumes that the administrator keeps inactive. */
+static int activate_volumes(const struct pool *pool, const char *group, struct error *err)
+{
+    const char *thin = lvm__thin_pool(pool->spec);
+    char *selection = xasprintf("lv_name=~\"^covey-\" || lv_name=\"%s\"", thin ? thin : "");
+    int status = RUN(NULL, err, "lvchange", "--activate", "y", "--select", selection, group);
+    free(selection);
+    return status;
+}
+
 /* Its loop file has a device, and the kernel knows the group's volumes. */
 static int activate(const struct pool *pool, const char *group, struct error *err)
 {
@@ -220,7 +262,7 @@ static int activate(const struct pool *pool, const char *group, struct error *er
         status = error_set(err, STATUS_NOT_FOUND,
                            "Storage pool \"%s\" is not there on this member: its volume group \"%s\" is missing",
                            pool->spec->name, group);
-    status = status ? status : RUN(NULL, err, "vgchange", "--activate", "y", "--monitor", "n", group);
+    status = status ? status : activate_volumes(pool, group, err);
     free(path);
     free(device);
     free(name);

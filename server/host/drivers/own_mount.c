@@ -54,6 +54,17 @@ int own_mount__forget(const char *volume, struct error *err)
     return status;
 }
 
+int own_mount__mount(const struct own_mount *mount, const char *target, struct error *err)
+{
+    /* Clones share the UUID of their origin, and XFS refuses to mount a UUID twice. */
+    const char *extra = str_eq(mount->type, "xfs") ? "nouuid" : "";
+    char *options = xasprintf("%s%s%s", mount->options, *mount->options && *extra ? "," : "", extra);
+    int status = *options ? RUN(NULL, err, "mount", "-t", mount->type, "-o", options, mount->device, target)
+                          : RUN(NULL, err, "mount", "-t", mount->type, mount->device, target);
+    free(options);
+    return status;
+}
+
 int own_mount__begin(const char *volume, const struct own_mount *mount, struct error *err)
 {
     char *root = xasprintf("%s/rootfs", volume);
@@ -61,8 +72,7 @@ int own_mount__begin(const char *volume, const struct own_mount *mount, struct e
     if (mkdir(root, 0755) < 0 && errno != EEXIST)
         status = error_errno(err, errno, "Failed to make %s", root);
     else if (!disks__mounted(root))
-        status = *mount->options ? RUN(NULL, err, "mount", "-t", mount->type, "-o", mount->options, mount->device, root)
-                                 : RUN(NULL, err, "mount", "-t", mount->type, mount->device, root);
+        status = own_mount__mount(mount, root, err);
     free(root);
     return status;
 }

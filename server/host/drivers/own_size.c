@@ -28,16 +28,9 @@ int own_mount__format(const char *device, const char *type, struct error *err)
     return status;
 }
 
-int own_mount__tell_apart(struct own_mount *mount, struct error *err)
+int own_mount__tell_apart(const struct own_mount *mount, struct error *err)
 {
-    if (str_eq(mount->type, "btrfs"))
-        return RUN(NULL, err, "btrfstune", "-f", "-u", mount->device);
-    if (str_eq(mount->type, "xfs") && !strstr(mount->options, "nouuid")) {
-        char *options = xasprintf("%s%snouuid", mount->options, *mount->options ? "," : "");
-        free(mount->options);
-        mount->options = options;
-    }
-    return STATUS_OK;
+    return str_eq(mount->type, "btrfs") ? RUN(NULL, err, "btrfstune", "-f", "-u", mount->device) : STATUS_OK;
 }
 
 int64_t own_mount__device_bytes(const char *device)

@@ -7,7 +7,7 @@
 
 static const char *value_of(const struct group_value *values, size_t count, const char *file)
 {
-    for (size_t i = 0; i < count; i++)
+    for (size_t i = count; i-- > 0;) /* the value that is written last stays */
         if (strcmp(values[i].file, file) == 0)
             return values[i].usual ? "usual" : values[i].value;
     return "none";
@@ -20,6 +20,7 @@ static void test_values(void **state)
     } cases[] = {
         {"limits.processes", "500", "pids.max", "500", "pids.max", "500"},
         {"limits.memory", "256MiB", "memory.limit_in_bytes", "268435456", "memory.max", "268435456"},
+        {"limits.memory", "256MiB", "memory.memsw.limit_in_bytes", "268435456", "memory.swap.max", "0"},
         {"limits.memory.swap", "false", "memory.swappiness", "0", "memory.swap.max", "0"},
         {"limits.cpu", "0", "cpuset.cpus", "0", "cpuset.cpus", "0"},
         {"limits.cpu.allowance", "50%", "cpu.shares", "512", "cpu.weight", "50"},
@@ -35,6 +36,7 @@ static void test_values(void **state)
         "mkdir -p %s/pids %s/memory %s/cpuset %s/cpu %s/blkio %s/hugetlb %s; touch %s/blkio/blkio.weight"
         " %s/hugetlb/hugetlb.2MB.limit_in_bytes; echo cpuset cpu io memory hugetlb pids >%s/cgroup.controllers",
         v1, v1, v1, v1, v1, v1, v2, v1, v1, v2));
+    shell(arena_printf(&w.arena, "touch %s/memory/memory.memsw.limit_in_bytes", v1));
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++)
         for (int version = 1; version <= 2; version++) {
             struct host_groups groups = {version == 2 ? v2 : v1, version == 2};
@@ -48,6 +50,33 @@ static void test_values(void **state)
             OK(group_limits(&groups, spec, &w.arena, values, &count, &w.err));
             assert_string_equal(value_of(values, count, file), version == 2 ? cases[i].v2 : cases[i].v1);
         }
+}
+
+/* Uses the directories that test_values created. */
+static void test_memory(void **state)
+{
+    struct host_groups v1 = {arena_printf(&w.arena, "%s/v1", w.dir), false};
+    struct host_groups v2 = {arena_printf(&w.arena, "%s/v2", w.dir), true};
+    struct group_value values[GROUP_VALUES_MAX];
+    size_t count;
+    Spec *soft = spec_of("default", "c1"), *hard = spec_of("default", "c1");
+    spec_config(soft, "limits.memory", "256MiB");
+    spec_config(soft, "limits.memory.enforce", "soft");
+    OK(group_limits(&v2, soft, &w.arena, values, &count, &w.err));
+    assert_string_equal(value_of(values, count, "memory.low"), "268435456");
+    assert_string_equal(value_of(values, count, "memory.high"), "usual");
+    assert_string_equal(value_of(values, count, "memory.swap.max"), "usual");
+    OK(group_limits(&v1, soft, &w.arena, values, &count, &w.err));
+    assert_string_equal(value_of(values, count, "memory.memsw.limit_in_bytes"), "usual");
+
+    /* A hard limit still works where swap cannot be limited. */
+    spec_config(hard, "limits.memory", "256MiB");
+    shell(arena_printf(&w.arena, "mkdir %s/init.scope && touch %s/init.scope/memory.max", v2.root, v2.root));
+    OK(group_limits(&v2, hard, &w.arena, values, &count, &w.err));
+    assert_string_equal(value_of(values, count, "memory.swap.max"), "none");
+    spec_config(hard, "raw.lxc", "lxc.cgroup.memory.limit_in_bytes = 1G");
+    OK(group_limits(&v1, hard, &w.arena, values, &count, &w.err));
+    assert_string_equal(value_of(values, count, "memory.memsw.limit_in_bytes"), "usual");
 }
 
 static void test_unavailable(void **state)
@@ -134,6 +163,8 @@ static void test_running(void **state)
     OK(apply(limited("512MiB", "0")));
     assert_string_equal(MEMORY(pid), "536870912");
     assert_string_equal(CPUS(pid), "0");
+    if (access(GROUPS_ROOT "/memory/memory.memsw.limit_in_bytes", F_OK) == 0)
+        assert_string_equal(in_force(pid, "memory.memsw.limit_in_bytes", ""), "536870912");
     /* All or nothing: no process has room in 4 KiB. Version 2 would kill instead of refusing. */
     if (access("/sys/fs/cgroup/cgroup.controllers", F_OK) < 0) {
         Spec *tight = limited("4KiB", NULL);
@@ -173,10 +204,8 @@ static void test_judged(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_values),
-        cmocka_unit_test(test_unavailable),
-        cmocka_unit_test(test_running),
-        cmocka_unit_test(test_judged),
+        cmocka_unit_test(test_values),  cmocka_unit_test(test_memory), cmocka_unit_test(test_unavailable),
+        cmocka_unit_test(test_running), cmocka_unit_test(test_judged),
     };
     return cmocka_run_group_tests(tests, world_setup, world_teardown);
 }

@@ -406,6 +406,11 @@ static void test_size(void **state)
     one->size = 0;
     OK(world_call("ResizeVolume", &one->base, NULL));
     OK(world_call("DeleteVolume", &one->base, NULL));
+
+    Volume *decimal = volume(pool, CUSTOM, "decimal");
+    decimal->size = 100 * 1000 * 1000; /* not a multiple of the sector size */
+    OK(world_call("CreateVolume", &decimal->base, NULL));
+    OK(world_call("DeleteVolume", &decimal->base, NULL));
 }
 
 /* ---- pools that are mounted ---- */

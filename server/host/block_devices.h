@@ -1,0 +1,11 @@
+/* Finds the block devices that hold a file. Any thread; may run `zpool`. */
+#ifndef COVEY_SERVER_HOST_BLOCK_DEVICES_H
+#define COVEY_SERVER_HOST_BLOCK_DEVICES_H
+
+#include <jansson.h>
+
+/* Returns a new array of distinct "MAJOR:MINOR" strings, which is empty if `path` is on no block device. They name
+ * whole disks, because cgroups cannot limit a partition. A btrfs file system or a ZFS pool can span several. */
+json_t *block_devices_of(const char *path);
+
+#endif
