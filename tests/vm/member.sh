@@ -1,8 +1,7 @@
 # shellcheck shell=bash
-# Read by scripts for tests/vm/run: how they start a member of their own. It needs an installed tree in build/release/stage, or in COVEY_STAGE.
+# Read by scripts for tests/vm/run: how they start a member of their own. COVEY_PREFIX is the installed tree.
 source=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-stage=${COVEY_STAGE:-$source/build/release/stage}
-export PATH=$stage/bin:$PATH LD_LIBRARY_PATH=$stage/lib COVEY_DIR=/tmp/covey
+export PATH=$COVEY_PREFIX/bin:$PATH LD_LIBRARY_PATH=$COVEY_PREFIX/lib COVEY_DIR=/tmp/covey
 passed=0 failed=0
 trap 'code=$?; [ $code = 0 ] || { say "exit code $code"; tail -n 30 /tmp/covey.log; }' EXIT
 
@@ -10,12 +9,18 @@ say() { echo "[$(cut -d ' ' -f 1 /proc/uptime)] $*"; }
 
 start_member() {
   coveyd --dir "$COVEY_DIR" --group root --logfile /tmp/covey.log &
+  member=$!
   covey admin waitready --timeout 300
 }
 
-# [DRIVER]: a pool for the profile `default`, and the image `busybox`.
+stop_member() {
+  covey admin shutdown
+  wait "$member"
+}
+
+# [DRIVER [KEY=VALUE…]]: a pool for the profile `default`, and the image `busybox`.
 add_basics() {
-  covey storage create default "${1:-dir}"
+  covey storage create default "${1:-dir}" "${@:2}"
   covey profile device add default root disk path=/ pool=default
   "$source/deploy/make-busybox-image" /tmp/busybox.tar.gz >/dev/null
   covey image import /tmp/busybox.tar.gz --alias busybox
@@ -23,6 +28,37 @@ add_basics() {
 
 # CONTAINER: its first process, as the host has it.
 pid_of() { covey query "/1.0/instances/$1/state" | grep -o '"pid": *[0-9]*' | grep -o '[0-9]*$'; }
+
+# ACTUAL EXPECTED
+equals() { [ "$1" = "$2" ] || { echo "got \"$1\", expected \"$2\""; return 1; }; }
+
+# TEXT COMMAND…: the command fails, and says TEXT.
+is_refused_with() {
+  local output
+  if output=$("${@:2}" 2>&1); then return 1; fi
+  echo "$output"
+  [[ $output == *"$1"* ]]
+}
+
+# COMMAND…: repeats it until it succeeds.
+eventually() {
+  local deadline=$((SECONDS + 600))
+  until "$@"; do
+    [ $SECONDS -lt $deadline ] || return 1
+    sleep 1
+  done
+}
+
+# CONTAINER FILE VALUE: the container's cgroup has this value.
+has_limit() { equals "$2=$(cat "/sys/fs/cgroup/lxc.payload.$1/$2")" "$2=$3"; }
+
+# CONTAINER: AppArmor confines it with its own profile.
+is_confined() {
+  local label
+  label=$(cat "/proc/$(pid_of "$1")/attr/current")
+  echo "$label"
+  [[ $label == *"$1"*"(enforce)" ]]
+}
 
 # WHAT COMMAND…: counts whether it is so. The command stops at its first error, as the script would.
 check() {
@@ -43,8 +79,7 @@ check() {
 }
 
 finish() {
-  covey admin shutdown
-  wait
+  stop_member
   echo "$passed passed, $failed failed"
   [ $failed = 0 ]
 }

@@ -1,0 +1,152 @@
+"""Scenarios that need a kernel as distributions build it. Each runs scripts of this directory in a virtual machine.
+
+Those whose names begin with ci_ run in every CI run, and `tests/run --vm` runs all. See README.md.
+"""
+import os
+import re
+import subprocess
+import sys
+
+import harness
+from harness import ROOT, main, test
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+PREFIX = os.path.abspath(os.environ.get("COVEY_PREFIX") or os.path.join(ROOT, "build", "release", "stage"))
+BUILD = os.path.dirname(PREFIX)
+HOUR = 3600
+USER_MODE, QEMU = "1", ""  # values of COVEY_VM_UML
+
+
+def scenario(seconds):
+    """The real network is for downloading Debian's packages. Machines have no route to it."""
+    return test(seconds, real_network=True)
+
+
+def script(name):
+    return os.path.join(HERE, name)
+
+
+def run(*command, machine=QEMU):
+    """Runs a command on this host, and returns its output, which is also printed."""
+    environment = dict(os.environ, COVEY_PREFIX=PREFIX, COVEY_VM_UML=machine, TMPDIR=harness.CURRENT.dir)
+    output = []
+    with subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                          stderr=subprocess.STDOUT, text=True, errors="replace") as process:
+        try:
+            for line in process.stdout or ():
+                output.append(line)
+                sys.stdout.write(line)
+                sys.stdout.flush()
+        except BaseException:
+            process.terminate()
+            raise
+    assert process.returncode == 0, f"{' '.join(command)}: exit code {process.returncode}"
+    return "".join(output)
+
+
+def in_machine(machine, *command):
+    return run(script("run"), *command, machine=machine)
+
+
+def beside_ceph(machine, *command):
+    """Runs the command in a machine whose kernel can map the images of a new Ceph cluster."""
+    run(script("run"), "--prepare", machine=machine)
+    return run(script("with-ceph"), script("run"), script("ceph-client"), *command, machine=machine)
+
+
+def driver_suite(start, machine, driver):
+    """Runs the driver's cases of unit/host/volume. None may be skipped."""
+    output = start(machine, os.path.join(BUILD, "tests", "unit", "test_host_volume"), f"*{driver}*")
+    assert "[  SKIPPED ]" not in output, f"cases of {driver} were skipped"
+    assert re.search(r"\[  PASSED  \] [1-9]", output), f"no case of {driver} ran"
+
+
+@scenario(1200)
+def ci_limits():
+    in_machine(USER_MODE, script("limits"))
+
+
+@scenario(1200)
+def ci_lvm_suite():
+    driver_suite(in_machine, USER_MODE, "lvm")
+
+
+@scenario(HOUR)
+def lvm_life_cycle():
+    in_machine(USER_MODE, script("life-cycle"), "lvm", "size=4GiB")
+
+
+@scenario(HOUR)
+def lvm_existing_groups():
+    in_machine(USER_MODE, script("lvm-groups"))
+
+
+@scenario(2 * HOUR)
+def zfs_suite():
+    run(script("add-zfs"))
+    driver_suite(in_machine, QEMU, "zfs")
+
+
+@scenario(2 * HOUR)
+def zfs_life_cycle():
+    run(script("add-zfs"))
+    in_machine(QEMU, script("life-cycle"), "zfs", "size=1GiB")
+
+
+@scenario(HOUR)
+def ceph_suite():
+    driver_suite(beside_ceph, USER_MODE, "ceph")
+
+
+@scenario(HOUR)
+def ceph_life_cycle():
+    beside_ceph(USER_MODE, script("life-cycle"), "ceph", "volume.size=200MiB", "ceph.osd.pg_num=8")
+
+
+@scenario(HOUR)
+def ceph_clone_limits():
+    beside_ceph(USER_MODE, script("ceph-clones"), "limits")
+
+
+@scenario(HOUR)
+def ceph_xfs():
+    beside_ceph(QEMU, script("ceph-clones"), "xfs")
+
+
+@scenario(2 * HOUR)
+def stock_debian():
+    run(script("stock-debian"))
+
+
+@scenario(2 * HOUR)
+def power_loss():
+    run(script("restart"))
+
+
+@scenario(HOUR)
+def vlans():
+    in_machine(USER_MODE, script("devices"), "vlans")
+
+
+@scenario(HOUR)
+def tpm():
+    in_machine(QEMU, script("devices"), "tpm")
+
+
+@scenario(HOUR)
+def nesting():
+    in_machine(USER_MODE, script("systems"), "nesting")
+
+
+@scenario(HOUR)
+def debian_container():
+    image = os.path.join(BUILD, "vm-debian.tar.gz")  # the machine sees only this tree
+    run(os.path.join(ROOT, "deploy", "make-debian-image"), image)
+    try:
+        in_machine(USER_MODE, script("systems"), image)
+    finally:
+        os.unlink(image)
+
+
+if __name__ == "__main__":
+    main()
