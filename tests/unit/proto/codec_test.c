@@ -267,7 +267,7 @@ static void test_lists(void **state)
     buf_free(&out);
     /* a json_list that is not set is null, an empty one is empty */
     expect_json(from(&covey__v1__instance_state__descriptor, "{\"network\":null}"),
-                "{\"status\":\"\",\"status_code\":0,\"disk\":{},\"memory\":null,\"network\":null,\"pid\":0,\"processes\":0,\"cpu\":null}");
+                "{\"status\":\"\",\"status_code\":0,\"disk\":{},\"memory\":null,\"network\":null,\"pid\":0,\"processes\":0,\"cpu\":null,\"started_at\":\"0001-01-01T00:00:00Z\"}");
     codec_field_to_json(from(&covey__v1__instance_state__descriptor, "{\"network\":{}}"), "network", &out);
     assert_string_equal(out.data, "{}");
     buf_free(&out);
