@@ -17,8 +17,7 @@ static bool is_nic(const struct device_settings *device)
     return str_eq(settings_get(&device->options, "type"), "nic");
 }
 
-/* The network that a NIC is in: clients name it, or its bridge as a parent. NULL: none that others can be in. */
-static const char *network_of(const struct device_settings *device)
+const char *networks_of_device(const struct device_settings *device)
 {
     const char *network = settings_get(&device->options, "network");
     const bool bridged = str_eq(settings_get(&device->options, "nictype"), "bridged");
@@ -28,16 +27,15 @@ static const char *network_of(const struct device_settings *device)
 /* ---- one NIC by itself ---- */
 
 /* `was`: the device as it is stored; NULL: it is new. */
-static int address_check(struct sql *sql, const struct device_settings *was, const struct device_settings *device,
+static int address_check(const struct device_settings *was, const struct device_settings *device,
                          const struct phased_row *row, const struct settings *config, const char *family,
-                         int64_t instance, struct arena *arena, struct error *err)
+                         struct arena *arena, struct error *err)
 {
     const struct device_option *options = (const struct device_option *)config->items;
     char *key = arena_printf(arena, "%s.address", family), *dhcp = arena_printf(arena, "%s.dhcp", family),
          *filter = arena_printf(arena, "security.%s_filtering", family);
     const char *address = settings_get(&device->options, key), *own = network_get(options, config->count, key);
     struct subnet subnet, fixed;
-    int64_t others = 0;
     if (address == NULL) {
         return STATUS_OK;
     }
@@ -71,19 +69,11 @@ static int address_check(struct sql *sql, const struct device_settings *was, con
             "no interface can have",
             key, address, v4 ? " or last" : "", row->name);
     }
-    int status = sql_get_int(
-        sql, &others, err,
-        "SELECT count(*) FROM instances_devices_config AS a JOIN instances_devices AS d ON d.id = a.instance_device_id"
-        " JOIN instances_devices_config AS n ON n.instance_device_id = d.id AND n.key = 'network' AND n.value = ?2"
-        " WHERE a.key = ?1 AND a.value = ?3 AND d.instance_id <> ?4",
-        "sssi", key, row->name, address, instance);
-    return status == STATUS_OK && others > 0
-               ? error_set(err, STATUS_INVALID_ARGUMENT, "IP address \"%s\" already defined on another NIC", address)
-               : status;
+    return STATUS_OK;
 }
 
 static int nic_check(struct sql *sql, const struct device_settings *was, const struct device_settings *device,
-                     const char *name, int64_t instance, struct arena *arena, struct error *err)
+                     const char *name, struct arena *arena, struct error *err)
 {
     struct phased_row row;
     struct settings config = {0};
@@ -95,10 +85,11 @@ static int nic_check(struct sql *sql, const struct device_settings *was, const s
     if (status == STATUS_OK && row.state != PHASED_CREATED) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Specified network is not fully created");
     }
-    status = status == STATUS_OK ? phased_load_config(sql, &network_kind, row.id, 0, &config, arena, err) : status;
-    status =
-        status == STATUS_OK ? address_check(sql, was, device, &row, &config, "ipv4", instance, arena, err) : status;
-    return status == STATUS_OK ? address_check(sql, was, device, &row, &config, "ipv6", instance, arena, err) : status;
+    if (status != STATUS_OK || phased_load_config(sql, &network_kind, row.id, 0, &config, arena, err) != STATUS_OK ||
+        address_check(was, device, &row, &config, "ipv4", arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return address_check(was, device, &row, &config, "ipv6", arena, err);
 }
 
 /* Whose addresses are filtered needs one: a managed bridge finds it by itself. */
@@ -106,7 +97,7 @@ static int filter_check(struct sql *sql, const struct device_settings *device, s
 {
     static const char *const families[][3] = {{"security.ipv4_filtering", "ipv4.address", "IPv4"},
                                               {"security.ipv6_filtering", "ipv6.address", "IPv6"}};
-    const char *network = network_of(device);
+    const char *network = networks_of_device(device);
     for (size_t i = 0; i < 2; i++) {
         int64_t bridges = 0;
         if (!is_on(device, families[i][0]) || settings_get(&device->options, families[i][1]) != NULL) {
@@ -139,7 +130,7 @@ int networks_check_devices(struct sql *sql, const struct device_set *before, con
         if (!is_nic(device)) {
             continue;
         }
-        status = network != NULL ? nic_check(sql, was, device, network, instance, &arena, err) : STATUS_OK;
+        status = network != NULL ? nic_check(sql, was, device, network, &arena, err) : STATUS_OK;
         status = status == STATUS_OK ? filter_check(sql, device, err) : status;
         if (status != STATUS_OK) {
             error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", device->name);
@@ -154,7 +145,7 @@ int networks_named_addresses(struct sql *sql, const struct device_set *devices, 
 {
     for (size_t i = 0; i < devices->count; i++) {
         const struct device_settings *device = &devices->items[i];
-        const char *network = network_of(device);
+        const char *network = networks_of_device(device);
         if (network == NULL || !is_on(device, "security.ipv4_filtering") ||
             settings_get(&device->options, "ipv4.address") != NULL) {
             continue;
@@ -183,8 +174,8 @@ int networks_named_addresses(struct sql *sql, const struct device_set *devices, 
 
 static bool same_place(const struct device_settings *a, const struct device_settings *b)
 {
-    const char *network = network_of(a);
-    return network != NULL && str_eq(network, network_of(b)) &&
+    const char *network = networks_of_device(a);
+    return network != NULL && str_eq(network, networks_of_device(b)) &&
            str_eq(settings_get(&a->options, "vlan"), settings_get(&b->options, "vlan"));
 }
 
@@ -208,34 +199,18 @@ static int has_names(struct sql *sql, const char *network, bool *out, struct err
     return status;
 }
 
-/* `was`: the device as it is now, when it is in that network already. */
-static int pair_check(struct sql *sql, const char *name, const struct device_settings *was,
-                      const struct device_settings *device, const struct device_settings *other, struct error *err)
+static int check_name_free(struct sql *sql, const char *name, const char *network, struct error *err)
 {
-    static const char *const keys[][2] = {{"hwaddr", "MAC"}, {"ipv4.address", "IP"}, {"ipv6.address", "IP"}};
     bool named = false;
-    if (name != NULL && was == NULL && has_names(sql, network_of(device), &named, err) != STATUS_OK) {
+    char lower[64];
+    if (has_names(sql, network, &named, err) != STATUS_OK || !named) {
         return (int)err->code;
     }
-    if (named) {
-        char lower[64];
-        snprintf(lower, sizeof lower, "%s", name);
-        for (char *c = lower; *c != '\0'; c++) {
-            *c = (char)tolower((unsigned char)*c);
-        }
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Instance DNS name \"%s\" already used on network", lower);
+    snprintf(lower, sizeof lower, "%s", name);
+    for (char *c = lower; *c != '\0'; c++) {
+        *c = (char)tolower((unsigned char)*c);
     }
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
-        const char *value = settings_get(&device->options, keys[i][0]),
-                   *theirs = settings_get(&other->options, keys[i][0]),
-                   *before = was != NULL ? settings_get(&was->options, keys[i][0]) : NULL;
-        if (value != NULL && theirs != NULL && !str_eq(value, "none") && !str_eq(value, before) &&
-            strcasecmp(value, theirs) == 0) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "%s address \"%s\" already defined on another NIC",
-                             keys[i][1], value);
-        }
-    }
-    return STATUS_OK;
+    return error_set(err, STATUS_INVALID_ARGUMENT, "Instance DNS name \"%s\" already used on network", lower);
 }
 
 bool networks_change(const struct device_set *before, const struct device_set *after)
@@ -243,7 +218,7 @@ bool networks_change(const struct device_set *before, const struct device_set *a
     bool changed = false;
     for (size_t i = 0; i < after->count; i++) {
         const struct device_settings *device = &after->items[i], *was = devices_find(before, device->name);
-        changed = changed || (network_of(device) != NULL && (was == NULL || !same_place(was, device)));
+        changed = changed || (networks_of_device(device) != NULL && (was == NULL || !same_place(was, device)));
     }
     for (size_t i = 0; i < before->count; i++) {
         changed = changed || (is_nic(&before->items[i]) && devices_find(after, before->items[i].name) == NULL);
@@ -257,14 +232,13 @@ int networks_check_beside(struct sql *sql, const char *name, const struct device
     for (size_t i = 0; i < devices->count; i++) {
         const struct device_settings *device = &devices->items[i],
                                      *was = before != NULL ? devices_find(before, device->name) : NULL;
-        if (network_of(device) == NULL) {
+        if (networks_of_device(device) == NULL || (was != NULL && same_place(was, device))) {
             continue;
         }
-        was = was != NULL && same_place(was, device) ? was : NULL;
         for (size_t k = 0; k < others->count; k++) {
             const struct device_settings *other = &others->items[k];
             if (other != device && same_place(device, other) &&
-                pair_check(sql, name, was, device, other, err) != STATUS_OK) {
+                check_name_free(sql, name, networks_of_device(device), err) != STATUS_OK) {
                 return error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", device->name);
             }
         }

@@ -4,9 +4,11 @@
 
 #include "server/base/settings.h"
 
-/* Every `network` of a NIC exists and is Created; fixed addresses lie in its subnet, are given out there, and are no other instance's; whose addresses
- * are filtered has one, or can get one. `instance`: whose devices they are, 0 = nobody's yet; `before`: as they are stored, NULL = new.
- * `Invalid devices: Device validation failed for "eth0": …`. */
+/* The network that a NIC is in: clients name it, or its bridge as the parent. NULL: none that others can be in. */
+const char *networks_of_device(const struct device_settings *device);
+/* Every `network` of a NIC exists and is Created; fixed addresses lie in its subnet and are given out there; a NIC whose
+ * addresses are filtered has one, or can get one. Duplicates: server/instances/nics.h. `before`: the stored devices,
+ * NULL = new. `Invalid devices: Device validation failed for "eth0": …`. */
 int networks_check_devices(struct sql *sql, const struct device_set *before, const struct device_set *devices,
                            int64_t instance, struct error *err);
 /* IPv4 addresses that instances and profiles name in the networks of those devices that are to get one by themselves, as their addresses are filtered. */
@@ -14,8 +16,8 @@ int networks_named_addresses(struct sql *sql, const struct device_set *devices, 
                              size_t *count, struct error *err);
 /* Whether the change can bring a NIC into a network where it was not, also one that a removed device has hidden. */
 bool networks_change(const struct device_set *before, const struct device_set *after);
-/* Whether devices can be in one network with `others`, the same ones or another instance's. `name`: what both instances are called; NULL: they have different
- * names. Only what was not so `before` (NULL: nothing was) is looked at: older versions stored such pairs. */
+/* Refuses two NICs that would answer to the DNS name `name` in one network. `others`: the same devices, or those of a
+ * namesake. Pairs that existed `before` (NULL: none did) pass, because older versions stored them. */
 int networks_check_beside(struct sql *sql, const char *name, const struct device_set *before,
                           const struct device_set *devices, const struct device_set *others, struct error *err);
 

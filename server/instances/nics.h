@@ -1,0 +1,24 @@
+/* MAC and fixed IP addresses are unique in a network.
+ *
+ * A MAC address is unique in the whole cluster. An IP address is unique on a member, and in the whole cluster among
+ * NICs that instances define themselves with `network`: a profile may give one instance per member the same address.
+ * Errors never name the other instance, which may belong to another project. */
+#ifndef COVEY_SERVER_INSTANCES_NICS_H
+#define COVEY_SERVER_INSTANCES_NICS_H
+
+#include "instance.h"
+
+/* Refuses duplicates among the addresses that a change introduces. `who` has the new configuration and `devices` its
+ * new expanded devices; `before` are the stored ones, NULL for a new instance. In a transaction, before the write. */
+int instance_check_new_addresses(struct sql *sql, const struct instance *who, const struct device_set *before,
+                                 const struct device_set *devices, struct arena *arena, struct error *err);
+
+/* Refuses addresses that an instance on who->member has already. In a transaction. */
+int instance_check_member_addresses(struct sql *sql, const struct instance *who, struct arena *arena,
+                                    struct error *err);
+
+/* Copies and imports are stored with the addresses of their source, so their start is refused until these are
+ * changed; the source keeps starting. Reads the database and blocks. */
+int instance_check_start_addresses(const struct instance *instance, struct error *err);
+
+#endif
