@@ -60,8 +60,7 @@ static int address_lines(struct config_builder *b, unsigned n, const json_t *nic
 
 static int nic_lines(struct config_builder *b, unsigned n, const json_t *nic, struct error *err)
 {
-    const char *type = part_text(nic, "type"), *device = part_text(nic, "device"), *parent = part_text(nic, "parent"),
-               *host_name = part_text(nic, "host_name");
+    const char *type = part_text(nic, "type"), *device = part_text(nic, "device"), *parent = part_text(nic, "parent");
     bool physical = str_eq(type, "physical"), pair = nic_is_pair(type);
     CONFIG_LINE(device, "lxc.net.%u.type = %s", n, pair ? "veth" : physical ? "phys" : type);
     if (str_eq(type, "macvlan")) {
@@ -70,7 +69,6 @@ static int nic_lines(struct config_builder *b, unsigned n, const json_t *nic, st
     if (str_eq(type, "ipvlan")) {
         const bool l2 = str_eq(part_text(nic, "mode"), "l2");
         CONFIG_LINE(device, "lxc.net.%u.ipvlan.mode = %s", n, l2 ? "l2" : "l3s");
-        CONFIG_LINE(device, "lxc.net.%u.l2proxy = %d", n, !l2);
     }
     CONFIG_LINE(device, "lxc.net.%u.flags = up", n);
     if (*parent != '\0' && !str_eq(type, "routed")) {
@@ -81,12 +79,12 @@ static int nic_lines(struct config_builder *b, unsigned n, const json_t *nic, st
         CONFIG_LINE(device, "lxc.net.%u.hwaddr = %s", n, part_text(nic, "hwaddr"));
     }
     if (pair) {
-        CONFIG_LINE(device, "lxc.net.%u.veth.pair = %s", n, host_name);
+        CONFIG_LINE(device, "lxc.net.%u.veth.pair = %s", n, nics__first_name(nic));
     }
     if (*part_text(nic, "mtu") != '\0') {
         CONFIG_LINE(device, "lxc.net.%u.mtu = %s", n, part_text(nic, "mtu"));
     }
-    if (*part_text(nic, "up") != '\0') {
+    if (nics__has_script(nic)) {
         char *script = nics__script_path(b->host, b->view->key, nic);
         int status = config__line(b, device, err, "lxc.net.%u.script.up = /bin/sh '%s'", n, script);
         free(script);
@@ -106,7 +104,7 @@ int config__device_lines(struct config_builder *b, struct error *err)
     if (devices_check(view->devices, view->count, true, err) != STATUS_OK) {
         return err->cause != CAUSE_NO_ROOT_DISK ? error_prefix(err, "Invalid devices") : (int)err->code;
     }
-    if (devices__describe(view, err) != STATUS_OK) {
+    if (devices__describe(view, err) != STATUS_OK || mount_places__choose(view, b->paths->rootfs, err) != STATUS_OK) {
         return (int)err->code;
     }
     json_t *binds = mounts__binds(view->parts), *part = NULL;

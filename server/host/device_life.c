@@ -59,10 +59,13 @@ int devices__started(struct host *host, const char *key, int64_t pid, struct err
         return error_set(err, STATUS_INTERNAL, "The record of the instance's devices is gone");
     }
     json_object_set_new(record, "pid", json_integer(pid));
-    int status = parts__change(&owner, record, json_object_get(record, "started"), err);
+    json_t *wanted = json_copy(json_object_get(record, "started"));
+    int status = parts__change(&owner, record, wanted, err);
+    json_decref(wanted);
     if (status == STATUS_OK) {
         status = device_record__write(host, key, record, err);
         device_record__watch(host, key, record);
+        hairpin__apply(host, key);
     }
     json_decref(record);
     return status;
@@ -74,7 +77,9 @@ static void end_parts(const struct part_owner *owner, const json_t *parts, const
     for (size_t i = json_array_size(parts); i > 0; i--) {
         const json_t *part = json_array_get(parts, i - 1);
         const struct part_kind *kind = parts__kind(part);
-        if (kind != NULL && kind->ended != NULL && !parts__have(but, part)) {
+        /* What was released may belong to another container by now. */
+        const bool harmless = kind != NULL && (kind->release != NULL || json_object_get(part, "released") == NULL);
+        if (harmless && kind->ended != NULL && !parts__have(but, part)) {
             kind->ended(owner, part);
         }
     }
@@ -133,7 +138,7 @@ void devices__restore(struct host *host, const char *key, int64_t pid)
     }
     end_parts(&owner, gone, present);
     json_decref(gone);
-    if (parts__go_to(&owner, present, wanted, &err) != STATUS_OK) {
+    if (parts__go_to(&owner, json_object_get(record, "started"), present, wanted, &err) != STATUS_OK) {
         log_warn("host.devices", "instance=%s text=\"%s\"", key, err.text);
     }
     json_object_set_new(record, "now", present);
@@ -141,6 +146,7 @@ void devices__restore(struct host *host, const char *key, int64_t pid)
     if (device_record__write(host, key, record, &err) != STATUS_OK) {
         log_warn("host.devices", "instance=%s text=\"%s\"", key, err.text);
     }
+    hairpin__apply(host, key);
     json_decref(wanted);
     json_decref(record);
 }
@@ -151,25 +157,30 @@ void devices__restore(struct host *host, const char *key, int64_t pid)
  * before is given again. */
 static void take_back(const struct part_owner *owner, json_t *record)
 {
-    json_t *before = json_object_get(record, "now"), *next = json_object_get(record, "next"), *part = NULL;
+    json_t *before = json_object_get(record, "now");
+    json_t *next = json_object_get(record, "next");
+    json_t *started = json_object_get(record, "started");
     json_t *present = json_array();
-    const json_t *const lists[] = {before, next};
+    const json_t *const lists[] = {next, before};
     struct error err = ERROR_INIT;
-    size_t i = 0;
     for (size_t k = 0; k < 2; k++) {
-        json_array_foreach(lists[k], i, part)
-        {
+        for (size_t i = json_array_size(lists[k]); i > 0; i--) { /* inner mounts before outer ones */
+            json_t *part = json_array_get(lists[k], i - 1);
             const struct part_kind *kind = parts__kind(part);
-            if (parts__have(lists[1 - k], part)) {
-                if (k == 0) {
-                    json_array_append(present, part);
+            if (parts__stays(part, lists[k], lists[1 - k])) {
+                if (lists[k] == before) {
+                    json_array_insert(present, 0, part);
                 }
-            } else if (kind != NULL && kind->detach(owner, part, &err) != STATUS_OK) {
+                continue;
+            }
+            if (kind != NULL && kind->detach(owner, part, &err) != STATUS_OK) {
                 log_warn("host.devices", "instance=%s text=\"%s\"", owner->key, err.text);
             }
+            parts__release(owner, started, part, NULL);
         }
     }
-    if (parts__go_to(owner, present, before, &err) != STATUS_OK) {
+    err = (struct error)ERROR_INIT;
+    if (parts__go_to(owner, started, present, before, &err) != STATUS_OK) {
         log_warn("host.devices", "instance=%s text=\"%s\"", owner->key, err.text);
     }
     json_object_set_new(record, "now", present);
@@ -179,7 +190,7 @@ static void take_back(const struct part_owner *owner, json_t *record)
     }
 }
 
-static void resume(struct host *host, const char *key)
+void devices__resume_one(struct host *host, const char *key)
 {
     struct instance *one = NULL;
     int64_t pid = 0;
@@ -210,6 +221,7 @@ static void resume(struct host *host, const char *key)
             }
         }
         device_record__watch(host, key, record);
+        hairpin__apply(host, key);
     }
     instances__leave(host, one);
     json_decref(record);
@@ -224,7 +236,7 @@ static void resume_all(struct host *host, void *arg)
     host_instances(host, &arena, &list, &count);
     for (size_t i = 0; i < count && !instances__stopping(host); i++) {
         char *key = instances__key(list[i]->project, list[i]->name);
-        resume(host, key);
+        devices__resume_one(host, key);
         free(key);
     }
     arena_clear(&arena);

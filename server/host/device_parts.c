@@ -50,8 +50,42 @@ static json_t *successor(const json_t *wanted, const json_t *present, const json
     return NULL;
 }
 
+bool parts__stays(const json_t *part, const json_t *from, const json_t *to)
+{
+    return parts__have(to, part) && !mount_places__is_displaced(part, from, to);
+}
+
+static bool is_released_with(const json_t *started, const json_t *part)
+{
+    const struct part_kind *kind = parts__kind(part);
+    if (kind == NULL || parts__kind(started) != kind) {
+        return false;
+    }
+    if (kind == &mount_part) { /* the monitor gives up all of its mounts of this source */
+        return str_eq(part_text(started, "source"), part_text(part, "source"));
+    }
+    return kind == &nic_part ? str_eq(part_text(started, "device"), part_text(part, "device"))
+                             : json_equal(started, part) != 0;
+}
+
+void parts__release(const struct part_owner *owner, json_t *started, const json_t *part, const json_t *successor)
+{
+    for (size_t i = 0; i < json_array_size(started); i++) {
+        if (!is_released_with(json_array_get(started, i), part)) {
+            continue;
+        }
+        const struct part_kind *kind = parts__kind(part);
+        json_t *copy = json_copy(json_array_get(started, i)); /* other lists share the original */
+        json_object_set_new(copy, "released", json_true());
+        if (kind->release != NULL) {
+            kind->release(owner, copy, successor);
+        }
+        json_array_set_new(started, i, copy);
+    }
+}
+
 /* The part at `index` of what the container has is not wanted any more. */
-static int give_up(const struct part_owner *owner, json_t *present, size_t index, const json_t *wanted,
+static int give_up(const struct part_owner *owner, json_t *started, json_t *present, size_t index, const json_t *wanted,
                    struct error *err)
 {
     const json_t *part = json_array_get(present, index);
@@ -63,26 +97,32 @@ static int give_up(const struct part_owner *owner, json_t *present, size_t index
         return (int)err->code;
     }
     if (changed) {
+        parts__release(owner, started, part, next);
         json_array_set(present, index, next);
         return STATUS_OK;
     }
     if (kind != NULL && kind->detach(owner, part, err) != STATUS_OK) {
         return (int)err->code;
     }
+    parts__release(owner, started, part, NULL);
     json_array_remove(present, index);
     return STATUS_OK;
 }
 
-int parts__go_to(const struct part_owner *owner, json_t *present, const json_t *wanted, struct error *err)
+int parts__go_to(const struct part_owner *owner, json_t *started, json_t *present, const json_t *wanted,
+                 struct error *err)
 {
+    json_t *before = json_copy(present);
     json_t *part = NULL;
     size_t i = 0;
     for (size_t left = json_array_size(present); left > 0; left--) {
-        if (!parts__have(wanted, json_array_get(present, left - 1)) &&
-            give_up(owner, present, left - 1, wanted, err) != STATUS_OK) {
+        if (!parts__stays(json_array_get(present, left - 1), before, wanted) &&
+            give_up(owner, started, present, left - 1, wanted, err) != STATUS_OK) {
+            json_decref(before);
             return (int)err->code;
         }
     }
+    json_decref(before);
     json_array_foreach(wanted, i, part)
     {
         const struct part_kind *kind = parts__kind(part);
@@ -112,7 +152,12 @@ static bool same(const json_t *a, const json_t *b)
 
 int parts__change(const struct part_owner *owner, json_t *record, const json_t *wanted, struct error *err)
 {
-    json_t *before = json_object_get(record, "now"), *present = json_copy(before);
+    json_t *before = json_object_get(record, "now");
+    json_t *started = json_object_get(record, "started");
+    if (mount_places__check_change(before, wanted, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *present = json_copy(before);
     struct error why = ERROR_INIT, undone = ERROR_INIT;
     int status = STATUS_OK;
     if (!same(before, wanted)) { /* whoever finds this after the daemon's death takes it back */
@@ -121,9 +166,9 @@ int parts__change(const struct part_owner *owner, json_t *record, const json_t *
         json_object_del(record, "next");
     }
     if (status == STATUS_OK) {
-        status = parts__go_to(owner, present, wanted, &why);
+        status = parts__go_to(owner, started, present, wanted, &why);
     }
-    if (status != STATUS_OK && parts__go_to(owner, present, before, &undone) != STATUS_OK) {
+    if (status != STATUS_OK && parts__go_to(owner, started, present, before, &undone) != STATUS_OK) {
         log_warn("host.devices", "instance=%s text=\"%s\"", owner->key, undone.text);
     }
     json_object_set_new(record, "now", present);

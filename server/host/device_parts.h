@@ -9,8 +9,14 @@
 /* ---- device_parts.c ---- */
 const struct part_kind *parts__kind(const json_t *part); /* NULL: of a later version */
 bool parts__have(const json_t *parts, const json_t *part);
-/* `present` tells at each moment what the container has; after an error some of it may have changed. */
-int parts__go_to(const struct part_owner *owner, json_t *present, const json_t *wanted, struct error *err);
+/* Whether a part of the list `from` is left alone by a change to the list `to`. */
+bool parts__stays(const json_t *part, const json_t *from, const json_t *to);
+/* `present` tells at each moment what the container has; after an error some of it may have changed. Parts of the
+ * list `started` (may be NULL) that it loses are marked there as "released". */
+int parts__go_to(const struct part_owner *owner, json_t *started, json_t *present, const json_t *wanted,
+                 struct error *err);
+/* Marks the part in `started` as "released", if it is there. `successor`: what it became in place, else NULL. */
+void parts__release(const struct part_owner *owner, json_t *started, const json_t *part, const json_t *successor);
 /* All of `wanted`, or what it had. The record's "now" follows, and is the caller's to write. */
 int parts__change(const struct part_owner *owner, json_t *record, const json_t *wanted, struct error *err);
 

@@ -106,10 +106,14 @@ static int follow(struct device_view *view, const struct part_owner *owner, json
         status = devices__describe(view, err);
     }
     if (status == STATUS_OK && owner != NULL) {
+        status = mount_places__choose(view, arena_printf(view->arena, "/proc/%lld/root", (long long)owner->pid), err);
+    }
+    if (status == STATUS_OK && owner != NULL) {
         status = parts__change(owner, record, view->parts, err);
         /* What the container has is told in any case. */
         int written = device_record__write(view->host, view->key, record, status == STATUS_OK ? err : ERROR_IGNORED);
         status = status == STATUS_OK ? written : status;
+        hairpin__apply(view->host, view->key);
     }
     json_decref(view->parts);
     view->parts = NULL;

@@ -28,6 +28,10 @@ struct part_kind {
     int (*check)(const json_t *part, struct error *err);
     /* What must be there before liblxc starts it. May be NULL. */
     int (*prepare)(const struct part_owner *owner, const json_t *part, struct error *err);
+    /* The running container has lost a part of its start, which liblxc still makes at a reboot from within. Changes
+     * `started`, a marked copy of it, and the host, so that neither that nor the container's end touches what another
+     * container may have by then. `successor`: what it was changed into in place, else NULL. May be NULL. */
+    void (*release)(const struct part_owner *owner, json_t *started, const json_t *successor);
 };
 extern const struct part_kind mount_part;    /* disks.c */
 extern const struct part_kind limit_part;    /* disk_limits.c */
@@ -102,6 +106,8 @@ int devices__follow(struct host *host, const InstanceSpec *spec, struct arena *a
 int devices__judge(struct host *host, const InstanceSpec *spec, struct error *err);
 /* After the daemon's start, in a thread of its own: what containers have done meanwhile. */
 void devices__resume(struct host *host);
+/* The same for one container, in the caller's thread. Takes the instance's lock. */
+void devices__resume_one(struct host *host, const char *key);
 
 /* ---- sriov.c. A free virtual function of at->parent, as a part; *at names its interface from now on ---- */
 struct network_nic;
@@ -109,6 +115,9 @@ int sriov__choose(struct device_view *view, const struct device *device, struct 
 
 /* ---- nics.c ---- */
 const char *nics__random_address(struct arena *arena, const char *head);
+/* The name under which liblxc makes the host's end of a pair; the script of the NIC renames it to its host_name. */
+const char *nics__first_name(const json_t *nic);
+bool nics__has_script(const json_t *nic);                                             /* that liblxc runs */
 bool nic_is_pair(const char *type);                                                   /* one end stays on the host */
 char *nics__script_path(const struct host *host, const char *key, const json_t *nic); /* caller frees */
 /* After a failed start: when a script of an interface is the reason, the error says so. */
@@ -117,6 +126,19 @@ void nics__explain(const struct host *host, const char *key, const json_t *parts
 /* ---- mounts, for disks and nodes ---- */
 json_t *mounts__binds(const json_t *parts); /* what the start binds on the host first, with numbers, for the helper */
 int mounts__ask_helper(const struct part_owner *owner, const json_t *part, bool attach, struct error *err);
+
+/* ---- mount_places.c ---- */
+/* Resolves the links on the paths of view->parts in the container whose root directory is `root`, and puts outer disks
+ * before inner ones. */
+int mount_places__choose(struct device_view *view, const char *root, struct error *err);
+/* Whether a change between these lists adds or removes a disk around the part, which then has to be mounted again. */
+bool mount_places__is_displaced(const json_t *part, const json_t *from, const json_t *to);
+/* Refuses a change for which a disk in memory would have to be mounted again. */
+int mount_places__check_change(const json_t *from, const json_t *to, struct error *err);
+
+/* ---- hairpin.c: call after the recorded parts of a container, or the forwards, have changed ---- */
+void hairpin__apply(struct host *host, const char *key);
+void hairpin__apply_all(struct host *host);
 
 /* ---- nodes.c, for interfaces of type infiniband: what programs reach the card by ---- */
 int nodes__add_infiniband(struct device_view *view, const struct device *device, const char *interface,

@@ -3,6 +3,7 @@
 #include "devices.h"
 #include "links.h"
 #include "network_private.h"
+#include "volume_ids.h"
 #include <errno.h>
 #include <limits.h>
 #include <linux/mount.h>
@@ -15,7 +16,9 @@
 
 struct found {
     const struct device_view *view;
+    const Covey__Internal__V1__VolumeSpec *volume;
     char *folder;
+    json_t *ids; /* of an idmapped mount; NULL: it needs none */
 };
 
 /* Another running container that has this source; NULL: none. */
@@ -69,14 +72,19 @@ static int take_folder(void *ud, const char *path, struct error *err)
 {
     struct found *found = ud;
     found->folder = arena_printf(found->view->arena, "%s/rootfs", path);
-    return idmap__has(found->view->host, path, found->view->ids) ? STATUS_OK : give_owners(found, path, err);
+    if (volume_ids__need_change(found->view->host, found->volume, path, found->view->ids) &&
+        give_owners(found, path, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_ids__for_mount(found->view->host, found->volume, path, found->view->ids, &found->ids, err);
 }
 
-/* Where the custom volume of a disk is on this host. */
-static int find_volume(const struct device_view *view, const struct device *device, const char **out, struct error *err)
+/* Where the custom volume of a disk is on this host. The caller releases *ids, the map of a shifted one. */
+static int find_volume(const struct device_view *view, const struct device *device, const char **out, json_t **ids,
+                       struct error *err)
 {
     const InstanceSpec *spec = view->spec;
-    struct found found = {view, NULL};
+    struct found found = {.view = view};
     const char *name = device_get(device, "source");
     for (size_t i = 0; i < spec->n_volumes; i++) {
         if (!str_eq(spec->volumes[i]->device, device->name)) {
@@ -90,10 +98,12 @@ static int find_volume(const struct device_view *view, const struct device *devi
             *out = NULL; /* it comes when the device does */
             return STATUS_OK;
         }
+        found.volume = spec->volumes[i]->volume;
         if (volumes__read(view->host, spec->volumes[i]->volume, take_folder, &found, err) != STATUS_OK) {
             return error_prefix(err, "Failed to start device \"%s\": Storage volume \"%s\"", device->name, name);
         }
         *out = found.folder;
+        *ids = found.ids;
         return STATUS_OK;
     }
     return error_set(err, STATUS_FAILED_PRECONDITION,
@@ -237,24 +247,13 @@ static int confine(const struct device_view *view, const struct device *device, 
                      device->name);
 }
 
-int disks__describe(struct device_view *view, const struct device *device, struct error *err)
+/* `ids`: the map of a shifted volume, else NULL. */
+static int add_source(struct device_view *view, const struct device *device, const char *source, const char *path,
+                      json_t *ids, struct error *err)
 {
-    const char *source = device_get(device, "source"), *path = device_get(device, "path"),
-               *propagation = device_get(device, "propagation");
+    const char *propagation = device_get(device, "propagation");
     struct stat st;
     bool there = false;
-    if (source == NULL) {
-        return STATUS_OK; /* the root */
-    }
-    path += strspn(path, "/");
-    if (device_get(device, "pool") == NULL && str_eq(source, DEVICE_TMPFS)) {
-        json_array_append_new(view->parts, memory_part(view, device, path));
-        return STATUS_OK;
-    }
-    if (device_get(device, "pool") != NULL &&
-        (find_volume(view, device, &source, err) != STATUS_OK || source == NULL)) {
-        return (int)err->code;
-    }
     if (check_source(device, source, &st, &there, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -272,11 +271,35 @@ int disks__describe(struct device_view *view, const struct device *device, struc
     if (propagation != NULL) {
         json_object_set_new(part, "propagation", json_string(propagation));
     }
-    if (devices__flag(device, "shift", false) && view->ids->count > 0) {
+    if (ids != NULL) {
+        json_object_set(part, "ids", ids);
+    } else if (devices__flag(device, "shift", false) && view->ids->count > 0) {
         json_object_set_new(part, "ids", id_ranges_json(view->ids));
     }
     json_array_append_new(view->parts, part);
     return confine(view, device, part, err) == STATUS_OK ? add_options(part, device, err) : (int)err->code;
+}
+
+int disks__describe(struct device_view *view, const struct device *device, struct error *err)
+{
+    const char *source = device_get(device, "source");
+    const char *path = device_get(device, "path");
+    json_t *ids = NULL;
+    if (source == NULL) {
+        return STATUS_OK; /* the root */
+    }
+    path += strspn(path, "/");
+    if (device_get(device, "pool") == NULL && str_eq(source, DEVICE_TMPFS)) {
+        json_array_append_new(view->parts, memory_part(view, device, path));
+        return STATUS_OK;
+    }
+    if (device_get(device, "pool") != NULL &&
+        (find_volume(view, device, &source, &ids, err) != STATUS_OK || source == NULL)) {
+        return (int)err->code;
+    }
+    const int status = add_source(view, device, source, path, ids, err);
+    json_decref(ids);
+    return status;
 }
 
 /* ---- mounts ---- */

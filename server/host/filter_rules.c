@@ -1,11 +1,13 @@
 /* See filter_rules.h. */
 #include "filter_rules.h"
+#include "nat_rules.h"
+#include "port_lists.h"
 #include <arpa/inet.h>
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 
-enum { PORT_MAX = 65535, PORTS_MAX = 65536, ICMP_MAX = 255, NAME_MAX_ACL = 63, ITEM_BYTES = 128 };
+enum { ICMP_MAX = 255, NAME_MAX_ACL = 63, ITEM_BYTES = 128 };
 
 typedef Covey__V1__NetworkAclRule Rule;
 typedef Covey__V1__NetworkForward Forward;
@@ -21,75 +23,70 @@ static bool next_item(const char **at, char out[ITEM_BYTES])
     return length > 0;
 }
 
+/* A list without any item stays as it is, to be refused: an empty one would match everything. */
 static char *without_blanks(const char *list, struct arena *arena)
 {
     struct buf text = {0};
-    char item[ITEM_BYTES];
-    for (const char *at = list; next_item(&at, item);) {
-        buf_printf(&text, "%s%s", text.len > 0 ? "," : "", item);
+    for (const char *at = list + strspn(list, ", "); *at != '\0'; at += strspn(at, ", ")) {
+        const size_t length = strcspn(at, ", ");
+        buf_printf(&text, "%s%.*s", text.len > 0 ? "," : "", (int)length, at);
+        at += length;
     }
-    char *copy = arena_strdup(arena, text.len > 0 ? text.data : "");
+    char *copy = arena_strdup(arena, text.len > 0 ? text.data : list + strspn(list, " "));
     buf_free(&text);
     return copy;
 }
 
-/* AF_INET, AF_INET6, or 0 for what is no address, network or range. */
-static int family_of(const char *item)
+static int parse_network(char *item, struct subnet *out)
 {
-    struct subnet first, last;
-    if (strchr(item, '-') != NULL   ? range_parse(item, &first, &last) == 0
-        : strchr(item, '/') != NULL ? subnet_parse(item, &first) == 0
-                                    : address_parse(item, &first) == 0) {
-        return first.family;
+    char *slash = strchr(item, '/');
+    struct subnet address;
+    int64_t prefix = 0;
+    *slash++ = '\0';
+    const int64_t written_bits = strchr(item, ':') != NULL ? 128 : 32;
+    if (packet_address_parse(item, &address) != 0 || parse_i64(slash, 0, written_bits, &prefix) != 0) {
+        return -1;
     }
+    const int64_t mapping_bits = written_bits - address.prefix; /* 96 of ::ffff:a.b.c.d */
+    if (prefix >= mapping_bits) {
+        prefix -= mapping_bits;
+    } else if (address_parse(item, &address) != 0) {
+        return -1;
+    }
+    address.prefix = (unsigned)prefix;
+    subnet_network(&address, out);
     return 0;
 }
 
-/* "80" or "80-90". */
-static bool parse_ports(const char *item, int64_t *first, int64_t *last)
+/* Writes an address, a network or a range as nft takes it. Returns AF_INET or AF_INET6; 0 if it is none of these. */
+static int subject_text(const char *item, char out[ITEM_BYTES])
 {
     char text[ITEM_BYTES];
+    struct subnet first;
+    struct subnet last;
     snprintf(text, sizeof text, "%s", item);
+    if (strchr(text, '/') != NULL) {
+        if (parse_network(text, &first) != 0) {
+            return 0;
+        }
+        subnet_text(&first, true, out);
+        return first.family;
+    }
     char *dash = strchr(text, '-');
     if (dash != NULL) {
         *dash++ = '\0';
     }
-    return parse_i64(text, 1, PORT_MAX, first) == 0 &&
-           (dash != NULL ? parse_i64(dash, *first, PORT_MAX, last) == 0 : (*last = *first) > 0);
-}
-
-/* How many ports a list has; -1 when it is none. */
-static int64_t count_ports(const char *list)
-{
-    int64_t count = 0, first = 0, last = 0;
-    char item[ITEM_BYTES];
-    for (const char *at = list; next_item(&at, item);) {
-        if (!parse_ports(item, &first, &last) || (count += last - first + 1) > PORTS_MAX) {
-            return -1;
-        }
-    }
-    return count;
-}
-
-/* The ports of a list, one after another. */
-struct port_walk {
-    const char *at;
-    int64_t next, last;
-};
-
-static struct port_walk walk_ports(const char *list)
-{
-    return (struct port_walk){.at = list, .next = 1};
-}
-
-/* 0: there are no more. */
-static int64_t next_port(struct port_walk *walk)
-{
-    char item[ITEM_BYTES];
-    if (walk->next > walk->last && !(next_item(&walk->at, item) && parse_ports(item, &walk->next, &walk->last))) {
+    if (packet_address_parse(text, &first) != 0 || packet_address_parse(dash != NULL ? dash : text, &last) != 0 ||
+        first.family != last.family || memcmp(first.address, last.address, sizeof first.address) > 0) {
         return 0;
     }
-    return walk->next++;
+    subnet_text(&first, false, out);
+    if (!subnet_contains(&first, &last)) {
+        const size_t length = strlen(out);
+        out[length] = '-';
+        subnet_text(&last, false, out + length + 1);
+    }
+    return first.family;
 }
 
 /* ---- checks of ACLs ---- */
@@ -122,11 +119,13 @@ int acl_name_check(const char *name, struct error *err)
 static int check_addresses(char **list, const char *what, struct arena *arena, struct error *err)
 {
     char item[ITEM_BYTES];
+    char text[ITEM_BYTES];
     *list = without_blanks(*list, arena);
-    for (const char *at = *list; next_item(&at, item);) {
-        if (family_of(item) == 0) {
+    for (const char *at = *list; *at != '\0';) {
+        const char *start = at;
+        if (!next_item(&at, item) || subject_text(item, text) == 0) {
             return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid %s \"%.64s\": not an address, a network or a range",
-                             what, item);
+                             what, *item != '\0' ? item : start);
         }
     }
     return STATUS_OK;
@@ -135,10 +134,10 @@ static int check_addresses(char **list, const char *what, struct arena *arena, s
 /* empty: whether it may be left out. */
 static int check_ports(const char *what, const char *list, bool empty, struct error *err)
 {
-    return count_ports(list) > 0 || (empty && *list == '\0')
+    return port_list_count(list) > 0 || (empty && *list == '\0')
                ? STATUS_OK
                : error_set(err, STATUS_INVALID_ARGUMENT,
-                           "Invalid %s \"%.64s\": not a number of 1 to %d, a range or a list", what, list, PORT_MAX);
+                           "Invalid %s \"%.64s\": not a number of 0 to %d, a range or a list", what, list, PORT_MAX);
 }
 
 static int check_icmp(const char *what, const char *number, struct error *err)
@@ -244,7 +243,7 @@ static const char *target_of(const Forward *forward)
 static int check_target(const char *target, int family, const char *own, struct error *err)
 {
     struct subnet address, network;
-    if (address_parse(target, &address) != 0 || address.family != family) {
+    if (packet_address_parse(target, &address) != 0 || address.family != family) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "Invalid target address \"%.64s\": it must be of the same family as the listen address",
                          target);
@@ -260,13 +259,16 @@ static int check_port(Covey__V1__NetworkForwardPort *port, const Forward *forwar
 {
     port->listen_port = without_blanks(port->listen_port, arena);
     port->target_port = without_blanks(port->target_port, arena);
-    int64_t listen = count_ports(port->listen_port), target = count_ports(port->target_port);
+    int64_t listen = port_list_count(port->listen_port), target = port_list_count(port->target_port);
     if (!str_eq(port->protocol, "tcp") && !str_eq(port->protocol, "udp")) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid protocol \"%.16s\": it is tcp or udp", port->protocol);
     }
     if (check_ports("listen_port", port->listen_port, false, err) != STATUS_OK ||
         check_ports("target_port", port->target_port, true, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (listen > PORT_COUNT_MAX) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid listen_port: more than %d ports", PORT_COUNT_MAX);
     }
     if (target > 1 && target != listen) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Mismatch of listen and target ports: %lld and %lld",
@@ -281,8 +283,8 @@ static int check_port(Covey__V1__NetworkForwardPort *port, const Forward *forwar
 /* Notes at what the forward's port `number`, from 1 on, listens; false: another one does so already. */
 static bool take_ports(uint16_t *takers, const Covey__V1__NetworkForwardPort *port, uint16_t number)
 {
-    struct port_walk walk = walk_ports(port->listen_port);
-    for (int64_t at; (at = next_port(&walk)) != 0; takers[at] = number) {
+    struct port_walk walk = port_walk_begin(port->listen_port);
+    for (int64_t at; (at = port_walk_next(&walk)) >= 0; takers[at] = number) {
         if (takers[at] != 0 && takers[at] != number) {
             return false;
         }
@@ -292,15 +294,11 @@ static bool take_ports(uint16_t *takers, const Covey__V1__NetworkForwardPort *po
 
 int forward_check(Forward *forward, const char *ipv4, const char *ipv6, struct arena *arena, struct error *err)
 {
-    struct subnet listen, own;
-    if (address_parse(forward->listen_address, &listen) != 0) {
+    struct subnet listen;
+    if (packet_address_parse(forward->listen_address, &listen) != 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid listen address \"%.64s\"", forward->listen_address);
     }
     const char *network = listen.family == AF_INET ? ipv4 : ipv6, *target = target_of(forward);
-    if (network != NULL && subnet_parse(network, &own) == 0 && subnet_contains(&own, &listen)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Listen address \"%s\" is within the network's own subnet",
-                         forward->listen_address);
-    }
     if (target != NULL && check_target(target, listen.family, network, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -334,10 +332,11 @@ int forward_check(Forward *forward, const char *ipv4, const char *ipv6, struct a
 static bool add_addresses(struct buf *out, const char *list, int family, const char *field)
 {
     char item[ITEM_BYTES];
+    char text[ITEM_BYTES];
     struct buf items = {0};
     for (const char *at = list; next_item(&at, item);) {
-        if (family_of(item) == family) {
-            buf_printf(&items, "%s%s", items.len > 0 ? ", " : "", item);
+        if (subject_text(item, text) == family) {
+            buf_printf(&items, "%s%s", items.len > 0 ? ", " : "", text);
         }
     }
     bool any = items.len > 0;
@@ -351,21 +350,24 @@ static bool add_addresses(struct buf *out, const char *list, int family, const c
 static void add_protocol(struct buf *out, const Rule *rule)
 {
     const char *icmp = str_eq(rule->protocol, "icmp4") ? "icmp" : "icmpv6";
+    int64_t number = 0;
     if (str_prefix(rule->protocol, "icmp")) {
         buf_printf(out, " meta l4proto %s", str_eq(icmp, "icmp") ? "icmp" : "ipv6-icmp");
-        if (*rule->icmp_type) {
-            buf_printf(out, " %s type %s", icmp, rule->icmp_type);
+        if (parse_i64(rule->icmp_type, 0, ICMP_MAX, &number) == 0) {
+            buf_printf(out, " %s type %d", icmp, (int)number);
         }
-        if (*rule->icmp_code) {
-            buf_printf(out, " %s code %s", icmp, rule->icmp_code);
+        if (parse_i64(rule->icmp_code, 0, ICMP_MAX, &number) == 0) {
+            buf_printf(out, " %s code %d", icmp, (int)number);
         }
     } else if (*rule->protocol) {
         buf_printf(out, " meta l4proto %s", rule->protocol);
         if (*rule->source_port) {
-            buf_printf(out, " %s sport { %s }", rule->protocol, rule->source_port);
+            buf_printf(out, " %s sport ", rule->protocol);
+            nft_add_ports(out, rule->source_port);
         }
         if (*rule->destination_port) {
-            buf_printf(out, " %s dport { %s }", rule->protocol, rule->destination_port);
+            buf_printf(out, " %s dport ", rule->protocol);
+            nft_add_ports(out, rule->destination_port);
         }
     }
 }
@@ -385,6 +387,9 @@ static void add_rule(struct buf *out, const char *network, const char *side, con
     const bool any = !*rule->source && !*rule->destination;
     for (size_t i = 0; i < (any ? 1 : 2); i++) {
         struct buf line = {0};
+        if (!any && str_eq(rule->protocol, families[i] == AF_INET ? "icmp6" : "icmp4")) {
+            continue; /* no packet matches, and nft refuses the mixture */
+        }
         bool fits = any || (add_addresses(&line, rule->source, families[i], "saddr") &&
                             add_addresses(&line, rule->destination, families[i], "daddr"));
         if (fits && !str_eq(rule->state, "disabled")) {
@@ -409,6 +414,49 @@ static void add_defaults(struct buf *out, const char *network, const struct devi
     }
 }
 
+/* Instances need DHCP, DNS and neighbour discovery whatever the rules say. These exceptions hold between them and the
+ * bridge's own services only, never for routed packets. */
+static void add_hooks(struct buf *out, const char *network, const struct device_option *config, size_t count)
+{
+    static const char *const keys[] = {"ipv4.address", "ipv6.address"};
+    static const char discovery[] = "icmpv6 type { nd-router-solicit, nd-router-advert, nd-neighbor-solicit, "
+                                    "nd-neighbor-advert, mld2-listener-report } accept";
+    buf_printf(out, "  chain acl_to_host {\n    %s\n", discovery);
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        const char *value = network_get(config, count, keys[i]);
+        char text[SUBNET_TEXT_MAX];
+        struct subnet own;
+        if (value == NULL || subnet_parse(value, &own) != 0) {
+            continue;
+        }
+        subnet_text(&own, false, text);
+        if (own.family == AF_INET) {
+            buf_printf(out, "    ip daddr %s meta l4proto { tcp, udp } th dport 53 accept\n", text);
+            buf_printf(out, "    ip daddr { %s, 255.255.255.255 } udp dport 67 accept\n", text);
+        } else {
+            buf_printf(out, "    ip6 daddr { %s, fe80::/10 } meta l4proto { tcp, udp } th dport 53 accept\n", text);
+            buf_printf(out, "    ip6 daddr { %s, fe80::/10, ff02::1:2 } udp dport 547 accept\n", text);
+        }
+    }
+    buf_printf(out,
+               "    jump acl\n  }\n"
+               "  chain acl_from_host {\n    %s\n"
+               "    udp sport . udp dport { 67 . 68, 547 . 546 } accept\n    jump acl\n  }\n"
+               /* br_netfilter shows the frames between two ports of the bridge to the forward hook. */
+               "  chain acl_bridged {\n    %s\n"
+               "    udp sport . udp dport { 68 . 67, 67 . 68, 546 . 547, 547 . 546 } accept\n  }\n",
+               discovery, discovery);
+    buf_printf(out,
+               "  chain acl_input {\n    type filter hook input priority filter; policy accept;\n"
+               "    iifname \"%s\" jump acl_to_host\n  }\n"
+               "  chain acl_output {\n    type filter hook output priority filter; policy accept;\n"
+               "    oifname \"%s\" jump acl_from_host\n  }\n"
+               "  chain acl_forward {\n    type filter hook forward priority filter; policy accept;\n"
+               "    iifname \"%s\" oifname \"%s\" jump acl_bridged\n"
+               "    iifname \"%s\" jump acl\n    oifname \"%s\" jump acl\n  }\n",
+               network, network, network, network, network, network);
+}
+
 void acl_chains(const char *network, const struct device_option *config, size_t count,
                 const Covey__Internal__V1__NetworkRules *rules, struct buf *out)
 {
@@ -418,14 +466,7 @@ void acl_chains(const char *network, const struct device_option *config, size_t 
     if (names == NULL) {
         return;
     }
-    buf_printf(out,
-               "  chain acl {\n    ct state established,related accept\n"
-               /* without these no instance has an address, nor finds others */
-               "    iifname \"%s\" udp dport { 53, 67, 547 } accept\n    iifname \"%s\" tcp dport 53 accept\n"
-               "    oifname \"%s\" udp sport { 67, 547 } accept\n"
-               "    icmpv6 type { nd-router-solicit, nd-router-advert, nd-neighbor-solicit, nd-neighbor-advert, "
-               "mld2-listener-report } accept\n",
-               network, network, network);
+    buf_puts(out, "  chain acl {\n    ct state established,related accept\n");
     for (size_t i = 0; i < sizeof actions / sizeof *actions; i++) {
         for (const char *at = names; next_item(&at, name);) {
             for (size_t k = 0; rules != NULL && k < rules->n_acls; k++) {
@@ -441,77 +482,31 @@ void acl_chains(const char *network, const struct device_option *config, size_t 
         }
     }
     add_defaults(out, network, config, count);
-    buf_printf(out,
-               "  }\n  chain acl_input {\n    type filter hook input priority filter; policy accept;\n    iifname "
-               "\"%s\" jump acl\n  }\n"
-               "  chain acl_output {\n    type filter hook output priority filter; policy accept;\n    oifname \"%s\" "
-               "jump acl\n  }\n"
-               "  chain acl_forward {\n    type filter hook forward priority filter; policy accept;\n    iifname "
-               "\"%s\" jump acl\n"
-               "    oifname \"%s\" jump acl\n  }\n",
-               network, network, network, network);
+    buf_puts(out, "  }\n");
+    add_hooks(out, network, config, count);
 }
 
 /* ---- forwards as chains ---- */
 
-/* `listen`: one port or a list; `to`: the port that all of these lead to, "" = each to its own. */
-static void add_port(struct buf *ways, struct buf *back, const char *address, const Covey__V1__NetworkForwardPort *port,
-                     const char *listen, const char *to)
-{
-    const bool v6 = strchr(address, ':') != NULL;
-    const char *ip = v6 ? "ip6" : "ip", *target = port->target_address;
-    buf_printf(ways, "    %s daddr %s %s dport { %s } dnat %s to ", ip, address, port->protocol, listen, ip);
-    if (*to != '\0') {
-        buf_printf(ways, v6 ? "[%s]:%s\n" : "%s:%s\n", target, to);
-    } else {
-        buf_printf(ways, "%s\n", target);
-    }
-    buf_printf(back, "    %s saddr %s %s daddr %s %s dport { %s } masquerade\n", ip, target, ip, target, port->protocol,
-               *to != '\0' ? to : listen);
-}
-
-static void add_ports(struct buf *ways, struct buf *back, const char *address,
-                      const Covey__V1__NetworkForwardPort *port)
-{
-    if (count_ports(port->target_port) <= 1 || str_eq(port->target_port, port->listen_port)) {
-        add_port(ways, back, address, port, port->listen_port,
-                 str_eq(port->target_port, port->listen_port) ? "" : port->target_port);
-        return;
-    }
-    struct port_walk from = walk_ports(port->listen_port), to = walk_ports(port->target_port);
-    for (int64_t listen; (listen = next_port(&from)) != 0;) {
-        char texts[2][8];
-        snprintf(texts[0], sizeof texts[0], "%d", (int)listen);
-        snprintf(texts[1], sizeof texts[1], "%d", (int)next_port(&to));
-        add_port(ways, back, address, port, texts[0], texts[1]);
-    }
-}
-
 void forward_chains(const char *network, const Covey__Internal__V1__NetworkRules *rules, struct buf *out)
 {
-    struct buf ways = {0}, back = {0};
+    struct nat_rules nat = {0};
     for (size_t i = 0; rules != NULL && i < rules->n_forwards; i++) {
         const Forward *forward = rules->forwards[i]->forward;
         if (!str_eq(rules->forwards[i]->network, network) || forward == NULL) {
             continue;
         }
         for (size_t k = 0; k < forward->n_ports; k++) {
-            add_ports(&ways, &back, forward->listen_address, forward->ports[k]);
+            const Covey__V1__NetworkForwardPort *port = forward->ports[k];
+            nat_rules_add(&nat, &(struct nat_mapping){.listen = forward->listen_address,
+                                                      .target = port->target_address,
+                                                      .protocol = port->protocol,
+                                                      .listen_ports = port->listen_port,
+                                                      .target_ports = port->target_port});
         }
-        const char *target = target_of(forward), *ip = strchr(forward->listen_address, ':') != NULL ? "ip6" : "ip";
-        if (target != NULL) {
-            buf_printf(&ways, "    %s daddr %s dnat %s to %s\n", ip, forward->listen_address, ip, target);
-            buf_printf(&back, "    %s saddr %s %s daddr %s masquerade\n", ip, target, ip, target);
+        if (target_of(forward) != NULL) {
+            nat_rules_add(&nat, &(struct nat_mapping){.listen = forward->listen_address, .target = target_of(forward)});
         }
     }
-    if (ways.len > 0) {
-        buf_printf(out,
-                   "  chain forwards_in {\n    type nat hook prerouting priority dstnat; policy accept;\n%s  }\n"
-                   "  chain forwards_own {\n    type nat hook output priority -100; policy accept;\n%s  }\n"
-                   /* an instance that asks for its own service comes back to itself */
-                   "  chain forwards_back {\n    type nat hook postrouting priority srcnat; policy accept;\n%s  }\n",
-                   ways.data, ways.data, back.data);
-    }
-    buf_free(&ways);
-    buf_free(&back);
+    nat_rules_finish(&nat, out);
 }

@@ -1,5 +1,6 @@
 /* The ACLs and forwards that this host knows: all of the cluster's, kept in networks/rules.json, so that networks have theirs from the first packet after a
  * restart on. Any thread. */
+#include "devices.h"
 #include "filter_rules.h"
 #include "network_private.h"
 #include <stdlib.h>
@@ -89,6 +90,7 @@ int networks__set_rules(struct host *host, const Covey__Internal__V1__NetworkRul
     int status = check_all(rules, &arena, err);
     codec_to_json(&rules->base, &text);
     pthread_mutex_lock(&all->lock);
+    const bool forwards = rules->n_forwards > 0 || (all->rules != NULL && all->rules->n_forwards > 0);
     if (status == STATUS_OK) {
         status = file_write_atomic(path, text.data, text.len, 0600, err);
     }
@@ -103,6 +105,9 @@ int networks__set_rules(struct host *host, const Covey__Internal__V1__NetworkRul
         }
     }
     pthread_mutex_unlock(&all->lock);
+    if (forwards) {
+        hairpin__apply_all(host);
+    }
     buf_free(&text);
     arena_clear(&arena);
     free(path);

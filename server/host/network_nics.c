@@ -25,6 +25,63 @@ static void release_leases(const struct network *network, const char *hosts, con
     free(path);
 }
 
+/* The fixed addresses in a NIC's file, each between commas: ",10.0.0.2,[fd42::2],"; "," without any. Caller frees. */
+static char *fixed_addresses(const char *hosts, const char *name)
+{
+    char *path = xasprintf("%s/%s", hosts, name), item[SUBNET_TEXT_MAX];
+    struct buf line = {0}, found = {0};
+    struct subnet address;
+    buf_puts(&found, ",");
+    if (file_read(path, HOST_LINE_BYTES_MAX, &line, ERROR_IGNORED) == STATUS_OK && line.data) {
+        line.data[strcspn(line.data, "\n")] = 0;
+        for (const char *at = line.data; network__item(&at, item, sizeof(item));)
+            if (item[0] == '[' || address_parse(item, &address) == 0)
+                buf_printf(&found, "%s,", item);
+    }
+    buf_free(&line);
+    free(path);
+    return buf_take(&found);
+}
+
+/* dnsmasq gives no client an address that is leased to another one, so the lease ends when the NIC loses a fixed
+ * address. `kept`: those that it has from now on, as fixed_addresses() lists them. */
+static void release_fixed(const struct network *network, const char *hosts, const char *name, const char *kept)
+{
+    char *had = fixed_addresses(hosts, name);
+    if (!strstr(kept, had))
+        release_leases(network, hosts, name);
+    free(had);
+}
+
+/* The file of a stopped instance still names the addresses of its last start, and dnsmasq ignores a second file with
+ * one of them. That instance's next start writes its file again. */
+static void evict_stopped(const struct host *host, const struct network *network, const char *hosts, const char *own, const char *wanted)
+{
+    DIR *dir = opendir(hosts);
+    for (struct dirent *entry; dir && (entry = readdir(dir));) {
+        const char *dot = strrchr(entry->d_name, '.');
+        if (!dot || entry->d_name[0] == '.' || str_eq(entry->d_name, own))
+            continue;
+        char *theirs = fixed_addresses(hosts, entry->d_name), item[SUBNET_TEXT_MAX], field[SUBNET_TEXT_MAX + 2];
+        bool shared = false;
+        for (const char *at = wanted; !shared && network__item(&at, item, sizeof(item));) {
+            snprintf(field, sizeof(field), ",%s,", item);
+            shared = strcasestr(theirs, field) != NULL;
+        }
+        char *key = xasprintf("%.*s", (int)(dot - entry->d_name), entry->d_name);
+        json_t *running = shared ? devices__recorded(host, key, "now") : NULL;
+        if (shared && !running) {
+            release_leases(network, hosts, entry->d_name);
+            unlinkat(dirfd(dir), entry->d_name, 0);
+        }
+        json_decref(running);
+        free(key);
+        free(theirs);
+    }
+    if (dir)
+        closedir(dir);
+}
+
 /* Files are <instance key>.<device>; a key may hold dots, the escaped name of a device none. */
 static bool forget_in(const struct network *network, const char *key, const char *device, bool release)
 {
@@ -38,6 +95,8 @@ static bool forget_in(const struct network *network, const char *key, const char
             continue;
         if (release)
             release_leases(network, hosts, entry->d_name);
+        else
+            release_fixed(network, hosts, entry->d_name, ",");
         any = unlinkat(dirfd(dir), entry->d_name, 0) == 0 || any;
     }
     if (dir)
@@ -82,7 +141,7 @@ char *network__nic_file(const struct network *network, const char *key, const ch
 }
 
 /* `nic`: a part (nics.c). */
-static int remember(const struct network *network, const char *key, const json_t *nic, struct error *err)
+static int remember(const struct host *host, const struct network *network, const char *key, const json_t *nic, struct error *err)
 {
     const char *ipv4 = part_text(nic, "ipv4"), *ipv6 = part_text(nic, "ipv6");
     char *hosts = xasprintf("%s/dnsmasq.hosts", network->dir), *path = network__nic_file(network, key, part_text(nic, "device"));
@@ -94,6 +153,11 @@ static int remember(const struct network *network, const char *key, const json_t
         buf_printf(&line, ",%s", ipv4);
     if (*ipv6)
         buf_printf(&line, ",[%s]", ipv6);
+    char *fixed = xasprintf("%s,", line.data + strcspn(line.data, ","));
+    release_fixed(network, hosts, strrchr(path, '/') + 1, fixed);
+    if (*ipv4 || *ipv6)
+        evict_stopped(host, network, hosts, strrchr(path, '/') + 1, fixed);
+    free(fixed);
     if (!str_eq(network__get(network, "dns.mode"), "none"))
         buf_printf(&line, ",%s", part_text(nic, "instance"));
     buf_puts(&line, "\n");
@@ -117,7 +181,7 @@ int networks__remember_nic(struct host *host, const char *key, const json_t *nic
     HASH_FIND_STR(host->networks->all, part_text(nic, "network"), network);
     forget_but(host, network, key, part_text(nic, "device"), false); /* it may have been in another one */
     if (network && network->type == NETWORK_BRIDGE)
-        rc = remember(network, key, nic, err);
+        rc = remember(host, network, key, nic, err);
     pthread_mutex_unlock(&host->networks->lock);
     return rc;
 }

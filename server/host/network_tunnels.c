@@ -106,7 +106,8 @@ static int make_one(const struct network *now, const char *tunnel, const char *i
                                              : group != NULL       ? group
                                                                    : "239.0.0.1"},
                                    {"dev", device},
-                                   {"ttl", ttl != NULL ? ttl : "1"}};
+                                   /* GRE has to pass routers, so it keeps the kernel's default. */
+                                   {"ttl", ttl != NULL || gre ? ttl : "1"}};
     for (size_t i = 0; i < sizeof more / sizeof *more; i++) {
         if (more[i][1] != NULL) {
             argv[count++] = more[i][0];

@@ -63,12 +63,40 @@ static int find_parent(const struct device_view *view, const struct device *devi
                          "Failed to start device \"%s\": Parent device \"%s\" is not a bridge", device->name,
                          out->parent);
     }
-    if (str_eq(out->kind, "routed") && out->mtu[0] == '\0') {
-        char *own = sysfs_text("", "/sys/class/net/%s/mtu", out->parent);
-        snprintf(out->mtu, sizeof out->mtu, "%s", own);
-        free(own);
-    }
     return str_eq(out->kind, "bridged") ? check_vlans(view, device, out->parent, err) : STATUS_OK;
+}
+
+/* A veth pair has 1500 unless it is told otherwise, and a bridge follows its smallest port; the kernel lets the other
+ * kinds inherit. A NIC that exists keeps what it has inherited, or an unrelated change would replace it. */
+static bool inherit_mtu(const struct device_view *view, const struct device *device, struct network_nic *at)
+{
+    if (!nic_is_pair(at->kind) || at->parent[0] == '\0' || at->mtu[0] != '\0') {
+        return false;
+    }
+    const char *parent = at->vlan[0] != '\0' ? arena_printf(view->arena, "%s.%s", at->parent, at->vlan) : at->parent;
+    const json_t *now = devices__now(view, device->name, nic_part.name);
+    if (str_eq(part_text(now, "parent"), parent) &&
+        (json_object_get(now, "mtu_inherited") != NULL || *part_text(now, "mtu") == '\0')) {
+        snprintf(at->mtu, sizeof at->mtu, "%s", part_text(now, "mtu"));
+        return at->mtu[0] != '\0';
+    }
+    char *mtu = sysfs_text("", "/sys/class/net/%s/mtu", tool__interface(parent) ? parent : at->parent);
+    snprintf(at->mtu, sizeof at->mtu, "%s", mtu);
+    free(mtu);
+    return true;
+}
+
+/* liblxc deletes the host's end of a pair by name, when the container stops or reboots. A host_name that the user has
+ * chosen may belong to another container by then, so liblxc is told a name that nobody else gets. */
+static void add_first_name(const struct device_view *view, const struct device *device, json_t *part)
+{
+    char digest[65];
+    if (device_get(device, "host_name") == NULL || !nic_name_plain(part_text(part, "host_name"))) {
+        return;
+    }
+    const char *id = arena_printf(view->arena, "%s/%s/%s", view->host->state_dir, view->key, device->name);
+    sha256_hex(id, strlen(id), digest);
+    json_object_set_new(part, "first_name", json_sprintf("veth%.11s", digest));
 }
 
 /* Attaches to a VLAN of the parent: a part of its own, before the interface. */
@@ -269,8 +297,11 @@ int nics__describe(struct device_view *view, const struct device *device, struct
 {
     struct network_nic at;
     if (find_parent(view, device, &at, err) != STATUS_OK ||
-        (str_eq(at.kind, "sriov") && sriov__choose(view, device, &at, err) != STATUS_OK) ||
-        add_vlan(view, device, &at, err) != STATUS_OK) {
+        (str_eq(at.kind, "sriov") && sriov__choose(view, device, &at, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    const bool mtu_inherited = inherit_mtu(view, device, &at);
+    if (add_vlan(view, device, &at, err) != STATUS_OK) {
         return (int)err->code;
     }
     const bool pair = nic_is_pair(at.kind);
@@ -309,6 +340,12 @@ int nics__describe(struct device_view *view, const struct device *device, struct
                              bridged && ipv6 != NULL && !str_eq(ipv6, "none") ? ipv6 : "");
     if (json_array_append_new(view->parts, part) < 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "A name of device \"%s\" is not UTF-8", device->name);
+    }
+    if (mtu_inherited) {
+        json_object_set_new(part, "mtu_inherited", json_true());
+    }
+    if (pair) {
+        add_first_name(view, device, part);
     }
     if (str_eq(at.kind, "routed") || str_eq(at.kind, "ipvlan")) {
         add_inside(part, device, at.kind);

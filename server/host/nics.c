@@ -81,9 +81,40 @@ static int check_free(const json_t *nic, struct error *err)
 
 /* ---- scripts ---- */
 
+const char *nics__first_name(const json_t *nic)
+{
+    return part_text(nic, json_object_get(nic, "first_name") != NULL ? "first_name" : "host_name");
+}
+
+bool nics__has_script(const json_t *nic)
+{
+    return *part_text(nic, "up") != '\0' || json_object_get(nic, "first_name") != NULL;
+}
+
 char *nics__script_path(const struct host *host, const char *key, const json_t *nic)
 {
-    return xasprintf("%s/containers/%s/nic.%s", host->state_dir, key, part_text(nic, "host_name"));
+    return xasprintf("%s/containers/%s/nic.%s", host->state_dir, key, nics__first_name(nic));
+}
+
+/* Writes what liblxc runs. That reports only that a script has failed: the reason goes to a file for nics__explain(). */
+static int write_script(const struct part_owner *owner, const json_t *nic, struct error *err)
+{
+    const char *first = nics__first_name(nic);
+    const char *name = part_text(nic, "host_name");
+    char *path = nics__script_path(owner->host, owner->key, nic);
+    struct buf text = {0};
+    buf_puts(&text, "exec 2>\"$0.log\"\nset -e\n");
+    if (!str_eq(first, name)) {
+        buf_printf(&text,
+                   "ip link del dev '%s' 2>/dev/null || true\n" /* the pair from before a reboot may linger */
+                   "ip link set dev '%s' down\nip link set dev '%s' name '%s' up\n",
+                   name, first, first, name);
+    }
+    buf_puts(&text, part_text(nic, "up"));
+    const int status = file_write_atomic(path, text.data, text.len, 0600, err);
+    buf_free(&text);
+    free(path);
+    return status;
 }
 
 static int run_script(const char *text, struct error *err)
@@ -114,7 +145,7 @@ void nics__explain(const struct host *host, const char *key, const json_t *parts
     {
         char *path = nics__script_path(host, key, part), *log = xasprintf("%s.log", path);
         struct buf text = {0};
-        if (*part_text(part, "up") != '\0' && file_read(log, 4096, &text, ERROR_IGNORED) == STATUS_OK && text.len > 0) {
+        if (nics__has_script(part) && file_read(log, 4096, &text, ERROR_IGNORED) == STATUS_OK && text.len > 0) {
             error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start device \"%s\": %.*s", part_text(part, "device"),
                       (int)strcspn(text.data, "\n"), text.data);
         }
@@ -191,7 +222,8 @@ static int proxy_addresses(const json_t *nic, bool on, struct error *err)
 
 static bool is_proxied(const json_t *nic)
 {
-    return str_eq(part_text(nic, "type"), "ipvlan") && !str_eq(part_text(nic, "mode"), "l2");
+    return str_eq(part_text(nic, "type"), "ipvlan") && !str_eq(part_text(nic, "mode"), "l2") &&
+           json_object_get(nic, "released") == NULL;
 }
 
 static int make_link(const json_t *nic, const char *network, struct error *err)
@@ -395,16 +427,13 @@ static int check_live(const json_t *nic, struct error *err)
 static int prepare(const struct part_owner *owner, const json_t *nic, struct error *err)
 {
     if (remember_link(owner, nic, err) != STATUS_OK ||
-        networks__remember_nic(owner->host, owner->key, nic, err) != STATUS_OK || *part_text(nic, "up") == '\0') {
+        networks__remember_nic(owner->host, owner->key, nic, err) != STATUS_OK) {
         return (int)err->code;
     }
-    /* liblxc tells only that a script has failed: why is left in a file for nics__explain(). */
-    char *path = nics__script_path(owner->host, owner->key, nic),
-         *text = xasprintf("exec 2>\"$0.log\"\nset -e\n%s", part_text(nic, "up"));
-    int status = file_write_atomic(path, text, strlen(text), 0600, err);
-    free(text);
-    free(path);
-    return status;
+    if (is_proxied(nic)) { /* not by liblxc's l2proxy, which removes the addresses at the end whoever has them then */
+        return proxy_addresses(nic, true, err);
+    }
+    return nics__has_script(nic) ? write_script(owner, nic, err) : STATUS_OK;
 }
 
 static int attach(const struct part_owner *owner, const json_t *nic, struct error *err)
@@ -460,7 +489,8 @@ static int detach(const struct part_owner *owner, const json_t *nic, struct erro
 /* Limits, filters and routes of the host's end are changed in place; connections go on. */
 static int change(const struct part_owner *owner, const json_t *from, const json_t *to, bool *done, struct error *err)
 {
-    static const char *const free_keys[] = {"up", "down", "ipv4", "ipv6", "probed"};
+    static const char *const free_keys[] = {"up",     "down",          "ipv4",       "ipv6",
+                                            "probed", "mtu_inherited", "first_name", "released"};
     json_t *old = json_copy((json_t *)from), *new = json_copy((json_t *)to);
     for (size_t i = 0; i < sizeof free_keys / sizeof *free_keys; i++) {
         json_object_del(old, free_keys[i]);
@@ -493,18 +523,41 @@ static void ended(const struct part_owner *owner, const json_t *nic)
         TOOL(ERROR_IGNORED, "ip", "link", "del", "dev", part_text(nic, "host_name"));
     }
     run_down(nic);
-    if (is_physical(nic)) {
+    if (is_physical(nic) && json_object_get(nic, "released") == NULL) {
         bring_back(owner, nic);
     }
     if (is_proxied(nic)) {
         proxy_addresses(nic, false, ERROR_IGNORED);
     }
-    if (*part_text(nic, "up") != '\0') {
+    if (owner->pid == 0 && nics__has_script(nic)) { /* else it has rebooted, and may do so again */
         unlink(path);
         unlink(log);
     }
     free(log);
     free(path);
+}
+
+/* After a change in place a reboot runs the new script. A pair that was removed or replaced comes back under liblxc's
+ * own name and stays down, until devices__restore() deletes it. */
+static void release(const struct part_owner *owner, json_t *started, const json_t *successor)
+{
+    struct error err = ERROR_INIT;
+    if (!nics__has_script(started)) {
+        return;
+    }
+    json_object_set_new(started, "first_name", json_string(nics__first_name(started)));
+    if (successor != NULL && json_object_get(started, "removed") == NULL) {
+        json_object_set(started, "up", json_object_get(successor, "up"));
+        json_object_set(started, "down", json_object_get(successor, "down"));
+    } else {
+        json_object_set_new(started, "removed", json_true());
+        json_object_set(started, "host_name", json_object_get(started, "first_name"));
+        json_object_set_new(started, "up", json_sprintf("ip link set dev '%s' down\n", nics__first_name(started)));
+        json_object_set_new(started, "down", json_string(""));
+    }
+    if (write_script(owner, started, &err) != STATUS_OK) {
+        log_warn("host.nics", "instance=%s text=\"%s\"", owner->key, err.text);
+    }
 }
 
 const struct part_kind nic_part = {.name = "nic",
@@ -514,4 +567,5 @@ const struct part_kind nic_part = {.name = "nic",
                                    .change = change,
                                    .ended = ended,
                                    .check = check_free,
-                                   .prepare = prepare};
+                                   .prepare = prepare,
+                                   .release = release};

@@ -4,6 +4,7 @@
 #include "device_process.h"
 #include "device_rules.h"
 #include "devices.h"
+#include "nat_rules.h"
 #include "network_private.h"
 #include "proxy_rules.h"
 #include <stdlib.h>
@@ -13,26 +14,23 @@
 
 /* ---- NAT ---- */
 
-/* The address that a NIC of the instance always has; NULL: none is like that. */
-static const char *find_address(const struct device_view *view, const struct proxy_address *connect)
+/* The NIC with the fixed address that `connect` means, which is written to `out`; NULL: there is none. */
+static const struct device *find_target(const struct device_view *view, const struct proxy_address *connect,
+                                        char out[SUBNET_TEXT_MAX])
 {
     for (size_t i = 0; i < view->count; i++) {
-        const char *own = device_get(&view->devices[i], connect->v6 ? "ipv6.address" : "ipv4.address");
-        if (str_eq(device_get(&view->devices[i], "type"), "nic") && own != NULL && !str_eq(own, "none") &&
-            (proxy_address_any(connect) || str_eq(own, connect->host))) {
-            return own;
+        const struct device *nic = &view->devices[i];
+        const char *at = device_get(nic, connect->v6 ? "ipv6.address" : "ipv4.address");
+        struct subnet address;
+        while (str_eq(device_get(nic, "type"), "nic") && network__item(&at, out, SUBNET_TEXT_MAX) &&
+               address_parse(out, &address) == 0) {
+            subnet_text(&address, false, out);
+            if (proxy_address_any(connect) || str_eq(out, connect->host)) {
+                return nic;
+            }
         }
     }
     return NULL;
-}
-
-static void add_target(struct buf *rules, const struct proxy_address *listen, const struct proxy_address *connect,
-                       const char *own, size_t i)
-{
-    const char *family = listen->v6 ? "ip6" : "ip", *protocol = listen->protocol == PROXY_TCP ? "tcp" : "udp";
-    buf_printf(rules, "%s daddr %s %s dport %d dnat %s to %s%s%s:%d\n", family, listen->host, protocol,
-               listen->ports[i], family, listen->v6 ? "[" : "", own, listen->v6 ? "]" : "",
-               connect->ports[connect->port_count == 1 ? 0 : i]);
 }
 
 static int describe_process(struct device_view *view, const struct device *device, const char *connect,
@@ -40,9 +38,10 @@ static int describe_process(struct device_view *view, const struct device *devic
 
 static int describe_nat(struct device_view *view, const struct device *device, struct error *err)
 {
-    struct proxy_address listen, connect;
-    struct buf rules = {0}, table = {0};
-    char digest[65], *id = arena_printf(view->arena, "%s/%s", view->key, device->name);
+    struct proxy_address listen;
+    struct proxy_address connect;
+    char target[SUBNET_TEXT_MAX];
+    char digest[65];
     if (view->judges) {
         return STATUS_OK; /* its interface is not among the devices that are asked about */
     }
@@ -50,34 +49,25 @@ static int describe_nat(struct device_view *view, const struct device *device, s
         proxy_address_parse(device_get(device, "connect"), &connect, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *own = find_address(view, &connect);
-    if (own == NULL) {
+    const struct device *nic = find_target(view, &connect, target);
+    const char *protocol = connect.protocol == PROXY_TCP ? "tcp" : "udp";
+    if (nic == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "Failed to start device \"%s\": Connect IP \"%s\" must be one of the instance's static IPs",
                          device->name, connect.host);
     }
     if (proxy_address_loopback(&listen)) {
-        const char *ports = strrchr(device_get(device, "connect"), ':');
-        return describe_process(view, device,
-                                arena_printf(view->arena, connect.v6 ? "%s:[%s]%s" : "%s:%s%s",
-                                             connect.protocol == PROXY_TCP ? "tcp" : "udp", own, ports),
-                                err);
+        return describe_process(
+            view, device,
+            arena_printf(view->arena, connect.v6 ? "%s:[%s]:%s" : "%s:%s:%s", protocol, target, connect.ports), err);
     }
-    for (size_t i = 0; i < listen.port_count; i++) {
-        add_target(&rules, &listen, &connect, own, i);
-    }
+    const char *id = arena_printf(view->arena, "%s/%s", view->key, device->name);
     sha256_hex(id, strlen(id), digest);
-    buf_printf(
-        &table,
-        "table inet covey_nat_%.16s {\nchain in {\ntype nat hook prerouting priority dstnat; policy accept;\n%s}\n"
-        "chain out {\ntype nat hook output priority -100; policy accept;\n%s}\n"
-        "chain back {\ntype nat hook postrouting priority srcnat; policy accept;\n"
-        "%s saddr %s %s daddr %s masquerade\n}\n}\n",
-        digest, rules.data, rules.data, listen.v6 ? "ip6" : "ip", own, listen.v6 ? "ip6" : "ip", own);
-    json_array_append_new(view->parts, json_pack("{s:s, s:s, s:s+, s:s}", "device", device->name, "kind", nat_part.name,
-                                                 "table", "covey_nat_", digest, "rules", table.data));
-    buf_free(&rules);
-    buf_free(&table);
+    json_array_append_new(view->parts,
+                          json_pack("{s:s, s:s, s:s+, s:s, s:s, s:s, s:s, s:s, s:s}", "device", device->name, "kind",
+                                    nat_part.name, "table", "covey_nat_", digest, "nic", nic->name, "protocol",
+                                    protocol, "listen", listen.host, "listen_ports", listen.ports, "target", target,
+                                    "target_ports", connect.ports));
     return STATUS_OK;
 }
 
@@ -94,7 +84,22 @@ static int write_table(const json_t *part, const char *rules, struct error *err)
 static int attach_nat(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     (void)owner;
-    return write_table(part, part_text(part, "rules"), err);
+    if (json_object_get(part, "rules") != NULL) { /* recorded by an earlier version */
+        return write_table(part, part_text(part, "rules"), err);
+    }
+    struct nat_rules rules = {0};
+    struct buf table = {0};
+    nat_rules_add(&rules, &(struct nat_mapping){.listen = part_text(part, "listen"),
+                                                .target = part_text(part, "target"),
+                                                .protocol = part_text(part, "protocol"),
+                                                .listen_ports = part_text(part, "listen_ports"),
+                                                .target_ports = part_text(part, "target_ports")});
+    buf_printf(&table, "table inet %.26s {\n", part_text(part, "table"));
+    nat_rules_finish(&rules, &table);
+    buf_puts(&table, "}\n");
+    const int status = write_table(part, table.data, err);
+    buf_free(&table);
+    return status;
 }
 
 static int detach_nat(const struct part_owner *owner, const json_t *part, struct error *err)

@@ -1,57 +1,70 @@
 /* See proxy_rules.h. */
 #include "proxy_rules.h"
-#include "proto/core/core.h"
+#include "port_lists.h"
 #include <arpa/inet.h>
 #include <stdio.h>
 #include <string.h>
 
 static int parse_ports(const char *text, struct proxy_address *out, struct error *err)
 {
-    const char *at = text;
-    for (bool more = true; more; at++) {
-        int64_t first = 0, last = 0;
-        char item[16];
-        size_t length = strcspn(at, ",");
-        snprintf(item, sizeof item, "%.*s", (int)(length < sizeof item ? length : 0), at);
-        char *dash = strchr(item, '-');
-        if (dash != NULL) {
-            *dash++ = '\0';
-        }
-        if (parse_i64(item, 1, UINT16_MAX, &first) != 0 ||
-            parse_i64(dash != NULL ? dash : item, first, UINT16_MAX, &last) != 0) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid port \"%.64s\"", text);
-        }
-        if ((int64_t)out->port_count + last - first + 1 > PROXY_PORTS_MAX) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "More than %d ports", PROXY_PORTS_MAX);
-        }
-        for (int64_t port = first; port <= last; port++) {
-            out->ports[out->port_count++] = (uint16_t)port;
-        }
-        at += length;
-        more = *at == ',';
+    const int64_t count = port_list_count(text);
+    if (count <= 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid port \"%.64s\"", text);
+    }
+    if (count > PORT_COUNT_MAX) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "More than %d ports", PORT_COUNT_MAX);
+    }
+    out->ports = text;
+    out->port_count = (size_t)count;
+    return STATUS_OK;
+}
+
+/* A relative path starts at the root directory. */
+static int parse_unix(const char *path, struct proxy_address *out, struct error *err)
+{
+    const char *root = path[0] == '/' || path[0] == '@' ? "" : "/";
+    out->protocol = PROXY_UNIX;
+    out->port_count = 1;
+    const int length = snprintf(out->path, sizeof out->path, "%s%s", root, path);
+    if (length < 2) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "\"%s\" is neither the path of a socket nor \"@NAME\"", path);
+    }
+    if (length > PROXY_PATH_BYTES_MAX) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The path of a socket has at most %d bytes",
+                         PROXY_PATH_BYTES_MAX);
     }
     return STATUS_OK;
 }
 
-static int parse_unix(const char *path, struct proxy_address *out, struct error *err)
+/* Stores the address in its canonical form, ::ffff:a.b.c.d as IPv4. */
+static bool parse_host(const char *text, size_t length, struct proxy_address *out)
 {
-    out->protocol = PROXY_UNIX;
-    out->port_count = 1;
-    if ((path[0] != '/' && path[0] != '@') || path[1] == '\0') {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "\"%.64s\" is neither an absolute path nor \"@NAME\"", path);
+    const bool brackets = length >= 2 && text[0] == '[' && text[length - 1] == ']';
+    struct in6_addr address;
+    length -= brackets ? 2 : 0;
+    if (length >= sizeof out->host) {
+        return false;
     }
-    if (strlen(path) > PROXY_PATH_BYTES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The path of a socket has at most %d bytes",
-                         PROXY_PATH_BYTES_MAX);
+    out->any_family = length == 0;
+    if (out->any_family) {
+        snprintf(out->host, sizeof out->host, "0.0.0.0");
+        return true;
     }
-    memcpy(out->path, path, strlen(path) + 1);
-    return STATUS_OK;
+    snprintf(out->host, sizeof out->host, "%.*s", (int)length, brackets ? text + 1 : text);
+    if (inet_pton(AF_INET, out->host, &address) == 1) {
+        return true;
+    }
+    if (!brackets || inet_pton(AF_INET6, out->host, &address) != 1) {
+        return false;
+    }
+    out->v6 = !IN6_IS_ADDR_V4MAPPED(&address);
+    return inet_ntop(out->v6 ? AF_INET6 : AF_INET, &address.s6_addr[out->v6 ? 0 : 12], out->host, sizeof out->host) !=
+           NULL;
 }
 
 int proxy_address_parse(const char *text, struct proxy_address *out, struct error *err)
 {
-    uint8_t address[16];
-    *out = (struct proxy_address){0};
+    *out = (struct proxy_address){.ports = ""};
     if (str_prefix(text, "unix:")) {
         return parse_unix(text + strlen("unix:"), out, err);
     }
@@ -59,13 +72,12 @@ int proxy_address_parse(const char *text, struct proxy_address *out, struct erro
         return error_set(err, STATUS_INVALID_ARGUMENT, "\"%.64s\" does not begin with tcp:, udp: or unix:", text);
     }
     out->protocol = str_prefix(text, "tcp:") ? PROXY_TCP : PROXY_UDP;
-    const char *host = text + strlen("tcp:"), *colon = strrchr(host, ':');
-    out->v6 = host[0] == '[' && colon != NULL && colon[-1] == ']';
+    const char *host = text + strlen("tcp:");
+    const char *colon = strrchr(host, ':');
     if (colon == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "\"%.64s\" has no port", text);
     }
-    snprintf(out->host, sizeof out->host, "%.*s", (int)(colon - host) - 2 * out->v6, host + out->v6);
-    if (inet_pton(out->v6 ? AF_INET6 : AF_INET, out->host, address) != 1) {
+    if (!parse_host(host, (size_t)(colon - host), out)) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "\"%.*s\" is not an IP address (those of version 6 stand in brackets)", (int)(colon - host),
                          host);

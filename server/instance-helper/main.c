@@ -1,6 +1,7 @@
 /* covey-instance: commands on containers and files. What needs the libraries of archives is in covey-archive
  * (archive_main.c), for a program takes as long to start as its libraries take to load. */
 #include "helper.h"
+#include "places.h"
 #include "syscalls.h"
 #include <fcntl.h>
 #include <linux/close_range.h>
@@ -34,6 +35,7 @@ static const struct helper_entry commands[] = {
     {"state", helper__state, true},
     {"guest-socket", helper__guest_socket, false},
     {"disk", helper__disk, false},
+    {"places", helper__places, true},
     {"proxy", helper__proxy, false},
     {"tpm", helper__tpm, false},
     {"rsync", helper__rsync, true},

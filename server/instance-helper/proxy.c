@@ -2,6 +2,7 @@
  * whether it listens, and goes on by itself until the container's init ends or somebody ends it. A file that it has locked tells who it is. */
 #include "helper.h"
 #include "relay.h"
+#include "server/host/port_lists.h"
 #include "server/host/proxy_rules.h"
 #include <arpa/inet.h>
 #include <errno.h>
@@ -80,12 +81,12 @@ static int become(int64_t uid, int64_t gid, struct error *err)
 
 /* ---- addresses and sockets ---- */
 
-static socklen_t kernel_address(const struct proxy_address *address, size_t i, struct sockaddr_storage *out)
+static socklen_t kernel_address(const struct proxy_address *address, int64_t number, struct sockaddr_storage *out)
 {
     struct sockaddr_un *file = (struct sockaddr_un *)out;
     struct sockaddr_in *v4 = (struct sockaddr_in *)out;
     struct sockaddr_in6 *v6 = (struct sockaddr_in6 *)out;
-    const uint16_t port = htons(address->ports[address->port_count == 1 ? 0 : i]);
+    const uint16_t port = htons((uint16_t)number);
     *out = (struct sockaddr_storage){0};
     if (address->protocol == PROXY_UNIX) {
         size_t length = strlen(address->path);
@@ -122,14 +123,17 @@ static void remove_stale(const struct sockaddr_storage *address, socklen_t size,
     }
 }
 
-static int open_socket(const struct proxy *proxy, size_t i, struct error *err)
+static int open_socket(const struct proxy *proxy, int64_t port, struct error *err)
 {
     const struct proxy_address *listen_at = &proxy->listen;
     const bool datagrams = listen_at->protocol == PROXY_UDP, file = listen_at->path[0] == '/';
     const int on = 1;
     struct sockaddr_storage address;
-    socklen_t size = kernel_address(listen_at, i, &address);
+    socklen_t size = kernel_address(listen_at, port, &address);
     int fd = socket(address.ss_family, (datagrams ? SOCK_DGRAM : SOCK_STREAM) | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd >= 0 && listen_at->any_family && listen_at->v6) {
+        setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &(const int){0}, sizeof(int));
+    }
     if (file) {
         remove_stale(&address, size, listen_at->path);
     }
@@ -193,8 +197,9 @@ static void make_inside(const struct proxy *proxy, int channel)
     struct error err = ERROR_INIT;
     int fd = -1;
     if (enter(&proxy->container, true, &err) == STATUS_OK && become(0, 0, &err) == STATUS_OK) {
+        struct port_walk ports = port_walk_begin(proxy->listen.ports);
         for (size_t i = 0; i < proxy->relay.count; i++) {
-            fd = open_socket(proxy, i, &err);
+            fd = open_socket(proxy, port_walk_next(&ports), &err);
             if (fd < 0 || !hand_over(channel, fd, &err)) {
                 break;
             }
@@ -219,12 +224,17 @@ static int open_all(struct proxy *proxy, struct error *err)
         }
         close(channel[1]);
     }
+    struct port_walk from = port_walk_begin(proxy->listen.ports);
+    struct port_walk to = port_walk_begin(proxy->connect.ports);
     for (size_t i = 0; i < proxy->relay.count && err->code == STATUS_OK; i++) {
+        if (proxy->connect.port_count == 1) {
+            to = port_walk_begin(proxy->connect.ports);
+        }
         struct relay_door *door = &proxy->relay.doors[i];
         door->datagrams = proxy->listen.protocol == PROXY_UDP;
-        door->to_size = kernel_address(&proxy->connect, i, &door->to);
+        door->to_size = kernel_address(&proxy->connect, port_walk_next(&to), &door->to);
         door->to_type = proxy->connect.protocol == PROXY_UDP ? SOCK_DGRAM : SOCK_STREAM;
-        door->fd = proxy->inside ? take_over(channel[0], err) : open_socket(proxy, i, err);
+        door->fd = proxy->inside ? take_over(channel[0], err) : open_socket(proxy, port_walk_next(&from), err);
     }
     if (child > 0) {
         close(channel[0]);
@@ -236,11 +246,34 @@ static int open_all(struct proxy *proxy, struct error *err)
 
 /* ---- the process ---- */
 
-static int settle_down(const json_t *in, struct error *err)
+/* A process that may not raise its hard limit serves fewer clients at a time, and logs that. */
+static int allow_files(struct proxy *proxy, struct error *err)
 {
-    const struct rlimit files = {RELAY_FILES_MAX, RELAY_FILES_MAX};
-    if (helper__go_on(in, err) == STATUS_OK && setrlimit(RLIMIT_NOFILE, &files) < 0) {
-        error_errno(err, errno, "Failed to start a proxy");
+    const size_t doors = proxy->relay.count;
+    const size_t fixed = doors + RELAY_OWN_FILES_MAX;
+    const size_t clients = proxy->listen.protocol == PROXY_UDP ? RELAY_PEERS_MAX + doors : 2 * (size_t)RELAY_LINKS_MAX;
+    struct rlimit files = {fixed + clients, fixed + clients};
+    if (setrlimit(RLIMIT_NOFILE, &files) < 0) {
+        if (getrlimit(RLIMIT_NOFILE, &files) < 0 || files.rlim_max < fixed + RELAY_CLIENT_FILES_MIN) {
+            return error_set(err, STATUS_RESOURCE_EXHAUSTED,
+                             "A proxy for %zu ports needs more open files than the daemon's limit (RLIMIT_NOFILE) "
+                             "allows; one with nat=true needs none",
+                             doors);
+        }
+        files.rlim_cur = files.rlim_max;
+        if (setrlimit(RLIMIT_NOFILE, &files) < 0) {
+            return error_errno(err, errno, "Failed to start a proxy");
+        }
+        log_warn("proxy.files", "wanted=%zu allowed=%llu", fixed + clients, (unsigned long long)files.rlim_max);
+    }
+    proxy->relay.client_files = files.rlim_cur - fixed < clients ? files.rlim_cur - fixed : clients;
+    return STATUS_OK;
+}
+
+static int settle_down(struct proxy *proxy, struct error *err)
+{
+    if (helper__go_on(proxy->in, err) == STATUS_OK) {
+        allow_files(proxy, err);
     }
     prctl(PR_SET_NAME, "covey-proxy");
     return (int)err->code;
@@ -250,7 +283,7 @@ static int begin(struct proxy *proxy, struct error *err)
 {
     const json_t *in = proxy->in;
     int64_t uid = helper__number(in, "as_uid", 0), gid = helper__number(in, "as_gid", 0);
-    if (settle_down(in, err) != STATUS_OK || open_all(proxy, err) != STATUS_OK) {
+    if (settle_down(proxy, err) != STATUS_OK || open_all(proxy, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!proxy->inside && enter(&proxy->container, proxy->connect.protocol == PROXY_UNIX, err) != STATUS_OK) {
@@ -294,6 +327,15 @@ static int start(struct proxy *proxy, struct error *err)
     return (int)err->code;
 }
 
+static bool has_ipv6(void)
+{
+    const int fd = socket(AF_INET6, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd >= 0) {
+        close(fd);
+    }
+    return fd >= 0;
+}
+
 int helper__proxy(const json_t *in, json_t *out, struct error *err)
 {
     (void)out;
@@ -311,6 +353,10 @@ int helper__proxy(const json_t *in, json_t *out, struct error *err)
         proxy_address_parse(helper__text(in, "connect"), &proxy.connect, err) != STATUS_OK ||
         open_container(pid, &proxy, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (proxy.listen.any_family && has_ipv6()) {
+        proxy.listen.v6 = true;
+        memcpy(proxy.listen.host, "::", sizeof "::");
     }
     proxy.relay.header = json_is_true(json_object_get(in, "header"));
     proxy.relay.count = proxy.listen.port_count;

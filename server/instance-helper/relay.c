@@ -245,14 +245,14 @@ static void open_doors(struct work *work, bool open)
 
 static void let_in(struct work *work, const struct relay_door *door)
 {
-    for (int i = 0; i < ROUNDS_MAX && work->links < RELAY_LINKS_MAX; i++) {
+    for (int i = 0; i < ROUNDS_MAX && work->links < work->relay->client_files / 2; i++) {
         int client = accept4(door->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (client < 0) {
             return;
         }
         begin_link(work, door, client);
     }
-    if (work->links >= RELAY_LINKS_MAX) {
+    if (work->links >= work->relay->client_files / 2) {
         open_doors(work, false);
     }
 }
@@ -266,7 +266,7 @@ static struct peer *find_peer(struct work *work, const struct peer_key *key, soc
     if (peer != NULL) {
         HASH_DEL(work->peers, peer); /* to the end of the order */
     } else {
-        int fd = HASH_COUNT(work->peers) < RELAY_PEERS_MAX ? open_target(key->door) : -1;
+        int fd = HASH_COUNT(work->peers) < work->relay->client_files ? open_target(key->door) : -1;
         if (fd < 0) {
             return NULL;
         }
@@ -371,7 +371,7 @@ void relay_run(const struct relay *relay)
             alive = serve(&work, events[i].data.ptr);
         }
         serve_waiting(&work);
-        if (work.full && work.links < RELAY_LINKS_MAX) {
+        if (work.full && work.links < relay->client_files / 2) {
             open_doors(&work, true);
         }
     }

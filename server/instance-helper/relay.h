@@ -16,6 +16,7 @@ struct relay_door {
 struct relay {
     struct relay_door *doors;
     size_t count;
+    size_t client_files; /* descriptors for clients: two for a connection, one for a UDP client */
     bool header; /* each connection begins with a line that tells where it comes from (PROXY protocol, version 1) */
     int end;     /* a pidfd: all ends with that process */
 };
@@ -23,7 +24,11 @@ struct relay {
 /* Returns when relay->end says so, or when it cannot go on. */
 void relay_run(const struct relay *relay);
 
-/* Descriptors that it may need. */
-enum { RELAY_LINKS_MAX = 4096, RELAY_PEERS_MAX = 1024, RELAY_FILES_MAX = 2 * RELAY_LINKS_MAX + RELAY_PEERS_MAX + 2048 };
+enum {
+    RELAY_LINKS_MAX = 4096,   /* connections at a time; further ones wait in the kernel's queue */
+    RELAY_PEERS_MAX = 1024,   /* UDP clients at a time, beyond one for each door */
+    RELAY_OWN_FILES_MAX = 64, /* descriptors that are neither doors nor clients */
+    RELAY_CLIENT_FILES_MIN = 256,
+};
 
 #endif

@@ -6,6 +6,7 @@
 #include "server/base/project.h"
 #include "server/cluster/members.h"
 #include "server/events/events.h"
+#include "server/host/nat_rules.h"
 #include <string.h>
 
 typedef Covey__V1__NetworkForward Forward;
@@ -21,6 +22,18 @@ struct work {
     int64_t id; /* of the network */
     struct settings config;
 };
+
+/* One way to write an address, so that each is there once. */
+static const char *usual_address(const char *text, struct arena *arena)
+{
+    struct subnet address;
+    char out[SUBNET_TEXT_MAX];
+    if (packet_address_parse(text, &address) != 0) {
+        return text;
+    }
+    subnet_text(&address, false, out);
+    return arena_strdup(arena, out);
+}
 
 /* ---- reading ---- */
 
@@ -102,7 +115,7 @@ static int get_forward(struct rpc_call *call, const ProtobufCMessage *message, P
     struct work work = {.arena = rpc_arena(call),
                         .project = project_or_default(request->project),
                         .network = request->network,
-                        .address = request->listen_address};
+                        .address = usual_address(request->listen_address, rpc_arena(call))};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_forwards, &work, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -153,18 +166,6 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
 static void created(struct rpc_call *call, const void *work, const struct buf *result)
 {
     lifecycle(call, "network-forward-created", work);
-}
-
-/* One way to write an address, so that each is there once. */
-static const char *usual_address(const char *text, struct arena *arena)
-{
-    struct subnet address;
-    char out[SUBNET_TEXT_MAX];
-    if (address_parse(text, &address) != 0) {
-        return text;
-    }
-    subnet_text(&address, false, out);
-    return arena_strdup(arena, out);
 }
 
 static int create_forward(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,

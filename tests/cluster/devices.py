@@ -330,8 +330,7 @@ def check_rules(one, other):
         except OSError:
             return False
     assert not served()
-    for command, error in (("forward create br0 10.99.0.50", "own subnet"),
-                           ("forward create br0 nope", "listen address"),
+    for command, error in (("forward create br0 nope", "listen address"),
                            ("forward create br0 10.97.0.1 target_address=10.1.1.1", "not within the network"),
                            ("set br0 security.acls=web", "does not exist")):
         result = one.lxc("network", *command.split(), check=False)

@@ -72,10 +72,11 @@ static void a_rule_for_a_whole_list(void **state)
         const char *listen, *target, *rule;
     } cases[] = {
         {"80", "", "dport { 80 } dnat ip to 10.0.0.5\n"},
-        {"80-90,100", "", "dport { 80-90,100 } dnat ip to 10.0.0.5\n"},
+        {"80-90,100", "", "dport { 80-90, 100 } dnat ip to 10.0.0.5\n"},
         {"80-90", "80-90", "dport { 80-90 } dnat ip to 10.0.0.5\n"},
         {"80-90", "443", "dport { 80-90 } dnat ip to 10.0.0.5:443\n"},
-        {"80,90-91", "1-3", "dport { 91 } dnat ip to 10.0.0.5:3\n"},
+        {"80,90-91", "1-3", "dnat ip to 10.0.0.5:tcp dport map { 80 : 1, 90 : 2, 91 : 3 }\n"},
+        {"0-10,080,9-9", "010", "dport { 0-10, 80, 9 } dnat ip to 10.0.0.5:10\n"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct buf out = {0};
@@ -99,7 +100,7 @@ static void lists_as_long_as_can_be(void **state)
     Port odd = port_of("tcp", lists[1].data, lists[0].data), even = port_of("tcp", lists[0].data, "");
     assert_int_equal(check(&odd, &even, &err), STATUS_OK);
     chains(&odd, &out);
-    assert_non_null(strstr(out.data, "dport { 65533 } dnat ip to 10.0.0.5:65534\n"));
+    assert_non_null(strstr(out.data, ", 65533 : 65534 }\n"));
     buf_free(&lists[0]);
     buf_free(&lists[1]);
     buf_free(&out);
@@ -110,7 +111,7 @@ static void refusals_name_field_and_rule(void **state)
     static const struct {
         const char *protocol, *listen, *target, *why;
     } cases[] = {
-        {"tcp", "80000", "", "Invalid listen_port \"80000\": not a number of 1 to 65535"},
+        {"tcp", "80000", "", "Invalid listen_port \"80000\": not a number of 0 to 65535"},
         {"tcp", "", "", "Invalid listen_port \"\""},
         {"udp", "80", "9-1", "Invalid target_port \"9-1\""},
         {"sctp", "80", "", "Invalid port specification 0: Invalid protocol \"sctp\""},

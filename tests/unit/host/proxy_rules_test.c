@@ -7,6 +7,7 @@
 #include <cmocka.h>
 #include <string.h>
 
+#include "server/host/port_lists.h"
 #include "server/host/proxy_rules.h"
 
 static void test_addresses(void **state)
@@ -21,6 +22,11 @@ static void test_addresses(void **state)
         {"udp:0.0.0.0:53-55,99", "0.0.0.0", "", PROXY_UDP, 4, 99},
         {"tcp:[::1]:1", "::1", "", PROXY_TCP, 1, 1},
         {"unix:/run/x:y.sock", "", "/run/x:y.sock", PROXY_UNIX, 1, 0},
+        {"tcp::0-65535", "0.0.0.0", "", PROXY_TCP, 65536, 65535},
+        {"tcp:[10.0.0.1]:080", "10.0.0.1", "", PROXY_TCP, 1, 80},
+        {"tcp:[::ffff:10.0.0.1]:80", "10.0.0.1", "", PROXY_TCP, 1, 80},
+        {"udp:[FD42:0::1]:80", "fd42::1", "", PROXY_UDP, 1, 80},
+        {"unix:run/x", "", "/run/x", PROXY_UNIX, 1, 0},
         {"unix:@abstract", "", "@abstract", PROXY_UNIX, 1, 0},
     };
     static const struct {
@@ -29,13 +35,13 @@ static void test_addresses(void **state)
         {"tcp:localhost:80", "\"localhost\" is not an IP address"},
         {"tcp:127.0.0.1", "has no port"},
         {"tcp:::1:80", "is not an IP address"},
-        {"tcp:127.0.0.1:0", "Invalid port"},
+        {"tcp:127.0.0.1:65536", "Invalid port"},
         {"tcp:127.0.0.1:80-", "Invalid port"},
         {"tcp:127.0.0.1:80,", "Invalid port"},
         {"tcp:127.0.0.1:90-80", "Invalid port"},
-        {"tcp:127.0.0.1:1-65535", "More than 1024 ports"},
-        {"unix:relative", "neither an absolute path"},
-        {"unix:/", "neither an absolute path"},
+        {"tcp:127.0.0.1:1-65535,1-2", "More than 65536 ports"},
+        {"unix:", "neither the path"},
+        {"unix:/", "neither the path"},
         {"sctp:127.0.0.1:80", "does not begin with"},
     };
     (void)state;
@@ -49,7 +55,11 @@ static void test_addresses(void **state)
         assert_string_equal(address.host, good[i].host);
         assert_string_equal(address.path, good[i].path);
         assert_int_equal(address.port_count, good[i].ports);
-        assert_int_equal(address.ports[address.port_count - 1], good[i].last);
+        int64_t first = 0;
+        int64_t last = 0;
+        while (port_list_next_range(&address.ports, &first, &last)) {
+        }
+        assert_int_equal(last, good[i].last);
     }
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
         struct proxy_address address;
