@@ -12,7 +12,7 @@ struct work {
     struct arena *arena;
     const struct caller *caller;
     const char *project, *name, *new_name, *if_match;
-    bool patch;
+    bool patch, all_projects;
     Acl *acl; /* what is written */
     Acl **acls;
     size_t count;
@@ -48,13 +48,18 @@ static int read_acls(struct sql *sql, void *ud, struct error *err)
     }
     struct sql_stmt *s = sql_query(
         sql,
-        "SELECT name, content FROM networks_acls WHERE project_id = ?1 AND (?2 IS NULL OR name = ?2) ORDER BY name",
-        "is", project, work->name);
+        "SELECT a.name, a.content, p.name, p.id FROM networks_acls AS a JOIN projects AS p ON p.id = a.project_id"
+        " WHERE (?3 OR p.id = ?1) AND (?2 IS NULL OR a.name = ?2) ORDER BY a.name, p.name",
+        "isi", project, work->name, (int64_t)work->all_projects);
     while (err->code == STATUS_OK && sql_next(s)) {
+        if (work->all_projects && !rpc_sees(work->caller, sql_text(s, 2))) {
+            continue;
+        }
         Acl *acl = acl_read(sql_text(s, 0), sql_text(s, 1), work->arena, err);
-        if (acl == NULL || (project == 1 && fill_used_by(sql, work->arena, acl, err) != STATUS_OK)) {
+        if (acl == NULL || (sql_int(s, 3) == 1 && fill_used_by(sql, work->arena, acl, err) != STATUS_OK)) {
             break;
         }
+        acl->project = arena_strdup(work->arena, sql_text(s, 2));
         acl->etag = etag_make(work->arena, &acl->base, "config,description,egress,ingress");
         work->acls = arena_grow(work->arena, work->acls, work->count, sizeof(void *));
         work->acls[work->count++] = acl;
@@ -67,7 +72,10 @@ static int list_acls(struct rpc_call *call, const ProtobufCMessage *message, Pro
                      struct error *err, void *ud)
 {
     const Covey__V1__ListNetworkAclsRequest *request = (const Covey__V1__ListNetworkAclsRequest *)message;
-    struct work work = {.arena = rpc_arena(call), .project = project_or_default(request->project)};
+    struct work work = {.arena = rpc_arena(call),
+                        .caller = rpc_caller(call),
+                        .project = project_or_default(request->project),
+                        .all_projects = request->all_projects};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_acls, &work, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -82,7 +90,8 @@ static int list_acls(struct rpc_call *call, const ProtobufCMessage *message, Pro
     out->urls = arena_alloc(work.arena, (work.count + 1) * sizeof *out->urls);
     for (size_t i = 0; i < work.count; i++) {
         out->urls[out->n_urls++] =
-            project_url(work.arena, arena_printf(work.arena, "/1.0/network-acls/%s", work.acls[i]->name), work.project);
+            project_url(work.arena, arena_printf(work.arena, "/1.0/network-acls/%s", work.acls[i]->name),
+                        work.all_projects ? work.acls[i]->project : work.project);
     }
     return STATUS_OK;
 }

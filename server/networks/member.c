@@ -238,17 +238,19 @@ int network_sync(struct rpc_call *call, const ProtobufCMessage *message, Protobu
 static struct {
     pthread_mutex_t lock; /* all of it */
     pthread_cond_t changed;
-    bool running, again, stopping;
+    bool running, again, stopping; /* again: this member is to be synchronized */
+    uint64_t *others;              /* members that a change did not reach */
+    size_t other_count;
     int64_t pause_ms; /* before the next attempt */
 } syncing = {.lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
 
-static int sync_now(struct daemon *daemon, struct error *err)
+static int sync_now(struct daemon *daemon, uint64_t member, struct error *err)
 {
     struct arena arena;
     ProtobufCMessage *response = NULL;
     Covey__Internal__V1__SyncNetworksRequest request = COVEY__INTERNAL__V1__SYNC_NETWORKS_REQUEST__INIT;
     struct rpc_options options = {.timeout_ms = SYNC_CALL_MS};
-    request.member = daemon_id(daemon);
+    request.member = member;
     struct rpc_channel *self = member_channel(daemon, daemon_id(daemon), err);
     if (self == NULL) {
         return err->code;
@@ -270,26 +272,89 @@ static void pause_locked(void)
     syncing.pause_ms = 0;
 }
 
+static void add_other_locked(uint64_t member)
+{
+    for (size_t i = 0; i < syncing.other_count; i++) {
+        if (syncing.others[i] == member) {
+            return;
+        }
+    }
+    syncing.others = xrealloc(syncing.others, (syncing.other_count + 1) * sizeof *syncing.others);
+    syncing.others[syncing.other_count++] = member;
+}
+
+static bool is_member(uint64_t member)
+{
+    const struct view *view = view_get();
+    const bool found = view_member_by_id(view, member) != NULL;
+    view_unref(view);
+    return found;
+}
+
+/* Whether it is done. Called with the lock, which is released meanwhile. */
+static bool sync_unlocking(struct daemon *daemon, uint64_t member)
+{
+    struct error err = ERROR_INIT;
+    pthread_mutex_unlock(&syncing.lock);
+    const bool own = member == daemon_id(daemon);
+    bool done = !own && !is_member(member);
+    if (!done && (own || member_online(daemon, member))) {
+        done = sync_now(daemon, member, &err) == STATUS_OK;
+    }
+    pthread_mutex_lock(&syncing.lock);
+    if (err.code != STATUS_OK && !syncing.stopping) {
+        log_info("network.sync", "member=%llu error=\"%s\"", (unsigned long long)member, err.text);
+    }
+    if (!done) {
+        syncing.pause_ms = SYNC_PAUSE_S * 1000;
+    }
+    return done;
+}
+
+/* A member that stays away for longer than SYNC_TRIES_MAX rounds asks by itself when it attaches again. */
 static void *sync_main(void *ud)
 {
     pthread_mutex_lock(&syncing.lock);
-    for (int tries = 0; syncing.again && !syncing.stopping && tries < SYNC_TRIES_MAX; tries++) {
-        struct error err = ERROR_INIT;
+    for (int tries = 0; (syncing.again || syncing.other_count > 0) && !syncing.stopping && tries < SYNC_TRIES_MAX; tries++) {
         pause_locked();
-        syncing.again = false;
-        pthread_mutex_unlock(&syncing.lock);
-        bool failed = sync_now(ud, &err) != STATUS_OK;
-        pthread_mutex_lock(&syncing.lock);
-        if (failed && !syncing.stopping) {
-            log_info("network.sync", "error=\"%s\"", err.text);
-            syncing.again = true;
-            syncing.pause_ms = SYNC_PAUSE_S * 1000;
+        if (syncing.again) {
+            syncing.again = false;
+            if (!sync_unlocking(ud, daemon_id(ud))) {
+                syncing.again = true;
+            }
         }
+        uint64_t *others = syncing.others;
+        const size_t count = syncing.other_count;
+        syncing.others = NULL;
+        syncing.other_count = 0;
+        for (size_t i = 0; i < count && !syncing.stopping; i++) {
+            if (!sync_unlocking(ud, others[i])) {
+                add_other_locked(others[i]);
+            }
+        }
+        free(others);
     }
     syncing.running = false;
     pthread_cond_broadcast(&syncing.changed);
     pthread_mutex_unlock(&syncing.lock);
     return NULL;
+}
+
+static void start_locked(struct daemon *daemon)
+{
+    bool start = !syncing.running && !syncing.stopping;
+    syncing.running = syncing.running || start;
+    if (start && background_start("network sync", sync_main, daemon) != 0) {
+        syncing.running = false;
+    }
+}
+
+void networks_sync_member(struct daemon *daemon, uint64_t member)
+{
+    pthread_mutex_lock(&syncing.lock);
+    add_other_locked(member);
+    start_locked(daemon);
+    pthread_mutex_unlock(&syncing.lock);
 }
 
 void networks_sync(struct daemon *daemon)
@@ -304,11 +369,7 @@ void networks_sync_within(struct daemon *daemon, int64_t ms)
     pthread_mutex_lock(&syncing.lock);
     syncing.again = true;
     syncing.pause_ms = ms > 0 ? chance % ms : 0;
-    bool start = !syncing.running && !syncing.stopping;
-    syncing.running = syncing.running || start;
-    if (start && background_start("network sync", sync_main, daemon) != 0) {
-        syncing.running = false;
-    }
+    start_locked(daemon);
     pthread_mutex_unlock(&syncing.lock);
 }
 

@@ -48,7 +48,7 @@ int network_auto_pick(struct network_auto *out, struct arena *arena, struct erro
 void network_auto_fill(const struct network_auto *pick, int64_t type, bool creating, struct settings *config, struct arena *arena);
 
 typedef int network_handler(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-network_handler network_create, network_delete, network_update, network_rename;
+network_handler network_create, network_delete, network_update, network_rename, network_list_allocations;
 /* source: its name; old_name NULL unless it was renamed. */
 void network_lifecycle(struct rpc_call *call, const char *action, const char *name, const char *old_name);
 

@@ -22,6 +22,8 @@ int network_sync(struct rpc_call *call, const ProtobufCMessage *message, Protobu
 /* On a member, after its start, after a join and whenever another member leads (the former leader may have died between two members): a thread has the leader bring this host's networks to what the database says, until that worked. */
 void networks_sync(struct daemon *daemon);
 void networks_sync_within(struct daemon *daemon, int64_t ms); /* the same at some moment within this time: many are told to at once */
+/* The same for another member, which a change has not reached: repeated until it has worked or that member has left. */
+void networks_sync_member(struct daemon *daemon, uint64_t member);
 /* At the daemon's stop, after its servers: no call is under way any more when it returns. */
 void networks_sync_stop(void);
 

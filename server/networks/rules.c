@@ -1,6 +1,8 @@
 /* What ACLs and forwards share: their rows, and how members hear of them. On the leader. */
 #include "rules.h"
+#include "networks_member.h"
 #include "server/cluster/members.h"
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -160,7 +162,9 @@ static int read_all(struct sql *sql, void *ud, struct error *err)
     return read_acls(sql, in, err) == STATUS_OK ? read_forwards(sql, in, err) : (int)err->code;
 }
 
-int rules_tell(uint64_t member, struct arena *arena, struct error *err)
+static atomic_uint_fast64_t changes; /* counts the calls of rules_tell_all() */
+
+static int send_rules(uint64_t member, struct arena *arena, struct error *err)
 {
     struct all in = {.arena = arena, .member = (int64_t)member};
     ProtobufCMessage *response = NULL;
@@ -169,6 +173,19 @@ int rules_tell(uint64_t member, struct arena *arena, struct error *err)
     }
     return agent_call(the_daemon, member, "SetNetworkRules", &in.rules.base, &response, arena, NETWORK_AGENT_TIMEOUT_MS,
                       err);
+}
+
+int rules_tell(uint64_t member, struct arena *arena, struct error *err)
+{
+    enum { TRIES_MAX = 4 };
+    for (int i = 0; i < TRIES_MAX; i++) {
+        /* Rules that were read before a change may arrive after that change's own, and replace them. */
+        const uint64_t before = atomic_load(&changes);
+        if (send_rules(member, arena, err) != STATUS_OK || atomic_load(&changes) == before) {
+            return (int)err->code;
+        }
+    }
+    return error_set(err, STATUS_ABORTED, "The network rules kept changing while they were sent");
 }
 
 static int read_members(struct sql *sql, void *ud, struct error *err)
@@ -187,7 +204,12 @@ static int read_members(struct sql *sql, void *ud, struct error *err)
 static void tell_one(void *ud, size_t index, struct arena *arena)
 {
     struct told *to = &((const struct all *)ud)->members[index];
-    if (!member_online(the_daemon, to->id) || rules_tell(to->id, arena, &to->err) == STATUS_OK) {
+    const bool online = member_online(the_daemon, to->id);
+    if (online && send_rules(to->id, arena, &to->err) == STATUS_OK) {
+        return;
+    }
+    networks_sync_member(the_daemon, to->id);
+    if (!online) {
         return;
     }
     log_warn("network.rules", "member=%s error=\"%s\"", to->name, to->err.text);
@@ -221,6 +243,7 @@ int rules_tell_all(struct error *err)
     static uint64_t asked, told; /* numbers of callers */
     static bool tells;
     static struct error outcome; /* of the last round */
+    atomic_fetch_add(&changes, 1);
     pthread_mutex_lock(&lock);
     const uint64_t own = ++asked;
     while (told < own) {

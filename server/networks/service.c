@@ -411,7 +411,7 @@ static int list_leases(struct rpc_call *call, const ProtobufCMessage *message, P
 static const struct rpc_binding bindings[] = {
     {"ListNetworks", list_networks},   {"GetNetwork", get_network},       {"CreateNetwork", network_create}, {"UpdateNetwork", network_update},
     {"RenameNetwork", network_rename}, {"DeleteNetwork", network_delete}, {"GetNetworkState", get_state},    {"ListNetworkLeases", list_leases},
-    {"ReadNetworks", read_managed},
+    {"ReadNetworks", read_managed},    {"ListNetworkAllocations", network_list_allocations},
 };
 
 static const struct rpc_binding sync_bindings[] = {{"SyncNetworks", network_sync}};

@@ -1,6 +1,7 @@
 /* Changing and renaming networks. The members are brought to the new configuration first, then it is stored; when one of them fails the others are brought
  * back. Repeating is harmless: members take the same configuration twice. On the leader, one thread per network name. */
 #include "networks.h"
+#include "networks_member.h"
 #include "rules.h"
 
 #include "server/base/change.h"
@@ -177,7 +178,7 @@ static void take_back(const struct update *in, struct phased_task *before)
         }
     }
     if (phased_tasks_run(before, count, network_apply_on_member, &err) != STATUS_OK) {
-        log_warn("network.take_back", "network=%s error=\"%s\"", in->row.name, err.text); /* its next start, or the next update, mends it */
+        log_warn("network.take_back", "network=%s error=\"%s\"", in->row.name, err.text);
     }
 }
 
@@ -213,12 +214,27 @@ static int update_locked(struct rpc_call *call, struct update *in, struct error 
     status = status == STATUS_OK ? plan(in, &before, err) : status;
     status = status == STATUS_OK && in->target == 0 ? members_all_up(err) : status;
     bool changed = !same(&in->shared, &in->next_shared) || !same(&in->local, &in->next_local);
-    if (status == STATUS_OK && changed && (status = phased_tasks_run(in->tasks, in->count, network_apply_on_member, err)) != STATUS_OK) {
+    if (status != STATUS_OK) {
+        return status;
+    }
+    status = changed ? phased_tasks_run(in->tasks, in->count, network_apply_on_member, err) : STATUS_OK;
+    const bool applied = status == STATUS_OK;
+    if (applied) {
+        crash_point("network:changed");
+        static const struct change_kind change = {.step = "update", .write = update_write, .tell = updated};
+        status = change_write(call, &change, in, NULL, NULL, err);
+    }
+    if (status == STATUS_OK || !changed) {
+        return status;
+    }
+    if (!applied || status != STATUS_UNKNOWN) { /* UNKNOWN: it may be stored after all */
         take_back(in, before);
     }
-    crash_point("network:changed");
-    static const struct change_kind change = {.step = "update", .write = update_write, .tell = updated};
-    return status == STATUS_OK ? change_write(call, &change, in, NULL, NULL, err) : status;
+    /* Taking back can fail as well, and a member that did not answer may have made the change. */
+    for (size_t i = 0; i < in->count; i++) {
+        networks_sync_member(the_daemon, in->tasks[i].member);
+    }
+    return status;
 }
 
 /* Hosts have a part in it. */
