@@ -259,6 +259,10 @@ void raft_shim_receive(struct raft_shim *shim, uint64_t peer, struct raft_wire_i
         raft_wire_in_clear(in);
         return;
     }
+    if (peer == shim->promotee.id) {
+        shim->promotee.heard_ms = shim__now(shim);
+        shim->promotee.lost = false;
+    }
     if (in->kind == RAFT_WIRE_CHUNK) {
         receive_chunk(shim, peer, &in->chunk);
         raft_wire_in_clear(in);
@@ -318,6 +322,15 @@ static void elects_nobody(struct raft_shim *shim)
     }
 }
 
+/* Libraft waits a whole catch-up round for a member that has died or stopped, and no other change of roles or leadership can be made meanwhile.
+ * A round without any time makes its next tick abort the promotion. Installing a snapshot is a reason for silence, while the connection holds. */
+static void limit_catch_up(struct raft_shim *shim)
+{
+    bool installs = !shim->promotee.lost && raft_install_busy(&shim->install, shim->promotee.id);
+    bool silent = !installs && shim__now(shim) - shim->promotee.heard_ms >= RAFT_SHIM_PROMOTEE_SILENCE_MS;
+    raft_set_max_catch_up_round_duration(shim->raft, silent ? 0 : RAFT_CHANGE_TIMEOUT_MS);
+}
+
 /* N9: libraft clears "heard from" at every leader tick, so a follower that needs longer than one tick to answer is taken for unreachable. Half an
  * election timeout of memory is given back; a leader without a majority still steps down after one election timeout. */
 static void shim_tick(struct raft_io *io)
@@ -331,6 +344,9 @@ static void shim_tick(struct raft_io *io)
     }
     if (shim->owed.index != 0 && raft->state == RAFT_FOLLOWER) {
         elects_nobody(shim);
+    }
+    if (led && raft->leader_state.promotee_id != 0) {
+        limit_catch_up(shim);
     }
     shim->tick(io);
     if (led && raft->state == RAFT_LEADER && raft->election_timer_start != start && raft->election_timer_start == raft->now) {
@@ -386,6 +402,7 @@ void raft_shim_lost(struct raft_shim *shim, uint64_t peer)
     struct raft *raft = shim->raft;
     const unsigned *timeout = random_timeout(raft);
     unsigned delay = RAFT_LOST_DELAY_MS;
+    shim->promotee.lost = shim->promotee.lost || peer == shim->promotee.id;
     if (shim->closing || raft->state != RAFT_FOLLOWER || raft->follower_state.current_leader.id != peer || !votes(raft)) {
         return;
     }
@@ -463,7 +480,6 @@ void raft_shim_configure(struct raft_shim *shim)
     raft_set_heartbeat_timeout(raft, RAFT_HEARTBEAT_MS);
     raft_set_election_timeout(raft, RAFT_ELECTION_TIMEOUT_MS);
     raft_set_max_inflight_entries(raft, RAFT_INFLIGHT_ENTRIES_MAX);
-    raft_set_max_catch_up_round_duration(raft, RAFT_CHANGE_TIMEOUT_MS); /* a round may need a snapshot */
     raft_set_snapshot_threshold(raft, UINT32_MAX);
     raft_set_snapshot_trailing(raft, RAFT_SHIM_TRAILING_MAX);
 }
@@ -571,7 +587,15 @@ int raft_shim_add(struct raft *raft, struct raft_change *request, raft_id id, co
 
 int raft_shim_assign(struct raft *raft, struct raft_change *request, raft_id id, int role, raft_change_cb done)
 {
-    return raft->legacy.change != NULL ? RAFT_CANTCHANGE : change_result(raft, request, raft_assign(raft, request, id, role, done));
+    struct raft_shim *shim = raft->data;
+    if (raft->legacy.change != NULL) {
+        return RAFT_CANTCHANGE;
+    }
+    shim->promotee.id = id;
+    shim->promotee.heard_ms = shim__now(shim);
+    shim->promotee.lost = false;
+    raft_set_max_catch_up_round_duration(raft, RAFT_CHANGE_TIMEOUT_MS); /* a round may need a snapshot */
+    return change_result(raft, request, raft_assign(raft, request, id, role, done));
 }
 
 int raft_shim_remove(struct raft *raft, struct raft_change *request, raft_id id, raft_change_cb done)

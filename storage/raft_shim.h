@@ -15,6 +15,7 @@ enum {
     RAFT_SHIM_TRAILING_MAX = 1024,         /* entries kept in the log after a snapshot, so that a short lag needs no snapshot … */
     RAFT_SHIM_TICK_MS = 3600 * 1000,       /* of the raft_io itself: it would wake an idle member for nothing */
     RAFT_SHIM_REST_MS = 1000,              /* longest time between two ticks */
+    RAFT_SHIM_PROMOTEE_SILENCE_MS = 4000,  /* a member that is catching up for a promotion and is silent for so long is not promoted */
     RAFT_SHIM_SNAPSHOT_RETRY_MS = 10000,   /* after a snapshot that failed */
 };
 
@@ -75,6 +76,11 @@ struct raft_shim {
     raft_index restore_index; /* of the snapshot that the state machine gets next */
     raft_index loaded_index; /* of the last one loaded */
     raft_term loaded_term;
+    struct { /* the member whose role was changed last */
+        raft_id id;
+        uint64_t heard_ms;
+        bool lost; /* its connection broke since */
+    } promotee;
     struct raft_install install;
     bool deferred; /* N2 */
     struct raft_message deferred_message;
