@@ -15,7 +15,7 @@ enum {
     OPERATION_WAITERS_MAX = 20000,
     OPERATION_SWEEP_MAX = 256,         /* rows deleted in one transaction */
     OPERATION_RETRY_MS = 500,          /* between attempts after an unclear end while this member still leads */
-    OPERATION_END_WRITE_MS = 60000,    /* how long the final write is tried */
+    OPERATION_END_WRITE_MS = 10000,    /* while the final write fails, clients that wait are told why after this time */
     OPERATION_LOAD_WAIT_MS = 5000,     /* how long a call waits for a new leader to load the records */
     OPERATION_REPLAY_WAIT_MS = 1000,   /* a repeated request waits so long for the first one's record */
     OPERATION_OUTCOME_MS = 60000,      /* longer than a member that is cut off looks for a leader */
@@ -49,6 +49,7 @@ struct op {
     bool running;          /* a worker has it, or it is queued */
     bool deferred;         /* starts when the stale worker of the same uuid has ended */
     bool cancelled;
+    bool end_blocked;      /* its work is done but the end cannot be stored: a daemon that stops does not wait for it */
     bool taken_up;         /* loaded from its row */
     bool asked_afar;       /* through another member, which may be cut off: it asks again */
     bool outcome_only;     /* forgotten, but for those */

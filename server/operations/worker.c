@@ -136,14 +136,45 @@ static const Covey__V1__Operation *render_end_locked(const struct end *end, stru
     return op__render_locked(&ended, arena);
 }
 
-/* Stores the end and tells of it; false when the leadership went away. *told: it is known everywhere, and the operation has ended in memory, too, or did so in
+/* Releases the clients that wait for an operation whose end cannot be stored. It keeps running for them. */
+static void fail_waiters(struct op *op, const struct error *why)
+{
+    struct error err = ERROR_INIT;
+    error_set(&err, STATUS_UNAVAILABLE, "The result of the operation cannot be stored yet: %s", why->text);
+    log_error("operation.end", "operation=%s error=\"%s\"", op->uuid, why->text);
+    pthread_mutex_lock(&ops.lock);
+    struct waiter *waiters = op->waiters;
+    op->waiters = NULL;
+    op->end_blocked = true;
+    pthread_mutex_unlock(&ops.lock);
+    op__answer(waiters, op, &err);
+}
+
+/* An end that is not stored must not be announced, because a later leader would run the operation again. So the write is repeated until it
+ * succeeds; false when the leadership ends first. */
+static bool write_end_until_stored(struct end *end)
+{
+    int64_t report_ms = time_mono_ms() + OPERATION_END_WRITE_MS;
+    while (!is_stale(end->op)) {
+        struct error err = ERROR_INIT;
+        if (op_write(end->op, OP_END_STEP, write_end, end, NULL, &err) == STATUS_OK) {
+            return true;
+        }
+        if (time_mono_ms() >= report_ms) {
+            report_ms = time_mono_ms() + OPERATION_END_WRITE_MS;
+            fail_waiters(end->op, &err);
+        }
+        usleep(OPERATION_RETRY_MS * 1000);
+    }
+    return false;
+}
+
+/* Stores the end and tells of it; false when the leadership went away. True: it is known everywhere, and the operation has ended in memory, too, or did so in
  * an earlier run, unless `waiters` has nobody to say so to. */
-static bool store_end(struct end *end, bool *told)
+static bool store_end(struct end *end)
 {
     struct op *op = end->op;
-    struct error err = ERROR_INIT;
     struct arena arena;
-    int64_t until = time_mono_ms() + OPERATION_END_WRITE_MS;
     arena_init(&arena);
     pthread_mutex_lock(&ops.lock);
     end->metadata = op->metadata != NULL ? json_dumps(op->metadata, JSON_COMPACT) : xstrdup("");
@@ -151,20 +182,11 @@ static bool store_end(struct end *end, bool *told)
     end->shown = render_end_locked(end, &arena);
     end->asked_afar = op->asked_afar;
     pthread_mutex_unlock(&ops.lock);
-    bool stale = is_stale(op);
-    int written = STATUS_UNAVAILABLE;
-    while (!stale && (written = op_write(op, OP_END_STEP, write_end, end, NULL, &err)) != STATUS_OK && time_mono_ms() < until) {
-        usleep(OPERATION_RETRY_MS * 1000);
-        stale = is_stale(op);
-    }
-    if (!stale && written != STATUS_OK) {
-        log_error("operation.end", "operation=%s error=\"%s\"", op->uuid, err.text);
-    }
-    *told = written == STATUS_OK;
+    bool stored = write_end_until_stored(end);
     free(end->metadata);
     free(end->resources);
     arena_clear(&arena);
-    return !stale;
+    return stored;
 }
 
 struct waiter *op__end_locked(struct op *op, enum op_status status, const char *text, int code)
@@ -230,7 +252,7 @@ static void run_one(struct op *op)
     const char *text = final == OP_FAILURE ? err.text : "";
     bool again = status != STATUS_OK && !cancelled && !op->local && unclear(status, &err);
     struct end end = {.op = op, .status = final, .err = text, .err_code = status};
-    bool told = false, ended = !again && (op->local || store_end(&end, &told));
+    bool ended = !again && (op->local || store_end(&end));
     events_hold(NULL);
     if (!ended) {
         pthread_mutex_lock(&ops.lock);
@@ -251,7 +273,7 @@ static void run_one(struct op *op)
         end.waiters = op__end_locked(op, final, text, status);
     }
     pthread_mutex_unlock(&ops.lock);
-    if (!told) {
+    if (op->local) { /* the write of the others has told it */
         op__emit(op);
     }
     op__answer(end.waiters, op, NULL);
