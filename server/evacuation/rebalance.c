@@ -76,34 +76,44 @@ static int confirm(struct transfer *transfer, struct held *held, uint64_t target
     return daemon_write(the_daemon, NULL, write_choice, out, NULL, NULL, NULL, err);
 }
 
-/* Stops, moves and starts it. When the move fails it runs again where it is. */
-static int carry(struct transfer *transfer, struct held *held, uint64_t target, bool *moved, struct error *err)
+/* Stops and moves it if the target is confirmed. *ran: it was running. */
+static int stop_and_move(struct transfer *transfer, struct held *held, uint64_t target, bool *ran, bool *moved,
+                         struct error *err)
 {
     struct choice choice;
-    bool ran = false, rested = transfer->again && held_rests(held);
-    int status = held->instance->member != target ? confirm(transfer, held, target, &choice, err) : STATUS_OK;
-    if (status != STATUS_OK) {
+    int status = confirm(transfer, held, target, &choice, err);
+    if (status != STATUS_OK || choice.relocation.query.member == 0) {
         return status;
     }
-    if (held->instance->member != target && choice.relocation.query.member != 0) {
-        const char *name = placement_member_of(&choice.relocation.query, target)->name;
-        status = held_stop(transfer, held, false, false, &ran, err);
-        if (status == STATUS_OK) {
-            transfer_progress(transfer, "Migrating", held->instance, "to", name);
-            status = held_move(transfer, held, target, err);
-            *moved = status == STATUS_OK;
-        }
-        if (status != STATUS_OK && !transfer_continues(err)) {
-            daemon_write(the_daemon, NULL, write_forget, &choice, NULL, NULL, NULL, ERROR_IGNORED);
-        }
+    const char *name = placement_member_of(&choice.relocation.query, target)->name;
+    if (held_stop(transfer, held, false, false, ran, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    if ((!ran && !rested) || (status != STATUS_OK && transfer_continues(err))) {
+    transfer_progress(transfer, "Migrating", held->instance, "to", name);
+    status = held_move(transfer, held, target, err);
+    *moved = status == STATUS_OK;
+    return status;
+}
+
+/* Stops, moves and starts it. When the move fails or is not confirmed any more, it runs again where it is, also if an
+ * earlier leader stopped it. */
+static int carry(struct transfer *transfer, struct held *held, uint64_t target, bool *moved, struct error *err)
+{
+    bool ran = false, rested = transfer->again && held_rests(held);
+    struct choice undo = {.relocation = {.instance = held->instance}, .operation = op_uuid(transfer->op)};
+    int status = held->instance->member != target ? stop_and_move(transfer, held, target, &ran, moved, err) : STATUS_OK;
+    if (status != STATUS_OK && transfer_continues(err)) {
         return status;
     }
     struct error start = ERROR_INIT;
-    if (held_start(transfer, held, &start) != STATUS_OK && status == STATUS_OK) {
+    if ((ran || rested) && held_start(transfer, held, &start) != STATUS_OK &&
+        (status == STATUS_OK || transfer_continues(&start))) {
         *err = start;
         status = (int)start.code;
+    }
+    /* After the start: the kept decision is how the next leader finds the instance. */
+    if (!*moved && !transfer_continues(&start)) {
+        daemon_write(the_daemon, NULL, write_forget, &undo, NULL, NULL, NULL, ERROR_IGNORED);
     }
     return status;
 }
