@@ -252,6 +252,20 @@ int edit_move(struct daemon *daemon, const char *address, struct error *err)
     return status;
 }
 
+/* The edit replaces addresses and roles behind the back of Raft, so no other member may go on with the former ones. */
+static int check_others_stopped(struct edit *edit, struct error *err)
+{
+    struct peer_position *peers = NULL;
+    size_t count = positions_now(edit->daemon, &edit->arena, &peers);
+    for (size_t i = 0; i < count; i++) {
+        if (peers[i].status == STATUS_OK) {
+            return error_set(err, STATUS_FAILED_PRECONDITION, "Cluster member \"%s\" is running at %s: stop all members before editing the cluster configuration",
+                             peers[i].name, peers[i].address);
+        }
+    }
+    return STATUS_OK;
+}
+
 int edit_apply(struct daemon *daemon, const char *json, size_t len, bool *invalid, struct error *err)
 {
     struct edit edit = {.daemon = daemon, .self = daemon_id(daemon)};
@@ -267,6 +281,9 @@ int edit_apply(struct daemon *daemon, const char *json, size_t len, bool *invali
         *invalid = status != STATUS_OK;
     }
     edit.move = status == STATUS_OK && only_own_address(&edit);
+    if (status == STATUS_OK && !edit.move) {
+        status = check_others_stopped(&edit, err);
+    }
     status = status == STATUS_OK ? apply(&edit, err) : status;
     free(edit.view);
     arena_clear(&edit.arena);
