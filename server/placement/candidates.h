@@ -91,5 +91,7 @@ int placement_show(struct sql *sql, const struct placement_query *query, struct 
 /* The decision by which the instance is where it is; NOT_FOUND when none is known. */
 int placement_kept(struct sql *sql, int64_t instance, struct arena *arena, Covey__V1__Placement **out,
                    struct error *err);
+/* Removes from an explanation what it tells a restricted caller about other projects: how many instances members have. */
+void placement_conceal(Covey__V1__Placement *placement, const struct caller *caller);
 
 #endif

@@ -143,6 +143,9 @@ static size_t judge_index(const Decision *decision)
     return decision->decided_by < sizeof judges / sizeof *judges ? decision->decided_by : JUDGE_RULES;
 }
 
+static const char busier_text[] = "has more instances";
+static const char equal_text[] = "equally good; it was another member's turn";
+
 static char *verdict_text(const Decision *decision, size_t i, struct arena *arena)
 {
     const char *peer = i < decision->n_peers ? decision->peers[i] : "";
@@ -155,9 +158,9 @@ static char *verdict_text(const Decision *decision, size_t i, struct arena *aren
     case VERDICT_CROWDED:
         return "more of the instances that it is to keep away from are near";
     case VERDICT_BUSIER:
-        return "has more instances";
+        return (char *)busier_text;
     case VERDICT_EQUAL:
-        return "equally good; it was another member's turn";
+        return (char *)equal_text;
     case VERDICT_NOT_NAMED:
         return (char *)judges[judge].others;
     case VERDICT_PENDING:
@@ -258,4 +261,15 @@ int placement_kept(struct sql *sql, int64_t instance, struct arena *arena, Covey
     }
     return found ? render(sql, decision, arena, out, err)
                  : error_set(err, STATUS_NOT_FOUND, "No decision about the instance's place is known");
+}
+
+void placement_conceal(Covey__V1__Placement *placement, const struct caller *caller)
+{
+    for (size_t i = 0; caller->restricted && i < placement->n_members; i++) {
+        Covey__V1__PlacementVerdict *verdict = placement->members[i];
+        verdict->instances = 0;
+        if (verdict->why == busier_text || verdict->why == equal_text) {
+            verdict->why = "another member was preferred";
+        }
+    }
 }
