@@ -438,14 +438,28 @@ static const Covey__Internal__V1__ViewCertificate *trusted(const struct view *vi
     return valid ? entry->certificate : NULL;
 }
 
-bool view_trusts_for_metrics(const char *fingerprint)
+static void classify_as_client(struct caller *caller, const Covey__Internal__V1__ViewCertificate *cert)
+{
+    caller->class = CALLER_CLIENT;
+    caller->restricted = cert->restricted;
+    snprintf(caller->protocol, sizeof caller->protocol, "tls");
+    if (cert->restricted) {
+        caller->projects = arena_alloc(caller->arena, (cert->n_projects + 1) * sizeof *caller->projects);
+        for (size_t i = 0; i < cert->n_projects; i++) {
+            caller->projects[i] = arena_strdup(caller->arena, cert->projects[i]);
+        }
+    }
+}
+
+void view_classify_for_metrics(struct caller *caller)
 {
     enum { METRICS = 3 };
     const struct view *view = view_get();
-    const Covey__Internal__V1__ViewCertificate *cert = trusted(view, fingerprint);
-    bool yes = cert != NULL && cert->type == METRICS;
+    const Covey__Internal__V1__ViewCertificate *cert = trusted(view, caller->fingerprint);
+    if (cert != NULL && cert->type == METRICS && authority_judge(the_daemon->dir, caller->fingerprint, caller->cert_pem) != AUTHORITY_REVOKED) {
+        classify_as_client(caller, cert);
+    }
     view_unref(view);
-    return yes;
 }
 
 void view_classify(void *ud, struct caller *caller)
@@ -468,15 +482,7 @@ void view_classify(void *ud, struct caller *caller)
             caller->class = CALLER_MEMBER;
             snprintf(caller->protocol, sizeof caller->protocol, "cluster");
         } else if (cert->type == 1) {
-            caller->class = CALLER_CLIENT;
-            caller->restricted = cert->restricted;
-            snprintf(caller->protocol, sizeof caller->protocol, "tls");
-            if (cert->restricted) {
-                caller->projects = arena_alloc(caller->arena, (cert->n_projects + 1) * sizeof *caller->projects);
-                for (size_t i = 0; i < cert->n_projects; i++) {
-                    caller->projects[i] = arena_strdup(caller->arena, cert->projects[i]);
-                }
-            }
+            classify_as_client(caller, cert);
         }
     }
     view_unref(view);

@@ -16,8 +16,9 @@ void view_load(struct daemon *daemon);
 void view_forget(struct daemon *daemon); /* back to an empty one (left the cluster) */
 /* rpc_policy.classify */
 void view_classify(void *ud, struct caller *caller);
-/* Whether it is trusted as a certificate of type `metrics`, which opens nothing else. */
-bool view_trusts_for_metrics(const char *fingerprint);
+/* Makes an untrusted caller a client, with its restriction to projects, if its certificate is trusted with the type `metrics`. Only for a copy of
+ * the caller inside of the metrics service: that type opens nothing else. */
+void view_classify_for_metrics(struct caller *caller);
 void view_persist(struct daemon *daemon); /* writes the current view to the local database if it changed; may block */
 
 /* ---- view_change.c: views as changes to others (View.base_revision); results live in arena and borrow from both ---- */

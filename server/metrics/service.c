@@ -3,7 +3,6 @@
 #include "metrics.h"
 
 #include "covey/v1/metrics.pb-c.h"
-#include "server/base/authority.h"
 #include "server/base/keys.h"
 #include "server/base/view.h"
 #include "server/cluster/noun.h"
@@ -59,23 +58,28 @@ static void measure_all(struct host *host)
     kept.until_ms = time_mono_ms() + KEPT_MS;
 }
 
-/* Whether the caller gets everything: no certificate of that type is for single projects. */
-static bool sees_all(const struct caller *caller)
+/* The caller with its permissions for metrics, which otherwise untrusted clients may have too. */
+static struct caller metrics_caller(struct rpc_call *call)
 {
-    if (caller->class != CALLER_NONE || !config_bool("core.metrics_authentication")) {
-        return caller->class == CALLER_NONE;
+    struct caller caller = *rpc_caller(call);
+    if (caller.class != CALLER_NONE) {
+        return caller;
     }
-    return view_trusts_for_metrics(caller->fingerprint) &&
-           authority_judge(the_daemon->dir, caller->fingerprint, caller->cert_pem) != AUTHORITY_REVOKED;
+    caller.arena = rpc_arena(call);
+    view_classify_for_metrics(&caller);
+    if (caller.class == CALLER_NONE && !config_bool("core.metrics_authentication")) {
+        caller.class = CALLER_CLIENT;
+    }
+    return caller;
 }
 
 static int get_metrics(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
                        struct error *err, void *ud)
 {
     const Covey__V1__GetMetricsRequest *request = (const Covey__V1__GetMetricsRequest *)message;
-    const struct caller *caller = rpc_caller(call);
-    const bool all = sees_all(caller), one = !str_empty(request->project);
-    if (!all && (caller->class == CALLER_NONE || (one && !rpc_sees(caller, request->project)))) {
+    const struct caller caller = metrics_caller(call);
+    const bool one = !str_empty(request->project);
+    if (caller.class == CALLER_NONE || (one && !rpc_sees(&caller, request->project))) {
         return error_set(err, STATUS_PERMISSION_DENIED, "not authorized");
     }
     struct buf text = {0};
@@ -87,7 +91,7 @@ static int get_metrics(struct rpc_call *call, const ProtobufCMessage *message, P
     size_t count = 0;
     for (size_t i = 0; i < kept.count; i++) {
         const char *project = kept.projects[i].project;
-        if (one ? strcmp(project, request->project) == 0 : all || rpc_sees(caller, project)) {
+        if (one ? strcmp(project, request->project) == 0 : rpc_sees(&caller, project)) {
             shown[count++] = &kept.projects[i].metrics;
         }
     }
