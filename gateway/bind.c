@@ -105,7 +105,7 @@ static int set_query(struct request *r, const struct message_info *info, Protobu
             continue; /* e.g. "filter=": as if absent */
         if (strcmp(param->name, "recursion") == 0 && parse_i64(param->value, INT32_MIN, INT32_MAX, &number) != 0)
             continue; /* not a number: 0 */
-        if (strcmp(param->name, "force") == 0 && strcmp(param->value, "1") != 0)
+        if (strcmp(param->name, "force") == 0 && field->field->type != PROTOBUF_C_TYPE_STRING && strcmp(param->value, "1") != 0)
             continue; /* only 1 is a yes (spec/cluster.md 19) */
         if (codec_set_text(message, field->field->name, param->value, &r->arena, err) != STATUS_OK)
             return err->code;
@@ -228,6 +228,8 @@ static int set_body(struct request *r, ProtobufCMessage *message, struct error *
 
     if (is_blank(&r->body) && body_needed(r))
         return error_set(err, STATUS_INVALID_ARGUMENT, "the request body is missing");
+    if (body_json_values(r->body.data, r->body.len) > GATEWAY_JSON_VALUES_MAX)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "the request body has more than %d JSON values", GATEWAY_JSON_VALUES_MAX);
     if (!is_blank(&r->body)) {
         object = json_loadb(r->body.data, r->body.len, JSON_DECODE_ANY | JSON_ALLOW_NUL, &where); /* NUL: refused where its field is known */
         if (object == NULL)
@@ -268,6 +270,8 @@ int bind_message(struct request *r, ProtobufCMessage **out, struct error *err)
     }
     if (rc == STATUS_OK)
         rc = set_headers(r, info, message, err);
+    if (rc == STATUS_OK && query_field(info, ROUTE_HEAD_FIELD) != NULL) /* only the verb decides it */
+        rc = codec_set_text(message, ROUTE_HEAD_FIELD, strcmp(r->verb, "HEAD") == 0 ? "true" : "false", &r->arena, err);
     for (size_t i = 0; rc == STATUS_OK && i < r->match.segment_count; i++)
         if (route->fields[i] != NULL)
             rc = codec_set_text(message, route->fields[i], r->match.segments[i], &r->arena, err);

@@ -1,6 +1,8 @@
-/* Which pages of other origins a browser lets use this API: the headers that core.https_allowed_* ask for, in every answer to a request that names its origin.
+/* Which pages of other origins a browser lets use this API: the headers that core.https_allowed_* ask for, in every answer to a request that names its origin,
+ * and the refusal of requests from other origins, which would act with the browser's client certificate.
  * The configuration is the daemon's; it is asked again when its count of changes has grown, else once a second. Thread: any; one lock. */
 #include "covey/internal/v1/control.pb-c.h"
+#include "origin.h"
 #include "request.h"
 #include <stdlib.h>
 
@@ -10,6 +12,7 @@ struct cors {
     int64_t until_ms;
     char *origin, *methods, *headers;
     bool credentials;
+    bool known; /* the daemon has answered */
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* protects the next one */
@@ -59,6 +62,7 @@ static void on_access(int status, const ProtobufCMessage *response, const struct
         cors->methods = xstrdup(access->methods);
         cors->headers = xstrdup(access->headers);
         cors->credentials = access->credentials;
+        cors->known = true;
     } else {
         log_debug("gateway.cors", "error=\"%s\"", err->text);
     }
@@ -68,11 +72,32 @@ static void on_access(int status, const ProtobufCMessage *response, const struct
     request_unref(r);
 }
 
+static bool is_cross_origin(const struct request *r)
+{
+    const struct origin_headers headers = {.origin = request_header(r, "Origin"),
+                                           .fetch_site = request_header(r, "Sec-Fetch-Site"),
+                                           .host = request_header(r, "Host"),
+                                           .tls = r->peer->tls};
+    return origin_is_foreign(&headers);
+}
+
+bool cors_refuse(struct request *r)
+{
+    if (!is_cross_origin(r) || origin_is_allowed(request_header(r, "Origin"), r->cors->origin))
+        return false;
+    if (r->cors->known)
+        answer_error(r, 403, "Cross-origin request refused: core.https_allowed_origin does not allow its origin");
+    else
+        answer_error(r, 503, "Cross-origin request refused: core.https_allowed_origin cannot be read at the moment");
+    return true;
+}
+
 bool cors_ready(struct request *r)
 {
     const Covey__V1__Empty message = COVEY__V1__EMPTY__INIT;
     const struct rpc_options options = {0};
-    if (r->cors != NULL || r->peer->kind == PEER_GUEST || str_empty(request_header(r, "Origin")))
+    if (r->cors != NULL || r->peer->kind == PEER_GUEST ||
+        (str_empty(request_header(r, "Origin")) && !is_cross_origin(r)))
         return true;
     r->cors_changes = keep_changes();
     pthread_mutex_lock(&lock);

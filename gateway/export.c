@@ -22,6 +22,7 @@ struct export {
     pthread_mutex_t lock; /* protects the following */
     struct request *request;
     bool ready, paused, bad;
+    bool head;   /* the content is not wanted */
     bool folder; /* its names are kept until all are there, and become a list */
     struct Covey__V1__FileAttributes *attributes; /* NULL: nothing more is known than a name and a size */
     bool ended, all_read, done; /* its status is here; its last message was given to us; both: the status may overtake messages */
@@ -83,7 +84,7 @@ static void take_files(struct export *e, const Covey__V1__ExportImageResponse *m
     const Covey__V1__FileAttributes *attributes = e->bad || message->n_files > 1 ? NULL : message->files[0]->attributes;
     if (attributes != NULL) {
         e->attributes = (Covey__V1__FileAttributes *)codec_copy(&attributes->base, &e->arena);
-        e->folder = str_eq(attributes->type, "directory");
+        e->folder = !e->head && str_eq(attributes->type, "directory");
         e->bad = e->folder && message->files[0]->size > GATEWAY_BODY_BYTES_MAX;
     }
     for (size_t i = 0; i < message->n_files && !e->bad; i++) {
@@ -201,7 +202,7 @@ static int open_call(struct request *r, struct error *err)
         return err->code;
     struct export *e = xcalloc(1, sizeof(*e));
     pthread_mutex_init(&e->lock, NULL);
-    if (method->input == &covey__v1__instance_file_request__descriptor)
+    if (method->input == &covey__v1__instance_file_request__descriptor && strcmp(r->verb, "HEAD") != 0)
         e->passage = passage_open(&metadata, wake, e);
     struct rpc_call *call = rpc_open(gateway_channel(), method->service, method->name, message, &options, err);
     if (call == NULL) {
@@ -212,6 +213,7 @@ static int open_call(struct request *r, struct error *err)
     }
     atomic_init(&e->refs, 3);
     e->call = call;
+    e->head = strcmp(r->verb, "HEAD") == 0;
     arena_init(&e->arena);
     random_hex(e->boundary, (sizeof(e->boundary) - 1) / 2);
     pthread_mutex_lock(&e->lock);
@@ -327,6 +329,7 @@ static enum MHD_Result send_files(struct request *r, struct export *e)
         free(disposition);
     }
     ok = ok && MHD_add_response_header(response, "Content-Type", type) == MHD_YES;
+    ok = ok && MHD_add_response_header(response, "X-Content-Type-Options", "nosniff") == MHD_YES;
     attributes_add(r, response);
     cors_headers(r, response);
     enum MHD_Result rc = ok ? MHD_queue_response(r->connection, 200, response) : MHD_NO;

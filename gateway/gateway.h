@@ -10,10 +10,11 @@
 
 /* Limits, with what happens at each. */
 enum {
-    GATEWAY_BODY_BYTES_MAX = 16 << 20,     /* a JSON body; beyond: 413 */
+    GATEWAY_BODY_BYTES_MAX = 16 << 20,     /* a JSON body (of untrusted clients: RPC_UNTRUSTED_REQUEST_BYTES_MAX); beyond: 413 */
     GATEWAY_BODY_DISCARD_MAX = 64 << 20,   /* of a refused body that is read so that the client gets its answer; beyond: the connection is cut */
     GATEWAY_BODIES_BYTES_MAX = 512 << 20,  /* JSON bodies that are kept at a time, all together; beyond: 503 */
-    GATEWAY_STRANGER_BODIES_BYTES_MAX = 64 << 20, /* of them those of callers that are not known (connections.c) */
+    GATEWAY_JSON_VALUES_MAX = 200000,      /* in one body, each of which takes up to 250 bytes once parsed; beyond: 400 */
+    GATEWAY_GUEST_BODY_BYTES_MAX = 4 << 10, /* a body on the guest socket; beyond: 413 */
     GATEWAY_LOCAL_MAX = 2000,              /* connections to unix.socket; beyond: the one that is idle for longest is closed */
     GATEWAY_KNOWN_MAX = 1000,              /* TLS, of callers whose certificate is trusted; the same */
     GATEWAY_STRANGERS_MAX = 500,           /* TLS, of all others; the same */

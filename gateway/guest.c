@@ -35,7 +35,9 @@ static void answer_text(struct request *r, int http, const char *text)
 
 static void answer_api(struct request *r, const Covey__Internal__V1__Guest *guest)
 {
-    buf_puts(&r->out, "{\"state\":\"\",\"api_version\":\"1.0\",\"instance_type\":\"container\",\"location\":");
+    buf_puts(&r->out, "{\"state\":");
+    buf_json_string(&r->out, guest->state);
+    buf_puts(&r->out, ",\"api_version\":\"1.0\",\"instance_type\":\"container\",\"location\":");
     buf_json_string(&r->out, guest->location);
     buf_puts(&r->out, "}\n");
     r->http = 200;
@@ -163,6 +165,37 @@ static void fill_name(const struct request *r, Covey__Internal__V1__GuestName *n
     name->name = r->peer->guest_name;
 }
 
+static bool sets_state(const struct request *r)
+{
+    return r->guest_page == PAGE_API && strcmp(r->verb, "PATCH") == 0;
+}
+
+static void on_state_set(int status, const ProtobufCMessage *response, const struct error *err, void *ud)
+{
+    struct request *r = ud;
+    answer_text(r, status == STATUS_OK ? 200 : status_http(err->code), status == STATUS_OK ? "" : err->text);
+    request_wake(r);
+    request_unref(r);
+}
+
+static enum MHD_Result set_state(struct request *r)
+{
+    Covey__Internal__V1__SetGuestStateRequest message = COVEY__INTERNAL__V1__SET_GUEST_STATE_REQUEST__INIT;
+    Covey__Internal__V1__GuestName name = COVEY__INTERNAL__V1__GUEST_NAME__INIT;
+    json_error_t where;
+    json_t *object = json_loadb(r->body.len > 0 ? r->body.data : "", r->body.len, 0, &where);
+    const char *state = json_string_value(json_object_get(object, "state"));
+    message.state = state != NULL ? arena_strdup(&r->arena, state) : NULL;
+    json_decref(object);
+    if (message.state == NULL) {
+        answer_text(r, 400, "the request body must be a JSON object with the string \"state\"");
+        return answer_send(r);
+    }
+    fill_name(r, &name);
+    message.guest = &name;
+    return ask(r, "SetGuestState", &message.base, on_state_set);
+}
+
 struct rpc_call *guest_watch(struct request *r, struct error *err)
 {
     Covey__Internal__V1__WatchGuestRequest message = COVEY__INTERNAL__V1__WATCH_GUEST_REQUEST__INIT;
@@ -214,6 +247,7 @@ void guest_route(struct request *r)
         answer_text(r, 404, "404 page not found");
     else if (params_parse(&r->arena, query, r->params, GATEWAY_PARAMS_MAX, &r->param_count, &err) != STATUS_OK)
         answer_text(r, 400, err.text);
+    r->discard = r->http != 0 || !sets_state(r);
 }
 
 /* Public images, as strangers get them: the same path and answer as in the daemon's API. */
@@ -239,6 +273,8 @@ static enum MHD_Result run(struct request *r)
     }
     if (r->http != 0)
         return answer_send(r);
+    if (sets_state(r))
+        return set_state(r);
     if (!r->guest_allowed) {
         Covey__Internal__V1__GuestName name = COVEY__INTERNAL__V1__GUEST_NAME__INIT;
         fill_name(r, &name);

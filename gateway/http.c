@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 static atomic_uint active;
-static atomic_size_t bodies_bytes, stranger_bodies_bytes; /* of requests that wait for the rest, or for their answer */
+static atomic_size_t bodies_bytes; /* of requests that wait for the rest, or for their answer */
 static pthread_mutex_t idle_lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t idle_changed = PTHREAD_COND_INITIALIZER;
 
@@ -52,18 +52,14 @@ struct request *request_ref(struct request *r)
 /* Keeps account of bodies in memory; false: there is no room for more. */
 static bool body_count(struct request *r, size_t len)
 {
-    bool stranger = r->peer->kind == PEER_STRANGER;
-    size_t others = atomic_fetch_add(&bodies_bytes, len), strangers = stranger ? atomic_fetch_add(&stranger_bodies_bytes, len) : 0;
+    size_t others = atomic_fetch_add(&bodies_bytes, len);
     r->body_counted += len;
-    r->body_of_stranger = stranger;
-    return others + len <= GATEWAY_BODIES_BYTES_MAX && strangers + len <= GATEWAY_STRANGER_BODIES_BYTES_MAX;
+    return others + len <= GATEWAY_BODIES_BYTES_MAX;
 }
 
 static void body_uncount(struct request *r)
 {
     atomic_fetch_sub(&bodies_bytes, r->body_counted);
-    if (r->body_of_stranger)
-        atomic_fetch_sub(&stranger_bodies_bytes, r->body_counted);
     r->body_counted = 0;
 }
 
@@ -318,7 +314,7 @@ static void begin(struct request *r)
         answer_error(r, 400, "the client certificate is too large");
         return;
     }
-    if (strcmp(r->verb, "OPTIONS") == 0)
+    if (cors_refuse(r) || strcmp(r->verb, "OPTIONS") == 0)
         return;
     struct error params_error = ERROR_INIT; /* told when the rest is right */
     params_parse(&r->arena, query != NULL ? query + 1 : "", r->params, GATEWAY_PARAMS_MAX, &r->param_count, &params_error);
@@ -333,6 +329,11 @@ static void begin(struct request *r)
     }
     if (!is_known_verb(r->verb)) {
         answer_error(r, 404, arena_printf(&r->arena, "Method \"%s\" not found", r->verb));
+        return;
+    }
+    if (strcmp(r->verb, "HEAD") == 0) {
+        route_head(&r->match);
+        begin_method(r, &params_error);
         return;
     }
     const enum body_kind kind = kind_of_body(r);
@@ -363,8 +364,10 @@ static enum MHD_Result take_body(struct request *r, const char *data, size_t *le
         *len -= r->handler->body(r, data, *len);
         return MHD_YES;
     }
+    if (!body_sender_checked(r, r->body_bytes + *len))
+        return MHD_YES;
     r->body_bytes += *len;
-    if (!r->discard && r->body_bytes > GATEWAY_BODY_BYTES_MAX) {
+    if (!r->discard && r->body_bytes > (r->peer->kind == PEER_GUEST ? GATEWAY_GUEST_BODY_BYTES_MAX : GATEWAY_BODY_BYTES_MAX)) {
         buf_free(&r->body);
         answer_error(r, 413, "the request body is too large");
         r->discard = true;
@@ -404,8 +407,10 @@ enum MHD_Result request_on_data(void *cls, struct MHD_Connection *connection, co
     covey_assert(r != NULL);
     if (!r->begun) {
         const union MHD_ConnectionInfo *info = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
-        r->begun = true;
         r->peer = info->socket_context;
+        if (!cors_ready(r)) /* before any handler: uploads reach the daemon while their body arrives */
+            return MHD_YES;
+        r->begun = true;
         r->verb = arena_strdup(&r->arena, method);
         if (!framing_is_clear(r, version)) {
             r->close_after = true;
@@ -421,8 +426,6 @@ enum MHD_Result request_on_data(void *cls, struct MHD_Connection *connection, co
     if (*len > 0)
         return take_body(r, data, len);
     atomic_store_explicit(&r->peer->asking, true, memory_order_relaxed);
-    if (!cors_ready(r))
-        return MHD_YES;
     if (r->http != 0)
         return answer_send(r);
     return r->handler != NULL ? r->handler->run(r) : send_options(r);

@@ -71,7 +71,8 @@ struct request {
     size_t param_count;
     const struct handler *handler;
     char request_id[37];
-    bool begun, started, streamed_body, discard, body_of_stranger;
+    bool begun, started, streamed_body, discard;
+    bool may_send_large_body; /* the daemon trusts the caller (body.c) */
     bool undecided; /* whether the body is a file or JSON: its first byte tells, which has not come */
     struct buf body;
     size_t body_bytes, body_counted; /* counted: in the sum of all bodies that are kept (http.c) */
@@ -137,6 +138,12 @@ char *text_decode(struct arena *arena, const char *text, size_t len, bool plus);
 int params_parse(struct arena *arena, const char *text, struct param *out, size_t max, size_t *count, struct error *err);
 /* Appends text percent-encoded as one path segment. */
 void text_encode_segment(struct buf *out, const char *text);
+
+/* ---- body.c: limits on bodies ---- */
+/* Whether a body that has grown to this size can be handled now. False: the daemon is asked whether it trusts the caller and the connection is
+ * suspended; afterwards the request either may go on or has its refusal. */
+bool body_sender_checked(struct request *r, size_t total_bytes);
+size_t body_json_values(const char *text, size_t length); /* counted without parsing; exact for valid JSON */
 
 /* ---- answer.c: envelopes, into r->out ---- */
 void answer_error(struct request *r, int http, const char *text);
@@ -204,6 +211,7 @@ struct rpc_call *guest_watch(struct request *r, struct error *err); /* opens the
 
 /* ---- cors.c: pages of other origins ---- */
 bool cors_ready(struct request *r); /* false: the daemon is asked, the connection suspended; its handler runs again then */
+bool cors_refuse(struct request *r); /* after cors_ready; true: its origin is not allowed, and it has its answer */
 void cors_headers(const struct request *r, struct MHD_Response *response);
 void cors_unref(struct cors *cors); /* NULL is fine */
 void cors_forget(void);

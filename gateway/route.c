@@ -175,3 +175,9 @@ size_t route_verb(struct route_match *match, const char *verb, bool raw)
     }
     return count;
 }
+
+void route_head(struct route_match *match)
+{
+    if (route_verb(match, "GET", false) > 0 && !codec_has_field(match->route->method->input, ROUTE_HEAD_FIELD))
+        match->route = NULL;
+}

@@ -29,5 +29,8 @@ int route_find(const char *path, size_t len, struct arena *arena, struct route_m
 /* Chooses out->route by verb and, where two methods have that, by the kind of body: `raw` = no JSON (covey.v1.Rpc.raw_body). How many there are;
  * 0: the resource has no such verb. */
 size_t route_verb(struct route_match *match, const char *verb, bool raw);
+/* Chooses the route of a HEAD request: that of GET, if its request has this field to ask for an answer without content. */
+#define ROUTE_HEAD_FIELD "attributes_only"
+void route_head(struct route_match *match);
 
 #endif

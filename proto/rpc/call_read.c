@@ -47,7 +47,9 @@ static void refuse_message(struct rpc_call *call, const struct error *err)
 static ProtobufCMessage *take_message(struct rpc_call *call, grpc_byte_buffer *buffer, struct arena *arena,
                                       struct error *err)
 {
-    ProtobufCMessage *message = rpc__unpack(incoming_type(call), buffer, !call->is_server, arena, err);
+    ProtobufCMessage *message = call->is_server && !call->heard
+                                    ? server__unpack_first(call, buffer, arena, err)
+                                    : rpc__unpack(incoming_type(call), buffer, !call->is_server, arena, err);
     grpc_byte_buffer_destroy(buffer);
     if (message == NULL || !call->is_server || call->heard)
         return message;
@@ -210,7 +212,7 @@ int call__peek(struct rpc_call *call, ProtobufCMessage **message, int64_t wait_m
     *message = NULL;
     if (take_unread(call, until < last ? until : last, &buffer, err) != STATUS_OK)
         return err->code;
-    *message = rpc__unpack(incoming_type(call), buffer, !call->is_server, &call->arena, err);
+    *message = server__unpack_first(call, buffer, &call->arena, err);
     pthread_mutex_lock(&call->lock);
     call->unread = buffer; /* nobody else reads yet */
     pthread_mutex_unlock(&call->lock);

@@ -168,6 +168,16 @@ static char **parse_projects(struct arena *arena, char *text)
     return projects;
 }
 
+/* The list of projects was too long for a header, so it is read from this member's trust store. The caller stays restricted even if that
+ * store is older or newer than the sender's. */
+static char **projects_from_trust_store(struct rpc_call *call, const struct caller *claimed)
+{
+    struct caller known = {.cert_pem = claimed->cert_pem};
+    memcpy(known.fingerprint, claimed->fingerprint, sizeof(known.fingerprint));
+    classify(call, &known);
+    return known.restricted ? known.projects : arena_alloc(&call->arena, sizeof(*known.projects));
+}
+
 /* A member forwards: the caller is as that member saw it. */
 static int claim_all(struct rpc_call *call, struct error *err)
 {
@@ -183,10 +193,10 @@ static int claim_all(struct rpc_call *call, struct error *err)
         return error_set(err, STATUS_INVALID_ARGUMENT, "invalid covey-caller-class");
     claimed.class = (enum caller_class)i;
     claimed.restricted = md_get(&call->metadata, "covey-caller-restricted", text, sizeof(text)) && strcmp(text, "1") == 0;
-    if (claimed.restricted) {
+    if (claimed.restricted && md_has(&call->metadata, "covey-caller-projects")) {
         char *projects = arena_alloc(&call->arena, PROJECTS_TEXT_MAX);
         if (!md_get(&call->metadata, "covey-caller-projects", projects, PROJECTS_TEXT_MAX))
-            return error_set(err, STATUS_INVALID_ARGUMENT, "covey-caller-projects is missing or larger than %d bytes", PROJECTS_TEXT_MAX);
+            return error_set(err, STATUS_INVALID_ARGUMENT, "covey-caller-projects is larger than %d bytes", PROJECTS_TEXT_MAX);
         claimed.projects = parse_projects(&call->arena, projects);
     }
     md_get(&call->metadata, "covey-caller-protocol", claimed.protocol, sizeof(claimed.protocol));
@@ -194,6 +204,8 @@ static int claim_all(struct rpc_call *call, struct error *err)
     md_get(&call->metadata, "covey-caller-address", claimed.address, sizeof(claimed.address));
     if (claim_fingerprint(call, &claimed, err) != STATUS_OK || claim_cert(call, &claimed, err) != STATUS_OK)
         return STATUS_INVALID_ARGUMENT;
+    if (claimed.restricted && claimed.projects == NULL)
+        claimed.projects = projects_from_trust_store(call, &claimed);
     call->caller = claimed;
     return STATUS_OK;
 }
@@ -342,7 +354,8 @@ void caller__to_md(const struct rpc_call *call, struct md_list *list)
         if (caller->projects != NULL)
             projects_text(caller->projects, &text);
         covey_assert(md_add(list, "covey-caller-restricted", "1"));
-        covey_assert(md_add(list, "covey-caller-projects", text.data != NULL ? text.data : ""));
+        if (text.len < PROJECTS_TEXT_MAX) /* else the receiver looks the certificate up */
+            covey_assert(md_add(list, "covey-caller-projects", text.data != NULL ? text.data : ""));
         buf_free(&text);
     }
     add_info(list, "covey-caller-protocol", caller->protocol);

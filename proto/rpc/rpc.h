@@ -20,9 +20,12 @@ enum {
     RPC_STREAM_QUEUE_BYTES_MAX = 8 << 20, /* unsent bytes of one stream; beyond: rpc_send blocks or, non-blocking, refuses */
     RPC_METADATA_BYTES_MAX = 16 << 10,
     RPC_STRANGERS_MAX = 256, /* connections given to a server on which no trusted caller has called yet; beyond: the oldest is closed */
+    /* A request of an untrusted client, or the first message of its stream: enough for a certificate and a token. */
+    RPC_UNTRUSTED_REQUEST_BYTES_MAX = 64 << 10,
     RPC_LOOK_MS = 100,
     RPC_WANTED_MS = 500,
 };
+#define RPC_UNTRUSTED_SIZE_TEXT "the request of an untrusted client may have at most %d bytes"
 
 /* Starts gRPC, the completion queue threads and the worker pools. Once per process. */
 void rpc_init(void);

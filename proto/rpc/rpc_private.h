@@ -274,6 +274,8 @@ void server__finish_raw(struct rpc_call *call, grpc_byte_buffer *buffer, int sta
 void server__dispatch(struct rpc_call *call); /* worker thread: unpacks the request if that was not done, then forward__dispatch() */
 void server__run_local(struct rpc_call *call); /* worker thread; takes the handler's reference */
 int server__admit_caller(struct rpc_call *call, struct error *err); /* after caller__build: may it call this method? */
+/* Unpacks a unary request or the first message of a stream, unless it is too large for its caller. */
+ProtobufCMessage *server__unpack_first(const struct rpc_call *call, grpc_byte_buffer *buffer, struct arena *arena, struct error *err);
 void server__fail(struct rpc_call *call, int status, const struct error *err); /* finish without retry, gives the handler's reference back */
 
 /* ---- handover.c ---- */

@@ -103,6 +103,20 @@ int rpc_work(struct rpc_call *call, int (*run)(struct rpc_call *call, void *ud, 
     return RPC_LATER;
 }
 
+static int check_request_size(const struct rpc_call *call, grpc_byte_buffer *buffer, struct error *err)
+{
+    if (call->caller.class == CALLER_NONE && buffer != NULL && grpc_byte_buffer_length(buffer) > RPC_UNTRUSTED_REQUEST_BYTES_MAX)
+        return error_set(err, STATUS_INVALID_ARGUMENT, RPC_UNTRUSTED_SIZE_TEXT, RPC_UNTRUSTED_REQUEST_BYTES_MAX);
+    return STATUS_OK;
+}
+
+ProtobufCMessage *server__unpack_first(const struct rpc_call *call, grpc_byte_buffer *buffer, struct arena *arena, struct error *err)
+{
+    if (check_request_size(call, buffer, err) != STATUS_OK)
+        return NULL;
+    return rpc__unpack(call->method->input, buffer, false, arena, err);
+}
+
 void server__dispatch(struct rpc_call *call)
 {
     struct error err = ERROR_INIT;
@@ -111,7 +125,7 @@ void server__dispatch(struct rpc_call *call)
         if (call->payload == NULL)
             error_set(&err, STATUS_INVALID_ARGUMENT, "the request message is missing");
         else
-            call->request = rpc__unpack(call->method->input, call->payload, false, &call->arena, &err);
+            call->request = server__unpack_first(call, call->payload, &call->arena, &err);
         if (call->request == NULL) {
             server__fail(call, err.code, &err);
             return;
@@ -214,6 +228,8 @@ int server__admit_caller(struct rpc_call *call, struct error *err)
         handover__trusted(call->endpoint->owner->handover, call->peer_port);
     if (call->caller.class != CALLER_NONE)
         return STATUS_OK;
+    if (check_request_size(call, call->payload, err) != STATUS_OK) /* before it is queued or forwarded */
+        return err->code;
     call->of_stranger = true;
     return atomic_fetch_add_explicit(&rpc__stranger_calls, 1, memory_order_relaxed) < RPC_STRANGER_CALLS_MAX
                ? STATUS_OK : error_set(err, STATUS_RESOURCE_EXHAUSTED, "too many calls of untrusted clients at a time");

@@ -25,7 +25,7 @@ static const char *go_kind(const value_t *value)
 
 bool server__reads_texts_only(const char *client)
 {
-    return str_prefix(client, "Incus ");
+    return str_prefix(client, "Incus ") || str_prefix(client, "LXC-MIGRATE "); /* incus-migrate */
 }
 
 /* One key; the whole refusal in err. */

@@ -186,7 +186,13 @@ static int get_browser_access(struct rpc_call *call, const ProtobufCMessage *mes
     return STATUS_OK;
 }
 
-static const struct rpc_binding bindings[] = {{"GetBrowserAccess", get_browser_access}, {"SetConfig", set_config}, {"LocateOperation", locate_operation}};
+/* The dispatcher has refused untrusted callers already. */
+static int check_trust(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+{
+    return STATUS_OK;
+}
+
+static const struct rpc_binding bindings[] = {{"CheckTrust", check_trust}, {"GetBrowserAccess", get_browser_access}, {"SetConfig", set_config}, {"LocateOperation", locate_operation}};
 
 void control__bind(void)
 {

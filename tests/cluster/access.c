@@ -119,6 +119,27 @@ static void name_projects(struct rpc_channel *channel, const struct method *meth
     }
 }
 
+/* An untrusted caller, as the gateway names it, sends one byte more than it may. */
+static void send_too_much(struct rpc_channel *local, const struct method *method)
+{
+    struct error err = ERROR_INIT;
+    struct md_list metadata = {0};
+    static const char zeros[RPC_UNTRUSTED_REQUEST_BYTES_MAX + 1];
+    grpc_slice slice = grpc_slice_from_static_buffer(zeros, sizeof zeros);
+    grpc_byte_buffer *buffer = grpc_raw_byte_buffer_create(&slice, 1);
+    covey_assert(md_add(&metadata, "covey-caller-protocol", "tls"));
+    struct rpc_call *call =
+        client__open_raw(local, method, buffer, &metadata, NULL, time_mono_ms() + RPC_DEADLINE_MS_DEFAULT, true);
+    rpc_status(call, &err);
+    if (strstr(err.text, "untrusted client may have at most") == NULL) {
+        printf("%s: a large request of an untrusted client got: %s\n", method->path, err.text);
+        wrong++;
+    }
+    rpc_call_unref(call);
+    grpc_byte_buffer_destroy(buffer);
+    md_free(&metadata);
+}
+
 static struct rpc_channel *connect_as(const char *address, const char *fingerprint, const char *base,
                                       struct identity *identity)
 {
@@ -165,6 +186,9 @@ int main(int argc, char **argv)
         for (int caller = 0; caller < CALLERS; caller++) {
             compare(method, caller, is_refused(channels[caller], method, NULL), !may_call(method, caller),
                     "as a caller");
+        }
+        if (may_call(method, NOBODY)) {
+            send_too_much(channels[LOCAL], method);
         }
         for (int caller = INSIDE; caller <= OUTSIDE && may_call(method, INSIDE); caller++) {
             name_projects(channels[caller], method, caller, argv[4]);

@@ -87,7 +87,7 @@ def browsers():
     def headers(method, path, **more):
         answer = member.rest.request(method, path, headers=more.get("headers", origin))
         return answer.code, {name: value for name, value in answer.headers.items() if name.startswith("Access-Control")}
-    assert headers("GET", "/1.0") == (200, {})
+    assert headers("GET", "/1.0") == (403, {})
     refused(400, "cannot set 'core.https_allowed_methods' to", member.rest.patch, "/1.0", {"config": {"core.https_allowed_methods": "GET\r\nX: y"}})
     member.rest.patch("/1.0", {"config": {"core.https_allowed_origin": "https://ui.example", "core.https_allowed_methods": "GET, PUT",
                                           "core.https_allowed_headers": "Content-Type", "core.https_allowed_credentials": "true"}})
