@@ -53,6 +53,7 @@ static int stream_begins(struct rpc_call *call, const Covey__Internal__V1__Membe
     peer->view_sent = NULL;
     peer->takes_changes = report->takes_changes;
     peer->stopping = false;
+    peer->expected = false;
     peer->question_due = false;
     peer->skew.number = 0; /* an answer to it went with the old stream */
     if (old != NULL) {
@@ -143,7 +144,7 @@ static void report_take(struct peer *peer, const Covey__Internal__V1__MemberRepo
     events_follow_report(peer, report);
     peer->sequence = report->sequence;
     if (report->view_revision > peer->view_revision || report->sequence <= 1) {
-        peer->view_revision = report->view_revision;
+        peer->view_revision = report->sequence <= 1 ? 0 : report->view_revision; /* a first report counts by another leader's revisions */
         pthread_cond_broadcast(&attach.reported);
     }
     peer->stopping = peer->stopping || report->stopping;
@@ -384,6 +385,7 @@ void attach_expect(uint64_t member)
 static void take_over(const Covey__Internal__V1__ViewMember *member)
 {
     struct peer *peer = attach__get(member->id);
+    peer->expected = member->online && member->state != MEMBER_PENDING && member->id != daemon_id(attach.daemon);
     if (!member->online) {
         int64_t threshold_ms = config_int("cluster.offline_threshold") * 1000, shown_ms = (peer->last_seen_unix_ns - member->heartbeat_ns) / 1000000;
         peer->last_seen_ms -= shown_ms > threshold_ms ? shown_ms : threshold_ms; /* the wall clock for the display, never for the decision */

@@ -72,7 +72,7 @@ static bool take_view(struct rpc_call *call, const Covey__Internal__V1__View *me
     int64_t by = growth ? time_mono_ms() + GROWTH_KEPT_MS : 0;
     pthread_mutex_lock(&own.lock);
     own.persist_ms = by < own.persist_ms ? by : own.persist_ms;
-    own.acting_revision = message->revision;
+    own.acting_revision = own.upstream == call ? message->revision : own.acting_revision;
     own.wake = true; /* acknowledge at once: a write may wait for it */
     pthread_cond_broadcast(&own.changed);
     pthread_mutex_unlock(&own.lock);
@@ -297,6 +297,19 @@ static bool same_channel(struct daemon *daemon, uint64_t leader, const struct rp
     return same;
 }
 
+/* Once a stream is established: a member that is back with the same leader has missed what was done while it was cut off, perhaps by other
+ * leaders. A change of leader is follow_leader()'s. */
+static void catch_up_after_break(struct daemon *daemon, uint64_t leader)
+{
+    static uint64_t last; /* reporter thread */
+    if (leader == last) {
+        const struct view *view = view_get();
+        nouns_led(daemon, SYNC_SPREAD_MS * (int64_t)view->message->n_members);
+        view_unref(view);
+    }
+    last = leader;
+}
+
 /* Keeps one stream until it breaks, the leader changes or moves, or we stop. */
 static void report_to(struct daemon *daemon, uint64_t leader)
 {
@@ -314,13 +327,14 @@ static void report_to(struct daemon *daemon, uint64_t leader)
     pthread_mutex_lock(&own.lock);
     own.upstream = call;
     own.upstream_lost = false;
+    own.acting_revision = 0; /* each leader counts revisions by itself */
     own.question = 0;
     pthread_mutex_unlock(&own.lock);
     follow(call);
     rpc_call_on_done(call, on_upstream_done, NULL);
     rpc_on_message(call, on_leader_report, NULL);
     uint64_t sequence = 1;
-    bool told_spare = false;
+    bool told_spare = false, established = false;
     bool ok = send_report(call, sequence++, true, &err) == STATUS_OK;
     pthread_mutex_lock(&own.lock);
     while (ok && !own.stop && !own.upstream_lost) {
@@ -329,8 +343,12 @@ static void report_to(struct daemon *daemon, uint64_t leader)
         while (!own.wake && !own.stop && !own.upstream_lost && pthread_cond_timedwait(&own.changed, &own.lock, &ts) == 0) {
         }
         own.wake = false;
-        bool over = own.stop || own.upstream_lost;
+        bool over = own.stop || own.upstream_lost, has_view = own.acting_revision != 0;
         pthread_mutex_unlock(&own.lock);
+        if (has_view && !established) {
+            established = true;
+            catch_up_after_break(daemon, leader);
+        }
         uint64_t now = daemon_leader_id(daemon);
         if (!over && (now == 0 || now == leader) && same_channel(daemon, leader, channel)) {
             address_settle(daemon);

@@ -48,7 +48,7 @@ void attach__clear_instances(struct peer *peer)
 
 enum { CODE_STOPPED = 102, CODE_RUNNING = 103, CODE_FROZEN = 110, CODE_ERROR = 112 };
 
-/* Under attach.lock. An instance that ran has stopped, as its running member says: somebody may want to know why. Members of older versions say only that
+/* Under attach.lock. An instance that ran has stopped or rebooted, as its running member says: somebody may want to know why. Members of older versions say only that
  * it is stopped. */
 static void note_halt(const struct peer *peer, const struct instance_entry *before, const char *key,
                       const Covey__Internal__V1__InstanceStatus *now)
@@ -58,12 +58,23 @@ static void note_halt(const struct peer *peer, const struct instance_entry *befo
     bool stopping = peer->stopping || (peer->id == daemon_id(attach.daemon) && daemon_phase() == DAEMON_STOPPING);
     struct halted_entry *halted = NULL;
     HASH_FIND_STR(attach.halted, key, halted);
-    if (!(ran || now->halted) || !halts || stopping || halted != NULL) {
+    bool rebooted = before != NULL && before->pid > 0 && now->pid > 0 && now->pid != before->pid;
+    if (!(((ran || now->halted) && halts) || rebooted) || stopping || halted != NULL) {
         return;
     }
     halted = xcalloc(1, sizeof *halted);
     halted->key = xstrdup(key);
     HASH_ADD_KEYPTR(hh, attach.halted, halted->key, strlen(halted->key), halted);
+    if (attach.on_halt != NULL) {
+        attach.on_halt();
+    }
+}
+
+void attach_on_halt(void (*wake)(void))
+{
+    pthread_mutex_lock(&attach.lock);
+    attach.on_halt = wake;
+    pthread_mutex_unlock(&attach.lock);
 }
 
 size_t attach_take_halted(struct attach_halted **out, struct arena *arena)
@@ -106,7 +117,10 @@ void attach__put_instance(struct peer *peer, const Covey__Internal__V1__Instance
         HASH_ADD_KEYPTR(hh, peer->instances, entry->key, strlen(entry->key), entry);
     }
     entry->status = status->status_code;
-    entry->pid = status->pid;
+    bool alive = status->status_code == CODE_RUNNING || status->status_code == CODE_FROZEN;
+    if (status->pid > 0 || !alive) { /* instance_status_note() does not know the pid */
+        entry->pid = status->pid;
+    }
 }
 
 size_t attach_clocks(struct attach_clock *out, size_t max)
@@ -224,7 +238,7 @@ bool attach_member_stopping(uint64_t member)
 {
     pthread_mutex_lock(&attach.lock);
     struct peer *peer = attach__find(member);
-    bool stopping = peer != NULL && peer->stopping;
+    bool stopping = peer != NULL && (peer->stopping || peer->leaving);
     pthread_mutex_unlock(&attach.lock);
     return stopping;
 }
@@ -236,6 +250,19 @@ bool attach_note_stopping(uint64_t member)
     bool known = peer != NULL;
     if (known) {
         peer->stopping = true;
+        pthread_cond_broadcast(&attach.reported);
+    }
+    pthread_mutex_unlock(&attach.lock);
+    return known;
+}
+
+bool attach_note_leaving(uint64_t member, bool leaving)
+{
+    pthread_mutex_lock(&attach.lock);
+    struct peer *peer = attach.leading ? attach__find(member) : NULL;
+    bool known = peer != NULL;
+    if (known) {
+        peer->leaving = leaving;
     }
     pthread_mutex_unlock(&attach.lock);
     return known;
@@ -248,8 +275,8 @@ bool attach_member_ready(uint64_t member)
     }
     pthread_mutex_lock(&attach.lock);
     struct peer *peer = attach__find(member);
-    bool ready =
-        peer != NULL && peer->call != NULL && !peer->stopping && time_mono_ms() - peer->last_seen_ms < REPORT_FRESH_MS;
+    bool ready = peer != NULL && peer->call != NULL && !peer->stopping && !peer->leaving &&
+                 time_mono_ms() - peer->last_seen_ms < REPORT_FRESH_MS;
     pthread_mutex_unlock(&attach.lock);
     return ready;
 }
@@ -332,21 +359,36 @@ void instance_status_note(struct daemon *daemon, uint64_t member, const char *pr
     pthread_mutex_unlock(&attach.lock);
 }
 
+/* Under attach.lock. Until when a member that does not act by this revision is waited for; 0 = there is none. A member
+ * without a stream counts only for `ms` after a change of leader: it may be alive and still looking for this one. */
+static int64_t view_wait_deadline(uint64_t revision, int64_t begin, int64_t ms)
+{
+    int64_t deadline = 0;
+    for (const struct peer *peer = attach.peers; peer != NULL; peer = peer->hh.next) {
+        if (peer->call != NULL && peer->view_revision < revision) {
+            return begin + ms;
+        }
+        if (peer->expected && !peer->stopping) {
+            deadline = (attach.led_since_ms < begin ? attach.led_since_ms : begin) + ms;
+        }
+    }
+    return deadline;
+}
+
 void attach_wait_view(uint64_t revision, int64_t ms)
 {
     int64_t begin = time_mono_ms();
-    bool behind = true;
-    pthread_mutex_lock(&attach.lock);
-    while (behind) {
-        struct peer *peer, *next;
-        behind = false;
-        HASH_ITER(hh, attach.peers, peer, next)
-        {
-            behind = behind || (peer->call != NULL && peer->view_revision < revision);
+    bool waiting = true;
+    while (waiting) {
+        bool elected = daemon_leads(attach.daemon); /* a moment before the controller takes over */
+        pthread_mutex_lock(&attach.lock);
+        int64_t deadline = elected ? begin + ms : 0;
+        if (attach.leading) {
+            deadline = view_wait_deadline(revision, begin, ms);
         }
-        behind = behind && attach.leading && wait_reported_locked(begin, ms);
+        waiting = wait_reported_locked(deadline, 0);
+        pthread_mutex_unlock(&attach.lock);
     }
-    pthread_mutex_unlock(&attach.lock);
 }
 
 void attach__own_instance(const Covey__Internal__V1__InstanceStatus *status)

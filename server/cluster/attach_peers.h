@@ -30,6 +30,8 @@ struct peer { /* `lock` */
     const struct view *view_sent; /* on this stream, NULL = none yet */
     bool takes_changes;
     bool stopping;
+    bool leaving;  /* a removal is taking its vote */
+    bool expected; /* it was online when this member took over, and has not attached since */
     struct skew skew;
     bool question_due;              /* its clock is to be asked for */
     enum skew_verdict skew_written; /* in the database */
@@ -55,6 +57,7 @@ struct attach_state {
     pthread_t sender;
     bool started;
     struct halted_entry *halted; /* not taken yet */
+    void (*on_halt)(void);       /* may be NULL */
 };
 extern struct attach_state attach;
 

@@ -50,7 +50,7 @@ void attach_stop(void);
 /* On the leader: forget everything and give each member of the view a full threshold of grace; or end all streams. */
 void attach_lead(struct daemon *daemon, bool leader);
 void attach_view_changed(void);
-/* Waits until every live attached member acts by a view of at least `revision`. */
+/* Waits until every attached member, and every one that a new leader still expects, acts by a view of at least `revision`. */
 void attach_wait_view(uint64_t revision, int64_t ms);
 void attach_expect(uint64_t member); /* a member that is new here: it has one threshold of grace to be heard */
 void attach_forget(uint64_t member);
@@ -63,6 +63,8 @@ void attach_address(uint64_t member, char out[ADDRESS_MAX]); /* where an attache
 /* Waits until the member has reported to this leadership; false when it has not. */
 bool attach_wait_told(uint64_t member, int64_t ms);
 bool attach_note_stopping(uint64_t member); /* until its next stream; false when this member does not lead yet */
+/* While a removal of the member runs, it gets no role and gives up the one that it has. False when this member does not lead yet. */
+bool attach_note_leaving(uint64_t member, bool leaving);
 
 /* ---- certificate.c: the certificate that all members present ---- */
 rpc_handler certificate_update_handler(void); /* covey.v1.Cluster.UpdateClusterCertificate */
@@ -176,6 +178,10 @@ bool join_exchanging(void);
 int join_resume(struct daemon *daemon, struct error *err);
 int join_start(struct rpc_call *call, const ProtobufCMessage *request, Covey__V1__Operation **operation, struct error *err);
 void join_register(void);
+/* At start: how a join learns the number of agent calls that are changing this host. */
+void join_watch_agent(unsigned (*calls_in_progress)(void));
+/* FAILED_PRECONDITION while this server joins a cluster: no container may start then. */
+int join_check_start(struct daemon *daemon, struct error *err);
 /* From standalone to a cluster (bootstrap, join, an interrupted join) goes one at a time; refuses when one is under way. Thread: any. */
 int forming_begin(struct error *err);
 void forming_end(void);

@@ -103,11 +103,12 @@ static uint64_t other_leader(struct daemon *daemon)
     return 0;
 }
 
-static void give_all(struct daemon *daemon)
+/* False when no other member takes the leadership. */
+static bool give_all(struct daemon *daemon)
 {
     struct error err = ERROR_INIT;
     if (daemon_leads(daemon) && !handover_leadership(daemon)) {
-        return;
+        return false;
     }
     uint64_t leader = other_leader(daemon);
     if (leader == 0) {
@@ -117,6 +118,7 @@ static void give_all(struct daemon *daemon)
     } else {
         log_info("handover.role", "leader=%" PRIu64, leader);
     }
+    return true;
 }
 
 void handover(struct daemon *daemon)
@@ -126,9 +128,8 @@ void handover(struct daemon *daemon)
         return;
     }
     unsigned tries = 0;
-    do {
-        give_all(daemon);
-    } while (daemon_leads(daemon) && ++tries < LEADERSHIPS_MAX);
+    while (give_all(daemon) && daemon_leads(daemon) && ++tries < LEADERSHIPS_MAX) {
+    }
 }
 
 /* ---- the leader's side ---- */

@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { CERTIFICATE_TYPE_CLIENT = 1, CERTIFICATE_TYPE_SERVER = 2, MEMBER_STATE_PENDING = 1 };
+enum { CERTIFICATE_TYPE_CLIENT = 1, CERTIFICATE_TYPE_SERVER = 2, CERTIFICATE_TYPE_METRICS = 3, MEMBER_STATE_PENDING = 1 };
 
 /* ---- Introduce ---- */
 
@@ -39,14 +39,15 @@ static int load_known(struct sql *sql, struct introduce *in, struct error *err)
     return sql_done(s, err);
 }
 
-/* Adds the certificate as a member's; the same one under the same name is fine, a client's is converted. */
+/* Adds the certificate as a member's; the same one under the same name is fine, a client's is converted. Its restriction has no effect
+ * on this type and is kept until the join is complete, so that a failed join cannot lose it. */
 static int trust_member(struct sql *sql, const struct introduce *in, struct error *err)
 {
     if (in->type == 0) {
         return sql_exec(sql, err, "INSERT INTO certificates (fingerprint, type, name, certificate) VALUES (?1, 2, ?2, ?3)", "sss", in->fingerprint, in->name, in->pem);
     }
     if (in->type != CERTIFICATE_TYPE_SERVER) {
-        return sql_exec(sql, err, "UPDATE certificates SET type = 2, name = ?2, restricted = 0 WHERE fingerprint = ?1", "ss", in->fingerprint, in->name);
+        return sql_exec(sql, err, "UPDATE certificates SET type = 2, name = ?2 WHERE fingerprint = ?1", "ss", in->fingerprint, in->name);
     }
     return strcmp(in->known_name, in->name) == 0
                ? STATUS_OK
@@ -206,8 +207,9 @@ static int abandon_write(struct sql *sql, void *ud, struct buf *result, struct e
     if (status != STATUS_OK || request->former_type == CERTIFICATE_TYPE_SERVER) {
         return status;
     }
-    return request->former_type == CERTIFICATE_TYPE_CLIENT
-               ? sql_exec(sql, err, "UPDATE certificates SET type = 1, name = ?2 WHERE fingerprint = ?1 AND type = 2", "ss", in->fingerprint, request->former_name)
+    return request->former_type == CERTIFICATE_TYPE_CLIENT || request->former_type == CERTIFICATE_TYPE_METRICS
+               ? sql_exec(sql, err, "UPDATE certificates SET type = ?3, name = ?2 WHERE fingerprint = ?1 AND type = 2", "ssi", in->fingerprint, request->former_name,
+                          request->former_type)
                : sql_exec(sql, err, "DELETE FROM certificates WHERE fingerprint = ?1 AND type = 2", "s", in->fingerprint);
 }
 

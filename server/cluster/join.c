@@ -346,6 +346,9 @@ static int join_steps(struct daemon *daemon, struct join *join, const Covey__V1_
     if (open) { /* its outcome decides which database this server has */
         return error_set(err, STATUS_FAILED_PRECONDITION, "This server is forming or joining a cluster already");
     }
+    if (join__block_starts(daemon, err) != STATUS_OK) {
+        return err->code;
+    }
     if (own_step(daemon, join, OWN_LOAD, NULL, err) != STATUS_OK || join__save(daemon, join, "asked", err) != STATUS_OK) {
         return err->code;
     }
@@ -425,6 +428,7 @@ static int join_run(struct op *op, struct error *err)
     if (status == STATUS_OK) {
         status = daemon_clustered(daemon) ? error_set(err, STATUS_INVALID_ARGUMENT, "This server is already clustered")
                                           : join_steps(daemon, &join, request, password, err);
+        join__allow_starts();
         forming_end();
         struct error later = ERROR_INIT;
         if (status != STATUS_OK && join_resume(daemon, &later) != STATUS_OK) { /* what is open goes on until it is settled */
@@ -495,7 +499,7 @@ int join_start(struct rpc_call *call, const ProtobufCMessage *message, Covey__V1
     if (address_canonical(request.cluster_address, target, sizeof target, err) != STATUS_OK) {
         return error_prefix(err, "Invalid cluster_address");
     }
-    if (server_idle_check(daemon, "Cannot join a cluster while instances are running", err) != STATUS_OK || listen_on(daemon, own, err) != STATUS_OK) {
+    if (server_idle_check(daemon, JOIN_RUNNING_TEXT, err) != STATUS_OK || listen_on(daemon, own, err) != STATUS_OK) {
         return err->code;
     }
     request.server_address = own;

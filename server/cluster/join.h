@@ -50,6 +50,12 @@ int join__call(struct daemon *daemon, struct join *join, const char *service, co
                int64_t total_ms, struct error *err);
 void join__add_address(struct join *join, const char *address); /* of a member, canonical; copied. More than JOIN_ADDRESSES_MAX are not needed */
 
+/* ---- join_starts.c ---- */
+#define JOIN_RUNNING_TEXT "Cannot join a cluster while instances are running"
+/* Refuses starts of containers until join__allow_starts(), waits for those in progress, and fails if a container runs. */
+int join__block_starts(struct daemon *daemon, struct error *err);
+void join__allow_starts(void);
+
 /* ---- join_exchange.c: the state, and the exchange of the database ---- */
 /* Writes the join's state to the local database under this phase; before the step that it names. */
 int join__save(struct daemon *daemon, struct join *join, const char *phase, struct error *err);

@@ -57,6 +57,8 @@ struct attach_halted {
     const char *project, *name;
 };
 size_t attach_take_halted(struct attach_halted **out, struct arena *arena);
+/* `wake` runs whenever there is a new one, with a lock held: it must not block. Instances that rebooted count too. */
+void attach_on_halt(void (*wake)(void));
 bool attach_member_stopping(uint64_t member);
 /* Whether the member talks to this leader at the moment: its stream is open and fresh, and it is not stopping. */
 bool attach_member_ready(uint64_t member);

@@ -222,12 +222,28 @@ static int find_pending(struct sql *sql, void *ud, struct error *err)
     return status;
 }
 
+/* A member's certificate is never restricted. */
+static int lift_restriction(struct sql *sql, int64_t node, struct error *err)
+{
+    if (sql_exec(sql, err, "DELETE FROM certificates_projects WHERE certificate_id IN (SELECT c.id FROM certificates c JOIN nodes n USING (fingerprint) WHERE n.id = ?1)",
+                 "i", node) != STATUS_OK) {
+        return err->code;
+    }
+    return sql_exec(sql, err, "UPDATE certificates SET restricted = 0 WHERE restricted <> 0 AND fingerprint IN (SELECT fingerprint FROM nodes WHERE id = ?1)", "i", node);
+}
+
 static int complete_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct complete *in = ud;
     int64_t node = (int64_t)in->request->id;
-    int64_t schema = 0, api = 0;
-    int status = find_pending(sql, in, err);
+    int64_t schema = 0, api = 0, state = 0;
+    if (find_pending(sql, in, err) != STATUS_OK || sql_get_int(sql, &state, err, "SELECT state FROM nodes WHERE id = ?1", "i", node) != STATUS_OK) {
+        return err->code;
+    }
+    if (state != MEMBER_PENDING) { /* the joiner missed the first answer; nothing that changed since can undo its membership */
+        return STATUS_OK;
+    }
+    int status = lift_restriction(sql, node, err);
     if (status == STATUS_OK) { /* the members may have been upgraded since it was accepted */
         status = sql_get_int(sql, &schema, err, "SELECT schema FROM nodes WHERE id = ?1", "i", node);
         status = status == STATUS_OK ? sql_get_int(sql, &api, err, "SELECT api_extensions FROM nodes WHERE id = ?1", "i", node) : status;

@@ -239,7 +239,7 @@ static int hand_over(struct daemon *daemon, struct error *err)
 /* Takes the vote from the member: somebody else gets it first, if there is anybody, and those who stay have a majority that is alive. */
 static int take_vote(struct daemon *daemon, uint64_t leaver, struct error *err)
 {
-    if (state_raft_role(leaver) == ROLE_VOTER && attach_note_stopping(leaver) && controller_rebalance(daemon, err) != STATUS_OK) {
+    if (state_raft_role(leaver) == ROLE_VOTER && attach_note_leaving(leaver, true) && controller_rebalance(daemon, err) != STATUS_OK) {
         return err->code;
     }
     struct raft_node_server servers[REMOVAL_SERVERS_MAX];
@@ -496,6 +496,8 @@ static int decide(struct rpc_call *call, struct removal *in, struct buf *result,
         if (remove__server(daemon, in->id, &later) != STATUS_OK || controller_rebalance(daemon, &later) != STATUS_OK) {
             log_warn("remove.roles", "member=%s error=\"%s\"", in->name, later.text); /* the controller tries again */
         }
+    } else {
+        attach_note_leaving(in->id, false); /* the controller gives the vote back */
     }
     membership_unlock();
     return status;

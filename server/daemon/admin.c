@@ -42,6 +42,24 @@ static int shutdown_daemon(struct rpc_call *call, const ProtobufCMessage *messag
     return STATUS_OK;
 }
 
+static int shutdown_and_wait(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+{
+    const Covey__Internal__V1__ShutdownAndWaitRequest *request = (const Covey__Internal__V1__ShutdownAndWaitRequest *)message;
+    bool force = false;
+    if (rpc_caller(call)->class != CALLER_LOCAL_ADMIN) {
+        return error_set(err, STATUS_PERMISSION_DENIED, "not authorized");
+    }
+    if (!str_empty(request->force) && parse_bool(request->force, &force) != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value for \"force\": it must be true or false");
+    }
+    if (stop_ask(force, false, err) != STATUS_OK) {
+        return err->code;
+    }
+    stop_keep_call(call);
+    kill(getpid(), SIGTERM); /* main waits for it */
+    return RPC_LATER;
+}
+
 struct gathered {
     struct raft_node_status status;
     bool want_digest;
@@ -511,6 +529,7 @@ static int post_sql(struct rpc_call *call, const ProtobufCMessage *message, Prot
 
 static const struct rpc_binding bindings[] = {
     {"Ready", ready}, {"Shutdown", shutdown_daemon}, {"SqlLocal", run_sql}, {"SqlGlobal", run_sql}, {"GetSql", get_sql}, {"PostSql", post_sql}, {"Status", get_status},
+    {"ShutdownAndWait", shutdown_and_wait},
 };
 
 void admin_bind(void)

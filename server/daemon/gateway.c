@@ -225,6 +225,13 @@ void gateway_kill(void)
     }
 }
 
+void gateway_unlink(void)
+{
+    if (gateway.started && gateway.socket_path != NULL) {
+        unlink(gateway.socket_path);
+    }
+}
+
 void gateway_stop(void)
 {
     if (!gateway.started) {
@@ -239,8 +246,5 @@ void gateway_stop(void)
     }
     pthread_join(gateway.thread, NULL);
     close(gateway.socket);
-    if (gateway.socket_path != NULL) {
-        unlink(gateway.socket_path);
-    }
     gateway.started = false;
 }

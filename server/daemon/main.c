@@ -113,6 +113,7 @@ static void bind_services(struct daemon *daemon)
     groups_bind();
     bootstrap_register();
     join_register();
+    join_watch_agent(stop_counted);
     events_init(daemon);
     operations_init(daemon);
     warnings_bind();
@@ -163,13 +164,37 @@ static int open_database(struct daemon *daemon, struct error *err)
     return status;
 }
 
+/* A daemon that holds the lock but has no unix.socket is about to exit: it has answered the shutdown request already, so its successor waits. */
+static int lock_directory(struct daemon *daemon, struct error *err)
+{
+    char *socket = xasprintf("%s/unix.socket", daemon->dir);
+    int64_t deadline_ms = time_mono_ms() + STOP_LIMIT_MS;
+    while (access(socket, F_OK) != 0 && time_mono_ms() < deadline_ms) {
+        if (daemon_lock(daemon, ERROR_IGNORED) == STATUS_OK) {
+            free(socket);
+            return STATUS_OK;
+        }
+        usleep(START_POLL_MS * 1000);
+    }
+    free(socket);
+    return daemon_lock(daemon, err);
+}
+
+static int before_start(void *ud, const Covey__Internal__V1__InstanceSpec *spec, struct error *err)
+{
+    if (join_check_start(ud, err) != STATUS_OK) {
+        return err->code;
+    }
+    return guard_before_start(ud, spec, err);
+}
+
 static int start(struct daemon *daemon, const struct options *options, struct error *err)
 {
     char *database = xasprintf("%s/database", daemon->dir);
     int status = dir_make(daemon->dir, 0711, err);
     status = status == STATUS_OK ? restart_wait_room(daemon, err) : status;
     status = status == STATUS_OK ? dir_make(database, 0700, err) : status;
-    status = status == STATUS_OK ? daemon_lock(daemon, err) : status;
+    status = status == STATUS_OK ? lock_directory(daemon, err) : status;
     status = status == STATUS_OK ? local_db_open(database, &daemon->local, err) : status;
     status = status == STATUS_OK ? patch_local(daemon, err) : status;
     status = status == STATUS_OK ? identity_init(daemon, err) : status;
@@ -181,7 +206,7 @@ static int start(struct daemon *daemon, const struct options *options, struct er
     view_load(daemon);
     address_load(daemon);
     struct host_config host = {.state_dir = daemon->dir, .channel = host_channel, .ud = daemon, .status_changed = attach_instance_changed,
-                               .before_start = guard_before_start, .addresses_changed = daemon_changed};
+                               .before_start = before_start, .addresses_changed = daemon_changed};
     struct rpc_policy policy = {.ud = daemon, .classify = view_classify, .route = route_call, .route_now = route_now, .here_now = here_now, .confirm = confirm_call, .admit = admit_call};
     attach_init(daemon); /* the host reports statuses from its start on */
     status = host_start(&host, &daemon->host, err);
@@ -282,6 +307,8 @@ static void stop(struct daemon *daemon, int signal)
         host_pools_down(daemon->host);
     }
     limit_stop(signal);
+    gateway_unlink();
+    stop_answer(); /* the gateway delivers it while it drains */
     gateway_stop();
     epoch_stop();
     upgrade_stop();

@@ -20,6 +20,7 @@ int gateway_listen(struct daemon *daemon, int64_t group, struct error *err); /* 
 int gateway_keep(void); /* another descriptor of it, which outlives gateway_stop(), file included; -1 without */
 int gateway_start(struct daemon *daemon, struct error *err);
 bool gateway_serves(void); /* REST is answered, or is no business of this daemon */
+void gateway_unlink(void); /* removes unix.socket, so that no new client connects; before gateway_stop */
 void gateway_stop(void);
 void gateway_kill(void); /* at once, before this process executes itself anew */
 

@@ -14,6 +14,7 @@ enum { POLL_MS = 50, TELL_MS = 10000, MINUTE_MS = 60000, WAIT_MINUTES_MAX = 24 *
 
 static atomic_uint working;
 static atomic_bool asked, asked_force, asked_keep;
+static _Atomic(struct rpc_call *) waiting_call;
 
 struct stop_manner stop_manner(int signal)
 {
@@ -33,6 +34,24 @@ int stop_ask(bool force, bool keep_instances, struct error *err)
     atomic_store(&asked_force, force);
     atomic_store(&asked_keep, keep_instances);
     return STATUS_OK;
+}
+
+void stop_keep_call(struct rpc_call *call)
+{
+    atomic_store(&waiting_call, call);
+}
+
+void stop_answer(void)
+{
+    struct rpc_call *call = atomic_exchange(&waiting_call, NULL);
+    if (call != NULL) {
+        rpc_settle(call, NULL, STATUS_OK, ERROR_IGNORED);
+    }
+}
+
+unsigned stop_counted(void)
+{
+    return atomic_load(&working);
 }
 
 static void worked(struct rpc_call *call, void *ud)
