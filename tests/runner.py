@@ -142,7 +142,7 @@ class Report:
         self.times = []
 
     def add_skip(self, name, reason):
-        if matches(name.removeprefix("asan/"), self.allowed_skips):
+        if matches(name, self.allowed_skips) or matches(name.removeprefix("asan/"), self.allowed_skips):
             self.skipped += 1
             print(f"skip {name}: {reason}")
         else:
