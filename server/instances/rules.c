@@ -41,18 +41,6 @@ static int syscalls_check(const struct settings *config, struct error *err)
     return allow != NULL && denies ? error_set(err, STATUS_INVALID_ARGUMENT, "security.syscalls.allow is mutually exclusive with security.syscalls.deny*") : STATUS_OK;
 }
 
-static int snapshot_keys_check(const struct settings *config, struct error *err)
-{
-    const char *pattern = settings_get(config, "snapshots.pattern");
-    char name[SNAPSHOT_NAME_BYTES_MAX + 1];
-    int64_t ends = 0;
-    size_t index = 0;
-    if (snapshot_expiry(settings_get(config, "snapshots.expiry"), 0, &ends, err) != STATUS_OK) {
-        return err->code;
-    }
-    return str_empty(pattern) ? STATUS_OK : snapshot_pattern(pattern, time_unix_ns(), name, &index, err);
-}
-
 int config_check(const struct settings *config, bool profile, struct error *err)
 {
     if (settings_check_count(config->count, 0, err) != STATUS_OK) {
@@ -70,21 +58,22 @@ int config_check(const struct settings *config, bool profile, struct error *err)
             return err->code;
         }
     }
-    return snapshot_keys_check(config, err) == STATUS_OK ? syscalls_check(config, err) : (int)err->code;
+    int64_t ends = 0;
+    return snapshot_expiry(settings_get(config, "snapshots.expiry"), 0, &ends, err) == STATUS_OK ? syscalls_check(config, err) : (int)err->code;
 }
 
 /* Every later snapshot needs a number in its name: in place of "%d", or behind a hyphen at the end. */
-static int pattern_check_length(const char *pattern, struct error *err)
+static int pattern_check(const char *pattern, struct error *err)
 {
     char name[SNAPSHOT_NAME_BYTES_MAX + 1];
     size_t index = 0;
-    if (snapshot_pattern(pattern, time_unix_ns(), name, &index, err) != STATUS_OK) {
+    if (snapshot_pattern_check(pattern, err) != STATUS_OK ||
+        snapshot_pattern(pattern, time_unix_ns(), name, &index, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int number_bytes = snprintf(NULL, 0, "%s%d", index == SIZE_MAX ? "-" : "", SNAPSHOTS_MAX);
     if (strlen(name) + (size_t)number_bytes > SNAPSHOT_NAME_BYTES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "snapshots.pattern: names would be longer than %d bytes with their number",
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Names would be longer than %d bytes with their number",
                          SNAPSHOT_NAME_BYTES_MAX);
     }
     return STATUS_OK;
@@ -94,8 +83,8 @@ int config_check_new(const struct settings *before, const struct settings *confi
 {
     const char *pattern = settings_get(config, "snapshots.pattern");
     if (pattern != NULL && !str_eq(pattern, settings_get(before, "snapshots.pattern")) &&
-        pattern_check_length(pattern, err) != STATUS_OK) {
-        return (int)err->code;
+        pattern_check(pattern, err) != STATUS_OK) {
+        return error_prefix(err, "Invalid config: snapshots.pattern");
     }
     return syscalls_check(before, ERROR_IGNORED) == STATUS_OK ? syscalls_check(config, err) : STATUS_OK;
 }

@@ -5,6 +5,7 @@
 #include "server/base/project.h"
 #include "server/base/timestamp.h"
 #include "server/cluster/members.h"
+#include "server/volumes/volumes.h"
 #include <string.h>
 
 struct change {
@@ -107,10 +108,15 @@ static int delete_run(struct op *op, struct error *err)
     if (args == NULL) {
         return err->code;
     }
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
     int status =
-        instance_find(args->values[ARG_PROJECT], args->values[ARG_INSTANCE], op_arena(op), &instance, NULL, err);
+        instance_find(args->values[ARG_PROJECT], args->values[ARG_INSTANCE], op_arena(op), &instance, &spec, err);
     if (status != STATUS_OK) {
         return status == STATUS_NOT_FOUND ? STATUS_OK : status; /* it took its snapshots with it */
+    }
+    if (spec->pool != NULL &&
+        volume_check_pool_mounted(instance->member, root_volume(spec, op_arena(op)), err) != STATUS_OK) {
+        return (int)err->code;
     }
     struct removal in = {.instance = instance->id, .name = args->values[ARG_NAME]};
     if (instance_enter(instance->id, "snapshot", false, err) != STATUS_OK) {

@@ -14,7 +14,7 @@
 enum { ARG_INSTANCE, ARG_SNAPSHOT, ARG_RAN, ARG_COUNT };
 
 struct restored { /* what the instance becomes */
-    struct spec own;
+    struct spec own, expanded;
     int64_t profiles[INSTANCE_PROFILES_MAX];
     size_t profile_count;
 };
@@ -72,6 +72,7 @@ static int compose(struct sql *sql, const struct instance *now, const Covey__V1_
         return (int)err->code;
     }
     out->own = then.own;
+    out->expanded = then.expanded;
     settings_set(config, owners, former, arena);
     return STATUS_OK;
 }
@@ -83,6 +84,7 @@ struct restoring {
     struct instance *instance;
     Covey__Internal__V1__InstanceSpec *spec;
     struct snapshot *snapshot;
+    struct restored next; /* as admitted before the root is put back */
 };
 
 static int read_restoring(struct sql *sql, void *ud, struct error *err)
@@ -102,9 +104,8 @@ static int read_restoring(struct sql *sql, void *ud, struct error *err)
 static int read_allowed(struct sql *sql, void *ud, struct error *err)
 {
     struct restoring *in = ud;
-    struct restored next;
     int status = read_restoring(sql, in, err);
-    return status == STATUS_OK ? compose(sql, in->instance, in->snapshot->was, true, op_arena(in->op), &next, err)
+    return status == STATUS_OK ? compose(sql, in->instance, in->snapshot->was, true, op_arena(in->op), &in->next, err)
                                : status;
 }
 
@@ -143,13 +144,11 @@ static int stop(struct restoring *in, struct error *err)
     return status;
 }
 
-/* What the root may take again; 0 = no limit. */
-static int64_t root_size(const Covey__V1__InstanceSnapshot *was, struct arena *arena)
+/* The size that was admitted, which a changed profile or an imported snapshot may not agree with; 0 = no limit. */
+static int64_t root_size(const struct spec *expanded)
 {
-    struct device_set devices = {0};
     int64_t bytes = 0;
-    devices_from_map(&devices, was->expanded_devices, was->n_expanded_devices, arena);
-    const struct device_settings *root = root_device(&devices);
+    const struct device_settings *root = root_device(&expanded->devices);
     const char *size = root != NULL ? settings_get(&root->options, "size") : NULL;
     return size != NULL && size_parse(size, &bytes) == 0 ? bytes : 0;
 }
@@ -160,7 +159,7 @@ static int put_back(struct restoring *in, struct error *err)
     ProtobufCMessage *answer = NULL;
     Covey__Internal__V1__RestoreVolumeRequest request = COVEY__INTERNAL__V1__RESTORE_VOLUME_REQUEST__INIT;
     request.volume = root_volume(in->spec, arena);
-    request.volume->size = root_size(in->snapshot->was, arena);
+    request.volume->size = root_size(&in->next.expanded);
     request.snapshot = snapshot_volume(in->snapshot->volume, in->spec, arena);
     int status = agent_call_leading(the_daemon, in->instance->member, "RestoreVolume", &request.base, &answer, arena,
                                     INSTANCE_CREATE_MS, err);

@@ -87,9 +87,40 @@ static void changes(void **state)
     arena_clear(&arena);
 }
 
+/* A map arrives in any order, and may repeat a key. An overlay puts keys before, between and behind the present ones. */
+static void maps_and_overlays_keep_the_order(void **state)
+{
+    enum { COUNT = 1000 };
+    struct entry {
+        ProtobufCMessage base;
+        const char *key, *value;
+    } entries[COUNT + 1], *map[COUNT + 1];
+    struct arena arena;
+    struct settings thirds = {0}, evens = {0};
+    arena_init(&arena);
+    for (int i = 0; i <= COUNT; i++) {
+        entries[i] = (struct entry){.key = arena_printf(&arena, "%04d", 2 * (COUNT - i)), .value = "even"};
+        map[i] = &entries[i];
+        settings_set(&thirds, arena_printf(&arena, "%04d", 3 * (i / 2 + 1)), "third", &arena);
+    }
+    entries[COUNT] = (struct entry){.key = "0002", .value = "repeated"};
+    settings_from_map(&evens, map, COUNT + 1, &arena);
+    assert_int_equal(evens.count, COUNT);
+    assert_string_equal(settings_get(&evens, "0002"), "repeated");
+    settings_overlay(&thirds, &evens, &arena);
+    assert_int_equal(thirds.count, COUNT + 251);
+    for (size_t i = 1; i < thirds.count; i++) {
+        assert_true(strcmp(thirds.items[i - 1].key, thirds.items[i].key) < 0);
+    }
+    assert_string_equal(settings_get(&thirds, "0003"), "third");
+    assert_string_equal(settings_get(&thirds, "0006"), "even");
+    assert_int_equal(settings_changed(&evens, &thirds, &arena).count, 251);
+    arena_clear(&arena);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(sorted_and_unique), cmocka_unit_test(expansion),
-                                       cmocka_unit_test(changes)};
+                                       cmocka_unit_test(changes), cmocka_unit_test(maps_and_overlays_keep_the_order)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
