@@ -85,6 +85,7 @@ static int answer_dry_run(struct rpc_call *call, struct creation *work, Protobuf
     }
     preview.answer->scriptlet_lines = work->trial.lines;
     preview.answer->n_scriptlet_lines = work->trial.line_count;
+    placement_conceal(preview.answer, rpc_caller(call));
     return op_dry_run(&preview.answer->base, work->arena, response, err);
 }
 

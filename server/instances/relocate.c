@@ -101,6 +101,7 @@ int get_instance_placement(struct rpc_call *call, const ProtobufCMessage *messag
     if (status != STATUS_OK) {
         return status;
     }
+    placement_conceal(in.answer, rpc_caller(call));
     *response = &in.answer->base;
     return STATUS_OK;
 }

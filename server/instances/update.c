@@ -39,7 +39,7 @@ void instance_keep_volatile(const struct settings *old, struct settings *next, s
     settings_set(next, QUOTA_LEFT, settings_get(old, QUOTA_LEFT), arena);
 }
 
-/* Everything of a running instance changes at once or with its next start, but its root disk: of that only the size. */
+/* Everything of a running instance changes at once or with its next start, but its root disk: of that only the size and the limits. */
 static int check_live(const struct spec *old, const struct spec *next, struct arena *arena, struct error *err)
 {
     const struct device_settings *before = root_device(&old->devices), *now = root_device(&next->devices);
@@ -50,11 +50,14 @@ static int check_live(const struct spec *old, const struct spec *next, struct ar
     for (size_t i = 0; i < now->options.count; i++) {
         settings_set(&same, now->options.items[i].key, now->options.items[i].value, arena);
     }
-    settings_set(&same, "size", settings_get(&before->options, "size"), arena);
+    static const char *const live[] = {"size", "limits.read", "limits.write", "limits.max"};
+    for (size_t i = 0; i < sizeof live / sizeof *live; i++) {
+        settings_set(&same, live[i], settings_get(&before->options, live[i]), arena);
+    }
     return settings_same(&before->options, &same)
                ? STATUS_OK
                : error_set(err, STATUS_FAILED_PRECONDITION,
-                           "Only the size of the root disk \"%s\" can be changed while the instance runs", now->name);
+                           "Only the size and limits of the root disk \"%s\" can be changed while the instance runs", now->name);
 }
 
 int instance_store_profiles(struct sql *sql, const struct instance *instance, const int64_t *ids, size_t count,
