@@ -30,9 +30,12 @@ static const json_t *item_of(const json_t *items, const char *const *types)
     return NULL;
 }
 
+/* Scripts that write these lists also give sizes as floats or as strings. 0: none. */
 static int64_t size_of(const json_t *item)
 {
-    return json_integer_value(json_object_get(item, "size"));
+    const json_t *size = json_object_get(item, "size");
+    const double bytes = json_is_string(size) ? strtod(json_string_value(size), NULL) : json_number_value(size);
+    return bytes > 0 && bytes < 0x1p61 ? (int64_t)bytes : 0;
 }
 
 /* A squashfs is smaller than a tar archive, and the first choice. */
@@ -61,6 +64,18 @@ static bool find_files(const json_t *version, struct found *out)
            (out->root == NULL || (size_of(out->root) > 0 && *text_of(out->root, "path") != '\0'));
 }
 
+/* The next name of a list like "a,b" or "a, b", with its length; NULL at the end. */
+static const char *next_alias(const char **list, size_t *len)
+{
+    const char *alias = *list + strspn(*list, ", ");
+    *len = strcspn(alias, ",");
+    *list = alias + *len;
+    while (*len > 0 && alias[*len - 1] == ' ') {
+        (*len)--;
+    }
+    return *len > 0 ? alias : NULL;
+}
+
 static bool same_name(const char *alias, size_t len, const char *wanted)
 {
     return strlen(wanted) == len && strncmp(alias, wanted, len) == 0;
@@ -71,8 +86,9 @@ static bool is_called(const json_t *product, const char *wanted, const char *ser
 {
     const char *architecture = text_of(product, "arch"), *end = strrchr(wanted, '/');
     const bool ubuntu = strstr(server, "://cloud-images.ubuntu.com") != NULL;
-    for (const char *alias = text_of(product, "aliases"); *alias != '\0';) {
-        const size_t len = strcspn(alias, ",");
+    const char *list = text_of(product, "aliases");
+    size_t len = 0;
+    for (const char *alias = next_alias(&list, &len); alias != NULL; alias = next_alias(&list, &len)) {
         const size_t skip = ubuntu && len > 7 && strncmp(alias, "ubuntu/", 7) == 0 ? 7 : 0;
         if (same_name(alias, len, wanted) || same_name(alias + skip, len - skip, wanted)) {
             return true;
@@ -84,7 +100,6 @@ static bool is_called(const json_t *product, const char *wanted, const char *ser
                 return true;
             }
         }
-        alias += len + (alias[len] == ',');
     }
     return false;
 }
@@ -103,10 +118,33 @@ static size_t preference_of(const json_t *wish, const char *architecture)
     return SIZE_MAX;
 }
 
+/* After the date, runs of digits are compared as numbers: "20240131.10" is newer than "20240131.9", "20240131_10:05" than
+ * "20240131_9:30" and "20240131_09:30". */
+static bool is_newer(const char *a, const char *b)
+{
+    enum { DATE_LENGTH = 8 };
+    const int by_date = strncmp(a, b, DATE_LENGTH);
+    if (by_date != 0 || strlen(a) < DATE_LENGTH) {
+        return by_date > 0;
+    }
+    while (*a != '\0' && *b != '\0') {
+        char *a_end = (char *)a + 1, *b_end = (char *)b + 1;
+        const bool numbers = *a >= '0' && *a <= '9' && *b >= '0' && *b <= '9';
+        const unsigned long long x = numbers ? strtoull(a, &a_end, 10) : (unsigned char)*a;
+        const unsigned long long y = numbers ? strtoull(b, &b_end, 10) : (unsigned char)*b;
+        if (x != y) {
+            return x > y;
+        }
+        a = a_end;
+        b = b_end;
+    }
+    return *a != '\0';
+}
+
 static bool is_better(const struct found *a, const struct found *b)
 {
     return b->product == NULL || a->preference < b->preference ||
-           (a->preference == b->preference && strcmp(a->serial, b->serial) > 0);
+           (a->preference == b->preference && is_newer(a->serial, b->serial));
 }
 
 static void set_property(json_t *properties, const char *key, const char *value)
@@ -116,16 +154,35 @@ static void set_property(json_t *properties, const char *key, const char *value)
     }
 }
 
-/* "20240131_0742" */
+/* What an image needs of its host, as Incus's and LXD's servers name it. */
+static void set_requirements(json_t *properties, const json_t *product)
+{
+    static const char *const fields[] = {"requirements", "lxd_requirements"};
+    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+        const char *name = NULL;
+        json_t *value = NULL;
+        json_object_foreach(json_object_get(product, fields[i]), name, value)
+        {
+            char *key = xasprintf("requirements.%s", name);
+            set_property(properties, key, json_is_string(value) ? json_string_value(value) : "");
+            free(key);
+        }
+    }
+}
+
+/* "20240131_07:42", "20240131_0742", "20240131.1" */
 static int64_t date_of(const char *serial)
 {
     struct tm when = {0};
-    if (strlen(serial) < 8 || sscanf(serial, "%4d%2d%2d_%2d%2d", &when.tm_year, &when.tm_mon, &when.tm_mday,
-                                     &when.tm_hour, &when.tm_min) < 3) {
+    struct tm clock = {0};
+    const char *rest = strspn(serial, "0123456789") >= 8 ? strptime(serial, "%Y%m%d", &when) : NULL;
+    if (rest == NULL) {
         return 0;
     }
-    when.tm_year -= 1900;
-    when.tm_mon -= 1;
+    if (strptime(rest, "_%H:%M", &clock) != NULL || strptime(rest, "_%H%M", &clock) != NULL) {
+        when.tm_hour = clock.tm_hour;
+        when.tm_min = clock.tm_min;
+    }
     const time_t seconds = timegm(&when);
     return seconds > 0 ? (int64_t)seconds : 0;
 }
@@ -150,6 +207,7 @@ static json_t *describe(const struct found *in)
         set_property(properties, same[i], text_of(product, same[i]));
     }
     set_property(properties, "architecture", text_of(product, "arch"));
+    set_requirements(properties, product);
     set_property(properties, "label", label);
     set_property(properties, "serial", in->serial);
     set_property(properties, "description", description.data);
@@ -196,12 +254,10 @@ json_t *streams_choose(const json_t *products, const json_t *wish)
 static json_t *aliases_of(const json_t *product)
 {
     json_t *aliases = json_array();
-    for (const char *alias = text_of(product, "aliases"); *alias != '\0';) {
-        const size_t len = strcspn(alias, ",");
-        if (len > 0) {
-            json_array_append_new(aliases, json_pack("{s:s%}", "name", alias, len));
-        }
-        alias += len + (alias[len] == ',');
+    const char *list = text_of(product, "aliases");
+    size_t len = 0;
+    for (const char *alias = next_alias(&list, &len); alias != NULL; alias = next_alias(&list, &len)) {
+        json_array_append_new(aliases, json_pack("{s:s%}", "name", alias, len));
     }
     return aliases;
 }
@@ -300,9 +356,15 @@ static int each_list(const char *server, products_user use, void *ud, struct err
     json_object_foreach(json_object_get(index, "index"), name, list)
     {
         json_t *products = NULL;
-        if (status != STATUS_OK || !more || strcmp(text_of(list, "datatype"), "image-downloads") != 0 ||
-            ++count > LISTS_MAX) {
+        const json_t *names = json_object_get(list, "products");
+        const bool empty = json_is_array(names) && json_array_size(names) == 0; /* its file need not exist */
+        if (status != STATUS_OK || !more || empty || strcmp(text_of(list, "datatype"), "image-downloads") != 0) {
             continue;
+        }
+        if (++count > LISTS_MAX) {
+            status =
+                error_set(err, STATUS_INVALID_ARGUMENT, "The image server has more than %d lists of images", LISTS_MAX);
+            break;
         }
         status = load(server, text_of(list, "path"), &products, err);
         more = status == STATUS_OK && use(ud, products);

@@ -140,7 +140,7 @@ static void set_options(struct transfer *in, const char *url)
     curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, (long)SPEED_MIN);
     curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, (long)SILENCE_S_MAX);
     curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
-    curl_easy_setopt(curl, CURLOPT_USERAGENT, "covey LXD 5.0.2");
+    curl_easy_setopt(curl, CURLOPT_USERAGENT, "covey");
     curl_easy_setopt(curl, CURLOPT_HEADERFUNCTION, on_header);
     curl_easy_setopt(curl, CURLOPT_HEADERDATA, in);
     curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_data);

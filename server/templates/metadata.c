@@ -2,14 +2,17 @@
  * images quote them or not. */
 #include "metadata.h"
 #include "yaml_text.h"
+#include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 /* ---- what is known of it ---- */
 
-/* Nothing counts as an empty map. */
+/* Nothing counts as an empty map, and so does an empty list: some languages do not tell the two apart. */
 static int want_map(const json_t *value, const char *what, size_t max, struct error *err)
 {
-    if (value && !json_is_null(value) && !json_is_object(value)) {
+    const bool empty_list = json_is_array(value) && json_array_size(value) == 0;
+    if (value && !json_is_null(value) && !json_is_object(value) && !empty_list) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Could not parse metadata.yaml: %.200s is not a map", what);
     }
     if (json_object_size(value) > max) {
@@ -41,15 +44,42 @@ static int take_texts(json_t *out, const json_t *map, const char *what, struct e
 
 #define DATE_MAX INT64_C(253402300799) /* the end of year 9999 */
 
+/* Any way in which YAML writes a number: 1700000000, 1700000000.25, 1.7e+09, 1_700_000_000, 0x6553F100. Fractions are
+ * dropped. Dates before 1970 mean "none": Go writes an unset time as -62135596800. */
+static bool parse_seconds(const char *text, int64_t *seconds)
+{
+    char number[64];
+    size_t length = 0;
+    for (; *text != '\0' && length + 1 < sizeof number; text++) {
+        if (*text != '_') {
+            number[length++] = *text;
+        }
+    }
+    number[length] = '\0';
+    char *end = NULL;
+    const double value = strtod(number, &end);
+    if (*text != '\0' || *end != '\0' || !(value >= (double)TIME_YEAR_ONE_S && value <= (double)DATE_MAX)) {
+        return false;
+    }
+    *seconds = value > 0 ? (int64_t)value : 0;
+    return true;
+}
+
 static int take_date(json_t *out, const json_t *in, const char *key, struct error *err)
 {
-    json_t *text = yaml_text(json_object_get(in, key));
+    const json_t *given = json_object_get(in, key);
+    json_t *text = json_is_real(given) ? json_sprintf("%.17g", json_real_value(given)) : yaml_text(given);
     int64_t seconds = 0;
-    bool wrong = !text || (*json_string_value(text) && parse_i64(json_string_value(text), 0, DATE_MAX, &seconds) != 0);
+    const bool valid = text != NULL && parse_seconds(json_string_value(text), &seconds);
+    if (!valid) {
+        error_set(err, STATUS_INVALID_ARGUMENT,
+                  "Could not parse metadata.yaml: %s is not a number of seconds since 1970, as `date +%%s` prints it: "
+                  "\"%.64s\"",
+                  key, text != NULL ? json_string_value(text) : "");
+    }
     json_decref(text);
-    if (wrong) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Could not parse metadata.yaml: %s is not a number of seconds",
-                         key);
+    if (!valid) {
+        return (int)err->code;
     }
     json_object_set_new(out, key, json_integer(seconds));
     return STATUS_OK;
@@ -84,6 +114,13 @@ static bool is_inside(const char *name)
     return inside;
 }
 
+/* YAML 1.1 also has "y" and "n". */
+static bool parse_flag(const char *text, bool *flag)
+{
+    *flag = strcasecmp(text, "y") == 0;
+    return *flag || *text == '\0' || strcasecmp(text, "n") == 0 || parse_bool(text, flag) == 0;
+}
+
 static int take_template(json_t *out, const json_t *in, const char *path, struct error *err)
 {
     char *what = xasprintf("template \"%.150s\"", path);
@@ -100,8 +137,7 @@ static int take_template(json_t *out, const json_t *in, const char *path, struct
                       "Could not parse metadata.yaml: the file of %s is outside of the templates' folder: \"%.100s\"",
                       what, json_string_value(name));
     }
-    if (status == STATUS_OK &&
-        (!flag || (*json_string_value(flag) && parse_bool(json_string_value(flag), &create_only) != 0))) {
+    if (status == STATUS_OK && (!flag || !parse_flag(json_string_value(flag), &create_only))) {
         status = error_set(err, STATUS_INVALID_ARGUMENT,
                            "Could not parse metadata.yaml: \"create_only\" of %s is neither true nor false", what);
     }
@@ -179,7 +215,7 @@ int metadata_check(const json_t *given, json_t **out, struct error *err)
 
 int metadata_read(const char *yaml, size_t len, json_t **out, struct error *err)
 {
-    static const struct yaml_limits limits = {"metadata.yaml", METADATA_BYTES_MAX, METADATA_EVENTS_MAX};
+    static const struct yaml_limits limits = {"metadata.yaml", METADATA_BYTES_MAX, METADATA_EVENTS_MAX, true};
     json_t *document = NULL;
     *out = NULL;
     int status = yaml_read(yaml, len, &limits, &document, err);

@@ -1,4 +1,4 @@
-/* By libyaml's events, without aliases and within limits, so that a hostile text costs little. */
+/* By libyaml's events, within limits, so that a hostile text costs little. */
 #include "yaml_text.h"
 #include <string.h>
 #include <strings.h>
@@ -8,6 +8,8 @@ struct reader {
     yaml_parser_t parser;
     const struct yaml_limits *limits;
     unsigned events, depth;
+    size_t bytes;    /* of all scalars, those that aliases repeat included */
+    json_t *anchors; /* by name: [value, its events, its bytes] */
 };
 
 static int next_event(struct reader *r, yaml_event_t *event, struct error *err)
@@ -32,7 +34,8 @@ static json_t *scalar(const struct reader *r, const yaml_event_t *event, struct 
         return NULL;
     }
     bool plain = event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE;
-    bool none = plain && (len == 0 || str_eq(text, "null") || str_eq(text, "~"));
+    bool none = plain &&
+                (len == 0 || str_eq(text, "null") || str_eq(text, "Null") || str_eq(text, "NULL") || str_eq(text, "~"));
     return none ? json_null() : json_stringn(text, len);
 }
 
@@ -81,7 +84,10 @@ static json_t *read_map(struct reader *r, struct error *err)
             error_set(err, STATUS_INVALID_ARGUMENT, "Could not parse %s: a key is not a text", r->limits->what);
         }
         json_t *value = name ? read_next(r, YAML_NO_EVENT, &end, err) : NULL;
-        if (value) {
+        if (r->limits->aliases && str_eq(name, "<<") && json_is_object(value)) {
+            json_object_update_missing(map, value);
+            json_decref(value);
+        } else if (value) {
             json_object_set_new(map, name, value);
         }
         json_decref(key);
@@ -92,9 +98,27 @@ static json_t *read_map(struct reader *r, struct error *err)
     }
 }
 
-static json_t *read_value(struct reader *r, const yaml_event_t *event, struct error *err)
+static json_t *read_alias(struct reader *r, const char *name, struct error *err)
+{
+    const json_t *anchor = json_object_get(r->anchors, name);
+    if (anchor == NULL) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "Could not parse %s: unknown anchor \"%.64s\"", r->limits->what, name);
+        return NULL;
+    }
+    r->events += (unsigned)json_integer_value(json_array_get(anchor, 1));
+    r->bytes += (size_t)json_integer_value(json_array_get(anchor, 2));
+    if (r->events > r->limits->events || r->bytes > r->limits->bytes) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "%s has more than %u elements or %zu bytes with its aliases expanded",
+                  r->limits->what, r->limits->events, r->limits->bytes);
+        return NULL;
+    }
+    return json_incref(json_array_get(anchor, 0));
+}
+
+static json_t *read_node(struct reader *r, const yaml_event_t *event, struct error *err)
 {
     if (event->type == YAML_SCALAR_EVENT) {
+        r->bytes += event->data.scalar.length;
         return scalar(r, event, err);
     }
     if (event->type != YAML_SEQUENCE_START_EVENT && event->type != YAML_MAPPING_START_EVENT) {
@@ -108,6 +132,28 @@ static json_t *read_value(struct reader *r, const yaml_event_t *event, struct er
     r->depth++;
     json_t *value = event->type == YAML_SEQUENCE_START_EVENT ? read_list(r, err) : read_map(r, err);
     r->depth--;
+    return value;
+}
+
+static json_t *read_value(struct reader *r, const yaml_event_t *event, struct error *err)
+{
+    if (event->type == YAML_ALIAS_EVENT && r->limits->aliases) {
+        return read_alias(r, (const char *)event->data.alias.anchor, err);
+    }
+    const unsigned events = r->events;
+    const size_t bytes = r->bytes;
+    json_t *value = read_node(r, event, err);
+    if (value == NULL || !r->limits->aliases) {
+        return value;
+    }
+    const yaml_char_t *anchor = event->type == YAML_SCALAR_EVENT           ? event->data.scalar.anchor
+                                : event->type == YAML_SEQUENCE_START_EVENT ? event->data.sequence_start.anchor
+                                                                           : event->data.mapping_start.anchor;
+    if (anchor != NULL) {
+        json_object_set_new(
+            r->anchors, (const char *)anchor,
+            json_pack("[O, I, I]", value, (json_int_t)(r->events - events), (json_int_t)(r->bytes - bytes)));
+    }
     return value;
 }
 
@@ -159,7 +205,9 @@ int yaml_read(const char *yaml, size_t len, const struct yaml_limits *limits, js
         core_oom();
     }
     yaml_parser_set_input_string(&r.parser, (const unsigned char *)yaml, len);
+    r.anchors = json_object();
     *out = read_document(&r, &why);
+    json_decref(r.anchors);
     yaml_parser_delete(&r.parser);
     if (why.code != STATUS_OK) {
         *err = why;

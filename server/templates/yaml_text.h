@@ -13,6 +13,7 @@ struct yaml_limits {
     const char *what; /* the file's name, for errors */
     size_t bytes;
     unsigned events; /* texts, lists and maps */
+    bool aliases;    /* are resolved, and count as the text that they stand for; else they are refused */
 };
 
 /* The first document; NULL when there is none. All scalars are texts, as they are written, but for a plain null. The
