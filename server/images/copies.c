@@ -6,6 +6,7 @@
 #include "server/base/names.h"
 #include "server/base/keys.h"
 #include "server/base/project.h"
+#include "server/base/quota.h"
 #include "server/cluster/members.h"
 #include <inttypes.h>
 #include <stdatomic.h>
@@ -244,16 +245,33 @@ int images_synchronize(struct daemon *daemon, struct error *err)
 
 /* ---- questions of receiving members ---- */
 
-static int read_project(struct sql *sql, void *ud, struct error *err)
+struct upload_check {
+    const char *project;
+    int64_t bytes_left;
+};
+
+static int read_bytes_left(struct sql *sql, void *ud, struct error *err)
 {
+    struct upload_check *in = ud;
     int64_t project = 0;
-    return project_using(sql, ud, "features.images", &project, err);
+    if (project_using(sql, in->project, "features.images", &project, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return quota_left(sql, project, &in->bytes_left, err);
 }
 
 static int check_upload(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
 {
-    const char *project = project_or_default(((const Covey__Internal__V1__CheckUploadRequest *)message)->project);
-    return daemon_read(the_daemon, DB_LINEARIZABLE, read_project, (void *)project, NULL, err);
+    struct upload_check in = {project_or_default(((const Covey__Internal__V1__CheckUploadRequest *)message)->project)};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_bytes_left, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    Covey__Internal__V1__CheckUploadResponse *out = arena_alloc(rpc_arena(call), sizeof *out);
+    covey__internal__v1__check_upload_response__init(out);
+    out->limited = in.bytes_left != QUOTA_NONE;
+    out->bytes_left = in.bytes_left;
+    *response = &out->base;
+    return STATUS_OK;
 }
 
 static int locate_image(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)

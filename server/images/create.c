@@ -1,6 +1,6 @@
 /* Images that this cluster makes or fetches: POST /1.0/images with a JSON body. The leader decides, the member that has or gets the bytes works, and then
  * the record and the copies are made as after an upload. An operation that the next leader takes up begins anew: the same work gives the same file. */
-#include "images.h"
+#include "admission.h"
 
 #include "server/base/keys.h"
 #include "server/base/project.h"
@@ -192,9 +192,6 @@ static int register_request(struct op *op, const Covey__V1__CreateImageRequest *
         covey__internal__v1__register_image_request__properties_entry__init(entry);
         entry->key = facts->properties[i]->key;
         entry->value = facts->properties[i]->value;
-        if (image_properties_check(entry->key, entry->value, err) != STATUS_OK) {
-            return (int)err->code;
-        }
         out->properties[out->n_properties++] = entry;
     }
     return STATUS_OK;
@@ -247,8 +244,8 @@ struct creation {
 static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     const struct creation *in = ud;
-    int64_t project = 0;
-    int status = project_using(sql, in->request->project, "features.images", &project, err);
+    const struct image_admission admission = image_admission_of(in->request);
+    int status = image_admit(sql, &admission, err);
     if (status == STATUS_OK && !is_remote(in->request->source)) {
         status = the_publisher->check(sql, in->request, &in->op->member, err);
     }
@@ -272,24 +269,6 @@ uint64_t image_member(uint64_t wanted)
     return member != 0 ? member : daemon_id(the_daemon);
 }
 
-int image_options_check(const Covey__V1__CreateImageRequest *request, struct error *err)
-{
-    int64_t expires = 0;
-    if (image_expiry_read(request->expires_at, &expires, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (request->n_properties > IMAGE_PROPERTIES_COUNT_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "more than %d properties of an image",
-                         IMAGE_PROPERTIES_COUNT_MAX);
-    }
-    for (size_t i = 0; i < request->n_properties; i++) {
-        if (image_properties_check(request->properties[i]->key, request->properties[i]->value, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    return image_names_check(request->filename, request->aliases, request->n_aliases, err);
-}
-
 static int check_request(const Covey__V1__CreateImageRequest *request, struct error *err)
 {
     const char *type = request->source != NULL ? request->source->type : "";
@@ -303,7 +282,8 @@ static int check_request(const Covey__V1__CreateImageRequest *request, struct er
     if (request->auto_update && !remote) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "auto_update: only images of other servers can be updated");
     }
-    return image_options_check(request, err);
+    const struct image_admission admission = image_admission_of(request);
+    return image_admit_values(&admission, err);
 }
 
 int image_create(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,

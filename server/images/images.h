@@ -33,15 +33,16 @@ int images_secure(struct daemon *daemon, uint64_t member, bool force, struct err
 /* By fingerprint or unambiguous prefix; STATUS_NOT_FOUND `Image not found`. */
 int image_row_find(struct sql *sql, int64_t project, const char *prefix, bool public_only, int64_t *id, struct error *err);
 int image_load(struct sql *sql, int64_t id, Covey__V1__Image **image, struct arena *arena, struct error *err);
-/* When an image expires, as its row has it: nanoseconds, or what is too late for them as seconds below 0; 0 = never. */
+/* When an image expires or was created, as its row has it: nanoseconds, or what is too late for them as seconds below 0; 0 = never. */
 int image_expiry(int64_t seconds, int64_t *out, struct error *err);
 int image_expiry_read(const Google__Protobuf__Timestamp *time, int64_t *out, struct error *err);
-int image_properties_check(const char *key, const char *value, struct error *err);
+/* Replaces the image's profiles by these, of the project `project`. Names that it does not have are skipped. */
+int image_store_profiles(struct sql *sql, int64_t image, const char *project, char *const *names, size_t count, struct error *err);
+/* After properties were added to those that the image had: RESOURCE_EXHAUSTED when they are too many. */
+int image_check_property_count(struct sql *sql, int64_t image, struct error *err);
 /* Sets one property, "" or NULL removes. */
 int image_store_property(struct sql *sql, int64_t image, const char *key, const char *value, struct error *err);
 int image_alias_check(const char *name, const char *description, struct error *err);
-/* The file name and the aliases of a new image. */
-int image_names_check(const char *filename, Covey__V1__ImageAlias *const *aliases, size_t count, struct error *err);
 int image_alias_insert(struct sql *sql, int64_t project, int64_t image, const char *name, const char *description, struct error *err);
 
 /* Whether all members know where images are from. */
@@ -70,7 +71,6 @@ struct image_publisher {
 };
 void image_publisher_register(const struct image_publisher *publisher); /* at start; static storage */
 void image_create_register(void);
-int image_options_check(const Covey__V1__CreateImageRequest *request, struct error *err); /* what is not about its source */
 uint64_t image_member(uint64_t wanted); /* that one, or another one if it is away or evacuated: takes a new image file */
 
 /* ---- remote.c: images of other servers ---- */
@@ -81,6 +81,7 @@ struct image_wish {
     bool cached;      /* for an instance: one that came by the same name before will do */
     const Covey__V1__CreateImageRequest *options; /* what the record gets besides; NULL: nothing */
     const char *step;                             /* NULL, or different for each that the operation brings; at most 16 bytes */
+    const Covey__V1__Image *replaces;             /* NULL, or the older version whose place it takes */
 };
 /* In an operation: the project has the image afterwards. */
 int image_bring(struct op *op, const struct image_wish *wish, char fingerprint[65], struct error *err);
@@ -115,6 +116,10 @@ int image_replicate(const char *fingerprint, struct error *err);
 int image_holder(const char *fingerprint, uint64_t *member, int64_t *records, struct error *err);
 /* keep.c: removes the record, and the file when it was the last one; `step` names the write in the operation. */
 int image_remove(struct op *op, const char *step, const char *project, const char *fingerprint, struct error *err);
+/* The same for an image that had expired; NOT_FOUND if it was used, copied or given more time since. */
+int image_remove_expired(struct op *op, const char *step, const char *project, const char *fingerprint, struct error *err);
+/* refresh.c, inside a transaction: whether the image has expired. */
+int image_has_expired(struct sql *sql, int64_t image, int64_t cache_days, bool *expired, struct error *err);
 
 /* ---- upload.c, aliases.c, keep.c, copies.c ---- */
 rpc_handler image_upload_handler(void);

@@ -2,12 +2,12 @@
  * The leader's operations "Downloading image" and "Deleting image": the record of a file that a member has, its
  * copies, and the end of both. Every step may be repeated by a next leader.
  */
+#include "admission.h"
 #include "holders.h"
 
 #include "server/base/keys.h"
 #include "server/base/names.h"
 #include "server/base/project.h"
-#include "server/base/quota.h"
 #include "server/cluster/members.h"
 #include "server/events/events.h"
 #include <inttypes.h>
@@ -21,26 +21,22 @@ struct record {
     int64_t now;
 };
 
-static int insert_profile(struct sql *sql, int64_t project, int64_t image, const char *name, bool wanted,
-                          struct error *err)
+static struct image_admission admission_of(const Covey__Internal__V1__RegisterImageRequest *request)
 {
-    int64_t profile = 0;
-    int status = sql_get_int(sql, &profile, err, "SELECT id FROM profiles WHERE project_id = ?1 AND name = ?2", "is",
-                             project, name);
-    if (status == STATUS_NOT_FOUND) {
-        return wanted ? error_set(err, STATUS_NOT_FOUND, "Profile \"%s\" does not exist", name) : STATUS_OK;
-    }
-    if (status != STATUS_OK) {
-        return status;
-    }
-    return sql_exec(sql, err, "INSERT OR IGNORE INTO images_profiles (image_id, profile_id) VALUES (?1, ?2)", "ii",
-                    image, profile);
+    return (struct image_admission){.project = project_or_default(request->project),
+                                    .properties = (const void *)request->properties,
+                                    .property_count = request->n_properties,
+                                    .aliases = request->aliases,
+                                    .alias_count = request->n_aliases,
+                                    .profiles = request->profiles != NULL ? request->profiles->values : NULL,
+                                    .profile_count = request->profiles != NULL ? request->profiles->n_values : 0,
+                                    .size = request->size,
+                                    .replaces = request->replaces};
 }
 
 static int insert_parts(struct sql *sql, const Covey__Internal__V1__RegisterImageRequest *request, int64_t project,
                         int64_t image, struct error *err)
 {
-    int64_t own = 0;
     int status = image_store_source(sql, image, request->source, err);
     for (size_t i = 0; i < request->n_properties && status == STATUS_OK; i++) {
         status = image_store_property(sql, image, request->properties[i]->key, request->properties[i]->value, err);
@@ -49,23 +45,21 @@ static int insert_parts(struct sql *sql, const Covey__Internal__V1__RegisterImag
         status =
             image_alias_insert(sql, project, image, request->aliases[i]->name, request->aliases[i]->description, err);
     }
-    if (status != STATUS_OK || project_using(sql, request->project, "features.profiles", &own, err) != STATUS_OK) {
-        return (int)err->code;
+    if (status != STATUS_OK) {
+        return status;
     }
     if (request->profiles == NULL) {
-        return insert_profile(sql, own, image, "default", false, err);
+        return image_store_profiles(sql, image, request->project, (char *[]){"default"}, 1, err);
     }
-    for (size_t i = 0; i < request->profiles->n_values && status == STATUS_OK; i++) {
-        status = insert_profile(sql, own, image, request->profiles->values[i], true, err);
-    }
-    return status;
+    return image_store_profiles(sql, image, request->project, request->profiles->values, request->profiles->n_values,
+                                err);
 }
 
 static int record_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct record *in = ud;
     const Covey__Internal__V1__RegisterImageRequest *request = in->request;
-    int64_t project = 0, taken = 0, left = 0;
+    int64_t project = 0, taken = 0;
     if (project_using(sql, request->project, "features.images", &project, err) != STATUS_OK ||
         sql_get_int(sql, &taken, err, "SELECT count(*) FROM images WHERE project_id = ?1 AND fingerprint = ?2", "is",
                     project, request->fingerprint) != STATUS_OK) {
@@ -74,13 +68,9 @@ static int record_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (taken > 0) {
         return error_set(err, STATUS_ALREADY_EXISTS, "Image with same fingerprint already exists");
     }
-    if (quota_left(sql, project, &left, err) != STATUS_OK) {
+    const struct image_admission admission = admission_of(request);
+    if (image_admit(sql, &admission, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (left != QUOTA_NONE && request->size > left) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Image with size %lld exceeds the %lld bytes that limits.disk leaves to the project",
-                         (long long)request->size, (long long)left);
     }
     if (sql_exec(
             sql, err,
@@ -139,8 +129,8 @@ int image_keep(struct op *op, const char *step, const Covey__Internal__V1__Regis
         status = record_locked(op, step, request, err);
         name_unlock(IMAGE_LOCK, request->fingerprint);
     }
-    if (status == STATUS_OK &&
-        !request->cached) { /* an instance waits for a cached one: its copies can wait for the next synchronization */
+    /* An instance waits for a newly cached image, whose copies are left to the next synchronization. */
+    if (status == STATUS_OK && (!request->cached || !str_empty(request->replaces))) {
         status = image_replicate(request->fingerprint, err);
     }
     if (status == STATUS_OK) {
@@ -173,6 +163,10 @@ int image_register(struct rpc_call *call, const Covey__Internal__V1__RegisterIma
 {
     char *metadata =
         !str_empty(request->secret) ? arena_printf(rpc_arena(call), "{\"secret\":\"%s\"}", request->secret) : NULL;
+    const struct image_admission admission = admission_of(request);
+    if (image_admit_values(&admission, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     struct op_spec spec = {.kind = &upload_kind,
                            .project = project_or_default(request->project),
                            .member = request->member,
@@ -198,6 +192,8 @@ struct removal {
     struct arena *arena;
     const char *project, *fingerprint;
     bool last; /* no other project has it */
+    bool only_if_expired;
+    int64_t cache_days; /* images.remote_cache_expiry of the server */
     Covey__V1__Image *image;
 };
 
@@ -212,7 +208,11 @@ static int removal_find(struct sql *sql, struct removal *in, int64_t *id, struct
         return (int)err->code;
     }
     in->last = records == 1;
-    return STATUS_OK;
+    bool due = true;
+    if (in->only_if_expired && image_has_expired(sql, *id, in->cache_days, &due, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return due ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "The image has not expired");
 }
 
 static int removal_read(struct sql *sql, void *ud, struct error *err)
@@ -285,9 +285,8 @@ static int delete_locked(struct op *op, const char *step, struct removal *in, st
     return status;
 }
 
-int image_remove(struct op *op, const char *step, const char *project, const char *fingerprint, struct error *err)
+static int remove_image(struct op *op, const char *step, struct removal in, struct error *err)
 {
-    struct removal in = {.arena = op_arena(op), .project = project, .fingerprint = fingerprint};
     int status = name_lock(IMAGE_LOCK, in.fingerprint, err);
     if (status == STATUS_OK) {
         status = delete_locked(op, step, &in, err);
@@ -298,6 +297,23 @@ int image_remove(struct op *op, const char *step, const char *project, const cha
                          op_requestor(op), NULL, NULL);
     }
     return status;
+}
+
+int image_remove(struct op *op, const char *step, const char *project, const char *fingerprint, struct error *err)
+{
+    const struct removal in = {.arena = op_arena(op), .project = project, .fingerprint = fingerprint};
+    return remove_image(op, step, in, err);
+}
+
+int image_remove_expired(struct op *op, const char *step, const char *project, const char *fingerprint,
+                         struct error *err)
+{
+    const struct removal in = {.arena = op_arena(op),
+                               .project = project,
+                               .fingerprint = fingerprint,
+                               .only_if_expired = true,
+                               .cache_days = config_int("images.remote_cache_expiry")};
+    return remove_image(op, step, in, err);
 }
 
 static int delete_run(struct op *op, struct error *err)

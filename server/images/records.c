@@ -56,13 +56,34 @@ static Google__Protobuf__Timestamp *expiry_make(int64_t stored, struct arena *ar
     return out;
 }
 
-int image_properties_check(const char *key, const char *value, struct error *err)
+int image_store_profiles(struct sql *sql, int64_t image, const char *project, char *const *names, size_t count,
+                         struct error *err)
 {
-    if (key[0] == '\0' || strlen(key) > IMAGE_ALIAS_BYTES_MAX || strlen(value) > IMAGE_TEXT_BYTES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid image property \"%.64s\": a key of 1 to %d bytes, a value of at most %d", key, IMAGE_ALIAS_BYTES_MAX,
-            IMAGE_TEXT_BYTES_MAX);
+    int64_t owner = 0;
+    if (project_using(sql, project, "features.profiles", &owner, err) != STATUS_OK ||
+        sql_exec(sql, err, "DELETE FROM images_profiles WHERE image_id = ?1", "i", image) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (sql_exec(sql, err,
+                     "INSERT OR IGNORE INTO images_profiles (image_id, profile_id)"
+                     " SELECT ?1, id FROM profiles WHERE project_id = ?2 AND name = ?3",
+                     "iis", image, owner, names[i]) != STATUS_OK) {
+            return (int)err->code;
+        }
     }
     return STATUS_OK;
+}
+
+int image_check_property_count(struct sql *sql, int64_t image, struct error *err)
+{
+    int64_t count = 0;
+    if (sql_get_int(sql, &count, err, "SELECT count(*) FROM images_properties WHERE image_id = ?1", "i", image) !=
+            STATUS_OK ||
+        count <= IMAGE_PROPERTIES_COUNT_MAX) {
+        return (int)err->code;
+    }
+    return error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d properties of an image", IMAGE_PROPERTIES_COUNT_MAX);
 }
 
 int image_store_property(struct sql *sql, int64_t image, const char *key, const char *value, struct error *err)
@@ -85,22 +106,6 @@ int image_alias_check(const char *name, const char *description, struct error *e
     if (strlen(name) > IMAGE_ALIAS_BYTES_MAX || strlen(description) > IMAGE_TEXT_BYTES_MAX) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid alias \"%.64s\": a name of at most %d bytes, a description of at most %d", name, IMAGE_ALIAS_BYTES_MAX,
             IMAGE_TEXT_BYTES_MAX);
-    }
-    return STATUS_OK;
-}
-
-int image_names_check(const char *filename, Covey__V1__ImageAlias *const *aliases, size_t count, struct error *err)
-{
-    if (count > IMAGE_ALIASES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "more than %d aliases of an image", IMAGE_ALIASES_MAX);
-    }
-    if (strlen(filename) > IMAGE_ALIAS_BYTES_MAX || strchr(filename, '/') != NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid image filename: at most %d bytes without \"/\"", IMAGE_ALIAS_BYTES_MAX);
-    }
-    for (size_t i = 0; i < count; i++) {
-        if (image_alias_check(aliases[i]->name, aliases[i]->description, err) != STATUS_OK) {
-            return (int)err->code;
-        }
     }
     return STATUS_OK;
 }
@@ -216,7 +221,7 @@ int image_load(struct sql *sql, int64_t id, Covey__V1__Image **out, struct arena
         image->cached = sql_int(s, 5) != 0;
         image->architecture = arena_strdup(arena, sql_text(s, 6));
         image->type = arena_strdup(arena, "container");
-        image->created_at = timestamp_make(sql_int(s, 7), arena);
+        image->created_at = expiry_make(sql_int(s, 7), arena);
         image->expires_at = expiry_make(sql_int(s, 8), arena);
         image->uploaded_at = timestamp_make(sql_int(s, 9), arena);
         image->last_used_at = timestamp_make(sql_int(s, 10), arena);

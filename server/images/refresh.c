@@ -53,20 +53,30 @@ static int read_updatable(struct sql *sql, void *ud, struct error *err)
 }
 
 /* Cached ones that no instance was made of for so long, and those whose own time is over; not what was over before it came. */
+#define EXPIRED_IMAGES                                                                                                 \
+    " FROM images JOIN projects ON projects.id = images.project_id"                                                    \
+    " LEFT JOIN projects_config AS own ON own.project_id = images.project_id"                                          \
+    " AND own.key = 'images.remote_cache_expiry' WHERE"                                                                \
+    " ((cached = 1 AND coalesce(CAST(own.value AS INTEGER), ?2) > 0 AND"                                               \
+    " CASE WHEN last_use_date > 0 THEN last_use_date + 0 ELSE upload_date END"                                         \
+    " + coalesce(CAST(own.value AS INTEGER), ?2) * ?3 <= ?1)"                                                          \
+    " OR (expiry_date > 0 AND expiry_date <= ?1 AND expiry_date > upload_date))"
+
 static int read_expired(struct sql *sql, void *ud, struct error *err)
 {
     struct list *in = ud;
-    return read_named(
-        sql_query(sql,
-                  "SELECT projects.name, fingerprint FROM images JOIN projects ON projects.id = images.project_id"
-                  " LEFT JOIN projects_config AS own ON own.project_id = images.project_id"
-                  " AND own.key = 'images.remote_cache_expiry' WHERE "
-                  "(cached = 1 AND coalesce(CAST(own.value AS INTEGER), ?2) > 0 AND"
-                  " CASE WHEN last_use_date > 0 THEN last_use_date + 0 ELSE upload_date END"
-                  " + coalesce(CAST(own.value AS INTEGER), ?2) * ?3 <= ?1)"
-                  " OR (expiry_date > 0 AND expiry_date <= ?1 AND expiry_date > upload_date) ORDER BY images.id",
-                  "iii", in->now_ns, in->cache_days, DAY_NS),
-        ud, err);
+    return read_named(sql_query(sql, "SELECT projects.name, fingerprint" EXPIRED_IMAGES " ORDER BY images.id", "iii",
+                                in->now_ns, in->cache_days, DAY_NS),
+                      ud, err);
+}
+
+int image_has_expired(struct sql *sql, int64_t image, int64_t cache_days, bool *expired, struct error *err)
+{
+    int64_t count = 0;
+    const int status = sql_get_int(sql, &count, err, "SELECT count(*)" EXPIRED_IMAGES " AND images.id = ?4", "iiii",
+                                   time_unix_ns(), cache_days, DAY_NS, image);
+    *expired = count > 0;
+    return status;
 }
 
 static void prepare_list(struct list *out, struct arena *arena)
@@ -93,7 +103,8 @@ static int read_image(struct sql *sql, void *ud, struct error *err)
     return status == STATUS_OK ? image_load(sql, id, &in->image, in->arena, err) : status;
 }
 
-/* The newer image takes the place of the former one. */
+/* The newer image takes the place of the former one. If the project had it already as a user's copy, it does not become
+ * a cached image, nor one that is updated, and so removed, because of a cached one. */
 static int change_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct change *in = ud;
@@ -104,12 +115,14 @@ static int change_write(struct sql *sql, void *ud, struct buf *result, struct er
     status = status == STATUS_OK
                  ? sql_exec(sql, err, "UPDATE images_aliases SET image_id = ?2 WHERE image_id = ?1", "ii", former, next)
                  : status;
-    status = status == STATUS_OK ? sql_exec(sql, err,
-                                            "UPDATE images SET auto_update = f.auto_update, cached = f.cached, "
-                                            "last_use_date = f.last_use_date FROM (SELECT * FROM images"
-                                            " WHERE id = ?1) AS f WHERE images.id = ?2",
-                                            "ii", former, next)
-                                 : status;
+    status = status == STATUS_OK
+                 ? sql_exec(sql, err,
+                            "UPDATE images SET cached = images.cached AND f.cached,"
+                            " auto_update = images.auto_update OR (f.auto_update AND (images.cached OR NOT f.cached)),"
+                            " last_use_date = max(images.last_use_date, f.last_use_date)"
+                            " FROM (SELECT * FROM images WHERE id = ?1) AS f WHERE images.id = ?2",
+                            "ii", former, next)
+                 : status;
     return status == STATUS_OK
                ? sql_exec(sql, err,
                           "INSERT OR IGNORE INTO images_source (image_id, server, protocol, certificate, alias)"
@@ -178,7 +191,8 @@ static int update_one(struct op *op, const char *project, const char *fingerprin
                               .source = source_of(change.image->update_source, arena),
                               .member = image_member(holder),
                               .options = &options,
-                              .step = step};
+                              .step = step,
+                              .replaces = change.image};
     if ((status = image_bring(op, &wish, next, err)) != STATUS_OK || strcmp(next, fingerprint) == 0) {
         return status;
     }
@@ -272,7 +286,7 @@ static int remove_due(struct op *op, const struct named *image, struct error *er
     char suffix[17], step[32];
     make_step(suffix, image->project, image->fingerprint);
     snprintf(step, sizeof step, "expire-%s", suffix);
-    return image_remove(op, step, image->project, image->fingerprint, err);
+    return image_remove_expired(op, step, image->project, image->fingerprint, err);
 }
 
 static int update_run(struct op *op, struct error *err)

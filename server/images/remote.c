@@ -1,6 +1,6 @@
 /* Images of other servers. The leader decides which member asks and keeps the file; that member does so (server/host/download.c), the others get their copies
  * from it. What is here already is not fetched again, whichever project has it. In operations; every step may be repeated. */
-#include "images.h"
+#include "admission.h"
 
 #include "server/base/keys.h"
 #include "server/base/names.h"
@@ -13,10 +13,16 @@
 
 /* ---- the other server ---- */
 
+/* Incus calls the same protocol by its own name. */
+static char *protocol_of(const Covey__V1__ImageSource *source)
+{
+    return str_empty(source->protocol) || str_eq(source->protocol, "incus") ? "lxd" : source->protocol;
+}
+
 int image_source_check(const Covey__V1__ImageSource *source, struct error *err)
 {
     const bool url = strcmp(source->type, "url") == 0;
-    const char *protocol = source->protocol, *server = url ? source->url : source->server;
+    const char *protocol = protocol_of(source), *server = url ? source->url : source->server;
     if (!str_empty(source->mode) && strcmp(source->mode, "pull") != 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid mode \"%.64s\" of an image of another server",
                          source->mode);
@@ -30,7 +36,7 @@ int image_source_check(const Covey__V1__ImageSource *source, struct error *err)
                          url ? "Only https:// is supported for remote image import"
                              : "Image servers must be https:// URLs");
     }
-    if (!url && !str_empty(protocol) && strcmp(protocol, "lxd") != 0 && strcmp(protocol, "simplestreams") != 0) {
+    if (!url && strcmp(protocol, "lxd") != 0 && strcmp(protocol, "simplestreams") != 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Unsupported protocol: %.64s", protocol);
     }
     if (!url && str_empty(source->alias) && str_empty(source->fingerprint)) {
@@ -57,7 +63,7 @@ Covey__Internal__V1__RemoteServer *image_server(const Covey__V1__ImageSource *so
     const struct view *view = view_get();
     covey__internal__v1__remote_server__init(out);
     out->url = url ? source->url : source->server;
-    out->protocol = url ? "direct" : !str_empty(source->protocol) ? source->protocol : "lxd";
+    out->protocol = url ? "direct" : protocol_of(source);
     out->certificate = source->certificate;
     out->proxy = configured(view, "core.proxy_https", arena);
     out->proxy_ignore = configured(view, "core.proxy_ignore_hosts", arena);
@@ -102,12 +108,12 @@ static int read_cached(struct sql *sql, int64_t project, struct lookup *in, stru
     if (image_sources_known(sql, &known, err) != STATUS_OK || !known) {
         return (int)err->code;
     }
-    struct sql_stmt *s = sql_query(
-        sql,
-        "SELECT fingerprint FROM images JOIN images_source ON image_id = images.id WHERE project_id = ?1 AND "
-        "auto_update = 1 AND server = ?2"
-        " AND protocol = ?3 AND alias = ?4 ORDER BY creation_date DESC, images.id DESC LIMIT 1",
-        "isss", project, source->server, !str_empty(source->protocol) ? source->protocol : "lxd", name_of(source));
+    struct sql_stmt *s =
+        sql_query(sql,
+                  "SELECT fingerprint FROM images JOIN images_source ON image_id = images.id WHERE project_id = ?1 AND "
+                  "auto_update = 1 AND server = ?2"
+                  " AND protocol = ?3 AND alias = ?4 ORDER BY creation_date DESC, images.id DESC LIMIT 1",
+                  "isss", project, source->server, protocol_of(source), name_of(source));
     while (sql_next(s)) {
         snprintf(in->found, sizeof in->found, "%s", sql_text(s, 0));
     }
@@ -166,6 +172,12 @@ static int adopt_write(struct sql *sql, void *ud, struct buf *result, struct err
     if (status != STATUS_OK || options == NULL) {
         return status;
     }
+    const struct image_admission admission = image_admission_of(options);
+    if (image_admit(sql, &admission, err) != STATUS_OK ||
+        (options->profiles != NULL && image_store_profiles(sql, image, in->wish->project, admission.profiles,
+                                                           admission.profile_count, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
     status = sql_exec(
         sql, err, "UPDATE images SET cached = 0, public = public OR ?2, auto_update = auto_update OR ?3 WHERE id = ?1",
         "ioo", image, options->public_, options->auto_update && in->source != NULL);
@@ -182,33 +194,25 @@ static int adopt_write(struct sql *sql, void *ud, struct buf *result, struct err
             status = image_alias_insert(sql, project, image, name, options->aliases[i]->description, err);
         }
     }
-    return status;
+    return status == STATUS_OK ? image_check_property_count(sql, image, err) : status;
 }
 
 typedef Covey__Internal__V1__RegisterImageRequest__PropertiesEntry Property;
 
-static int set_property(Covey__Internal__V1__RegisterImageRequest *out, const char *key, const char *value,
-                        struct arena *arena, struct error *err)
+/* `out->properties` has room for it. */
+static void set_property(Covey__Internal__V1__RegisterImageRequest *out, char *key, char *value, struct arena *arena)
 {
-    if (image_properties_check(key, value, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    Property *entry = NULL;
     for (size_t i = 0; i < out->n_properties; i++) {
-        entry = strcmp(out->properties[i]->key, key) == 0 ? out->properties[i] : entry;
-    }
-    if (entry == NULL) {
-        if (out->n_properties == IMAGE_PROPERTIES_COUNT_MAX) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "more than %d properties of an image",
-                             IMAGE_PROPERTIES_COUNT_MAX);
+        if (strcmp(out->properties[i]->key, key) == 0) {
+            out->properties[i]->value = value;
+            return;
         }
-        entry = arena_alloc(arena, sizeof *entry);
-        covey__internal__v1__register_image_request__properties_entry__init(entry);
-        entry->key = (char *)(uintptr_t)key;
-        out->properties[out->n_properties++] = entry;
     }
-    entry->value = (char *)(uintptr_t)value;
-    return STATUS_OK;
+    Property *entry = arena_alloc(arena, sizeof *entry);
+    covey__internal__v1__register_image_request__properties_entry__init(entry);
+    entry->key = key;
+    entry->value = value;
+    out->properties[out->n_properties++] = entry;
 }
 
 /* `told`: by the other server; `made`: what the file itself says, of an image that came from there. */
@@ -216,7 +220,6 @@ static int describe(struct op *op, const struct image_wish *wish, const Covey__I
                     const Covey__Internal__V1__ImageFacts *made, Covey__Internal__V1__RegisterImageRequest *out,
                     struct error *err)
 {
-    const int64_t second = 1000000000, latest = INT64_MAX / second;
     const Covey__V1__CreateImageRequest *options = wish->options;
     const Covey__Internal__V1__ImageFacts *from = told->n_properties > 0 ? told : made;
     covey__internal__v1__register_image_request__init(out);
@@ -225,22 +228,25 @@ static int describe(struct op *op, const struct image_wish *wish, const Covey__I
     out->size = made->size;
     out->architecture = made->architecture;
     out->filename = !str_empty(told->filename) ? told->filename : made->filename;
-    out->created_at =
-        (told->created_at > 0 && told->created_at < latest ? told->created_at : made->created_at) * second;
+    if ((told->created_at <= 0 || image_expiry(told->created_at, &out->created_at, ERROR_IGNORED) != STATUS_OK) &&
+        image_expiry(made->created_at, &out->created_at, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (image_expiry(told->expires_at, &out->expires_at, ERROR_IGNORED) != STATUS_OK) {
         out->expires_at = 0;
     }
-    out->cached = wish->cached;
-    out->properties = arena_alloc(op_arena(op), IMAGE_PROPERTIES_COUNT_MAX * sizeof(void *));
-    int status = STATUS_OK;
-    for (size_t i = 0; i < from->n_properties && status == STATUS_OK; i++) {
-        status = set_property(out, from->properties[i]->key, from->properties[i]->value, op_arena(op), err);
+    out->cached = wish->replaces != NULL ? wish->replaces->cached : wish->cached;
+    out->replaces = wish->replaces != NULL ? wish->replaces->fingerprint : "";
+    const size_t added = options != NULL ? options->n_properties : 0;
+    out->properties = arena_alloc(op_arena(op), (from->n_properties + added + 1) * sizeof(void *));
+    for (size_t i = 0; i < from->n_properties; i++) {
+        set_property(out, from->properties[i]->key, from->properties[i]->value, op_arena(op));
     }
     if (options == NULL) {
-        return status;
+        return STATUS_OK;
     }
-    for (size_t i = 0; i < options->n_properties && status == STATUS_OK; i++) {
-        status = set_property(out, options->properties[i]->key, options->properties[i]->value, op_arena(op), err);
+    for (size_t i = 0; i < added; i++) {
+        set_property(out, options->properties[i]->key, options->properties[i]->value, op_arena(op));
     }
     out->public_ = options->public_;
     out->auto_update = options->auto_update;
@@ -248,7 +254,7 @@ static int describe(struct op *op, const struct image_wish *wish, const Covey__I
     out->n_aliases = options->n_aliases;
     out->profiles = options->profiles;
     out->filename = !str_empty(options->filename) ? options->filename : out->filename;
-    return status;
+    return STATUS_OK;
 }
 
 /* What a later look at the same name needs; NULL when the name is a fingerprint, or works once only. */
@@ -264,7 +270,7 @@ static Covey__V1__ImageUpdateSource *update_source(const struct image_wish *wish
     Covey__V1__ImageUpdateSource *out = arena_alloc(arena, sizeof *out);
     covey__v1__image_update_source__init(out);
     out->server = source->server;
-    out->protocol = !str_empty(source->protocol) ? source->protocol : "lxd";
+    out->protocol = protocol_of(source);
     out->certificate = source->certificate;
     out->alias = (char *)(uintptr_t)name;
     return out;
@@ -274,6 +280,25 @@ static const char *step_of(const struct image_wish *wish, const char *name, char
 {
     snprintf(out, 32, "%s%s%.16s", name, wish->step != NULL ? "-" : "", wish->step != NULL ? wish->step : "");
     return out;
+}
+
+static int read_admitted(struct sql *sql, void *ud, struct error *err)
+{
+    return image_admit(sql, ud, err);
+}
+
+/* By what the other server says about the image, so that one that would be refused is not downloaded. */
+static int admit_download(const struct image_wish *wish, const Covey__Internal__V1__ImageFacts *told, struct error *err)
+{
+    struct image_admission admission = {.project = wish->project,
+                                        .properties = (const void *)told->properties,
+                                        .property_count = told->n_properties,
+                                        .size = told->size,
+                                        .replaces = wish->replaces != NULL ? wish->replaces->fingerprint : NULL};
+    if (image_admit_values(&admission, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_admitted, &admission, NULL, err);
 }
 
 /* With the lock of this download. */
@@ -298,6 +323,9 @@ static int bring_locked(struct op *op, const struct image_wish *wish, const Cove
         }
         return status == STATUS_OK ? op_write(op, step_of(wish, "adopt", step), adopt_write, &adoption, NULL, err)
                                    : status;
+    }
+    if (admit_download(wish, remote->facts, err) != STATUS_OK) {
+        return (int)err->code;
     }
     status = image_holder(here.fingerprint, &holder, &records,
                           err); /* of another project: that member only tells what it has */

@@ -1,6 +1,6 @@
 /* Images for those who have no certificate here: a secret opens one image for one export, or lets one image be uploaded. Each is a token with an operation,
  * which shows it to whoever made it; the database keeps its hash. Also the other side: sending an image to a server that has given such a secret. */
-#include "images.h"
+#include "admission.h"
 
 #include "server/base/project.h"
 #include "server/cluster/members.h"
@@ -22,6 +22,7 @@ struct giving {
     struct arena *arena;
     const char *project, *prefix, *secret, *options;
     enum token_kind kind;
+    struct image_admission admission; /* of an upload */
     char fingerprint[65];
 };
 
@@ -29,8 +30,11 @@ static int find_image(struct sql *sql, struct giving *in, struct error *err)
 {
     int64_t project = 0, id = 0;
     Covey__V1__Image *image = NULL;
+    if (in->kind == TOKEN_IMAGE_UPLOAD) {
+        return image_admit(sql, &in->admission, err);
+    }
     int status = project_using(sql, in->project, "features.images", &project, err);
-    if (status != STATUS_OK || in->kind == TOKEN_IMAGE_UPLOAD) {
+    if (status != STATUS_OK) {
         return status;
     }
     status = image_row_find(sql, project, in->prefix, false, &id, err);
@@ -101,7 +105,8 @@ int image_expect(struct rpc_call *call, const Covey__V1__CreateImageRequest *req
     if (strlen(fingerprint) != 64 || strspn(fingerprint, "0123456789abcdef") != 64) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "An image that is pushed needs its whole fingerprint");
     }
-    if (image_options_check(request, err) != STATUS_OK) {
+    in.admission = image_admission_of(request);
+    if (image_admit_values(&in.admission, err) != STATUS_OK) {
         return (int)err->code;
     }
     snprintf(in.fingerprint, sizeof in.fingerprint, "%s", fingerprint);

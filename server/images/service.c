@@ -1,6 +1,6 @@
 /* covey.v1.Images: records as clients see them. Handlers run on the leader; upload.c has those of the receiving member, keep.c and copies.c the
  * operations, aliases.c the aliases. */
-#include "images.h"
+#include "admission.h"
 
 #include "server/base/change.h"
 #include "server/base/etag.h"
@@ -163,7 +163,6 @@ static int store_properties(struct sql *sql, const struct update *in, int64_t id
                             struct error *err)
 {
     const Covey__V1__UpdateImageRequest *request = in->request;
-    int64_t count = 0;
     int status = STATUS_OK;
     for (size_t i = 0; i < now->n_properties && !in->patch && status == STATUS_OK; i++) {
         bool kept = false;
@@ -175,35 +174,18 @@ static int store_properties(struct sql *sql, const struct update *in, int64_t id
     for (size_t k = 0; k < request->n_properties && status == STATUS_OK; k++) {
         status = image_store_property(sql, id, request->properties[k]->key, request->properties[k]->value, err);
     }
-    status = status == STATUS_OK
-                 ? sql_get_int(sql, &count, err, "SELECT count(*) FROM images_properties WHERE image_id = ?1", "i", id)
-                 : status;
-    return status == STATUS_OK && count > IMAGE_PROPERTIES_COUNT_MAX
-               ? error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d properties of an image",
-                           IMAGE_PROPERTIES_COUNT_MAX)
-               : status;
+    return status == STATUS_OK ? image_check_property_count(sql, id, err) : status;
 }
 
-static int store_profiles(struct sql *sql, const struct update *in, int64_t id, struct error *err)
+static struct image_admission admission_of(const struct update *in)
 {
-    int64_t project = 0;
-    int status = project_using(sql, in->project, "features.profiles", &project, err);
-    status =
-        status == STATUS_OK ? sql_exec(sql, err, "DELETE FROM images_profiles WHERE image_id = ?1", "i", id) : status;
-    for (size_t i = 0; i < in->request->n_profiles && status == STATUS_OK; i++) {
-        int64_t profile = 0;
-        status = sql_get_int(sql, &profile, err, "SELECT id FROM profiles WHERE project_id = ?1 AND name = ?2", "is",
-                             project, in->request->profiles[i]);
-        if (status == STATUS_NOT_FOUND) {
-            return error_set(err, STATUS_NOT_FOUND, "Fetch profile: Profile not found");
-        }
-        status =
-            status == STATUS_OK
-                ? sql_exec(sql, err, "INSERT OR IGNORE INTO images_profiles (image_id, profile_id) VALUES (?1, ?2)",
-                           "ii", id, profile)
-                : status;
-    }
-    return status;
+    const Covey__V1__UpdateImageRequest *request = in->request;
+    return (struct image_admission){.project = in->project,
+                                    .properties = (const void *)request->properties,
+                                    .property_count = request->n_properties,
+                                    .profiles = request->profiles,
+                                    .profile_count = mask_has(request->update_mask, "profiles") ? request->n_profiles : 0,
+                                    .expires_at = request->expires_at};
 }
 
 static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -216,8 +198,9 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     status = status == STATUS_OK ? image_row_find(sql, project, request->fingerprint, false, &id, err) : status;
     status = status == STATUS_OK ? image_load(sql, id, &now, in->arena, err) : status;
     status = status == STATUS_OK ? etag_check(request->if_match, now->etag, err) : status;
-    if (status != STATUS_OK) {
-        return status;
+    const struct image_admission admission = admission_of(in);
+    if (status != STATUS_OK || image_admit(sql, &admission, err) != STATUS_OK) {
+        return (int)err->code;
     }
     buf_puts(result, now->fingerprint);
     if (mask_has(request->update_mask, "auto_update")) {
@@ -232,8 +215,10 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (status == STATUS_OK && mask_has(request->update_mask, "properties")) {
         status = store_properties(sql, in, id, now, err);
     }
-    return status == STATUS_OK && mask_has(request->update_mask, "profiles") ? store_profiles(sql, in, id, err)
-                                                                             : status;
+    if (status != STATUS_OK || !mask_has(request->update_mask, "profiles")) {
+        return status;
+    }
+    return image_store_profiles(sql, id, in->project, request->profiles, request->n_profiles, err);
 }
 
 static void updated(struct rpc_call *call, const void *ud, const struct buf *result)
@@ -252,13 +237,10 @@ static int update_image(struct rpc_call *call, const ProtobufCMessage *message, 
                         .arena = rpc_arena(call),
                         .project = project_or_default(request->project),
                         .patch = request->update_mask != NULL};
-    if (image_expiry_read(request->expires_at, &in.expires_ns, err) != STATUS_OK) {
+    const struct image_admission admission = admission_of(&in);
+    if (image_admit_values(&admission, err) != STATUS_OK ||
+        image_expiry_read(request->expires_at, &in.expires_ns, err) != STATUS_OK) {
         return err->code;
-    }
-    for (size_t i = 0; i < request->n_properties; i++) {
-        if (image_properties_check(request->properties[i]->key, request->properties[i]->value, err) != STATUS_OK) {
-            return err->code;
-        }
     }
     static const struct change_kind change = {.step = "update", .write = update_write, .tell = updated};
     return change_start(call, &change, &in, sizeof in, err);

@@ -1,10 +1,11 @@
 /* Image files of the member that a client talks to: receiving one, sending one. Handlers block on their own threads (the methods are long streams); the file
  * is this member's business, the record the leader's. An upload that fails before its record was asked for leaves nothing behind. */
-#include "images.h"
+#include "admission.h"
 #include "server/base/project.h"
 
 #include "server/base/ask.h"
 #include "server/base/bytes.h"
+#include "server/base/quota.h"
 #include "server/cluster/cluster.h"
 #include <stdlib.h>
 #include <string.h>
@@ -61,6 +62,7 @@ static int admit(struct rpc_call *call, Covey__V1__UploadImageHeader *header, st
     header->public_ = options->public_;
     header->auto_update = false;
     header->expires_at = options->expires_at;
+    header->profiles = options->profiles != NULL ? options->profiles : header->profiles;
     header->aliases = options->aliases;
     header->n_aliases = options->n_aliases;
     header->properties = arena_alloc(rpc_arena(call), (options->n_properties + 1) * sizeof *header->properties);
@@ -76,34 +78,37 @@ static int admit(struct rpc_call *call, Covey__V1__UploadImageHeader *header, st
 }
 
 static int check_header(struct rpc_call *call, const Covey__V1__UploadImageHeader *header, int64_t *expires_ns,
-                        struct error *err)
+                        int64_t *bytes_left, struct error *err)
 {
     Covey__Internal__V1__CheckUploadRequest request = COVEY__INTERNAL__V1__CHECK_UPLOAD_REQUEST__INIT;
     ProtobufCMessage *response = NULL;
     request.project = (char *)project_or_default(header->project);
-    if (image_expiry_read(header->expires_at, expires_ns, err) != STATUS_OK) {
+    const struct image_admission admission = {.filename = header->filename,
+                                              .properties = (const void *)header->properties,
+                                              .property_count = header->n_properties,
+                                              .aliases = header->aliases,
+                                              .alias_count = header->n_aliases,
+                                              .profile_count = header->profiles != NULL ? header->profiles->n_values : 0,
+                                              .expires_at = header->expires_at};
+    if (image_admit_values(&admission, err) != STATUS_OK ||
+        image_expiry_read(header->expires_at, expires_ns, err) != STATUS_OK ||
+        ask_cluster(NULL, "covey.internal.v1.Images", "CheckUpload", &request.base, &response, rpc_arena(call), err) !=
+            STATUS_OK) {
         return err->code;
     }
-    if (header->n_properties > IMAGE_PROPERTIES_COUNT_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "more than %d properties of an image",
-                         IMAGE_PROPERTIES_COUNT_MAX);
-    }
-    for (size_t i = 0; i < header->n_properties; i++) {
-        if (image_properties_check(header->properties[i]->key, header->properties[i]->value, err) != STATUS_OK) {
-            return err->code;
-        }
-    }
-    if (image_names_check(header->filename, header->aliases, header->n_aliases, err) != STATUS_OK) {
-        return err->code;
-    }
-    return ask_cluster(NULL, "covey.internal.v1.Images", "CheckUpload", &request.base, &response, rpc_arena(call), err);
+    const Covey__Internal__V1__CheckUploadResponse *answer = (const Covey__Internal__V1__CheckUploadResponse *)response;
+    *bytes_left = answer->limited ? answer->bytes_left : QUOTA_NONE;
+    return STATUS_OK;
 }
 
-/* All chunks into the file; consumes the upload. */
-static int receive(struct rpc_call *call, const Covey__V1__UploadImageHeader *header, struct host_image_info *info,
-                   struct error *err)
+/* All chunks into the file; consumes the upload. What exceeds `bytes_left` is read but not stored, so that a client
+ * that reads the answer only after sending everything sees the reason. */
+static int receive(struct rpc_call *call, const Covey__V1__UploadImageHeader *header, int64_t bytes_left,
+                   struct host_image_info *info, struct error *err)
 {
     struct host_image_upload *upload = NULL;
+    struct error too_large = ERROR_INIT;
+    int64_t size = 0;
     struct arena arena;
     int status = host_image_begin(the_daemon->host, header->split, &upload, err);
     arena_init(&arena);
@@ -114,11 +119,12 @@ static int receive(struct rpc_call *call, const Covey__V1__UploadImageHeader *he
             break;
         }
         const Covey__V1__UploadImageRequest *chunk = (const Covey__V1__UploadImageRequest *)message;
+        size += (int64_t)chunk->data.len;
         if (chunk->header != NULL) {
             status = error_set(err, STATUS_INVALID_ARGUMENT, "header is for the first message of an upload only");
         } else if (chunk->data.len > IMAGE_CHUNK_BYTES_MAX) {
             status = error_set(err, STATUS_INVALID_ARGUMENT, "data is more than %d bytes", IMAGE_CHUNK_BYTES_MAX);
-        } else if (chunk->data.len > 0) {
+        } else if (chunk->data.len > 0 && image_check_fits(size, bytes_left, &too_large) == STATUS_OK) {
             status = host_image_write(upload, chunk->rootfs ? HOST_IMAGE_ROOTFS : HOST_IMAGE_METADATA, chunk->data.data,
                                       chunk->data.len, err);
         }
@@ -130,6 +136,11 @@ static int receive(struct rpc_call *call, const Covey__V1__UploadImageHeader *he
             host_image_abort(upload);
         }
         return status != STATUS_OUT_OF_RANGE ? status : error_set(err, STATUS_CANCELLED, "the upload was broken off");
+    }
+    if (too_large.code != STATUS_OK) {
+        host_image_abort(upload);
+        *err = too_large;
+        return err->code;
     }
     return host_image_finish(upload, header->fingerprint, info, err);
 }
@@ -159,11 +170,10 @@ static int build_request(struct rpc_call *call, const Covey__V1__UploadImageHead
                          Covey__Internal__V1__RegisterImageRequest *out, struct error *err)
 {
     struct arena *arena = rpc_arena(call);
-    const int64_t second = 1000000000;
     covey__internal__v1__register_image_request__init(out);
-    if (info->creation_date < 0 || info->creation_date >= INT64_MAX / second) {
+    if (image_expiry(info->creation_date, &out->created_at, err) != STATUS_OK) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "creation_date of metadata.yaml must be between the years 1970 and 2261");
+                         "creation_date of metadata.yaml must be between the years 1970 and 9999");
     }
     if (header->expires_at == NULL && image_expiry(info->expiry_date, &expires_ns, err) != STATUS_OK) {
         return err->code;
@@ -176,7 +186,6 @@ static int build_request(struct rpc_call *call, const Covey__V1__UploadImageHead
     out->filename = arena_strdup(arena, str_empty(header->filename) ? info->filename : header->filename);
     out->public_ = header->public_;
     out->auto_update = header->auto_update;
-    out->created_at = info->creation_date * second;
     out->expires_at = expires_ns;
     out->profiles = header->profiles;
     if (!str_empty(header->secret)) {
@@ -188,9 +197,6 @@ static int build_request(struct rpc_call *call, const Covey__V1__UploadImageHead
     out->n_aliases = header->n_aliases;
     out->properties = arena_alloc(arena, (info->property_count + header->n_properties + 1) * sizeof *out->properties);
     for (size_t i = 0; i < info->property_count; i++) {
-        if (image_properties_check(info->properties[i].key, info->properties[i].value, err) != STATUS_OK) {
-            return err->code;
-        }
         if (!header_has(header, info->properties[i].key)) {
             out->properties[out->n_properties++] = property(arena, info->properties[i].key, info->properties[i].value);
         }
@@ -199,10 +205,7 @@ static int build_request(struct rpc_call *call, const Covey__V1__UploadImageHead
         out->properties[out->n_properties++] =
             property(arena, header->properties[i]->key, header->properties[i]->value);
     }
-    return out->n_properties <= IMAGE_PROPERTIES_COUNT_MAX
-               ? STATUS_OK
-               : error_set(err, STATUS_INVALID_ARGUMENT, "more than %d properties of an image",
-                           IMAGE_PROPERTIES_COUNT_MAX);
+    return STATUS_OK;
 }
 
 /* Once, whoever leads: here directly, so that the operation knows its requestor, elsewhere on behalf of the call. Repeated with the same request id. */
@@ -265,7 +268,7 @@ static int upload_image(struct rpc_call *call, const ProtobufCMessage *unused, P
                         struct error *err, void *ud)
 {
     ProtobufCMessage *first = NULL;
-    int64_t expires_ns = 0;
+    int64_t expires_ns = 0, bytes_left = QUOTA_NONE;
     int status = rpc_recv(call, &first, rpc_arena(call), err);
     Covey__V1__UploadImageHeader *header =
         status == STATUS_OK ? ((const Covey__V1__UploadImageRequest *)first)->header : NULL;
@@ -279,8 +282,8 @@ static int upload_image(struct rpc_call *call, const ProtobufCMessage *unused, P
     }
     struct host_image_info info = {0};
     status = admit(call, header, err);
-    status = status == STATUS_OK ? check_header(call, header, &expires_ns, err) : status;
-    status = status == STATUS_OK ? receive(call, header, &info, err) : status;
+    status = status == STATUS_OK ? check_header(call, header, &expires_ns, &bytes_left, err) : status;
+    status = status == STATUS_OK ? receive(call, header, bytes_left, &info, err) : status;
     if (status != STATUS_OK) {
         return status;
     }
