@@ -1,10 +1,9 @@
 /* Settings and names of custom volumes. On the leader, on worker threads. */
-#include "volumes.h"
+#include "admission.h"
 
 #include "server/base/etag.h"
 #include "server/base/mask.h"
 #include "server/base/project.h"
-#include "server/base/quota.h"
 #include "server/cluster/members.h"
 #include <string.h>
 
@@ -17,13 +16,43 @@ struct change {
     const Covey__V1__UpdateStorageVolumeRequest *request;
     struct settings next;
     Covey__Internal__V1__VolumeSpec *spec;
+    const struct volume *prepared; /* the volume as it was when its host was prepared for the change; or NULL */
+    bool held;                     /* by this request (volume_hold) */
     /* rename */
     const char *name;
 };
 
 /* ---- update ---- */
 
-/* As it is, and what it is to become. */
+static bool flag_changes(const struct change *in, const char *key)
+{
+    return volume_flag(&in->volume->config, key) != volume_flag(&in->next, key);
+}
+
+static bool sharing_changes(const struct change *in)
+{
+    return flag_changes(in, VOLUME_SHIFTED) || flag_changes(in, VOLUME_UNMAPPED);
+}
+
+static bool concerns_host(const struct change *in)
+{
+    return volume_size(&in->volume->config) != volume_size(&in->next) || sharing_changes(in);
+}
+
+/* A move, a refresh and a restore create the volume's new content by the settings that it had when they began. */
+static int check_content_stays(struct sql *sql, const struct change *in, struct error *err)
+{
+    if (volume_check_not_moving(sql, in->volume, "", in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!in->held && busy_is(BUSY_VOLUME_CONTENT, in->volume->id)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The content of storage volume \"%s\" is being replaced",
+                         in->volume->name);
+    }
+    return STATUS_OK;
+}
+
+/* Loads the volume, computes its next configuration and admits it. */
 static int plan(struct sql *sql, void *ud, struct error *err)
 {
     struct change *in = ud;
@@ -41,16 +70,33 @@ static int plan(struct sql *sql, void *ud, struct error *err)
         settings_set(&in->next, in->volume->config.items[i].key, in->volume->config.items[i].value, in->arena);
     }
     settings_from_map(&in->next, request->config, request->n_config, in->arena);
-    return volume_config_check(&in->next, err) == STATUS_OK
-               ? volume_config_fits(&in->next, &in->volume->config, in->spec->pool->driver, err)
-               : (int)err->code;
+    struct volume next = *in->volume;
+    next.config = in->next;
+    const struct volume_admission admission = {
+        .next = &next, .current = in->volume, .project = in->filter.project, .caller = in->requestor};
+    if (volume_admit(sql, &admission, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return concerns_host(in) ? check_content_stays(sql, in, err) : STATUS_OK;
+}
+
+static bool host_is_prepared(const struct change *in)
+{
+    return in->prepared != NULL && str_eq(in->prepared->volume, in->volume->volume) &&
+           volume_size(&in->prepared->config) == volume_size(&in->volume->config) && (in->held || !sharing_changes(in));
 }
 
 static int write_update(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct change *in = ud;
-    if (plan(sql, in, err) != STATUS_OK || volume_store_config(sql, in->volume->id, &in->next, err) != STATUS_OK ||
-        quota_check(sql, in->volume->project_id, "volume update", err) != STATUS_OK) {
+    if (plan(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (concerns_host(in) && !host_is_prepared(in)) {
+        return error_set(err, STATUS_ABORTED, "Storage volume \"%s\" was changed meanwhile: try again",
+                         in->volume->name);
+    }
+    if (volume_store_config(sql, in->volume->id, &in->next, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (mask_has(in->request->update_mask, "description") &&
@@ -62,28 +108,68 @@ static int write_update(struct sql *sql, void *ud, struct buf *result, struct er
     return STATUS_OK;
 }
 
-static int resize(const struct change *in, int64_t size, struct error *err)
+static int apply_on_host(const struct change *in, Covey__Internal__V1__VolumeSpec spec, int64_t size, struct error *err)
 {
     ProtobufCMessage *answer = NULL;
-    Covey__Internal__V1__VolumeSpec spec = *in->spec;
     spec.size = size;
-    return agent_call(the_daemon, in->volume->member, "ResizeVolume", &spec.base, &answer, in->arena, 0, err);
+    return agent_call(the_daemon, in->prepared->member, "ResizeVolume", &spec.base, &answer, in->arena, 0, err);
 }
 
-/* Its host has the new limit before the database does: it may refuse. */
-static int update(struct rpc_call *call, struct change *in, struct error *err)
+/* The host gets the new size before the database, because it may refuse. It learns of security.unmapped afterwards,
+ * because forgetting the UID/GID map of the files cannot be undone. */
+static int update_planned(struct rpc_call *call, struct change *in, struct error *err)
 {
-    /* What cannot be read is for the transaction to refuse, which knows whether this request was done already. */
-    bool planned = daemon_read(the_daemon, DB_LINEARIZABLE, plan, in, NULL, ERROR_IGNORED) == STATUS_OK;
-    int64_t before = planned ? volume_size(&in->volume->config) : 0, after = planned ? volume_size(&in->next) : 0;
-    if (before != after && resize(in, after, err) != STATUS_OK) {
+    Covey__Internal__V1__VolumeSpec spec = *in->spec;
+    const int64_t before = spec.size;
+    const int64_t after = volume_size(&in->next);
+    const bool becomes_unmapped = !spec.unmapped && volume_flag(&in->next, VOLUME_UNMAPPED);
+    struct error why = ERROR_INIT;
+    if (before != after && apply_on_host(in, spec, after, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = daemon_write_call(call, "update", write_update, in, NULL, NULL, err);
+    const int status = daemon_write_call(call, "update", write_update, in, NULL, NULL, err);
     if (status != STATUS_OK && before != after && !err->not_leader) {
-        resize(in, before, ERROR_IGNORED);
+        apply_on_host(in, spec, before, &why);
+    } else if (status == STATUS_OK && becomes_unmapped) {
+        spec.unmapped = true;
+        apply_on_host(in, spec, after, &why); /* the next attachment does it too */
+    }
+    if (why.code != STATUS_OK) {
+        log_warn("volume.update", "volume=%s error=\"%s\"", in->prepared->name, why.text);
     }
     return status;
+}
+
+static int update(struct rpc_call *call, struct change *in, struct error *err)
+{
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, plan, in, NULL, ERROR_IGNORED) != STATUS_OK) {
+        /* The transaction refuses the request, unless an earlier try of it has succeeded. */
+        return daemon_write_call(call, "update", write_update, in, NULL, NULL, err);
+    }
+    in->prepared = in->volume;
+    in->held = sharing_changes(in); /* a running instance would keep the mount that it has */
+    if (in->held && volume_hold(in->prepared, "update", err) != STATUS_OK) {
+        return error_prefix(err, "Cannot change " VOLUME_SHIFTED " or " VOLUME_UNMAPPED);
+    }
+    const int status = update_planned(call, in, err);
+    if (in->held) {
+        volume_release(in->prepared);
+    }
+    return status;
+}
+
+/* The request's configuration applies after the restore, but a refused one must leave the content as it is. */
+static int restore_and_update(struct rpc_call *call, struct change *in, struct error *err)
+{
+    const bool updates = in->request->n_config > 0;
+    struct error refusal = ERROR_INIT;
+    if (updates) {
+        daemon_read(the_daemon, DB_LINEARIZABLE, plan, in, NULL, &refusal);
+    }
+    if (volume_restore(call, &in->filter, in->request->restore, &refusal, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return updates ? update(call, in, err) : STATUS_OK;
 }
 
 int update_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
@@ -96,18 +182,17 @@ int update_storage_volume(struct rpc_call *call, const ProtobufCMessage *message
         .request = request,
         .filter = {.pool = request->pool, .project = project_or_default(request->project), .name = request->name}};
     bool restores = !str_empty(request->restore);
+    if (volume_admit_counts(request->n_config, 0, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (strcmp(request->type, "container") == 0 && !restores) {
         return volume_of_instance_update(call, request, err);
     }
     if (volume_changeable(request->type, err) != STATUS_OK ||
-        target_resolve(the_daemon, request->target, &in.filter.member, err) != STATUS_OK ||
-        (restores && volume_restore(call, &in.filter, request->restore, err) != STATUS_OK)) {
+        target_resolve(the_daemon, request->target, &in.filter.member, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (restores && request->n_config == 0) { /* else they are for what has come back */
-        return STATUS_OK;
-    }
-    return update(call, &in, err);
+    return restores ? restore_and_update(call, &in, err) : update(call, &in, err);
 }
 
 /* ---- rename ---- */
@@ -116,7 +201,8 @@ static int write_rename(struct sql *sql, void *ud, struct buf *result, struct er
 {
     struct change *in = ud;
     Covey__Internal__V1__VolumeTask task = COVEY__INTERNAL__V1__VOLUME_TASK__INIT;
-    if (volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK) {
+    if (volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK ||
+        volume_check_not_moving(sql, in->volume, "", in->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     task.name = (char *)in->name;

@@ -17,6 +17,7 @@ typedef Covey__Internal__V1__VolumeTask Task;
 struct copying {
     struct arena *arena;
     const Request *request;
+    const struct caller *caller;
     const Covey__V1__StorageVolumeSource *from; /* what it means, when it shows an offer (offer.c) */
     bool offered;
     char offer[37]; /* its operation */
@@ -74,6 +75,25 @@ static int find_place(struct sql *sql, struct copying *in, struct error *err)
                : error_set(err, STATUS_INVALID_ARGUMENT, "A volume cannot be a copy of itself");
 }
 
+/* `inherited`: the settings of the source, or of its snapshot. A refresh learns only when it runs which snapshots it
+ * adds. */
+static int admit(struct sql *sql, const struct copying *in, const struct volume *source,
+                 const struct settings *inherited, struct error *err)
+{
+    const struct volume_snapshot_filter all = {.volume = source->id, .operation = ""};
+    struct volume_snapshot *snapshots = NULL;
+    struct volume_admission admission = {.inherited = inherited,
+                                         .project = project_or_default(in->request->project),
+                                         .caller = in->caller,
+                                         .targeted = in->member != 0 && in->member != source->member};
+    if (in->task.snapshot == 0 && !in->task.volume_only && in->task.refreshed == 0 &&
+        volume_snapshots_load(sql, &all, in->arena, &snapshots, &admission.snapshot_count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    admission.snapshots = snapshots;
+    return volume_task_admit(sql, &in->task, source->block, admission, in->arena, err);
+}
+
 static int plan_request(struct sql *sql, void *ud, struct error *err)
 {
     struct copying *in = ud;
@@ -105,10 +125,10 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     /* Clients send the source's settings; who sends none means these. */
     struct settings config = {0};
     settings_from_map(&config, in->request->config, in->request->n_config, in->arena);
-    if (volume_config_check(&config, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     const struct settings *was = snapshot != NULL ? &snapshot->config : &source->config;
+    if (source->block && config.count > 0 && settings_get(&config, "size") == NULL) {
+        settings_set(&config, "size", settings_get(was, "size"), in->arena);
+    }
     Covey__Internal__V1__VolumeSettings *settings = arena_alloc(in->arena, sizeof *settings);
     covey__internal__v1__volume_settings__init(settings);
     settings->config = settings_to_map(config.count > 0 ? &config : was,
@@ -121,7 +141,10 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     if (!str_empty(in->request->content_type) && strcmp(in->request->content_type, volume_content(source)) != 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The source is of content type \"%s\"", volume_content(source));
     }
-    return find_place(sql, in, err);
+    if (find_place(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return admit(sql, in, source, was, err);
 }
 
 static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
@@ -147,7 +170,6 @@ static int find_size(struct sql *sql, struct volume_transfer *transfer, struct e
         return (int)err->code;
     }
     settings_from_map(&config, task->settings->config, task->settings->n_config, arena);
-    transfer->name_count = 0;
     transfer->size = volume_size(refreshed != NULL ? &refreshed->config : &config);
     return STATUS_OK;
 }
@@ -158,32 +180,20 @@ static int plan_copy(struct sql *sql, struct volume_transfer *transfer, struct e
     const struct volume_snapshot_filter filter = {
         .id = task->snapshot, .volume = transfer->source->id, .operation = ""};
     struct arena *arena = op_arena(transfer->op);
-    struct volume_snapshot *list = NULL, *there = NULL;
-    size_t count = 0, there_count = 0;
+    struct volume_snapshot *list = NULL;
+    size_t count = 0;
     if (find_size(sql, transfer, err) != STATUS_OK ||
-        volume_snapshots_load(sql, &filter, arena, &list, &count, err) != STATUS_OK ||
-        (task->refreshed != 0 &&
-         volume_snapshots_load(sql, &(struct volume_snapshot_filter){.volume = task->refreshed, .operation = ""}, arena,
-                               &there, &there_count, err) != STATUS_OK)) {
+        volume_snapshots_load(sql, &filter, arena, &list, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (task->snapshot != 0) {
         return count > 0 ? volume_transfer_add(sql, transfer, list, err)
                          : error_set(err, STATUS_ABORTED, "The snapshot was deleted meanwhile");
     }
-    int status = STATUS_OK;
-    transfer->names = arena_alloc(arena, (count + 1) * sizeof *transfer->names);
-    for (size_t i = 0; i < count; i++) {
-        transfer->names[transfer->name_count++] = list[i].name;
+    if (!task->volume_only && volume_transfer_add_snapshots(sql, transfer, list, count, 1, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    for (size_t i = 0; i < count && !task->volume_only && status == STATUS_OK; i++) {
-        size_t k = 0;
-        while (k < there_count && strcmp(there[k].name, list[i].name) != 0) {
-            k++;
-        }
-        status = k == there_count ? volume_transfer_add(sql, transfer, &list[i], err) : STATUS_OK;
-    }
-    return status == STATUS_OK ? volume_transfer_add(sql, transfer, NULL, err) : status;
+    return volume_transfer_add(sql, transfer, NULL, err);
 }
 
 static int copy_all(struct volume_transfer *transfer, struct error *err)
@@ -213,7 +223,7 @@ static int copy_run(struct op *op, struct error *err)
     const Task *task = (const Task *)op_request(op, &covey__internal__v1__volume_task__descriptor, err);
     struct seen refreshed = {.task = task, .arena = op_arena(op)};
     struct volume_transfer transfer = {.op = op, .task = task};
-    if (task == NULL) {
+    if (task == NULL || volume_transfer_resume(&transfer, err) != STATUS_OK || transfer.done) {
         return (int)err->code;
     }
     int status = task->refreshed != 0 ? daemon_read(the_daemon, DB_LINEARIZABLE, read_refreshed, &refreshed, NULL, err)
@@ -230,7 +240,7 @@ static int copy_run(struct op *op, struct error *err)
         busy_leave(BUSY_VOLUME, task->source);
     }
     if (status != STATUS_OK && status != STATUS_UNKNOWN && !err->not_leader) {
-        volume_transfer_give_up(&transfer);
+        volume_transfer_give_up(&transfer, err);
     } else if (status == STATUS_OK && !transfer.done) {
         volume_transfer_close(&transfer);
         if (refreshed.volume != NULL) {
@@ -246,13 +256,14 @@ static const struct op_kind copy_kind = {
 int volume_copy(struct rpc_call *call, const Request *request, Covey__V1__Operation **out, struct error *err)
 {
     struct copying in = {
-        .arena = rpc_arena(call), .request = request, .from = request->source, .asked = member_asked(call)};
+        .arena = rpc_arena(call), .request = request, .caller = rpc_caller(call), .from = request->source};
     in.offered = strcmp(in.from->type, "migration") == 0;
     if (str_empty(in.from->name) && !in.offered) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "No source volume name supplied");
     }
     if (target_resolve(the_daemon, request->target, &in.member, err) != STATUS_OK ||
-        target_resolve(the_daemon, in.from->location, &in.from_member, err) != STATUS_OK) {
+        target_resolve(the_daemon, in.from->location, &in.from_member, err) != STATUS_OK ||
+        volume_default_member(call, request->project, &in.asked, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (in.offered && !volume_offer_known(in.from)) {

@@ -1,11 +1,10 @@
 /* Making and removing custom volumes. A row stands for the name while the member makes the volume, marked with the
  * leader's term; the sweep of a later leader removes what was never finished. Handlers run on the leader, on worker
  * threads. */
+#include "admission.h"
 #include "backup_rows.h"
-#include "volumes.h"
 
 #include "server/base/project.h"
-#include "server/base/quota.h"
 #include "server/cluster/members.h"
 #include "server/events/events.h"
 #include "server/pools/pools.h"
@@ -41,25 +40,55 @@ int volume_store_config(struct sql *sql, int64_t id, const struct settings *conf
 
 /* ---- creation ---- */
 
-/* The pool's volume.* keys are defaults. */
-static int add_defaults(struct sql *sql, struct creation *in, const struct phased_row *pool, struct error *err)
+static bool default_applies(const struct volume *volume, const char *key, const char *driver)
+{
+    if (settings_get(&volume->config, key) != NULL || str_prefix(key, "user.") || !volume_key_supported(key, driver)) {
+        return false;
+    }
+    if (!str_eq(key, VOLUME_SHIFTED) && !str_eq(key, VOLUME_UNMAPPED)) {
+        return true;
+    }
+    return !volume->block && !volume_flag(&volume->config, VOLUME_SHIFTED) &&
+           !volume_flag(&volume->config, VOLUME_UNMAPPED);
+}
+
+int volume_add_defaults(struct sql *sql, struct volume *volume, const char *driver, struct arena *arena,
+                        struct settings *defaults, struct error *err)
 {
     struct settings shared = {0};
-    int status = phased_load_config(sql, &pool_kind, pool->id, 0, &shared, in->arena, err);
-    for (size_t i = 0; i < shared.count && status == STATUS_OK; i++) {
+    if (phased_load_config(sql, &pool_kind, volume->pool_id, 0, &shared, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < shared.count; i++) {
         const struct setting *item = &shared.items[i];
-        const char *key = item->key + strlen("volume.");
-        if (str_prefix(item->key, "volume.") && settings_get(&in->volume.config, key) == NULL &&
-            volume_key_has_effect(key)) {
-            settings_set(&in->volume.config, key, item->value, in->arena);
+        const char *key = str_prefix(item->key, "volume.") ? item->key + strlen("volume.") : NULL;
+        if (key != NULL && default_applies(volume, key, driver)) {
+            settings_set(&volume->config, key, item->value, arena);
+            settings_set(defaults, key, item->value, arena);
         }
     }
-    if (in->volume.block && settings_get(&in->volume.config, "size") == NULL) {
-        settings_set(&in->volume.config, "size", "10GiB", in->arena);
+    if (volume->block && settings_get(&volume->config, "size") == NULL) {
+        settings_set(&volume->config, "size", "10GiB", arena);
     }
-    status = status == STATUS_OK ? volume_config_check(&in->volume.config, err) : status;
-    return status == STATUS_OK ? volume_config_fits(&in->volume.config, &(struct settings){0}, pool->type, err)
-                               : status;
+    return volume_config_check(defaults, err) == STATUS_OK ? STATUS_OK
+                                                           : error_prefix(err, "Default of the storage pool");
+}
+
+static int admit(struct sql *sql, struct creation *in, const struct phased_row *pool, struct error *err)
+{
+    struct settings defaults = {0};
+    /* The daemon itself makes this request only for an import, whose caller it has admitted already. */
+    const struct volume_admission admission = {.next = &in->volume,
+                                               .inherited = &defaults,
+                                               .project = project_or_default(in->request->project),
+                                               .caller = in->requestor,
+                                               .targeted = !str_empty(in->request->target),
+                                               .from_backup = in->requestor->class == CALLER_MEMBER};
+    if (volume_add_defaults(sql, &in->volume, pool->type, in->arena, &defaults, err) != STATUS_OK ||
+        volume_name_free(sql, &in->volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_admit(sql, &admission, err);
 }
 
 /* Its row goes, and those of its snapshots; what the member has of them is noted. */
@@ -104,9 +133,6 @@ static int insert_row(struct sql *sql, struct creation *in, struct error *err)
     uuid_new(id);
     volume->volume = arena_strdup(in->arena, id);
     volume->created_ns = time_unix_ns();
-    if (volume_name_free(sql, volume, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     int status = sql_exec(sql, err,
                           "INSERT INTO storage_volumes (storage_pool_id, node_id, project_id, type, name, description, "
                           "creation_date, volume, term, content_type) VALUES (?1, ?2, ?3, 2, ?4, ?5, ?6, ?7, ?8, ?9)",
@@ -145,12 +171,12 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     in->volume.member_name = arena_strdup(in->arena, member != NULL && !in->volume.remote ? member : "");
     free(project);
     free(member);
-    if (status != STATUS_OK || (status = add_defaults(sql, in, &pool, err)) != STATUS_OK ||
-        (status = drop_unfinished(sql, in, err)) != STATUS_OK || (status = insert_row(sql, in, err)) != STATUS_OK) {
-        return status;
+    in->volume.id = 0; /* of an earlier try */
+    if (status != STATUS_OK || drop_unfinished(sql, in, err) != STATUS_OK || admit(sql, in, &pool, err) != STATUS_OK ||
+        insert_row(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    status = quota_check(sql, in->volume.project_id, "volume creation", err);
-    return status == STATUS_OK ? volume_spec(sql, &in->volume, in->arena, &in->spec, err) : status;
+    return volume_spec(sql, &in->volume, in->arena, &in->spec, err);
 }
 
 static int write_made(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -265,19 +291,17 @@ int create_storage_volume(struct rpc_call *call, const ProtobufCMessage *message
     covey__v1__create_storage_volume_response__init(out);
     *response = &out->base;
     in.volume.block = str_eq(request->content_type, "block");
-    settings_from_map(&in.volume.config, request->config, request->n_config, in.arena);
-    const bool from_server = request->source != NULL && str_eq(request->source->type, "migration");
-    if (check_request(request, err) != STATUS_OK || /* another server's keys are looked at when it is known to be one */
-        (!from_server && volume_config_check(&in.volume.config, err) != STATUS_OK)) {
+    if (volume_admit_counts(request->n_config, 0, err) != STATUS_OK || check_request(request, err) != STATUS_OK) {
         return (int)err->code;
     }
+    settings_from_map(&in.volume.config, request->config, request->n_config, in.arena);
     if (request->source != NULL && !str_empty(request->source->type)) {
         return volume_copy(call, request, &out->operation, err);
     }
-    if (target_resolve(the_daemon, request->target, &in.volume.member, err) != STATUS_OK) {
+    if (target_resolve(the_daemon, request->target, &in.volume.member, err) != STATUS_OK ||
+        (in.volume.member == 0 && volume_default_member(call, request->project, &in.volume.member, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    in.volume.member = in.volume.member != 0 ? in.volume.member : member_asked(call);
     if (!member_online(the_daemon, in.volume.member)) {
         return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", request->target);
     }
@@ -297,6 +321,7 @@ struct removal {
     const struct caller *requestor;
     struct volume_filter filter;
     struct volume *volume;
+    Covey__Internal__V1__VolumeSpec *spec;
 };
 
 static int write_removed(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -321,7 +346,10 @@ static int write_removed(struct sql *sql, void *ud, struct buf *result, struct e
 static int read_removal(struct sql *sql, void *ud, struct error *err)
 {
     struct removal *in = ud;
-    return volume_find(sql, &in->filter, in->arena, &in->volume, err);
+    if (volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_spec(sql, in->volume, in->arena, &in->spec, err);
 }
 
 /* Nothing else works on it. One that is not there is for the transaction to refuse, which knows whether this request was
@@ -330,6 +358,9 @@ static int delete_held(struct rpc_call *call, struct removal *in, struct error *
 {
     bool there = daemon_read(the_daemon, DB_LINEARIZABLE, read_removal, in, NULL, ERROR_IGNORED) == STATUS_OK;
     int64_t id = there ? in->volume->id : 0;
+    if (there && volume_check_pool_mounted(in->volume->member, in->spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     in->volume = NULL;
     if (there && busy_enter(BUSY_VOLUME, id, "delete", NULL, err) != STATUS_OK) {
         return (int)err->code;

@@ -201,6 +201,8 @@ int volume_spec(struct sql *sql, const struct volume *volume, struct arena *aren
     (*out)->id = (char *)volume->volume;
     (*out)->size = volume_size(&volume->config);
     (*out)->block = volume->block;
+    (*out)->shifted = volume_flag(&volume->config, VOLUME_SHIFTED);
+    (*out)->unmapped = volume_flag(&volume->config, VOLUME_UNMAPPED);
     if (pool_spec_of(sql, volume->pool_id, volume->member, &(*out)->pool, arena, err) != STATUS_OK) {
         return (int)err->code;
     }

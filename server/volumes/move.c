@@ -4,7 +4,6 @@
 #include "transfer.h"
 
 #include "server/base/project.h"
-#include "server/base/quota.h"
 #include "server/cluster/members.h"
 #include "server/pools/pools.h"
 #include <string.h>
@@ -38,6 +37,47 @@ static int check_users(struct sql *sql, const struct volume_user *users, size_t 
     return STATUS_OK;
 }
 
+int volume_check_not_moving(struct sql *sql, const struct volume *volume, const char *operation, struct arena *arena,
+                            struct error *err)
+{
+    bool moving = false;
+    struct sql_stmt *s =
+        sql_query(sql, "SELECT request FROM operations WHERE type = ?1 AND status IN (?2, ?3) AND uuid <> ?4", "iiis",
+                  (int64_t)KIND_VOLUME_MOVE, (int64_t)OP_PENDING, (int64_t)OP_RUNNING, operation);
+    while (!moving && sql_next(s)) {
+        size_t length = 0;
+        const void *data = sql_blob(s, 0, &length);
+        const Task *task = (const Task *)codec_unpack(&covey__internal__v1__volume_task__descriptor, data, length,
+                                                      arena, ERROR_IGNORED);
+        moving = task != NULL && task->source == volume->id;
+    }
+    if (sql_done(s, err) != STATUS_OK || !moving) {
+        return (int)err->code;
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION, "Storage volume is busy running a \"move\" operation");
+}
+
+/* The caller fills in the fields of `admission` that describe the request. */
+static int admit_place(struct sql *sql, const struct volume *volume, const Task *task,
+                       struct volume_admission admission, struct arena *arena, struct error *err)
+{
+    const struct volume_snapshot_filter all = {.volume = volume->id, .operation = ""};
+    struct volume_snapshot *snapshots = NULL;
+    struct volume next = *volume;
+    next.pool_id = task->pool;
+    next.project_id = task->project;
+    next.member = task->member;
+    next.name = task->name;
+    if (task->project != volume->project_id &&
+        volume_snapshots_load(sql, &all, arena, &snapshots, &admission.snapshot_count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    admission.next = &next;
+    admission.current = volume;
+    admission.snapshots = snapshots;
+    return volume_admit(sql, &admission, err);
+}
+
 int volume_place_change(struct sql *sql, const struct volume *volume, const Task *task, struct arena *arena,
                         struct error *err)
 {
@@ -59,7 +99,8 @@ int volume_place_change(struct sql *sql, const struct volume *volume, const Task
                                  .project_id = task->project,
                                  .name = task->name,
                                  .member = task->member};
-    if (volume_name_free(sql, &there, err) != STATUS_OK) {
+    if (volume_name_free(sql, &there, err) != STATUS_OK ||
+        admit_place(sql, volume, task, (struct volume_admission){0}, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     int status = sql_exec(
@@ -74,9 +115,6 @@ int volume_place_change(struct sql *sql, const struct volume *volume, const Task
                          : status;
         }
     }
-    if (status == STATUS_OK && task->project != volume->project_id) {
-        status = quota_check(sql, task->project, "volume creation", err);
-    }
     return status;
 }
 
@@ -85,6 +123,8 @@ int volume_place_change(struct sql *sql, const struct volume *volume, const Task
 struct moving {
     struct arena *arena;
     const Request *request;
+    const struct caller *caller;
+    const char *operation; /* "" before it exists */
     struct volume_filter filter;
     uint64_t member; /* 0 = the same */
     uint64_t asked;
@@ -102,6 +142,7 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     covey__internal__v1__volume_task__init(&in->task);
     if (volume_snapshots_ready(sql, err) != STATUS_OK ||
         volume_find(sql, &in->filter, in->arena, &volume, err) != STATUS_OK ||
+        volume_check_not_moving(sql, volume, in->operation, in->arena, err) != STATUS_OK ||
         phased_load(sql, &pool_kind, str_empty(request->pool) ? request->from_pool : request->pool, &pool, in->arena,
                     err) != STATUS_OK ||
         volume_users(sql, volume, in->arena, &users, &count, err) != STATUS_OK) {
@@ -125,12 +166,20 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     }
     const struct volume there = {
         .pool_id = in->task.pool, .project_id = in->task.project, .name = in->task.name, .member = in->task.member};
-    return volume_name_free(sql, &there, err);
+    const struct volume_admission admission = {.project = str_empty(request->to_project) ? in->filter.project
+                                                                                         : request->to_project,
+                                               .caller = in->caller,
+                                               .targeted = in->member != 0 && in->member != volume->member};
+    if (volume_name_free(sql, &there, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return admit_place(sql, volume, &in->task, admission, in->arena, err);
 }
 
 static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     struct moving *in = ud;
+    in->operation = uuid;
     int status = plan_request(sql, in, err);
     return status == STATUS_OK ? volume_transfer_mark(sql, uuid, in->task.pool, in->task.member, err) : status;
 }
@@ -205,7 +254,7 @@ static int move_run(struct op *op, struct error *err)
     const Task *task = (const Task *)op_request(op, &covey__internal__v1__volume_task__descriptor, err);
     struct seen in = {.task = task, .arena = op_arena(op)};
     struct volume_transfer transfer = {.op = op, .task = task};
-    if (task == NULL) {
+    if (task == NULL || volume_transfer_resume(&transfer, err) != STATUS_OK || transfer.done) {
         return (int)err->code;
     }
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_volume, &in, NULL, err);
@@ -215,7 +264,7 @@ static int move_run(struct op *op, struct error *err)
         volume_release(in.volume);
     }
     if (status != STATUS_OK && status != STATUS_UNKNOWN && !err->not_leader) {
-        volume_transfer_give_up(&transfer);
+        volume_transfer_give_up(&transfer, err);
     } else if (status == STATUS_OK && !transfer.done) {
         volume_transfer_close(&transfer);
     }
@@ -228,8 +277,11 @@ static const struct op_kind move_kind = {
 int volume_move(struct rpc_call *call, const Request *request, const struct volume_filter *filter,
                 Covey__V1__Operation **out, struct error *err)
 {
-    struct moving in = {.arena = rpc_arena(call), .request = request, .filter = *filter, .asked = member_asked(call)};
-    if (target_resolve(the_daemon, request->to_member, &in.member, err) != STATUS_OK) {
+    struct moving in = {
+        .arena = rpc_arena(call), .request = request, .caller = rpc_caller(call), .operation = "", .filter = *filter};
+    const char *project = str_empty(request->to_project) ? filter->project : request->to_project;
+    if (target_resolve(the_daemon, request->to_member, &in.member, err) != STATUS_OK ||
+        volume_default_member(call, project, &in.asked, err) != STATUS_OK) {
         return (int)err->code;
     }
     int checks = daemon_read(the_daemon, DB_LINEARIZABLE, plan_request, &in, NULL, err);

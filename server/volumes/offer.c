@@ -26,10 +26,19 @@ struct sending {
     bool taken; /* the offer was used inside of this cluster */
 };
 
-static struct volume_filter filter_of(const Request *request)
+/* Finds what is offered. The filter's name is "VOLUME" or "VOLUME/SNAPSHOT"; *snapshot is NULL for the former. */
+static int find_offered(struct sql *sql, struct volume_filter filter, struct arena *arena, struct volume **volume,
+                        struct volume_snapshot **snapshot, struct error *err)
 {
-    return (struct volume_filter){
-        .pool = request->from_pool, .project = project_or_default(request->project), .name = request->old_name};
+    const char *slash = strchr(filter.name, '/');
+    *snapshot = NULL;
+    if (slash != NULL) {
+        filter.name = arena_printf(arena, "%.*s", (int)(slash - filter.name), filter.name);
+    }
+    if (volume_find(sql, &filter, arena, volume, err) != STATUS_OK || slash == NULL) {
+        return (int)err->code;
+    }
+    return volume_snapshot_load(sql, (*volume)->id, slash + 1, arena, snapshot, err);
 }
 
 static Covey__Internal__V1__MigrationSnapshot *describe(const struct volume_snapshot *snapshot,
@@ -53,21 +62,29 @@ static int read_sending(struct sql *sql, void *ud, struct error *err)
 {
     struct sending *in = ud;
     struct arena *arena = op_arena(in->op);
-    struct volume_filter filter = filter_of(in->request);
+    const struct volume_filter filter = {.pool = in->request->from_pool,
+                                         .project = project_or_default(in->request->project),
+                                         .name = in->request->old_name,
+                                         .member = op_member(in->op)};
+    struct volume_snapshot *snapshot = NULL;
     struct volume_snapshot *list = NULL;
     size_t count = 0;
     int64_t left = 0;
-    filter.member = op_member(in->op);
     in->out = arena_alloc(arena, sizeof *in->out);
     covey__internal__v1__send_migration_request__init(in->out);
     in->out->custom = true;
-    if (volume_find(sql, &filter, arena, &in->volume, err) != STATUS_OK ||
+    if (find_offered(sql, filter, arena, &in->volume, &snapshot, err) != STATUS_OK ||
         volume_spec(sql, in->volume, arena, &in->out->volume, err) != STATUS_OK ||
         sql_get_int(sql, &left, err, "SELECT count(*) FROM tokens WHERE uuid = ?1", "s", op_uuid(in->op)) !=
             STATUS_OK) {
         return (int)err->code;
     }
     in->taken = in->request->push->operation[0] == '\0' && left == 0;
+    if (snapshot != NULL) {
+        in->out->volume = volume_snapshot_spec(snapshot, in->out->volume, arena);
+        in->out->settings = volume_settings_message(&snapshot->config, snapshot->description, arena);
+        return STATUS_OK;
+    }
     in->out->settings = volume_settings_message(&in->volume->config, in->volume->description, arena);
     const struct volume_snapshot_filter all = {.volume = in->volume->id, .operation = ""};
     int status = in->request->volume_only ? STATUS_OK : volume_snapshots_load(sql, &all, arena, &list, &count, err);
@@ -167,15 +184,16 @@ static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *er
 {
     const struct offer *in = ud;
     struct volume *volume = NULL;
+    struct volume_snapshot *snapshot = NULL;
     int64_t until_ns = time_unix_ns() + OFFER_MS * INT64_C(1000000);
-    if (volume_find(sql, &in->filter, in->arena, &volume, err) != STATUS_OK ||
+    if (find_offered(sql, in->filter, in->arena, &volume, &snapshot, err) != STATUS_OK ||
         volume_check_copy(sql, volume, err) != STATUS_OK ||
         volume_op_place(sql, uuid, in->op, volume->member, err) != STATUS_OK || in->secret == NULL) {
         return (int)err->code;
     }
-    json_t *what =
-        json_pack("{s:s, s:s, s:s, s:s, s:b}", "pool", volume->pool, "project", volume->project, "name", volume->name,
-                  "location", daemon_clustered(the_daemon) ? volume->member_name : "", "volume_only", in->volume_only);
+    json_t *what = json_pack("{s:s, s:s, s:s, s:s, s:b}", "pool", volume->pool, "project", volume->project, "name",
+                             in->filter.name, "location", daemon_clustered(the_daemon) ? volume->member_name : "",
+                             "volume_only", in->volume_only);
     char *text = json_dumps(what, JSON_COMPACT);
     int status = token_insert(sql, uuid, TOKEN_VOLUME, volume->name, in->secret, until_ns, text, NULL, err);
     free(text);
@@ -210,6 +228,20 @@ int volume_offer(struct rpc_call *call, const Request *request, const struct vol
     stored.volume_only = request->volume_only;
     in.op = &op;
     return op_create(call, &op, out, err);
+}
+
+int volume_offer_snapshot(struct rpc_call *call, const Covey__V1__RenameStorageVolumeSnapshotRequest *request,
+                          const struct volume_filter *filter, Covey__V1__Operation **out, struct error *err)
+{
+    Request whole = COVEY__V1__RENAME_STORAGE_VOLUME_REQUEST__INIT;
+    struct volume_filter snapshot = *filter;
+    whole.from_pool = request->pool;
+    whole.type = request->type;
+    whole.old_name = arena_printf(rpc_arena(call), "%s/%s", request->volume, request->old_name);
+    whole.volume_only = true;
+    whole.push = request->push;
+    snapshot.name = whole.old_name;
+    return volume_offer(call, &whole, &snapshot, out, err);
 }
 
 /* ---- the other request ---- */

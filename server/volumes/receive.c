@@ -11,19 +11,24 @@
 typedef Covey__V1__CreateStorageVolumeRequest Request;
 typedef Covey__Internal__V1__MigrationSnapshot MigrationSnapshot;
 
+enum { OFFER_RESOLUTION_NS = 1000000000 }; /* an offer has creation times in seconds */
+
 static const char ids_key[] = "volatile.idmap.last"; /* LXD's, of a volume that containers have attached */
 
 struct receiving {
     struct arena *arena;
     const Request *request;
+    const struct caller *caller; /* NULL in the run */
+    bool targeted;
     uint64_t member;
+    const char *driver;
     Covey__Internal__V1__VolumeTask task;
     struct volume *refreshed; /* NULL: a new one */
 
     /* of the run */
     struct volume_transfer transfer;
     const Covey__Internal__V1__MigrationOffer *offer;
-    int64_t left; /* rows of what is being made; 0 = an earlier run has ended it */
+    struct volume_snapshot *snapshots; /* those of the offer */
 };
 
 static bool is_pushed(const Request *request)
@@ -31,18 +36,15 @@ static bool is_pushed(const Request *request)
     return strcmp(request->source->mode, "push") == 0;
 }
 
-/* What is of use here: servers of LXD have keys that are theirs alone. */
-static void own_config(const Request *request, struct settings *out, struct arena *arena)
+/* Leaves out the keys that only the sender can use: its volatile.* keys and those of its storage driver. */
+static void take_supported(const struct receiving *in, void *entries, size_t count, struct settings *out)
 {
     struct settings all = {0};
-    settings_from_map(&all, request->config, request->n_config, arena);
+    settings_from_map(&all, entries, count, in->arena);
     for (size_t i = 0; i < all.count; i++) {
-        if (str_prefix(all.items[i].key, "user.") || volume_key_has_effect(all.items[i].key)) {
-            settings_set(out, all.items[i].key, all.items[i].value, arena);
+        if (volume_key_supported(all.items[i].key, in->driver)) {
+            settings_set(out, all.items[i].key, all.items[i].value, in->arena);
         }
-    }
-    if (strcmp(request->content_type, "block") == 0 && settings_get(out, "size") == NULL) {
-        settings_set(out, "size", "10GiB", arena);
     }
 }
 
@@ -63,7 +65,12 @@ static int find_place(struct sql *sql, struct receiving *in, struct error *err)
         return (int)err->code;
     }
     in->refreshed = count > 0 ? in->refreshed : NULL;
-    own_config(in->request, &config, in->arena);
+    in->driver = pool.type;
+    take_supported(in, in->request->config, in->request->n_config, &config);
+    const bool block = str_eq(in->request->content_type, "block");
+    if (block && settings_get(&config, "size") == NULL) {
+        settings_set(&config, "size", "10GiB", in->arena);
+    }
     in->task.pool = pool.id;
     in->task.member = in->member;
     in->task.name = in->request->name;
@@ -76,77 +83,64 @@ static int find_place(struct sql *sql, struct receiving *in, struct error *err)
     if (in->refreshed != NULL && !in->request->source->refresh) {
         return error_set(err, STATUS_ALREADY_EXISTS, "Volume by that name already exists");
     }
-    return volume_config_check(&config, err);
+    const struct volume_admission admission = {
+        .project = filter.project, .caller = in->caller, .targeted = in->targeted, .external = true};
+    return volume_task_admit(sql, &in->task, block, admission, in->arena, err);
 }
 
 /* ---- the run ---- */
 
 static int read_run(struct sql *sql, void *ud, struct error *err)
 {
-    struct receiving *in = ud;
-    const char *uuid = op_uuid(in->transfer.op);
-    int status = sql_get_int(sql, &in->left, err, "SELECT count(*) FROM volume_copies WHERE operation = ?1", "s", uuid);
-    return status == STATUS_OK && in->left > 0 ? find_place(sql, in, err) : status;
+    return find_place(sql, ud, err);
 }
 
-static struct volume_snapshot *snapshot_of(const MigrationSnapshot *from, struct arena *arena)
+static int read_offered_snapshots(struct receiving *in, struct error *err)
 {
-    struct volume_snapshot *out = arena_alloc(arena, sizeof *out);
-    *out = (struct volume_snapshot){.name = from->name,
-                                    .description = "",
-                                    .created_ns = from->created_at > 0 ? from->created_at : time_unix_ns(),
-                                    .expires_ns = from->expires_at};
-    if (from->was != NULL) {
-        settings_from_map(&out->config, from->was->config, from->was->n_config, arena);
+    if (volume_admit_counts(0, in->offer->n_snapshots, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return out;
+    in->snapshots = arena_alloc(in->arena, (in->offer->n_snapshots + 1) * sizeof *in->snapshots);
+    for (size_t i = 0; i < in->offer->n_snapshots; i++) {
+        const MigrationSnapshot *from = in->offer->snapshots[i];
+        in->snapshots[i] = (struct volume_snapshot){
+            .name = from->name, .description = "", .created_ns = from->created_at, .expires_ns = from->expires_at};
+        if (from->was == NULL) {
+            continue;
+        }
+        if (volume_admit_counts(from->was->n_config, 0, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        take_supported(in, from->was->config, from->was->n_config, &in->snapshots[i].config);
+    }
+    return STATUS_OK;
 }
 
 static int plan_receive(struct sql *sql, struct volume_transfer *transfer, struct error *err)
 {
     struct receiving *in = (struct receiving *)((char *)transfer - offsetof(struct receiving, transfer));
-    const struct volume_snapshot_filter filter = {.volume = in->task.refreshed, .operation = ""};
-    struct volume_snapshot *there = NULL;
-    size_t count = 0, offered = in->offer->n_snapshots;
-    struct settings config = {0};
-    int status =
-        in->refreshed != NULL ? volume_snapshots_load(sql, &filter, in->arena, &there, &count, err) : STATUS_OK;
-    settings_from_map(&config, in->task.settings->config, in->task.settings->n_config, in->arena);
-    transfer->size = volume_size(in->refreshed != NULL ? &in->refreshed->config : &config);
-    transfer->names = arena_alloc(in->arena, (offered + 1) * sizeof *transfer->names);
-    transfer->name_count = 0;
-    for (size_t i = 0; i < offered && status == STATUS_OK; i++) {
-        const MigrationSnapshot *one = in->offer->snapshots[i];
-        size_t k = 0;
-        transfer->names[transfer->name_count++] = one->name;
-        while (k < count && strcmp(there[k].name, one->name) != 0) {
-            k++;
-        }
-        if (k == count && !in->task.volume_only) {
-            status = volume_transfer_add(sql, transfer, snapshot_of(one, in->arena), err);
-        }
+    struct settings requested = {0};
+    settings_from_map(&requested, in->task.settings->config, in->task.settings->n_config, in->arena);
+    const struct settings *config = in->refreshed != NULL ? &in->refreshed->config : &requested;
+    transfer->size = volume_size(config);
+    transfer->unmapped = volume_flag(config, VOLUME_UNMAPPED);
+    if (!in->task.volume_only && volume_transfer_add_snapshots(sql, transfer, in->snapshots, in->offer->n_snapshots,
+                                                               OFFER_RESOLUTION_NS, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status == STATUS_OK ? volume_transfer_add(sql, transfer, NULL, err) : status;
+    return volume_transfer_add(sql, transfer, NULL, err);
 }
 
-/* Settings of snapshots that only the sender's first message tells. */
-static void adopt_settings(struct receiving *in, const Covey__Internal__V1__TakenMigration *taken)
+/* Descriptions of snapshots are not in the offer but in the sender's first message. */
+static void adopt_descriptions(struct receiving *in, const Covey__Internal__V1__TakenMigration *taken)
 {
     for (size_t i = 0; i + 1 < in->transfer.count; i++) {
         struct volume_snapshot *snapshot = (struct volume_snapshot *)in->transfer.parts[i].snapshot;
-        struct settings own = {0}, all = {0};
         for (size_t k = 0; k < taken->n_snapshots; k++) {
             if (strcmp(taken->snapshots[k]->name, snapshot->name) == 0 && taken->snapshots[k]->settings != NULL) {
                 snapshot->description = taken->snapshots[k]->settings->description;
             }
         }
-        all = snapshot->config;
-        for (size_t k = 0; k < all.count; k++) {
-            if (str_prefix(all.items[k].key, "user.") || volume_key_has_effect(all.items[k].key)) {
-                settings_set(&own, all.items[k].key, all.items[k].value, in->arena);
-            }
-        }
-        snapshot->config = own;
     }
 }
 
@@ -189,7 +183,7 @@ static int take(struct receiving *in, struct error *err)
     int status = agent_call_leading(the_daemon, in->member, "TakeMigration", &request.base, &answer, in->arena,
                                     VOLUME_COPY_MS, err);
     if (status == STATUS_OK) {
-        adopt_settings(in, (const Covey__Internal__V1__TakenMigration *)answer);
+        adopt_descriptions(in, (const Covey__Internal__V1__TakenMigration *)answer);
     }
     return status == STATUS_OK && transfer->block ? measure(in, request.volume, err) : status;
 }
@@ -209,7 +203,9 @@ static int receive_all(struct receiving *in, struct error *err)
         return (int)err->code;
     }
     in->offer = (const Covey__Internal__V1__MigrationOffer *)answer;
-    if (volume_transfer_begin(&in->transfer, plan_receive, err) != STATUS_OK || in->transfer.done) {
+    if (read_offered_snapshots(in, err) != STATUS_OK ||
+        volume_transfer_begin(&in->transfer, plan_receive, err) != STATUS_OK || in->transfer.done) {
+        migration_settle(in->transfer.op, in->member, in->transfer.done);
         return (int)err->code;
     }
     crash_point("volume:offered");
@@ -231,11 +227,14 @@ static int receive_run(struct op *op, struct error *err)
         return (int)err->code;
     }
     in.transfer.block = strcmp(in.request->content_type, "block") == 0;
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_run, &in, NULL, err);
-    if (status == STATUS_OK && in.left == 0) {
+    if (volume_transfer_resume(&in.transfer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in.transfer.done) {
         migration_settle(op, in.member, true);
         return STATUS_OK;
     }
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_run, &in, NULL, err);
     if (status == STATUS_OK) {
         status = in.refreshed != NULL ? volume_hold(in.refreshed, "refresh", err) : STATUS_OK;
         if (status == STATUS_OK) {
@@ -246,7 +245,7 @@ static int receive_run(struct op *op, struct error *err)
         }
     }
     if (status != STATUS_OK && status != STATUS_UNKNOWN && !err->not_leader) {
-        volume_transfer_give_up(&in.transfer);
+        volume_transfer_give_up(&in.transfer, err);
     } else if (status == STATUS_OK && !in.transfer.done) {
         volume_transfer_close(&in.transfer);
         if (in.refreshed != NULL) {
@@ -293,8 +292,14 @@ static int check(const Covey__V1__StorageVolumeSource *source, struct error *err
 int volume_receive(struct rpc_call *call, const Request *request, uint64_t member, Covey__V1__Operation **out,
                    struct error *err)
 {
-    struct receiving in = {
-        .arena = rpc_arena(call), .request = request, .member = member != 0 ? member : member_asked(call)};
+    struct receiving in = {.arena = rpc_arena(call),
+                           .request = request,
+                           .caller = rpc_caller(call),
+                           .targeted = member != 0,
+                           .member = member};
+    if (member == 0 && volume_default_member(call, request->project, &in.member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const struct volume_filter made = {
         .pool = request->pool, .project = project_or_default(request->project), .name = request->name};
     Request stored = *request;

@@ -62,7 +62,8 @@ static int tell(struct sql *sql, void *ud, struct buf *result, struct error *err
 
 #define STEP "restored"
 
-int volume_restore(struct rpc_call *call, const struct volume_filter *filter, const char *snapshot, struct error *err)
+int volume_restore(struct rpc_call *call, const struct volume_filter *filter, const char *snapshot,
+                   const struct error *refusal, struct error *err)
 {
     struct restoring in = {.arena = rpc_arena(call), .filter = *filter, .name = snapshot};
     struct telling telling = {rpc_caller(call), &in};
@@ -71,6 +72,10 @@ int volume_restore(struct rpc_call *call, const struct volume_filter *filter, co
     if (status != STATUS_NOT_FOUND) {
         *err = asked;
         return status;
+    }
+    if (refusal->code != STATUS_OK) {
+        *err = *refusal;
+        return (int)err->code;
     }
     if (daemon_read(the_daemon, DB_LINEARIZABLE, look, &in, NULL, err) != STATUS_OK ||
         volume_hold(in.volume, "restore", err) != STATUS_OK) {

@@ -1,4 +1,4 @@
-/* Names and keys of custom volumes (spec/api.md 9.2, 9.4). Pure. */
+/* Names and keys of custom volumes. Pure. */
 #include "snapshot_names.h"
 #include "volumes.h"
 
@@ -49,74 +49,97 @@ int volume_changeable(const char *type, struct error *err)
                            "Storage volumes of type \"%.64s\" cannot be changed with the storage API", type);
 }
 
-static bool is_size(const char *value)
+static int check_size(const char *value, struct error *err)
 {
     int64_t bytes = 0;
-    return size_parse(value, &bytes) == 0;
+    return size_parse(value, &bytes) == 0 ? STATUS_OK
+                                          : error_set(err, STATUS_INVALID_ARGUMENT, "not a size such as 10GiB");
 }
 
-static bool is_expiry(const char *value)
+static int check_expiry(const char *value, struct error *err)
 {
     int64_t ends = 0;
-    return snapshot_expiry(value, 0, &ends, ERROR_IGNORED) == STATUS_OK;
+    return snapshot_expiry(value, 0, &ends, ERROR_IGNORED) == STATUS_OK
+               ? STATUS_OK
+               : error_set(err, STATUS_INVALID_ARGUMENT, "not a duration such as \"2w 3d\"");
 }
 
-static bool is_pattern(const char *value)
+static int check_schedule(const char *value, struct error *err)
 {
-    char name[SNAPSHOT_NAME_BYTES_MAX + 1];
-    size_t index = 0;
-    return snapshot_pattern(value, 0, name, &index, ERROR_IGNORED) == STATUS_OK;
+    if (schedule_check(value, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return schedule_at_start(value) ? error_set(err, STATUS_INVALID_ARGUMENT, "@startup is only for instances")
+                                    : STATUS_OK;
 }
 
-static bool is_schedule(const char *value)
+static int check_bool(const char *value, struct error *err)
 {
-    return schedule_check(value, ERROR_IGNORED) == STATUS_OK && !schedule_at_start(value); /* it never starts */
+    bool flag = false;
+    return parse_bool(value, &flag) == 0 ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "not true or false");
 }
 
-static bool is_false(const char *value)
+static int check_record_size(const char *value, struct error *err)
 {
-    bool flag = true;
-    return parse_bool(value, &flag) == 0 && !flag;
+    return pool_key_check("zfs", "volume.zfs.blocksize", value, err);
 }
 
-static bool is_bool(const char *value)
-{
-    bool flag;
-    return parse_bool(value, &flag) == 0;
-}
-
-static bool is_record_size(const char *value)
-{
-    return pool_key_check("zfs", "volume.zfs.blocksize", value, ERROR_IGNORED) == STATUS_OK;
-}
-
-/* With `built` false only values that change nothing are taken. */
-static const struct {
+static const struct volume_key {
     const char *key;
-    bool (*check)(const char *value);
-    bool built;
+    int (*check)(const char *value, struct error *err); /* NULL: a key of LXD that is not implemented */
 } keys[] = {
-    {"size", is_size, true},
-    {"security.shifted", is_false, false},
-    {"security.unmapped", is_false, false},
-    {"snapshots.expiry", is_expiry, true},
-    {"snapshots.pattern", is_pattern, true},
-    {"snapshots.schedule", is_schedule, true},
-    {"zfs.blocksize", is_record_size, true},
-    {"zfs.remove_snapshots", is_bool, true},
-    {"zfs.reserve_space", is_bool, true},
-    {"zfs.use_refquota", is_bool, true},
-    {"block.filesystem", NULL, false},
-    {"block.mount_options", NULL, false},
+    {"size", check_size},
+    {VOLUME_SHIFTED, check_bool},
+    {VOLUME_UNMAPPED, check_bool},
+    {"snapshots.expiry", check_expiry},
+    {"snapshots.pattern", snapshot_pattern_check},
+    {"snapshots.schedule", check_schedule},
+    {"zfs.blocksize", check_record_size},
+    {"zfs.remove_snapshots", check_bool},
+    {"zfs.reserve_space", check_bool},
+    {"zfs.use_refquota", check_bool},
+    {"block.filesystem", NULL},
+    {"block.mount_options", NULL},
 };
 
-bool volume_key_has_effect(const char *key)
+static const struct volume_key *find_key(const char *key)
 {
-    size_t k = 0, count = sizeof keys / sizeof *keys;
-    while (k < count && strcmp(keys[k].key, key) != 0) {
-        k++;
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        if (strcmp(keys[i].key, key) == 0) {
+            return &keys[i];
+        }
     }
-    return k < count && keys[k].built;
+    return NULL;
+}
+
+static bool is_for_driver(const char *key, const char *driver)
+{
+    return !str_prefix(key, "zfs.") || str_eq(driver, "zfs");
+}
+
+bool volume_key_supported(const char *key, const char *driver)
+{
+    const struct volume_key *known = find_key(key);
+    return str_prefix(key, "user.") || (known != NULL && known->check != NULL && is_for_driver(key, driver));
+}
+
+static int check_setting(const struct setting *item, struct error *err)
+{
+    const struct volume_key *known = find_key(item->key);
+    struct error why = ERROR_INIT;
+    if (known == NULL && (!str_prefix(item->key, "user.") || strlen(item->key) > SETTING_KEY_MAX)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid option for volume: \"%.200s\"", item->key);
+    }
+    if (known != NULL && known->check == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Volume option \"%s\" is not built yet", item->key);
+    }
+    if (strlen(item->value) > SETTING_VALUE_MAX) {
+        error_set(&why, STATUS_INVALID_ARGUMENT, "longer than %d bytes", SETTING_VALUE_MAX);
+    } else if (known == NULL || known->check(item->value, &why) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value for volume option \"%.200s\": \"%.64s\" (%.200s)",
+                     item->key, item->value, why.text);
 }
 
 int volume_config_check(const struct settings *config, struct error *err)
@@ -125,24 +148,18 @@ int volume_config_check(const struct settings *config, struct error *err)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Too many configuration keys (at most %d)", SETTINGS_MAX);
     }
     for (size_t i = 0; i < config->count; i++) {
-        const struct setting *item = &config->items[i];
-        size_t k = 0, count = sizeof keys / sizeof *keys;
-        while (k < count && strcmp(keys[k].key, item->key) != 0) {
-            k++;
-        }
-        bool own = str_prefix(item->key, "user.") && strlen(item->key) <= SETTING_KEY_MAX;
-        if (k == count && !own) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid option for volume: \"%.200s\"", item->key);
-        }
-        if (strlen(item->value) > SETTING_VALUE_MAX || (!own && keys[k].check != NULL && !keys[k].check(item->value))) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value for volume option \"%.200s\": \"%.64s\"%s",
-                             item->key, item->value, !own && !keys[k].built ? " (not built yet)" : "");
-        }
-        if (!own && !keys[k].built && keys[k].check != is_false) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Volume option \"%s\" is not built yet", item->key);
+        if (check_setting(&config->items[i], err) != STATUS_OK) {
+            return (int)err->code;
         }
     }
     return STATUS_OK;
+}
+
+bool volume_flag(const struct settings *config, const char *key)
+{
+    const char *value = settings_get(config, key);
+    bool flag = false;
+    return value != NULL && parse_bool(value, &flag) == 0 && flag;
 }
 
 int volume_config_fits(const struct settings *config, const struct settings *before, const char *driver,
@@ -150,7 +167,7 @@ int volume_config_fits(const struct settings *config, const struct settings *bef
 {
     for (size_t i = 0; i < config->count; i++) {
         const char *key = config->items[i].key;
-        if (str_prefix(key, "zfs.") && strcmp(driver, "zfs") != 0 && settings_get(before, key) == NULL) {
+        if (!is_for_driver(key, driver) && settings_get(before, key) == NULL) {
             return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid option for volume: \"%.200s\"", key);
         }
     }

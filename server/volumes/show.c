@@ -180,6 +180,70 @@ static int apply_filter(const char *text, struct listing *in, struct error *err)
     return status;
 }
 
+struct project_listing {
+    struct listing *listing;
+    const struct caller *caller;
+    const char **with_images; /* projects that have images of their own */
+    size_t with_images_count;
+};
+
+/* Volumes and images of projects without the feature are the default project's, and are listed once. */
+static int list_of_project(struct sql *sql, struct project_listing *all, int64_t project, struct error *err)
+{
+    struct listing *in = all->listing;
+    if (project_of_feature(sql, project, "features.images") == project) {
+        all->with_images = arena_grow(in->arena, all->with_images, all->with_images_count, sizeof(void *));
+        all->with_images[all->with_images_count++] = in->filter.project;
+    }
+    if ((str_empty(in->type) || str_eq(in->type, "container")) && list_of_instances(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool has_volumes = project_of_feature(sql, project, "features.storage.volumes") == project;
+    return has_volumes && (str_empty(in->type) || str_eq(in->type, "custom")) ? list_of_custom(sql, in, err)
+                                                                              : STATUS_OK;
+}
+
+static int read_all_projects(struct sql *sql, void *ud, struct error *err)
+{
+    struct project_listing *all = ud;
+    struct listing *in = all->listing;
+    struct phased_row pool = {0};
+    in->count = 0;
+    all->with_images_count = 0;
+    if (phased_load(sql, &pool_kind, in->filter.pool, &pool, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = STATUS_OK;
+    struct sql_stmt *s = sql_query(sql, "SELECT id, name FROM projects ORDER BY name", "");
+    while (status == STATUS_OK && sql_next(s)) {
+        if (rpc_sees(all->caller, sql_text(s, 1))) {
+            in->filter.project = arena_strdup(in->arena, sql_text(s, 1));
+            status = list_of_project(sql, all, sql_int(s, 0), err);
+        }
+    }
+    const int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
+    return status == STATUS_OK ? done : status;
+}
+
+static int list_all_projects(const struct caller *caller, struct listing *in, struct error *err)
+{
+    struct project_listing all = {.listing = in, .caller = caller};
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_all_projects, &all, NULL, err);
+    for (size_t i = 0; i < all.with_images_count && status == STATUS_OK; i++) {
+        in->filter.project = all.with_images[i];
+        status = add_images(in, err);
+    }
+    return status;
+}
+
+static int list_one_project(struct listing *in, struct error *err)
+{
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_list, in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return add_images(in, err);
+}
+
 int list_storage_volumes(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
                          struct error *err, void *ud)
 {
@@ -189,8 +253,8 @@ int list_storage_volumes(struct rpc_call *call, const ProtobufCMessage *message,
                          .filter = {.pool = request->pool, .project = project_or_default(request->project)}};
     if (volume_type_check(request->type, err) != STATUS_OK ||
         target_resolve(the_daemon, request->target, &in.filter.member, err) != STATUS_OK ||
-        daemon_read(the_daemon, DB_LINEARIZABLE, read_list, &in, NULL, err) != STATUS_OK ||
-        add_images(&in, err) != STATUS_OK ||
+        (request->all_projects ? list_all_projects(rpc_caller(call), &in, err) : list_one_project(&in, err)) !=
+            STATUS_OK ||
         (!str_empty(request->filter) && apply_filter(request->filter, &in, err) != STATUS_OK)) {
         return (int)err->code;
     }
@@ -224,8 +288,7 @@ int get_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, P
     struct listing in = one_of(call, request);
     if (volume_type_check(request->type, err) != STATUS_OK ||
         target_resolve(the_daemon, request->target, &in.filter.member, err) != STATUS_OK ||
-        daemon_read(the_daemon, DB_LINEARIZABLE, read_list, &in, NULL, err) != STATUS_OK ||
-        add_images(&in, err) != STATUS_OK) {
+        list_one_project(&in, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (in.count > 1) {

@@ -1,4 +1,5 @@
 /* Removing, renaming and changing snapshots of custom volumes. */
+#include "failure.h"
 #include "snapshot_names.h"
 #include "volumes.h"
 
@@ -44,6 +45,8 @@ static int delete_prepare(struct sql *sql, void *ud, const char *uuid, struct er
 
 struct removal {
     struct arena *arena;
+    const struct op *op;
+    Covey__Internal__V1__VolumeSpec *spec;
     const struct caller *requestor;
     const char *operation;
     struct volume_snapshot *snapshot;
@@ -55,9 +58,12 @@ static int read_removal(struct sql *sql, void *ud, struct error *err)
 {
     struct removal *in = ud;
     const struct volume_snapshot_filter filter = {.operation = in->operation};
-    int status = volume_snapshots_load(sql, &filter, in->arena, &in->snapshot, &in->count, err);
-    return status == STATUS_OK && in->count > 0 ? volume_load(sql, in->snapshot->volume_id, in->arena, &in->volume, err)
-                                                : status;
+    if (volume_op_earlier_failure(sql, in->op, err) != STATUS_OK ||
+        volume_snapshots_load(sql, &filter, in->arena, &in->snapshot, &in->count, err) != STATUS_OK || in->count == 0 ||
+        volume_load(sql, in->snapshot->volume_id, in->arena, &in->volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_spec(sql, in->volume, in->arena, &in->spec, err);
 }
 
 static int write_removed(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -78,12 +84,13 @@ static int write_kept(struct sql *sql, void *ud, struct buf *result, struct erro
 /* The volume may be copied or restored at the moment: one after the other. */
 static int delete_run(struct op *op, struct error *err)
 {
-    struct removal in = {.arena = op_arena(op), .requestor = op_requestor(op), .operation = op_uuid(op)};
+    struct removal in = {.arena = op_arena(op), .op = op, .requestor = op_requestor(op), .operation = op_uuid(op)};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_removal, &in, NULL, err) != STATUS_OK || in.count == 0) {
         return (int)err->code; /* without a row: done by an earlier run, or gone with its volume */
     }
-    if (busy_enter(BUSY_VOLUME, in.volume->id, "snapshot", NULL, err) != STATUS_OK) {
-        op_write(op, "kept", write_kept, (void *)in.operation, NULL, ERROR_IGNORED);
+    if (volume_check_pool_mounted(in.volume->member, in.spec, err) != STATUS_OK ||
+        busy_enter(BUSY_VOLUME, in.volume->id, "snapshot", NULL, err) != STATUS_OK) {
+        volume_op_undo(op, write_kept, err);
         return (int)err->code;
     }
     int status = op_write(op, "removed", write_removed, &in, NULL, err);
@@ -172,8 +179,17 @@ int rename_storage_volume_snapshot(struct rpc_call *call, const ProtobufCMessage
         .name = request->old_name,
         .next = request->name,
         .filter = {.pool = request->pool, .project = project_or_default(request->project), .name = request->volume}};
-    if (volume_changeable(request->type, err) != STATUS_OK || snapshot_name_check(request->name, err) != STATUS_OK ||
+    if (volume_changeable(request->type, err) != STATUS_OK ||
         target_resolve(the_daemon, request->target, &in.filter.member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (request->migration) {
+        Covey__V1__Operation *operation = NULL;
+        const int status = volume_offer_snapshot(call, request, &in.filter, &operation, err);
+        *response = operation != NULL ? &operation->base : NULL;
+        return status;
+    }
+    if (snapshot_name_check(request->name, err) != STATUS_OK) {
         return (int)err->code;
     }
     return begin(call, &in, &rename_kind, rename_prepare, response, err);

@@ -1,10 +1,10 @@
 /* Taking snapshots of custom volumes. The row is written with the operation, the member makes the volume, and the row
  * counts when that is there; whoever dies meanwhile, the next run goes on with the same volume, or the sweep removes it. */
+#include "admission.h"
+#include "failure.h"
 #include "snapshot_names.h"
-#include "volumes.h"
 
 #include "server/base/project.h"
-#include "server/base/restrictions.h"
 #include "server/base/timestamp.h"
 #include "server/cluster/members.h"
 #include <string.h>
@@ -50,15 +50,10 @@ static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *er
              STATUS_OK)) {
         return (int)err->code;
     }
-    bool blocked = false, serves = false;
+    bool serves = false;
     if (volume_serves(sql, volume->id, &serves, err) != STATUS_OK || serves) {
         return serves ? error_set(err, STATUS_INVALID_ARGUMENT, "Volumes used by LXD itself cannot have snapshots")
                       : (int)err->code;
-    }
-    if (project_blocks(sql, volume->project_id, "restricted.snapshots", &blocked, err) != STATUS_OK || blocked) {
-        return blocked ? error_set(err, STATUS_PERMISSION_DENIED, "Project \"%s\" doesn't allow for snapshot creation",
-                                   volume->project)
-                       : (int)err->code;
     }
     uuid_new(id);
     struct volume_snapshot snapshot = {.volume_id = volume->id,
@@ -69,8 +64,13 @@ static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *er
                                                                                           : in->request->description,
                                        .volume = id,
                                        .config = volume->config};
-    int status = volume_snapshot_add(sql, &snapshot, uuid, err);
-    return status == STATUS_OK ? volume_op_place(sql, uuid, in->op, volume->member, err) : status;
+    const struct volume_admission admission = {
+        .next = volume, .current = volume, .snapshots = &snapshot, .snapshot_count = 1, .project = in->filter.project};
+    if (volume_admit(sql, &admission, err) != STATUS_OK ||
+        volume_snapshot_add(sql, &snapshot, uuid, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_op_place(sql, uuid, in->op, volume->member, err);
 }
 
 /* ---- the operation ---- */
@@ -88,6 +88,9 @@ static int read_run(struct sql *sql, void *ud, struct error *err)
     struct run *run = ud;
     struct arena *arena = op_arena(run->op);
     const struct volume_snapshot_filter filter = {.operation = op_uuid(run->op)};
+    if (volume_op_earlier_failure(sql, run->op, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     int status = volume_snapshots_load(sql, &filter, arena, &run->snapshot, &run->count, err);
     if (status != STATUS_OK || run->count == 0) {
         return status;
@@ -147,11 +150,7 @@ static int create_run(struct op *op, struct error *err)
         busy_leave(BUSY_VOLUME, id);
     }
     if (status != STATUS_OK && status != STATUS_UNKNOWN && !err->not_leader) {
-        struct error undone = ERROR_INIT;
-        if (op_write(op, "undo", write_given_up, (void *)op_uuid(op), NULL, &undone) != STATUS_OK) {
-            log_warn("volume.snapshot", "volume=%s error=\"%s\"", run.volume->name,
-                     undone.text); /* the sweep finds it without its operation */
-        }
+        volume_op_undo(op, write_given_up, err);
         copies_remove(run.volume->volume);
     }
     return status;

@@ -2,6 +2,7 @@
 #include "snapshot_names.h"
 
 #include "server/base/keys.h"
+#include "server/base/local_time.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,10 +11,9 @@
 int snapshot_pattern(const char *pattern, int64_t now_ns, char out[SNAPSHOT_NAME_BYTES_MAX + 1], size_t *index,
                      struct error *err)
 {
-    const time_t seconds = (time_t)(now_ns / 1000000000);
+    char zone[TIMEZONE_ABBREVIATION_BYTES];
     struct tm now;
-    gmtime_r(&seconds, &now);
-    now.tm_zone = "UTC";
+    local_time_split(now_ns / 1000000000, &now, zone);
     return snapshot_pattern_expand(pattern, &now, now_ns % 1000000000, out, index, err);
 }
 

@@ -2,6 +2,7 @@
 #include "transfer.h"
 
 #include "bring.h"
+#include "failure.h"
 
 #include "server/cluster/members.h"
 #include "server/pools/pools.h"
@@ -49,6 +50,7 @@ int volume_transfer_add(struct sql *sql, struct volume_transfer *transfer, const
     if (snapshot != NULL && source != NULL) {
         part.source = volume_snapshot_spec(snapshot, source, arena);
     }
+    part.target->unmapped = part.source != NULL ? part.source->unmapped : transfer->unmapped;
     if (whole) {
         part.target->size = transfer->size;
         part.target->block = transfer->block;
@@ -57,6 +59,66 @@ int volume_transfer_add(struct sql *sql, struct volume_transfer *transfer, const
     transfer->parts[transfer->count++] = part;
     return copy_add(sql, owner_of(op_uuid(transfer->op), task->pool), part.target->kind, task->member, id,
                     op_uuid(transfer->op), err);
+}
+
+static int compare_names(const void *a, const void *b)
+{
+    return strcmp(((const struct volume_snapshot *)a)->name, ((const struct volume_snapshot *)b)->name);
+}
+
+static int admit_snapshots(struct sql *sql, const struct volume_transfer *transfer,
+                           const struct volume_snapshot *snapshots, size_t count, struct error *err)
+{
+    struct settings admitted = {0};
+    struct arena *arena = op_arena(transfer->op);
+    settings_from_map(&admitted, transfer->task->settings->config, transfer->task->settings->n_config, arena);
+    const struct volume_admission admission = {.inherited = &admitted,
+                                               .snapshots = snapshots,
+                                               .snapshot_count = count,
+                                               .project = op_project(transfer->op),
+                                               .external = transfer->source == NULL};
+    return volume_task_admit(sql, transfer->task, transfer->block, admission, arena, err);
+}
+
+int volume_transfer_add_snapshots(struct sql *sql, struct volume_transfer *transfer,
+                                  const struct volume_snapshot *snapshots, size_t count, int64_t resolution_ns,
+                                  struct error *err)
+{
+    const struct volume_snapshot_filter filter = {.volume = transfer->task->refreshed, .operation = ""};
+    struct arena *arena = op_arena(transfer->op);
+    struct volume_snapshot *there = NULL;
+    size_t there_count = 0;
+    if (filter.volume != 0 && volume_snapshots_load(sql, &filter, arena, &there, &there_count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (there_count > 0) {
+        qsort(there, there_count, sizeof *there, compare_names);
+    }
+    struct volume_snapshot *missing = arena_alloc(arena, (count + 1) * sizeof *missing);
+    size_t missing_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        const struct volume_snapshot *one = &snapshots[i];
+        struct volume_snapshot *same =
+            there_count > 0 ? bsearch(one, there, there_count, sizeof *there, compare_names) : NULL;
+        if (same != NULL && one->created_ns > 0 &&
+            same->created_ns / resolution_ns == one->created_ns / resolution_ns) {
+            same->id = 0; /* it stays */
+            continue;
+        }
+        missing[missing_count] = *one;
+        missing[missing_count++].created_ns = one->created_ns > 0 ? one->created_ns : time_unix_ns();
+    }
+    transfer->stale = arena_alloc(arena, (there_count + 1) * sizeof *transfer->stale);
+    for (size_t i = 0; i < there_count; i++) {
+        if (there[i].id != 0) {
+            transfer->stale[transfer->stale_count++] = there[i].id;
+        }
+    }
+    int status = admit_snapshots(sql, transfer, missing, missing_count, err);
+    for (size_t i = 0; i < missing_count && status == STATUS_OK; i++) {
+        status = volume_transfer_add(sql, transfer, &missing[i], err);
+    }
+    return status;
 }
 
 int volume_transfer_end(struct sql *sql, const struct volume_transfer *transfer, struct error *err)
@@ -71,6 +133,24 @@ int volume_transfer_end(struct sql *sql, const struct volume_transfer *transfer,
 
 /* ---- the run ---- */
 
+static int read_progress(struct sql *sql, void *ud, struct error *err)
+{
+    struct volume_transfer *transfer = ud;
+    int64_t left = 0;
+    if (volume_op_earlier_failure(sql, transfer->op, err) != STATUS_OK ||
+        sql_get_int(sql, &left, err, "SELECT count(*) FROM volume_copies WHERE operation = ?1", "s",
+                    op_uuid(transfer->op)) != STATUS_OK) {
+        return (int)err->code;
+    }
+    transfer->done = left == 0;
+    return STATUS_OK;
+}
+
+int volume_transfer_resume(struct volume_transfer *transfer, struct error *err)
+{
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_progress, transfer, NULL, err);
+}
+
 struct beginning {
     struct volume_transfer *transfer;
     int (*plan)(struct sql *sql, struct volume_transfer *transfer, struct error *err);
@@ -83,11 +163,10 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     struct arena *arena = op_arena(transfer->op);
     const char *uuid = op_uuid(transfer->op);
     char *address = NULL;
-    int64_t left = 0;
     transfer->parts = NULL;
     transfer->count = 0;
-    int status = sql_get_int(sql, &left, err, "SELECT count(*) FROM volume_copies WHERE operation = ?1", "s", uuid);
-    transfer->done = left == 0;
+    transfer->stale_count = 0;
+    int status = read_progress(sql, transfer, err);
     if (status != STATUS_OK || transfer->done) {
         return status;
     }
@@ -178,12 +257,8 @@ static int write_given_up(struct sql *sql, void *ud, struct buf *result, struct 
     return copies_give_up(sql, ud, err);
 }
 
-void volume_transfer_give_up(const struct volume_transfer *transfer)
+void volume_transfer_give_up(const struct volume_transfer *transfer, const struct error *failure)
 {
-    struct error err = ERROR_INIT;
-    const char *uuid = op_uuid(transfer->op);
-    if (op_write(transfer->op, "undo", write_given_up, (void *)uuid, NULL, &err) != STATUS_OK) {
-        log_warn("volume.copy", "operation=%s error=\"%s\"", uuid, err.text); /* the sweep finds them */
-    }
-    copies_remove(uuid);
+    volume_op_undo(transfer->op, write_given_up, failure);
+    copies_remove(op_uuid(transfer->op));
 }

@@ -1,10 +1,26 @@
 /* The write that lets copied custom volumes count: a new volume, or one that gets new content, with its snapshots. */
 #include "transfer.h"
 
-#include "server/base/quota.h"
-#include <string.h>
-
 typedef Covey__Internal__V1__VolumeTask Task;
+
+int volume_task_admit(struct sql *sql, const Task *task, bool block, struct volume_admission admission,
+                      struct arena *arena, struct error *err)
+{
+    struct volume *refreshed = NULL;
+    struct volume next = {
+        .pool_id = task->pool, .project_id = task->project, .member = task->member, .name = task->name};
+    if (task->refreshed == 0) {
+        settings_from_map(&next.config, task->settings->config, task->settings->n_config, arena);
+    } else if (volume_load(sql, task->refreshed, arena, &refreshed, err) == STATUS_OK) {
+        next = *refreshed; /* its settings stay */
+    } else {
+        return (int)err->code;
+    }
+    next.block = block;
+    admission.next = &next;
+    admission.current = refreshed;
+    return volume_admit(sql, &admission, err);
+}
 
 /* The row of the new volume. */
 static int insert_volume(struct sql *sql, const struct volume_transfer *transfer, const char *id, int64_t *row,
@@ -15,7 +31,9 @@ static int insert_volume(struct sql *sql, const struct volume_transfer *transfer
     settings_from_map(&config, task->settings->config, task->settings->n_config, op_arena(transfer->op));
     const struct volume made = {
         .pool_id = task->pool, .project_id = task->project, .name = task->name, .member = task->member};
-    if (volume_name_free(sql, &made, err) != STATUS_OK) {
+    const struct volume_admission admission = {.inherited = &config, .project = op_project(transfer->op)};
+    if (volume_name_free(sql, &made, err) != STATUS_OK ||
+        volume_task_admit(sql, task, transfer->block, admission, op_arena(transfer->op), err) != STATUS_OK) {
         return (int)err->code;
     }
     int status = sql_exec(sql, err,
@@ -24,38 +42,23 @@ static int insert_volume(struct sql *sql, const struct volume_transfer *transfer
                           "iiissisi", task->pool, (int64_t)task->member, task->project, task->name,
                           task->settings->description, time_unix_ns(), id, (int64_t)transfer->block);
     *row = status == STATUS_OK ? sql_last_id(sql) : 0;
-    status = status == STATUS_OK ? volume_store_config(sql, *row, &config, err) : status;
-    return status == STATUS_OK ? quota_check(sql, task->project, "volume creation", err) : status;
+    return status == STATUS_OK ? volume_store_config(sql, *row, &config, err) : status;
 }
 
-static bool source_has(const struct volume_transfer *transfer, const char *snapshot)
-{
-    size_t i = 0;
-    while (i < transfer->name_count && strcmp(transfer->names[i], snapshot) != 0) {
-        i++;
-    }
-    return i < transfer->name_count;
-}
-
-/* The volume that is there gets the new content; its settings stay. Snapshots that the source has not go. */
+/* The volume that is there gets the new content and loses its stale snapshots; its settings stay. */
 static int refresh_volume(struct sql *sql, const struct volume_transfer *transfer, const char *id, struct error *err)
 {
-    const Task *task = transfer->task;
-    struct arena *arena = op_arena(transfer->op);
     struct volume *former = NULL;
-    struct volume_snapshot *list = NULL;
-    size_t count = 0;
-    const struct volume_snapshot_filter filter = {.volume = task->refreshed, .operation = ""};
-    int status = volume_load(sql, task->refreshed, arena, &former, err);
-    if (status == STATUS_OK && task->snapshot == 0 && !task->volume_only) {
-        status = volume_snapshots_load(sql, &filter, arena, &list, &count, err);
+    if (volume_load(sql, transfer->task->refreshed, op_arena(transfer->op), &former, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        if (!source_has(transfer, list[i].name)) {
-            status = volume_snapshots_drop(sql, &(struct volume_snapshot_filter){.id = list[i].id}, NULL, err);
+    for (size_t i = 0; i < transfer->stale_count; i++) {
+        const struct volume_snapshot_filter stale = {.id = transfer->stale[i]};
+        if (volume_snapshots_drop(sql, &stale, NULL, err) != STATUS_OK) {
+            return (int)err->code;
         }
     }
-    return status == STATUS_OK ? volume_replace(sql, former, id, op_uuid(transfer->op), err) : status;
+    return volume_replace(sql, former, id, op_uuid(transfer->op), err);
 }
 
 /* Limits of the project go by what the settings say. */
@@ -66,9 +69,16 @@ static int store_size(struct sql *sql, const struct volume_transfer *transfer, i
     if (volume_load(sql, row, arena, &volume, err) != STATUS_OK) {
         return (int)err->code;
     }
-    settings_set(&volume->config, "size", arena_printf(arena, "%lldB", (long long)transfer->disk_bytes), arena);
-    int status = volume_store_config(sql, row, &volume->config, err);
-    return status == STATUS_OK ? quota_check(sql, transfer->task->project, "volume creation", err) : status;
+    struct volume next = *volume;
+    next.config = (struct settings){0};
+    for (size_t i = 0; i < volume->config.count; i++) {
+        settings_set(&next.config, volume->config.items[i].key, volume->config.items[i].value, arena);
+    }
+    settings_set(&next.config, "size", arena_printf(arena, "%lldB", (long long)transfer->disk_bytes), arena);
+    if (volume_admit(sql, &(struct volume_admission){.next = &next, .current = volume}, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_store_config(sql, row, &next.config, err);
 }
 
 int volume_transfer_store(struct sql *sql, void *ud, struct buf *result, struct error *err)

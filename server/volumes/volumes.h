@@ -15,6 +15,9 @@ enum {
     VOLUME_COPY_MS = 24 * 3600 * 1000, /* of any size */
 };
 
+#define VOLUME_SHIFTED "security.shifted"
+#define VOLUME_UNMAPPED "security.unmapped"
+
 struct volume {
     int64_t id, pool_id, project_id, created_ns;
     uint64_t member; /* that has it, or of a remote one: that had it last */
@@ -142,6 +145,9 @@ int rename_storage_volume(struct rpc_call *call, const ProtobufCMessage *message
                           struct error *err, void *ud);
 int delete_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
                           struct error *err, void *ud);
+/* In a transaction: adds the volume.* keys of its pool to a new volume's configuration, and those to `defaults`. */
+int volume_add_defaults(struct sql *sql, struct volume *volume, const char *driver, struct arena *arena,
+                        struct settings *defaults, struct error *err);
 int volume_store_config(struct sql *sql, int64_t id, const struct settings *config, struct error *err);
 /* Those that a former leader was making, whose rows go. On the leader's sweep. */
 void volumes_sweep(void);
@@ -170,9 +176,13 @@ int volume_copy(struct rpc_call *call, const Covey__V1__CreateStorageVolumeReque
                 struct error *err);
 int volume_move(struct rpc_call *call, const Covey__V1__RenameStorageVolumeRequest *request,
                 const struct volume_filter *filter, Covey__V1__Operation **out, struct error *err);
-/* In a transaction: name, pool, project and member of the row become the task's, and devices that name it follow. */
+/* In a transaction: after the admission, name, pool, project and member of the row become the task's, and devices that
+ * name the volume follow. */
 int volume_place_change(struct sql *sql, const struct volume *volume, const Covey__Internal__V1__VolumeTask *task,
                         struct arena *arena, struct error *err);
+/* In a transaction: FAILED_PRECONDITION while an operation other than `operation` (or "") is moving the volume. */
+int volume_check_not_moving(struct sql *sql, const struct volume *volume, const char *operation, struct arena *arena,
+                            struct error *err);
 /* In a transaction: its content is the volume `id` from now on; the former one is for copies_remove(owner). */
 int volume_replace(struct sql *sql, const struct volume *volume, const char *id, const char *owner, struct error *err);
 void volume_copy_register(void);
@@ -181,6 +191,9 @@ void volume_move_register(void);
 /* ---- offer.c: volumes for other members and servers ---- */
 int volume_offer(struct rpc_call *call, const Covey__V1__RenameStorageVolumeRequest *request,
                  const struct volume_filter *filter, Covey__V1__Operation **out, struct error *err);
+/* The same for the content of one snapshot, which becomes a volume without snapshots. */
+int volume_offer_snapshot(struct rpc_call *call, const Covey__V1__RenameStorageVolumeSnapshotRequest *request,
+                          const struct volume_filter *filter, Covey__V1__Operation **out, struct error *err);
 /* Whether this cluster has made the offer that the source shows. */
 bool volume_offer_known(const Covey__V1__StorageVolumeSource *source);
 /* In transactions: the source that an offer's secret means, as one that is copied; the offer is used up. */
@@ -195,7 +208,9 @@ int volume_receive(struct rpc_call *call, const Covey__V1__CreateStorageVolumeRe
 void volume_receive_register(void);
 
 /* ---- restore.c: PUT with `restore` ---- */
-int volume_restore(struct rpc_call *call, const struct volume_filter *filter, const char *snapshot, struct error *err);
+/* `refusal`: what the admission of the rest of the request has found. If that is an error, nothing is restored. */
+int volume_restore(struct rpc_call *call, const struct volume_filter *filter, const char *snapshot,
+                   const struct error *refusal, struct error *err);
 
 /* ---- snapshot_*.c ---- */
 Covey__V1__StorageVolumeSnapshot *volume_snapshot_show(const struct volume *volume,
@@ -256,8 +271,10 @@ int volume_config_check(const struct settings *config, struct error *err);
 /* Refuses keys of another driver than the pool's, unless the volume has them from `before`, as those that came from another pool. */
 int volume_config_fits(const struct settings *config, const struct settings *before, const char *driver,
                        struct error *err);
-bool volume_key_has_effect(const char *key);             /* it is built */
-int64_t volume_size(const struct settings *config);      /* bytes; 0 = no limit */
-const char *volume_content(const struct volume *volume); /* content type */
+/* Whether a volume in a pool of this driver can have the key. Other servers and their backups have more keys. */
+bool volume_key_supported(const char *key, const char *driver);
+bool volume_flag(const struct settings *config, const char *key); /* false when it is not set */
+int64_t volume_size(const struct settings *config);               /* bytes; 0 = no limit */
+const char *volume_content(const struct volume *volume);          /* content type */
 
 #endif

@@ -1,0 +1,34 @@
+/* The one check that every way of creating or changing a custom volume passes: creation, update, snapshot, restore,
+ * rename, copy, refresh, move, import and migration. Operations pass it with the request, before any data is copied,
+ * and again in the transaction that stores the result. */
+#ifndef COVEY_SERVER_VOLUMES_ADMISSION_H
+#define COVEY_SERVER_VOLUMES_ADMISSION_H
+
+#include "volumes.h"
+
+struct volume_admission {
+    /* What the volume is to be: pool_id, project_id, member, name, description, block and config are used. */
+    const struct volume *next;
+    const struct volume *current;     /* as it is stored; NULL for a new volume */
+    const struct settings *inherited; /* stored values that a new volume takes over, as of a copy's source; or NULL */
+    const struct volume_snapshot *snapshots; /* those that the request adds to the project */
+    size_t snapshot_count;
+    const char *project;         /* that the request names, which may use the volumes of another; or NULL */
+    const struct caller *caller; /* NULL in an operation: the caller was admitted with the request */
+    bool targeted;               /* the caller chose the member */
+    bool external;               /* the files come from a backup or from another server */
+    bool from_backup;            /* an administrator may import what earlier versions accepted */
+};
+
+/* Inside a transaction, before the volume's rows are written. Checks, in this order: sizes and counts, validity, the
+ * project's restrictions, protected keys, quotas. Values that the request does not change are not checked. */
+int volume_admit(struct sql *sql, const struct volume_admission *admission, struct error *err);
+
+/* The first step of volume_admit(), for handlers to call before they convert a request or start a transaction. */
+int volume_admit_counts(size_t config_keys, size_t snapshots, struct error *err);
+
+/* The member for a new volume whose request names none: the one that was asked, unless the caller's project is
+ * restricted to cluster groups without it. Not inside a transaction. */
+int volume_default_member(struct rpc_call *call, const char *project, uint64_t *member, struct error *err);
+
+#endif
