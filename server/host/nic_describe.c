@@ -174,7 +174,9 @@ static void add_inside(json_t *part, const struct device *device, const char *ty
             continue;
         }
         for (const char *at = addresses; network__item(&at, item, sizeof item);) {
-            json_array_append_new(inside, json_sprintf("%s/%s", item, l2 ? families[i].length_l2 : families[i].length));
+            const char *length = l2 ? families[i].length_l2 : families[i].length;
+            json_array_append_new(inside,
+                                  strchr(item, '/') != NULL ? json_string(item) : json_sprintf("%s/%s", item, length));
         }
         const char *gateway = device_get(device, families[i].gateway), *host = device_get(device, families[i].host);
         if (l2 && gateway != NULL && strpbrk(gateway, ".:") != NULL) {

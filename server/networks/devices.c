@@ -213,19 +213,6 @@ static int check_name_free(struct sql *sql, const char *name, const char *networ
     return error_set(err, STATUS_INVALID_ARGUMENT, "Instance DNS name \"%s\" already used on network", lower);
 }
 
-bool networks_change(const struct device_set *before, const struct device_set *after)
-{
-    bool changed = false;
-    for (size_t i = 0; i < after->count; i++) {
-        const struct device_settings *device = &after->items[i], *was = devices_find(before, device->name);
-        changed = changed || (networks_of_device(device) != NULL && (was == NULL || !same_place(was, device)));
-    }
-    for (size_t i = 0; i < before->count; i++) {
-        changed = changed || (is_nic(&before->items[i]) && devices_find(after, before->items[i].name) == NULL);
-    }
-    return changed;
-}
-
 int networks_check_beside(struct sql *sql, const char *name, const struct device_set *before,
                           const struct device_set *devices, const struct device_set *others, struct error *err)
 {

@@ -14,8 +14,6 @@ int networks_check_devices(struct sql *sql, const struct device_set *before, con
 /* IPv4 addresses that instances and profiles name in the networks of those devices that are to get one by themselves, as their addresses are filtered. */
 int networks_named_addresses(struct sql *sql, const struct device_set *devices, struct arena *arena, char ***out,
                              size_t *count, struct error *err);
-/* Whether the change can bring a NIC into a network where it was not, also one that a removed device has hidden. */
-bool networks_change(const struct device_set *before, const struct device_set *after);
 /* Refuses two NICs that would answer to the DNS name `name` in one network. `others`: the same devices, or those of a
  * namesake. Pairs that existed `before` (NULL: none did) pass, because older versions stored them. */
 int networks_check_beside(struct sql *sql, const char *name, const struct device_set *before,

@@ -471,7 +471,7 @@ def check_disks(member):
         member.lxc("config", "device", "add", "c1", name, "disk", f"path=/mnt/{name}", *options.split())
     for error, options in (("needs a block device", f"source={source} raw.mount.options=uid=7"),
                            ("not built yet", "source=ceph:pool/volume"),
-                           ("Invalid value", f"source={source} limits.max=0"),
+                           ("Invalid value", f"source={source} limits.max=fast"),
                            ("on no block device", "source=/proc limits.max=1MB")):
         result = member.lxc("config", "device", "add", "c1", "bad", "disk", "path=/bad", *options.split(), check=False)
         assert result.returncode == 1 and error in result.stderr, (options, result.stderr)

@@ -240,7 +240,7 @@ def network_keys_and_names():
     member.rest.patch("/1.0/networks/n1", {"config": {"ipv4.address": "10.9.1.1/24", "ipv4.dhcp.ranges": "10.9.1.10-10.9.1.20", "user.a": ""}})
     assert "10.9.1.1:8443" in member.rest.get("/1.0")["environment"]["addresses"], "an answer of before was given again"
     assert member.addresses("n1") == ["10.9.1.1/24"] and "user.a" not in network(member, "n1")["config"]
-    refused(400, "ipv4.dhcp.ranges", member.rest.patch, "/1.0/networks/n1", {"config": {"ipv4.address": "none"}})
+    refused(400, "ipv4.dhcp.ranges", member.rest.patch, "/1.0/networks/n1", {"config": {"ipv4.address": "10.9.2.1/24"}})
     assert member.addresses("n1") == ["10.9.1.1/24"], "a refused change left traces"
     before = network(member, "n1")["config"]
     member.rest.put("/1.0/networks/n1", {"config": {"ipv4.address": "none"}, "description": "bare"})
