@@ -150,6 +150,25 @@ static bool same(const json_t *a, const json_t *b)
     return json_array_size(a) == json_array_size(b);
 }
 
+/* After a change was taken back, the parts of the start that the container has again are no longer released. Mounts
+ * stay so: the monitor has given up its own. */
+static void reclaim(const struct part_owner *owner, json_t *started, const json_t *former, const json_t *present)
+{
+    for (size_t i = 0; i < json_array_size(started); i++) {
+        json_t *part = json_array_get(former, i);
+        const struct part_kind *kind = parts__kind(part);
+        if (part == json_array_get(started, i) || kind == NULL || kind == &mount_part || !parts__have(present, part)) {
+            continue;
+        }
+        if (kind->release != NULL) { /* as if it had been changed into itself */
+            json_t *copy = json_copy(part);
+            kind->release(owner, copy, part);
+            json_decref(copy);
+        }
+        json_array_set(started, i, part);
+    }
+}
+
 int parts__change(const struct part_owner *owner, json_t *record, const json_t *wanted, struct error *err)
 {
     json_t *before = json_object_get(record, "now");
@@ -158,6 +177,7 @@ int parts__change(const struct part_owner *owner, json_t *record, const json_t *
         return (int)err->code;
     }
     json_t *present = json_copy(before);
+    json_t *former = json_copy(started);
     struct error why = ERROR_INIT, undone = ERROR_INIT;
     int status = STATUS_OK;
     if (!same(before, wanted)) { /* whoever finds this after the daemon's death takes it back */
@@ -173,7 +193,9 @@ int parts__change(const struct part_owner *owner, json_t *record, const json_t *
     }
     json_object_set_new(record, "now", present);
     if (status != STATUS_OK) {
+        reclaim(owner, started, former, present);
         *err = why;
     }
+    json_decref(former);
     return status;
 }

@@ -225,6 +225,29 @@ int instance_check_new_addresses(struct sql *sql, const struct instance *who, co
     return STATUS_OK;
 }
 
+int instance_keep_own_macs(struct sql *sql, int64_t instance, const struct settings *old, struct settings *next,
+                           struct arena *arena, struct error *err)
+{
+    for (size_t i = next->count; i > 0; i--) { /* backwards, because keys are removed */
+        const struct setting one = next->items[i - 1];
+        int64_t others = 0;
+        if (!str_prefix(one.key, "volatile.") || !str_eq(strrchr(one.key, '.'), ".hwaddr") ||
+            str_eq(settings_get(old, one.key), one.value)) {
+            continue;
+        }
+        if (sql_get_int(sql, &others, err,
+                        "SELECT count(*) FROM instances_config WHERE value = ?1 COLLATE NOCASE"
+                        " AND key LIKE 'volatile.%.hwaddr' AND instance_id <> ?2",
+                        "si", one.value, instance) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (others > 0) {
+            settings_set(next, one.key, settings_get(old, one.key), arena);
+        }
+    }
+    return STATUS_OK;
+}
+
 /* ---- when an instance moves ---- */
 
 static bool counts_on_member(const struct instance *who, const struct claim *claim, const struct instance *other,

@@ -13,6 +13,12 @@
 int instance_check_new_addresses(struct sql *sql, const struct instance *who, const struct device_set *before,
                                  const struct device_set *devices, struct arena *arena, struct error *err);
 
+/* `lxc copy --refresh` sends the volatile keys of the source, also within one cluster. Each generated MAC address in
+ * `next` that another instance has is replaced by the one in `old`, or removed so that a new one is generated.
+ * `instance` is 0 and `old` empty for a new instance. In a transaction. */
+int instance_keep_own_macs(struct sql *sql, int64_t instance, const struct settings *old, struct settings *next,
+                           struct arena *arena, struct error *err);
+
 /* Refuses addresses that an instance on who->member has already. In a transaction. */
 int instance_check_member_addresses(struct sql *sql, const struct instance *who, struct arena *arena,
                                     struct error *err);
