@@ -1,6 +1,7 @@
 /* Exec sessions on this member (spec/api.md 6.1). A session waits for its streams, runs its command (exec_run.c), and keeps the result for a while, so that a new
  * leader that asks again for the same operation gets the same answer. */
 #include "exec_private.h"
+#include "step.h"
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
@@ -180,7 +181,7 @@ static int wait_streams(struct exec_session *s, struct error *err)
 {
     struct timespec until;
     int rc = 0;
-    time_deadline(&until, EXEC_STREAMS_WAIT_MS);
+    time_deadline(&until, (int64_t)EXEC_STREAMS_WAIT_MS * host_patience);
     pthread_mutex_lock(&s->lock);
     while (s->wait && !streams_ready(s) && !s->cancelled && rc != ETIMEDOUT)
         rc = pthread_cond_timedwait(&s->changed, &s->lock, &until);

@@ -24,6 +24,7 @@ struct output {
     char *chunk;         /* EXEC_CHUNK_BYTES; what could not be sent yet */
     size_t len;
     bool eof, ended;     /* nothing more to read; nothing more to send */
+    bool hung_up;        /* a terminal that nobody has open now: read in each round, but not polled */
 };
 
 /* The thread's own state. */
@@ -271,7 +272,10 @@ static bool drain(struct run *run, struct output *out)
             continue;
         }
         ssize_t n = out->fd < 0 ? -1 : read(out->fd, out->chunk, EXEC_CHUNK_BYTES);
-        if (n < 0 && (out->fd < 0 || errno == EAGAIN || errno == EINTR))
+        /* EIO ends a terminal only after the command has exited. Before that it may open the terminal again, and the kernel, which looks for data first and
+         * for a hangup second, misses what was written between the two looks. */
+        out->hung_up = n < 0 && out->fd >= 0 && errno == EIO && !run->returned;
+        if (n < 0 && (out->fd < 0 || errno == EAGAIN || errno == EINTR || out->hung_up))
             return moved;
         if (n > 0)
             out->len = (size_t)n;
@@ -357,12 +361,12 @@ static void loop_once(struct run *run)
     bool input_waits = s->in.len > 0;
     pthread_mutex_unlock(&s->lock);
     int in_fd = s->interactive ? run->master : run->input;
-    struct pollfd fds[5] = {{s->event_fd, POLLIN, 0}, {run->control, POLLIN, 0}, {input_waits ? in_fd : -1, POLLOUT, 0}};
+    struct pollfd fds[5] = {{s->event_fd, POLLIN, 0}, {run->control, POLLIN, 0}, {input_waits && !run->out[0].hung_up ? in_fd : -1, POLLOUT, 0}};
     int wait = run->returned ? EXEC_DRAIN_QUIET_MS : LOOP_MS;
     for (int i = 0; i < OUTPUTS; i++) {
         struct output *out = &run->out[i];
         bool held = out->len || (out->eof && !out->ended);
-        fds[3 + i] = (struct pollfd){held || out->ended ? -1 : out->fd, POLLIN, 0};
+        fds[3 + i] = (struct pollfd){held || out->ended || out->hung_up ? -1 : out->fd, POLLIN, 0};
         if (held)
             wait = EXEC_RETRY_MS;
     }
@@ -373,13 +377,13 @@ static void loop_once(struct run *run)
     take_requests(run);
     feed(run);
     bool moved = false, held = false;
+    const int64_t now = time_mono_ms(); /* before the reads: time in which this thread did not run is no silence */
     for (int i = 0; i < OUTPUTS; i++) {
         moved = drain(run, &run->out[i]) || moved;
         held = held || run->out[i].len > 0;
     }
-    int64_t now = time_mono_ms();
     if (moved || held)
-        run->quiet_since = now;
+        run->quiet_since = time_mono_ms();
     pthread_mutex_lock(&s->lock);
     bool cancelled = s->cancelled;
     pthread_mutex_unlock(&s->lock);

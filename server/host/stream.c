@@ -1,6 +1,7 @@
 /* The clients' streams of exec sessions: Connect calls. Callbacks run on gRPC queue threads and never block; see exec_private.h for who holds what. */
 #include "exec_private.h"
 #include "migrate.h"
+#include "step.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -360,7 +361,7 @@ void stream__tick(struct host *host, bool all)
         int64_t now = time_mono_ms();
         pthread_mutex_lock(&host->lock);
         for (struct exec_link **at = (struct exec_link **)&host->attempts; *at && !late; at = *at ? &(*at)->next : at) {
-            if (!all && now - (*at)->since_ms < ((*at)->operation ? EXEC_EARLY_STREAM_MS : EXEC_FIRST_FRAME_MS))
+            if (!all && now - (*at)->since_ms < (int64_t)((*at)->operation ? EXEC_EARLY_STREAM_MS : EXEC_FIRST_FRAME_MS) * host_patience)
                 continue;
             late = *at;
             *at = late->next;

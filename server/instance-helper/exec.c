@@ -29,6 +29,7 @@ enum {
     DEVPTS_MAGIC = 0x1cd1,
     FIRST_LINE_WAIT_MS = 10000,
     ATTACH_ATTEMPTS_MAX = 10,
+    CONSOLE_HANGUP_MS_MAX = 5000, /* for the monitor to pass on what the console showed last */
 };
 
 struct session {
@@ -323,7 +324,6 @@ static int attend_console(struct session *s, struct lxc_container *c)
     if (size.ws_col > 0 && size.ws_row > 0 && ioctl(terminal, TIOCSWINSZ, &size) == 0)
         syscall(SYS_pidfd_send_signal, monitor, SIGWINCH, NULL, 0); /* fails when it is gone: the loop sees that */
     bool lost = tell(json_pack("{s:b}", "pty", 1), terminal) < 0 || tell(json_pack("{s:i}", "started", (int)init), -1) < 0;
-    close(terminal);
     while (!lost) {
         struct pollfd fds[] = {{init_fd, POLLIN, 0}, {HELPER_CONTROL_FD, POLLIN, 0}};
         json_t *line = NULL;
@@ -336,8 +336,13 @@ static int attend_console(struct session *s, struct lxc_container *c)
                 lost = true; /* told to end */
             json_decref(line);
         }
-        lost = lost || fds[0].revents;
+        if (!lost && fds[0].revents) { /* the init has exited; the monitor hangs up when it has passed on the last output */
+            struct pollfd hangup[] = {{terminal, 0, 0}, {HELPER_CONTROL_FD, POLLRDHUP, 0}};
+            poll(hangup, 2, CONSOLE_HANGUP_MS_MAX);
+            lost = true;
+        }
     }
+    close(terminal);
     return finish(0, NULL);
 }
 

@@ -7,6 +7,8 @@ from harness import Cluster, execute, main, peer_is_lxd, program, refused, test,
 from rest import BINARY, Execution, RestError
 
 TIMEOUT_SECONDS = 5  # in which the client must open its streams
+# Waits for the new size, because the control stream and stream 0 are not ordered against each other.
+RESIZED = 'stty size; read go; until [ "$(stty size)" = "20 90" ]; do sleep 0.1; done; stty size; echo e >&2; exit 3'
 
 
 @test(180)
@@ -42,14 +44,13 @@ def exec_matrix():
         run.close()
 
         # Terminal: size, resize, merged output.
-        run = Execution(rest, "c1", ["sh", "-c", "stty size; read go; stty size; echo e >&2; exit 3"], interactive=True, width=100, height=30)
+        run = Execution(rest, "c1", ["sh", "-c", RESIZED], interactive=True, width=100, height=30)
         first = b""
         deadline = time.monotonic() + 10
         while b"30 100" not in first:
             assert time.monotonic() < deadline, f"terminal says {first!r}"
             first += run.streams["0"].receive(10)[1]
         run.resize(90, 20)
-        time.sleep(0.3)  # the control stream and stream 0 are not ordered against each other
         run.streams["0"].send(b"go\n")
         rest_of_it, _ = run.read_all("0", 20)
         assert b"20 90" in first + rest_of_it and b"e" in rest_of_it, (first, rest_of_it)
@@ -72,6 +73,10 @@ def exec_matrix():
         assert run.result(20) == 143
         run.close()
 
+    # A terminal that reports a hangup may still have output to come.
+    run = Execution(cluster[1].rest, "c1", ["sh", "-c", "exec <&- >&- 2>&-; sleep 0.5; echo late >/dev/tty"], interactive=True)
+    assert run.read_all("0", 20)[0] == b"late\r\n" or peer_is_lxd()
+    run.close()
     # Without a control stream, as pylxd does.
     run = Execution(cluster[1].rest, "c1", ["echo", "plain"], control=False)
     run.streams["0"].barrier()
