@@ -54,10 +54,10 @@ static bool read_number(const char **at, int field, int *out)
     return fits;
 }
 
-/* "*", "5" or "5-9"; what a lone number means with a step behind it is "from there on". */
+/* "*" (or "?"), "5" or "5-9"; what a lone number means with a step behind it is "from there on". */
 static bool read_range(const char **at, int field, int *from, int *to)
 {
-    if (**at == '*') {
+    if (**at == '*' || **at == '?') {
         ++*at;
         return true;
     }
@@ -114,7 +114,7 @@ static int read_cron(const char *text, uint64_t sets[FIELDS], bool *any_day, str
                              fields[i].what, (int)(len < 40 ? len : 40), at);
         }
         if (i == DAY || i == WEEKDAY) {
-            any_day[i == WEEKDAY] = *at == '*';
+            any_day[i == WEEKDAY] = *at == '*' || *at == '?';
         }
         at += len;
     }
@@ -145,7 +145,7 @@ static bool next_part(const char **at, char out[TEXT_BYTES_MAX + 1])
 static int name_index(const char *name)
 {
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
-        if (strcmp(names[i].name, name) == 0) {
+        if (strcasecmp(names[i].name, name) == 0) {
             return (int)i;
         }
     }
@@ -181,7 +181,7 @@ bool schedule_at_start(const char *schedule)
     char part[TEXT_BYTES_MAX + 1];
     bool wanted = false;
     for (const char *at = schedule; !wanted && next_part(&at, part);) {
-        wanted = strcmp(part, "@startup") == 0;
+        wanted = strcasecmp(part, "@startup") == 0;
     }
     return wanted;
 }
@@ -218,7 +218,7 @@ static void expand_name(const char *cron, uint64_t who, char out[TEXT_BYTES_MAX 
 static bool has_fixed_time(const char *cron)
 {
     const char *hour = cron + strcspn(cron, " ");
-    return *cron != '*' && hour[strspn(hour, " ")] != '*';
+    return strspn(cron, "*?") == 0 && strspn(hour + strspn(hour, " "), "*?") == 0;
 }
 
 /* What the wall clock shows in one minute. */
