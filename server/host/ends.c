@@ -26,19 +26,29 @@ static char *first_line(const char *path, size_t size_max)
     return line;
 }
 
-/* The boot of the kernel and the start of process 1: a host that is a container itself starts again without a boot. */
-static char *host_run(void)
+int64_t ends__start_ticks(int64_t pid)
 {
-    char *boot = first_line("/proc/sys/kernel/random/boot_id", STAT_BYTES_MAX);
-    char *first = first_line("/proc/1/stat", STAT_BYTES_MAX), *save = NULL;
-    char *field = strrchr(first, ')');
+    char *path = xasprintf("/proc/%lld/stat", (long long)pid), *line = first_line(path, STAT_BYTES_MAX), *save = NULL;
+    char *field = strrchr(line, ')');
+    int64_t ticks = -1;
     field = field != NULL ? strtok_r(field + 1, " ", &save) : NULL;
     for (int i = 1; i < START_FIELD && field != NULL; i++) {
         field = strtok_r(NULL, " ", &save);
     }
-    char *run = xasprintf("%s %s", boot, field != NULL ? field : "");
+    if (field == NULL || parse_i64(field, 0, INT64_MAX, &ticks) != 0) {
+        ticks = -1;
+    }
+    free(line);
+    free(path);
+    return ticks;
+}
+
+/* The boot of the kernel and the start of process 1: a host that is a container itself starts again without a boot. */
+static char *host_run(void)
+{
+    char *boot = first_line("/proc/sys/kernel/random/boot_id", STAT_BYTES_MAX);
+    char *run = xasprintf("%s %lld", boot, (long long)ends__start_ticks(1));
     free(boot);
-    free(first);
     return run;
 }
 

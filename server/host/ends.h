@@ -10,5 +10,7 @@ void ends__expect_none(const struct host *host, const char *key, const json_t *g
 void ends__ask(const struct host *host, const char *key);
 /* It has ended: nobody had asked for that. `seen`: this process watched it, so that a killed monitor counts, too. */
 bool ends__was_alone(const struct host *host, const char *key, bool seen);
+/* When a process started, in clock ticks since the boot; -1 when it is gone. */
+int64_t ends__start_ticks(int64_t pid);
 
 #endif

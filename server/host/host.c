@@ -1,6 +1,7 @@
 /* Start and stop of the host agent, its threads, and the way to the helper program. Any thread. */
 #include "devices.h"
 #include "host_private.h"
+#include "link_index.h"
 #include "migrate.h"
 #include "own_folders.h"
 #include "step.h"
@@ -352,6 +353,7 @@ static void host_free(struct host *host)
     networks__stop(host);
     backups__free(host);
     hotplug__stop(host);
+    link_index_destroy(host->links);
     if (host->epoll_fd >= 0)
         close(host->epoll_fd);
     if (host->wake_fd >= 0)
@@ -390,6 +392,7 @@ int host_start(const struct host_config *config, struct host **out, struct error
     host->config.state_dir = host->state_dir;
     host->epoll_fd = host->wake_fd = -1;
     hotplug__start(host);
+    host->links = link_index_create();
     host->events_tail = &host->events;
     pthread_mutex_init(&host->lock, NULL);
     pthread_mutex_init(&host->image_names, NULL);

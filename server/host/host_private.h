@@ -122,6 +122,7 @@ struct host {
     pthread_mutex_t image_names;  /* image files get their names, are claimed, or go for want of a record */
     pthread_rwlock_t own_folders; /* for writing: a folder changes its place; for reading: files of images or backups begin or go */
     struct hotplug *hotplug;
+    struct link_index *links; /* with a lock of its own */
     struct networks *networks; /* with a lock of its own; never taken while `lock` is held */
 };
 
@@ -258,6 +259,8 @@ int idmap__check_allowed(const char *file, bool group, const struct id_range *ra
 /* ---- owners.c ---- */
 /* Before a start: the container's files get the owners that it starts with. *progress: it is not done yet, ask again; the caller frees that text. */
 int owners__follow(struct host *host, const InstanceSpec *spec, char **progress, struct error *err);
+/* Before a stopped container's files are read or changed: completes a change of owners that a crash interrupted. The caller holds `one`. Blocks. */
+int owners__finish(struct host *host, struct instance *one, const InstanceSpec *spec, struct error *err);
 void owners__stop_all(struct host *host); /* breaks it off; the next start goes on */
 
 /* ---- seccomp.c ---- */

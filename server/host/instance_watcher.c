@@ -36,7 +36,7 @@ static void settle_run(struct host *host, void *arg)
             status = instances__status_of(answer, &pid);
         json_decref(answer);
     }
-    const bool alone = status == INSTANCE_STOPPED && ends__was_alone(host, settle->key, true);
+    const bool alone = status == INSTANCE_STOPPED && ends__was_alone(host, settle->key, settle->pid > 0);
     pthread_mutex_lock(&host->lock);
     struct instance *one = instances__find(host, settle->key);
     bool ends = status == INSTANCE_STOPPED && one && one->generation == settle->generation && !one->busy;
@@ -55,11 +55,14 @@ static void settle_run(struct host *host, void *arg)
     }
     if (ends)
         instances__release(host, one);
+    const bool found = pid > 0 && settle->pid <= 0; /* its state was not known: it may have run all the time */
     bool rebooted = pid > 0 && pid != settle->pid, late = status == INSTANCE_STOPPED && !ends;
     bool works = one && (rebooted || late) && instances__take(host, one, ERROR_IGNORED) == STATUS_OK;
     one = works ? instances__find(host, settle->key) : NULL; /* it may have waited */
     pthread_mutex_unlock(&host->lock);
-    if (one && rebooted) {
+    if (one && found) {
+        instances__note_run(host, one->key);
+    } else if (one && rebooted) {
         limits__restore(host, one->key);
         devices__restore(host, one->key, pid);
         instances__note_run(host, one->key);
@@ -68,6 +71,8 @@ static void settle_run(struct host *host, void *arg)
     }
     if (one)
         instances__leave(host, one);
+    if (one && found)
+        devices__resume_one(host, settle->key);
     if (status == INSTANCE_STOPPED)
         own_groups__remove(settle->groups); /* a monitor that was killed left them */
     json_decref(settle->groups);

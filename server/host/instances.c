@@ -310,6 +310,11 @@ int instances__visit(struct host *host, const InstanceSpec *spec, struct instanc
     *out = joins ? one : NULL;
     if (joins || enter_or_learn(host, spec, out, err))
         return joins ? STATUS_OK : (int)err->code;
+    if (owners__finish(host, *out, spec, err)) {
+        instances__leave(host, *out);
+        *out = NULL;
+        return err->code;
+    }
     pthread_mutex_lock(&host->lock);
     (*out)->visits = 1;
     pthread_mutex_unlock(&host->lock);

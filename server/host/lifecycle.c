@@ -6,6 +6,7 @@
 #include "instances_private.h"
 #include "links.h"
 #include "proto/core/passing.h"
+#include "step.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -343,6 +344,29 @@ static int start_devices(const struct device_view *view, int64_t pid, struct err
     return rc;
 }
 
+static int refuse_unknown_state(struct error *err)
+{
+    return error_set(err, STATUS_UNAVAILABLE, "The instance may still be running, but its monitor does not answer: stop it by force first");
+}
+
+/* A container in state Error may be running: a start would take its devices and change its files. Has its monitor asked again, and waits for the answer. */
+static int await_known_state(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    enum { ANSWER_WAIT_MS = 5000 };
+    const int64_t until = time_mono_ms() + (int64_t)ANSWER_WAIT_MS * host_patience;
+    char *key = instances__key(spec->project, spec->name);
+    pthread_mutex_lock(&host->lock);
+    struct instance *one = instances__find(host, key);
+    if (one && one->status == INSTANCE_ERROR && one->unsettled)
+        instances__unsettle(host, one, 0);
+    while ((one = instances__find(host, key)) && one->status == INSTANCE_ERROR && time_mono_ms() < until && !host->stopping)
+        host__wait(host, HOST_WAIT_SLICE_MS);
+    const bool unknown = one && one->status == INSTANCE_ERROR;
+    pthread_mutex_unlock(&host->lock);
+    free(key);
+    return unknown ? refuse_unknown_state(err) : STATUS_OK;
+}
+
 int instances__start(struct host *host, const InstanceSpec *spec, struct arena *arena, Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
 {
     struct instance *one = NULL;
@@ -350,6 +374,8 @@ int instances__start(struct host *host, const InstanceSpec *spec, struct arena *
     if (!rc && !spec->pool)
         rc = error_because(err, CAUSE_NO_ROOT_DISK, STATUS_INVALID_ARGUMENT, "Failed getting root disk: No root device could be found");
     char *progress = NULL;
+    if (!rc)
+        rc = await_known_state(host, spec, err);
     if (!rc)
         rc = owners__follow(host, spec, &progress, err);
     if (progress) {
@@ -366,6 +392,10 @@ int instances__start(struct host *host, const InstanceSpec *spec, struct arena *
     if (rc)
         return rc;
     int before = instances__look(host, one, NULL);
+    if (before == INSTANCE_ERROR) {
+        instances__leave(host, one);
+        return refuse_unknown_state(err);
+    }
     if (instances__alive(before)) {
         pthread_mutex_lock(&host->lock);
         if (!str_empty(spec->operation) && str_eq(one->operation, spec->operation))
@@ -387,9 +417,9 @@ int instances__start(struct host *host, const InstanceSpec *spec, struct arena *
     instances__change(host, one, INSTANCE_STARTING, 0);
     char *syscalls = seccomp__socket(host, spec);
     rc = start_files(&view, run, logs, syscalls, err);
-    bool unclear = before == INSTANCE_ERROR;
+    bool unclear = false;
     if (!rc && (rc = start_helper(&view, run, logs, syscalls, &pid, err)))
-        unclear = unclear || rc == STATUS_FAILED_PRECONDITION || rc == STATUS_DEADLINE_EXCEEDED; /* runs by a former daemon's start; monitor hangs */
+        unclear = rc == STATUS_FAILED_PRECONDITION || rc == STATUS_DEADLINE_EXCEEDED; /* runs by a former daemon's start; monitor hangs */
     else if (!rc)
         rc = start_devices(&view, pid, err);
     if (rc && !unclear) {
@@ -398,7 +428,12 @@ int instances__start(struct host *host, const InstanceSpec *spec, struct arena *
     }
     json_decref(view.parts);
     free(syscalls);
+    if (!rc) /* before the watcher can see its init exit */
+        ends__expect_none(host, one->key, NULL);
+    else if (!unclear) /* an earlier run's exit says nothing about this failure */
+        ends__ask(host, one->key);
     pthread_mutex_lock(&host->lock);
+    one->halted = !rc && pid <= 0;
     instances__forget_started(one);
     one->started = view.keys;
     one->started_count = view.key_count;
@@ -487,7 +522,11 @@ int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRe
     int64_t pid = 0;
     int status = instances__look(host, one, &pid);
     if (!instances__alive(status) && status != INSTANCE_ERROR) {
-        instances__leave(host, one);
+        ends__ask(host, one->key); /* it may have exited just now, after a clean stop that timed out */
+        pthread_mutex_lock(&host->lock);
+        one->halted = false;
+        instances__release(host, one);
+        pthread_mutex_unlock(&host->lock);
         return STATUS_OK;
     }
     const bool force = request->force || request->timeout_ms == 0;

@@ -7,10 +7,10 @@
  *   backups/custom/POOL/PROJECT_VOLUME/BACKUP                            the file of a custom volume's backup */
 #include "links.h"
 #include "instances_private.h"
+#include "link_index.h"
 #include "volumes.h"
 #include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,55 +18,6 @@
 #include <unistd.h>
 
 typedef Covey__Internal__V1__VolumeName VolumeName;
-
-/* Whether the link names the volume `id`: "ID", "ID/rootfs", "/…/ID". */
-static bool names(const char *target, const char *id)
-{
-    size_t len = strlen(id);
-    for (const char *at = strstr(target, id); at != NULL; at = strstr(at + 1, id)) {
-        if ((at == target || at[-1] == '/') && (at[len] == '\0' || at[len] == '/')) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Removes links that name the volume otherwise, and those that name none any more. */
-static void tidy(const char *folder, const char *id, const char *name)
-{
-    DIR *dir = opendir(folder);
-    for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
-        char target[PATH_MAX];
-        if (entry->d_type != DT_LNK) {
-            continue;
-        }
-        ssize_t len = readlinkat(dirfd(dir), entry->d_name, target, sizeof target - 1);
-        target[len > 0 ? len : 0] = '\0';
-        bool other = id != NULL && names(target, id) && !str_eq(entry->d_name, name);
-        if ((other || faccessat(dirfd(dir), entry->d_name, F_OK, 0) < 0) &&
-            unlinkat(dirfd(dir), entry->d_name, 0) < 0) {
-            log_warn("host.links", "path=%s/%s errno=%d", folder, entry->d_name, errno);
-        }
-    }
-    if (dir != NULL) {
-        closedir(dir);
-    }
-}
-
-/* A folder or a file of that name is somebody's: it stays. */
-static void put(const char *folder, const char *name, const char *target)
-{
-    char *path = xasprintf("%s/%s", folder, name), *next = xasprintf("%s/" VOLUME_UNFINISHED "link-%s", folder, name);
-    struct stat st;
-    bool free_place = lstat(path, &st) < 0 || S_ISLNK(st.st_mode);
-    unlink(next);
-    if (free_place && (symlink(target, next) < 0 || rename(next, path) < 0)) {
-        log_warn("host.links", "path=%s errno=%d", path, errno);
-        unlink(next);
-    }
-    free(path);
-    free(next);
-}
 
 /* Scripts ask for the owner of a custom volume without following the link. */
 static void give_owner(const char *folder, const char *name)
@@ -84,12 +35,13 @@ void links__follow_owner(const char *volume)
     char *folder = xasprintf("%.*s", (int)(strrchr(volume, '/') - volume), volume);
     DIR *dir = opendir(folder);
     for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
-        char target[PATH_MAX];
-        ssize_t len = entry->d_type == DT_LNK ? readlinkat(dirfd(dir), entry->d_name, target, sizeof target - 1) : 0;
-        target[len > 0 ? len : 0] = '\0';
-        if (names(target, strrchr(volume, '/') + 1)) {
+        char *path = xasprintf("%s/%s", folder, entry->d_name);
+        char *id = entry->d_type == DT_LNK ? link_volume_id(path) : NULL;
+        if (str_eq(id, strrchr(volume, '/') + 1)) {
             give_owner(folder, entry->d_name);
         }
+        free(id);
+        free(path);
     }
     if (dir != NULL) {
         closedir(dir);
@@ -116,13 +68,12 @@ static void set_root(const struct host *host, const struct pool *pool, const cha
     char *folder = xasprintf("%s/containers", pool->folder),
          *run = xasprintf("%s/containers/%s", host->state_dir, name);
     char *target = xasprintf("%s/%s/rootfs", folder, id);
-    tidy(folder, id, name);
-    if (name_ok(name)) {
-        put(folder, name, id);
-        if (dir_make(run, 0711, ERROR_IGNORED) == STATUS_OK) {
-            put(run, "rootfs", target);
-            guard(run, target);
-        }
+    link_index_set(host->links, &(struct link_scope){folder, false}, id, name_ok(name) ? name : NULL, id);
+    if (name_ok(name) && dir_make(run, 0711, ERROR_IGNORED) == STATUS_OK) {
+        char *path = xasprintf("%s/rootfs", run);
+        link_replace(path, target);
+        guard(run, target);
+        free(path);
     }
     free(folder);
     free(run);
@@ -132,61 +83,28 @@ static void set_root(const struct host *host, const struct pool *pool, const cha
 static void set_custom(const struct pool *pool, const char *id, const char *name)
 {
     char *folder = xasprintf("%s/custom", pool->folder), *target = xasprintf("%s/rootfs", id);
-    tidy(folder, id, name);
+    link_index_set(pool->host->links, &(struct link_scope){folder, false}, id, name_ok(name) ? name : NULL, target);
     if (name_ok(name)) {
-        put(folder, name, target);
         give_owner(folder, name);
     }
     free(folder);
     free(target);
 }
 
-/* In folders of `all` that each hold links of one object. */
-static void tidy_each(const char *all, const char *id, const char *name)
-{
-    DIR *dir = opendir(all);
-    for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
-        if (entry->d_name[0] == '.') {
-            continue;
-        }
-        char *own = xasprintf("%s/%s", all, entry->d_name);
-        size_t len = strlen(entry->d_name);
-        bool same = name != NULL && strncmp(name, entry->d_name, len) == 0 && name[len] == '/';
-        tidy(own, id, same ? name + len + 1 : "");
-        rmdir(own); /* stays while it has one */
-        free(own);
-    }
-    if (dir != NULL) {
-        closedir(dir);
-    }
-}
-
-static void tidy_snapshots(const struct host *host, const char *id, const char *name)
-{
-    char *all = xasprintf("%s/snapshots", host->state_dir);
-    tidy_each(all, id, name);
-    free(all);
-}
-
 /* "OBJECT/NAME" in `all`, where each object has a folder. */
-static void set_below(const char *all, const char *id, const char *name, const char *target)
+static void set_below(const struct host *host, const char *all, const char *id, const char *name, const char *target)
 {
     const char *slash = strchr(name, '/');
     char *object = xasprintf("%.*s", slash != NULL ? (int)(slash - name) : 0, name);
-    char *own = xasprintf("%s/%s", all, object);
-    tidy_each(all, id, name);
-    if (slash != NULL && name_ok(object) && name_ok(slash + 1) && dir_make(all, 0700, ERROR_IGNORED) == STATUS_OK &&
-        dir_make(own, 0700, ERROR_IGNORED) == STATUS_OK) {
-        put(own, slash + 1, target);
-    }
+    const bool valid = slash != NULL && name_ok(object) && name_ok(slash + 1);
+    link_index_set(host->links, &(struct link_scope){all, true}, id, valid ? name : NULL, target);
     free(object);
-    free(own);
 }
 
 static void set_snapshot(const struct host *host, const struct pool *pool, const char *id, const char *name)
 {
     char *all = xasprintf("%s/snapshots", host->state_dir), *target = xasprintf("%s/snapshots/%s", pool->folder, id);
-    set_below(all, id, name, target);
+    set_below(host, all, id, name, target);
     free(all);
     free(target);
 }
@@ -196,7 +114,7 @@ static void set_backup(const struct host *host, const struct pool *pool, const c
     char *custom = xasprintf("%s/backups/custom", host->state_dir);
     char *all = xasprintf("%s/%s", custom, pool->spec->name), *target = xasprintf("%s/backups/%s", host->state_dir, id);
     if (dir_make(custom, 0700, ERROR_IGNORED) == STATUS_OK) {
-        set_below(all, id, name, target);
+        set_below(host, all, id, name, target);
     }
     free(custom);
     free(all);
@@ -210,7 +128,7 @@ void links__tidy_backups(const struct host *host)
     for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
         char *all = xasprintf("%s/%s", custom, entry->d_name);
         if (entry->d_name[0] != '.') {
-            tidy_each(all, NULL, NULL);
+            link_index_prune(host->links, &(struct link_scope){all, true});
             rmdir(all); /* stays while something is in it */
         }
         free(all);
@@ -224,11 +142,17 @@ void links__tidy_backups(const struct host *host)
 
 void links__tidy(const struct host *host, const char *volume)
 {
-    char *folder = xasprintf("%.*s", (int)(strrchr(volume, '/') - volume), volume);
-    tidy(folder, NULL, NULL);
-    if (str_eq(strrchr(folder, '/'), "/snapshots")) {
-        tidy_snapshots(host, NULL, NULL);
+    const char *id = strrchr(volume, '/') + 1;
+    char *folder = xasprintf("%.*s", (int)(id - 1 - volume), volume);
+    char *snapshots = xasprintf("%s/snapshots", host->state_dir);
+    const bool is_snapshot = str_eq(strrchr(folder, '/'), "/snapshots");
+    const struct link_scope scope = {is_snapshot ? snapshots : folder, is_snapshot};
+    if (str_eq(id, LINKS_ANY_VOLUME)) {
+        link_index_prune(host->links, &scope);
+    } else {
+        link_index_drop(host->links, &scope, id);
     }
+    free(snapshots);
     free(folder);
 }
 

@@ -7,7 +7,9 @@
 int links__set(struct host *host, const Covey__Internal__V1__VolumeNames *names, struct error *err);
 /* The root of an instance that has just been made. */
 void links__set_root(struct host *host, const InstanceSpec *spec);
-/* The volume in this place is gone: so are its links. */
+#define LINKS_ANY_VOLUME "any"
+/* Removes the link of the volume that was at this path; with the name LINKS_ANY_VOLUME, of all that were in its
+ * directory. */
 void links__tidy(const struct host *host, const char *volume);
 /* The files of a custom volume have other owners. */
 void links__follow_owner(const char *volume);

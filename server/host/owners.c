@@ -165,6 +165,59 @@ int owners__follow(struct host *host, const InstanceSpec *spec, char **progress,
     return status;
 }
 
+/* A progress file without a plan means that the helper of a killed daemon may still be about to write one. */
+static bool is_unfinished(const char *volume, const char *progress)
+{
+    char *plan = xasprintf("%s/" VOLUME_SHIFT, volume);
+    const bool unfinished = access(plan, F_OK) == 0 || access(progress, F_OK) == 0;
+    free(plan);
+    return unfinished;
+}
+
+/* While it is set, owners__stop_all() can interrupt the work. */
+static void set_job(struct host *host, struct instance *one, bool running)
+{
+    pthread_mutex_lock(&host->lock);
+    free(one->owners);
+    one->owners = running ? xcalloc(1, sizeof(*one->owners)) : NULL;
+    if (running)
+        one->owners->running = true;
+    pthread_cond_broadcast(&host->changed);
+    pthread_mutex_unlock(&host->lock);
+}
+
+static int finish(struct host *host, struct instance *one, const char *volume, const char *progress, struct error *err)
+{
+    char *folder = xasprintf("%s/containers/%s", host->state_dir, one->key);
+    int status = dir_make(folder, 0711, err);
+    free(folder);
+    if (status || (status = file_write_atomic(progress, "", 0, 0600, err)))
+        return status;
+    log_info("host.owners", "instance=%s text=\"completing an interrupted change of owners\"", one->key);
+    set_job(host, one, true);
+    status = host__helper(host, "shift", json_pack("{s:s, s:s}", "volume", volume, "progress", progress),
+                          HELPER_SHIFT_MS_MAX, NULL, err);
+    unlink(progress);
+    set_job(host, one, false);
+    return status ? status : driver__keep_volume(volume, err);
+}
+
+int owners__finish(struct host *host, struct instance *one, const InstanceSpec *spec, struct error *err)
+{
+    char *volume = NULL;
+    if (instances__look(host, one, NULL) != INSTANCE_STOPPED)
+        return STATUS_OK;
+    if (volumes__root(host, spec, &volume, err))
+        return err->code;
+    char *progress = progress_path(host, one->key);
+    int status = STATUS_OK;
+    if (is_unfinished(volume, progress) && access(volume, F_OK) == 0 && finish(host, one, volume, progress, err))
+        status = error_prefix(err, "Failed to complete the interrupted change of the files' owners");
+    free(progress);
+    free(volume);
+    return status;
+}
+
 void owners__stop_all(struct host *host)
 {
     pthread_mutex_lock(&host->lock);

@@ -45,6 +45,8 @@ int rest__begin(struct host *host, const InstanceSpec *spec, bool still, struct 
             status = host__helper(host, "freeze", instances__container_args(host, out->one->key), HELPER_QUICK_MS_MAX,
                                   NULL, err);
     }
+    if (!status)
+        status = owners__finish(host, out->one, spec, err);
     if (status)
         rest__end(out);
     return status;

@@ -1,6 +1,8 @@
 /* What a running container uses: the helper's answer as the API's message. */
-#include "host_private.h"
+#include "ends.h"
 #include <string.h>
+#include <time.h>
+#include <unistd.h>
 
 static const char *text_of(const json_t *object, const char *key)
 {
@@ -86,6 +88,21 @@ static void disk(struct host *host, const InstanceSpec *spec, struct arena *aren
     out->n_disk = 1;
 }
 
+/* When a process started; NULL when it is gone. The kernel counts that in clock ticks since the boot. */
+static Google__Protobuf__Timestamp *started_at(int64_t pid, struct arena *arena)
+{
+    const int64_t second_ns = 1000000000, tick_ns = second_ns / sysconf(_SC_CLK_TCK), ticks = ends__start_ticks(pid);
+    struct timespec up;
+    if (ticks < 0 || clock_gettime(CLOCK_BOOTTIME, &up) < 0)
+        return NULL;
+    const int64_t boot_ticks = (time_unix_ns() - up.tv_sec * second_ns - up.tv_nsec) / tick_ns, ns = (boot_ticks + ticks) * tick_ns;
+    Google__Protobuf__Timestamp *out = arena_alloc(arena, sizeof(*out));
+    google__protobuf__timestamp__init(out);
+    out->seconds = ns / second_ns;
+    out->nanos = (int32_t)(ns % second_ns);
+    return out;
+}
+
 int state__get(struct host *host, const InstanceSpec *spec, struct arena *arena, Covey__V1__InstanceState **out, struct error *err)
 {
     int rc = instances__check_spec(spec, err);
@@ -114,6 +131,7 @@ int state__get(struct host *host, const InstanceSpec *spec, struct arena *arena,
         }
         if (number_of(answer, "pid") > 0) {
             state->pid = number_of(answer, "pid");
+            state->started_at = started_at(state->pid, arena);
             state->processes = number_of(answer, "processes");
             state->cpu->usage = number_of(answer, "cpu");
             state->memory->usage = number_of(answer, "memory");

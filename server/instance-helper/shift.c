@@ -294,7 +294,8 @@ static int shift_volume(struct shift *shift, const json_t *in, const char *path,
     return status;
 }
 
-/* "volume", "to" (id_ranges.h), "size" (of the id map of a volume that does not tell), "progress" (a file). */
+/* "volume", "to" (id_ranges.h), "size" (of the id map of a volume that does not tell), "progress" (a file).
+ * Without "to", only an interrupted shift is completed. */
 int helper__shift(const json_t *in, json_t *out, struct error *err)
 {
     const char *path = helper__text(in, "volume"), *progress = helper__text(in, "progress");
@@ -309,7 +310,8 @@ int helper__shift(const json_t *in, json_t *out, struct error *err)
     int status = *progress && shift.progress < 0 ? error_set(err, STATUS_UNAVAILABLE, "The start was broken off")
                                                  : lock_volume(&shift, volume, err);
     status = status ? status : finish_former(&shift, path, volume, err);
-    status = status ? status : shift_volume(&shift, in, path, volume, err);
+    if (!status && json_object_get(in, "to"))
+        status = shift_volume(&shift, in, path, volume, err);
     alarm(0);
     if (shift.progress >= 0)
         close(shift.progress);
