@@ -63,17 +63,15 @@ static void tell(void *ud, size_t index, struct arena *arena)
     const struct change *change = ud;
     const struct instance *before = &change->before[index], *after = &change->after[index];
     static const char key[] = "security.devlxd";
+    if (apply_follows(&before->expanded, &after->expanded)) {
+        instance_follow_profiles(after, arena);
+    }
     if (!code_alive(instance_status(the_daemon, after->member, after->project, after->name, NULL))) {
         return;
     }
     guest_tell_changes(after->project, after->name, &before->expanded, &after->expanded);
     if (!str_eq(settings_get(&before->expanded.config, key), settings_get(&after->expanded.config, key))) {
         guest_follow_socket(after->project, after->name);
-    }
-    struct error err = ERROR_INIT;
-    if (apply_follows(&before->expanded, &after->expanded) &&
-        instance_follow_devices(after->project, after->name, arena, &err) != STATUS_OK) {
-        log_warn("profile.devices", "instance=%s project=%s error=\"%s\"", after->name, after->project, err.text);
     }
 }
 

@@ -1,4 +1,4 @@
-/* covey.internal.v1.Guests: what a container is told about itself. GetGuest runs on the leader, the others on the container's member. */
+/* covey.internal.v1.Guests: what a container is told about itself. GetGuest and SetGuestState run on the leader, the others on the container's member. */
 #include "covey/internal/v1/guest.pb-c.h"
 #include "guest.h"
 #include "server/base/project.h"
@@ -6,6 +6,7 @@
 #include "server/events/events.h"
 #include "server/instances/guest_changes.h"
 #include "server/instances/instance.h"
+#include "server/instances/ready.h"
 #include <string.h>
 
 static bool is_told(const char *key)
@@ -58,8 +59,32 @@ static int get_guest(struct rpc_call *call, const ProtobufCMessage *message, Pro
     out->devices = devices_to_map(&instance->expanded.devices, &covey__internal__v1__guest__devices_entry__descriptor,
                                   &out->n_devices, arena);
     out->images = config_flag(config, "security.devlxd.images", false) != 0;
+    out->state = instance_is_ready(instance) ? "Ready" : "Started";
     *response = &out->base;
     return STATUS_OK;
+}
+
+static int set_guest_state(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                           struct error *err, void *ud)
+{
+    const Covey__Internal__V1__SetGuestStateRequest *request = (const void *)message;
+    struct instance *instance = NULL;
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    if (request->guest == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "guest.name is missing");
+    }
+    if (instance_find(request->guest->project, request->guest->name, rpc_arena(call), &instance, &spec, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!config_flag(&instance->expanded.config, "security.devlxd", true)) {
+        return error_set(err, STATUS_PERMISSION_DENIED, "not authorized");
+    }
+    if (!str_eq(request->state, "Ready") && !str_eq(request->state, "Started")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid state \"%.64s\": use \"Started\" or \"Ready\"",
+                         request->state);
+    }
+    return instance_set_ready(call, instance, spec, str_eq(request->state, "Ready"), err);
 }
 
 static int watch_guest(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
@@ -75,8 +100,10 @@ static int watch_guest(struct rpc_call *call, const ProtobufCMessage *message, P
                               err);
 }
 
-static const struct rpc_binding bindings[] = {
-    {"FindGuest", find_guest}, {"GetGuest", get_guest}, {"WatchGuest", watch_guest}};
+static const struct rpc_binding bindings[] = {{"FindGuest", find_guest},
+                                              {"GetGuest", get_guest},
+                                              {"SetGuestState", set_guest_state},
+                                              {"WatchGuest", watch_guest}};
 
 static void bind(struct daemon *daemon)
 {

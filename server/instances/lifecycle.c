@@ -1,6 +1,9 @@
 /* Starting, stopping, restarting, freezing. Handlers and runs on the leader; the member does the work. Every run may begin again at a new leader:
  * what the agent repeats harmlessly is repeated, what must be judged once (was it stopped when the request came?) is stored in the request. */
 #include "lifecycle.h"
+#include "halted.h"
+#include "nics.h"
+#include "ready.h"
 #include "shared_root.h"
 #include "snapshots.h"
 
@@ -58,14 +61,26 @@ static int write_started(struct sql *sql, void *ud, struct buf *result, struct e
 
 static int write_stopped(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct steps *in = ud;
-    int status = config_put(sql, in->instance->id, "volatile.last_state.power", "STOPPED", err);
-    status = status == STATUS_OK ? instance_forget_interfaces(sql, in->instance->id, err) : status;
-    if (status == STATUS_OK && in->instance->ephemeral) {
-        status =
-            sql_exec(sql, err, "UPDATE instances SET phase = 2, operation = '' WHERE id = ?1", "i", in->instance->id);
+    const int64_t id = ((const struct steps *)ud)->instance->id;
+    if (config_put(sql, id, "volatile.last_state.power", "STOPPED", err) != STATUS_OK ||
+        instance_clear_ready(sql, id, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status;
+    return instance_forget_interfaces(sql, id, err);
+}
+
+static int write_stopped_for_good(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    if (write_stopped(sql, ud, result, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "UPDATE instances SET phase = ?2, operation = '' WHERE id = ?1", "ii",
+                    ((const struct steps *)ud)->instance->id, (int64_t)PHASE_DELETING);
+}
+
+static int write_not_ready(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    return instance_clear_ready(sql, ((const struct steps *)ud)->instance->id, err);
 }
 
 int instance_step(struct op *op, const char *what, db_write_fn fn, void *ud, int64_t id, struct error *err)
@@ -74,6 +89,22 @@ int instance_step(struct op *op, const char *what, db_write_fn fn, void *ud, int
     snprintf(name, sizeof name, "%s-%" PRId64, what, id);
     return op != NULL ? op_write(op, name, fn, ud, NULL, err)
                       : daemon_write(the_daemon, NULL, fn, ud, NULL, NULL, NULL, err);
+}
+
+int instance_record_stop(struct op *op, const struct instance *instance, bool to_delete, struct error *err)
+{
+    struct steps in = {.instance = instance};
+    return instance_step(op, "stopped", to_delete ? write_stopped_for_good : write_stopped, &in, instance->id, err);
+}
+
+int instance_remove_ephemeral(struct op *op, const struct instance *instance,
+                              const Covey__Internal__V1__InstanceSpec *spec, struct error *err)
+{
+    if (instance_remove(instance, spec, op, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    instance_event("instance-deleted", instance, op != NULL ? op_requestor(op) : NULL, NULL);
+    return STATUS_OK;
 }
 
 /* ---- one change ---- */
@@ -107,6 +138,13 @@ int instance_start(struct op *op, const struct instance *instance, const Covey__
 {
     struct steps in = {.instance = instance};
     struct remote_volumes volumes;
+    if (instance_check_start_addresses(instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* Before the start, because the new guest may declare itself ready before the start is recorded. */
+    if (instance_is_ready(instance) && instance_step(op, "not-ready", write_not_ready, &in, instance->id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     int status = remote_volumes_come(spec->volumes, spec->n_volumes, instance->member, arena, &volumes, err);
     if (status == STATUS_OK) {
         status = start_patiently(op, instance, spec, arena, &in.started, err);
@@ -116,7 +154,7 @@ int instance_start(struct op *op, const struct instance *instance, const Covey__
         }
         remote_volumes_leave(&volumes);
     }
-    if (status == STATUS_OK) {
+    if (status == STATUS_OK && in.started != NULL && in.started->pid > 0) {
         instance_status_note(the_daemon, instance->member, instance->project, instance->name, CODE_RUNNING);
     }
     return status == STATUS_OK ? instance_step(op, "started", write_started, &in, instance->id, err) : status;
@@ -195,19 +233,27 @@ static int do_freeze(const struct change *change, const struct instance *instanc
 static int stop_and_tell(struct op *op, const struct change *change, const struct instance *instance,
                          Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, struct error *err)
 {
-    struct steps in = {.instance = instance};
-    int status = do_stop(op, change, instance, spec, arena, err);
-    status = status == STATUS_OK ? instance_step(op, "stopped", write_stopped, &in, instance->id, err) : status;
-    if (status != STATUS_OK) {
-        return status;
+    if (do_stop(op, change, instance, spec, arena, err) != STATUS_OK ||
+        instance_record_stop(op, instance, instance->ephemeral, err) != STATUS_OK) {
+        return (int)err->code;
     }
     instance_event(change->force || change->timeout_s == 0 ? "instance-stopped" : "instance-shutdown", instance,
                    op_requestor(op), NULL);
-    if (instance->ephemeral) {
-        status = instance_remove(instance, spec, op, err);
-        if (status == STATUS_OK) {
-            instance_event("instance-deleted", instance, op_requestor(op), NULL);
-        }
+    return instance->ephemeral ? instance_remove_ephemeral(op, instance, spec, err) : STATUS_OK;
+}
+
+/* An instance that fails to start again stays stopped, even an ephemeral one. */
+static int restart(struct op *op, const struct change *change, const struct instance *instance,
+                   Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, struct error *err)
+{
+    struct error recorded = ERROR_INIT;
+    if (instance_check_start_addresses(instance, err) != STATUS_OK || do_stop(op, change, instance, spec, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = instance_start(op, instance, spec, arena, err);
+    if (status != STATUS_OK && !err->not_leader && instance_live_status(instance, spec, arena) == CODE_STOPPED &&
+        instance_record_stop(op, instance, false, &recorded) != STATUS_OK) {
+        log_warn("instance.restart", "instance=%s project=%s error=\"%s\"", instance->name, instance->project, recorded.text);
     }
     return status;
 }
@@ -241,8 +287,7 @@ static int apply(struct op *op, const struct change *change, const struct instan
     } else if (strcmp(change->action, "stop") == 0) {
         return stop_and_tell(op, change, instance, spec, arena, err);
     } else if (strcmp(change->action, "restart") == 0) {
-        status = do_stop(op, change, instance, spec, arena, err);
-        status = status == STATUS_OK ? instance_start(op, instance, spec, arena, err) : status;
+        status = restart(op, change, instance, spec, arena, err);
         event = "instance-restarted";
     } else {
         status = do_freeze(change, instance, spec, arena, err);
@@ -297,7 +342,7 @@ static int change_run(struct op *op, const struct change *change, struct arena *
     }
     instance_leave(id);
     if (status == STATUS_OK && (strcmp(change->action, "start") == 0 || strcmp(change->action, "restart") == 0)) {
-        snapshots_at_start(instance, op_uuid(op));
+        snapshot_at_start(op, instance);
     }
     return status;
 }
@@ -479,8 +524,8 @@ static const struct op_kind patient_kinds[] = {
 
 static const struct op_kind *kind_of(const struct change *change, size_t action, bool all)
 {
-    size_t restart = strcmp(change->action, "restart") == 0;
-    return is_patient(change) ? &patient_kinds[restart + (all ? 2 : 0)] : all ? &all_kinds[action] : &one_kinds[action];
+    size_t restarts = strcmp(change->action, "restart") == 0;
+    return is_patient(change) ? &patient_kinds[restarts + (all ? 2 : 0)] : all ? &all_kinds[action] : &one_kinds[action];
 }
 
 /* ---- handlers ---- */
@@ -541,7 +586,7 @@ int update_instance_state(struct rpc_call *call, const ProtobufCMessage *message
     int checks = instance_find(change.project, change.name, arena, &instance, &spec, err);
     checks = checks == STATUS_OK ? instance_reachable(instance, err) : checks;
     checks = checks == STATUS_OK ? refuse_evacuated(instance, change.action, err) : checks;
-    if (checks == STATUS_OK && !instance_busy(instance->id)) {
+    if (checks == STATUS_OK && (!instance_busy(instance->id) || busy_with(BUSY_INSTANCE, instance->id, HALTED_ACTION))) {
         change.was = instance_live_status(instance, spec, arena);
         checks = refuse_in_vain(&change, err);
     }

@@ -10,5 +10,10 @@ struct steps { /* what database steps need */
 };
 /* A write for the instance with this id: of the operation, or (NULL) of the sweep. */
 int instance_step(struct op *op, const char *what, db_write_fn fn, void *ud, int64_t id, struct error *err);
+/* Records that the instance has stopped. `to_delete` also marks it for deletion, which the sweep completes if need be. */
+int instance_record_stop(struct op *op, const struct instance *instance, bool to_delete, struct error *err);
+/* Deletes an instance that is marked like that, and emits the event. */
+int instance_remove_ephemeral(struct op *op, const struct instance *instance,
+                              const Covey__Internal__V1__InstanceSpec *spec, struct error *err);
 
 #endif

@@ -1,5 +1,6 @@
 /* Reading instances: lists, one instance, live state. Members are asked in parallel and for a bounded time; one that does not answer costs its own
  * instances' state only. Handlers run on the leader, on worker threads. */
+#include "ready.h"
 #include "snapshots.h"
 
 #include "server/base/etag.h"
@@ -23,6 +24,19 @@ static const char *code_name(int64_t code)
         }
     }
     return "Error";
+}
+
+/* Ready is shown in place of Running; nothing else in the server tells the two apart. */
+static int64_t shown_code(const struct instance *one, int64_t code)
+{
+    enum { CODE_READY = 113 };
+    return code == CODE_RUNNING && instance_is_ready(one) ? CODE_READY : code;
+}
+
+static void show_ready(const struct instance *one, Covey__V1__InstanceState *state)
+{
+    state->status_code = shown_code(one, state->status_code);
+    state->status = (char *)code_name(state->status_code);
 }
 
 static Covey__V1__Instance *render(const struct instance *one, struct arena *arena)
@@ -217,7 +231,7 @@ static Covey__V1__Instance **render_all(struct instance *const *list, size_t cou
             continue;
         }
         out[i] = render(list[i], arena);
-        render_place(out[i], list[i], code);
+        render_place(out[i], list[i], shown_code(list[i], code));
         if (full && code_alive(code)) {
             asked[question_count] = i;
             questions[question_count++].instance = list[i];
@@ -230,6 +244,8 @@ static Covey__V1__Instance **render_all(struct instance *const *list, size_t cou
         size_t i = asked[q];
         if (questions[q].state == NULL) {
             out[i] = render_unreachable(list[i], arena);
+        } else {
+            show_ready(list[i], questions[q].state);
         }
         add_full(out[i], questions[q].state, arena);
     }
@@ -385,8 +401,10 @@ int get_instance_state(struct rpc_call *call, const ProtobufCMessage *message, P
     struct instance *one = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     const char *project = project_or_default(request->project);
-    int status = instance_find(project, request->name, arena, &one, &spec, err);
-    return status == STATUS_OK
-               ? agent_call(the_daemon, one->member, "GetInstanceState", &spec->base, response, arena, 0, err)
-               : status;
+    if (instance_find(project, request->name, arena, &one, &spec, err) != STATUS_OK ||
+        agent_call(the_daemon, one->member, "GetInstanceState", &spec->base, response, arena, 0, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    show_ready(one, (Covey__V1__InstanceState *)*response);
+    return STATUS_OK;
 }

@@ -1,11 +1,13 @@
 /* Taking snapshots. The row is written with the operation, the member makes the volume, and the row counts when that is
  * there; whoever dies meanwhile, the next run goes on with the same volume, or the sweep removes it. */
+#include "lifecycle.h"
 #include "snapshots.h"
 
 #include "server/base/project.h"
 #include "server/base/restrictions.h"
 #include "server/base/timestamp.h"
 #include "server/cluster/members.h"
+#include "server/host/schedule.h"
 #include "server/volumes/volumes.h"
 #include <string.h>
 
@@ -99,6 +101,8 @@ static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *er
 
 struct run {
     struct op *op;
+    struct arena *arena;
+    struct snapshot_filter filter; /* finds the snapshot: a bulk start takes one of each instance */
     struct snapshot *snapshot;
     struct instance *instance;
     Covey__Internal__V1__InstanceSpec *spec;
@@ -108,9 +112,8 @@ struct run {
 static int read_run(struct sql *sql, void *ud, struct error *err)
 {
     struct run *run = ud;
-    struct arena *arena = op_arena(run->op);
-    struct snapshot_filter filter = {.operation = op_uuid(run->op)};
-    int status = snapshots_load(sql, &filter, arena, &run->snapshot, &run->count, err);
+    struct arena *arena = run->arena;
+    int status = snapshots_load(sql, &run->filter, arena, &run->snapshot, &run->count, err);
     if (status != STATUS_OK || run->count == 0) {
         return status;
     }
@@ -120,17 +123,18 @@ static int read_run(struct sql *sql, void *ud, struct error *err)
 
 static int write_taken(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    return sql_exec(sql, err, "UPDATE instances_snapshots SET operation = '' WHERE operation = ?1", "s", ud);
+    const struct run *run = ud;
+    return sql_exec(sql, err, "UPDATE instances_snapshots SET operation = '' WHERE id = ?1", "i", run->filter.id);
 }
 
 static int write_given_up(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    return snapshots_drop(sql, &(struct snapshot_filter){.operation = ud}, NULL, err);
+    return snapshots_drop(sql, &((const struct run *)ud)->filter, NULL, err);
 }
 
 static int take(struct run *run, struct error *err)
 {
-    struct arena *arena = op_arena(run->op);
+    struct arena *arena = run->arena;
     ProtobufCMessage *answer = NULL;
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_run, run, NULL, err) !=
         STATUS_OK) { /* whoever held it may have changed it */
@@ -145,33 +149,75 @@ static int take(struct run *run, struct error *err)
     int status = agent_call_leading(the_daemon, run->instance->member, "SnapshotVolume", &request.base, &answer, arena,
                                     INSTANCE_CREATE_MS, err);
     crash_point("snapshot:made");
-    return status == STATUS_OK ? op_write(run->op, "taken", write_taken, (void *)op_uuid(run->op), NULL, err) : status;
+    return status == STATUS_OK ? instance_step(run->op, "taken", write_taken, run, run->instance->id, err) : status;
 }
 
-static int create_run(struct op *op, struct error *err)
+/* Makes the snapshot whose row names the operation; `instance` 0: of whichever instance. */
+static int make_snapshot(struct op *op, int64_t instance, struct arena *arena, struct error *err)
 {
-    struct run run = {.op = op};
+    struct run run = {.op = op, .arena = arena, .filter = {.instance = instance, .operation = op_uuid(op)}};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_run, &run, NULL, err) != STATUS_OK || run.count == 0) {
         return err->code; /* without a row: done by an earlier run */
     }
     int64_t id = run.instance->id;
+    run.filter.id = run.snapshot->id;
     int status = instance_enter(id, "snapshot", false, err);
     if (status == STATUS_OK) {
         status = take(&run, err);
+        if (status == STATUS_OK) { /* under the lock, so that no rename comes in between */
+            instance_name_snapshot(run.instance, run.spec, run.snapshot, arena);
+        }
         instance_leave(id);
     }
     if (status == STATUS_OK) {
-        instance_names_follow(id);
         snapshot_event("instance-snapshot-created", run.instance, run.snapshot->name, op_requestor(op), NULL);
     } else if (status != STATUS_UNKNOWN && !err->not_leader) {
         struct error undone = ERROR_INIT;
-        if (op_write(op, "undo", write_given_up, (void *)op_uuid(op), NULL, &undone) != STATUS_OK) {
+        if (instance_step(op, "undo-snapshot", write_given_up, &run, id, &undone) != STATUS_OK) {
             log_warn("instance.snapshot", "instance=%s error=\"%s\"", run.instance->name,
                      undone.text); /* the sweep finds it without its operation */
         }
         copies_remove(instance_uuid(run.instance));
     }
     return status;
+}
+
+static int create_run(struct op *op, struct error *err)
+{
+    return make_snapshot(op, 0, op_arena(op), err);
+}
+
+struct startup {
+    struct taking taking;
+    const char *operation;
+};
+
+static int write_startup(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct startup *in = ud;
+    return prepare(sql, &in->taking, in->operation, err);
+}
+
+void snapshot_at_start(struct op *op, const struct instance *instance)
+{
+    const char *schedule = settings_get(&instance->expanded.config, "snapshots.schedule");
+    if (str_empty(schedule) || !schedule_at_start(schedule)) {
+        return;
+    }
+    struct arena arena;
+    struct error err = ERROR_INIT;
+    Covey__V1__CreateInstanceSnapshotRequest request = COVEY__V1__CREATE_INSTANCE_SNAPSHOT_REQUEST__INIT;
+    request.instance = (char *)instance->name;
+    struct startup in = {
+        .taking = {.request = &request, .arena = &arena, .project = instance->project, .now_ns = time_unix_ns()},
+        .operation = op_uuid(op)};
+    arena_init(&arena);
+    if (instance_step(op, "startup-snapshot", write_startup, &in, instance->id, &err) != STATUS_OK ||
+        make_snapshot(op, instance->id, &arena, &err) != STATUS_OK) {
+        log_warn("snapshots.schedule", "instance=%s project=%s error=\"%s\"", instance->name, instance->project,
+                 err.text);
+    }
+    arena_clear(&arena);
 }
 
 static const struct op_kind create_kind = {

@@ -83,6 +83,9 @@ void snapshot_restore_register(void);
 
 /* names.c: in operations, after the instance, or one of its snapshots, has got another name or place. */
 void instance_names_follow(int64_t id);
+/* The same for one new snapshot, at a cost that does not depend on the others. */
+void instance_name_snapshot(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                            const struct snapshot *snapshot, struct arena *arena);
 
 /* snapshot_schedule.c: instances that are due by a key with a schedule. */
 struct instances_due {
@@ -99,7 +102,9 @@ int instances_due(struct instances_due *due, struct arena *arena, struct error *
 void snapshots_sweep(void);
 /* The same thread: those that snapshots.schedule asks for in this minute. */
 void snapshots_scheduled(void);
-/* In the operation that has started the instance, which is free by now. */
 void snapshots_at_start(const struct instance *instance, const char *operation);
+/* snapshot_create.c: takes the snapshot that @startup asks for, after `op` has started and unlocked the instance. It is
+ * a step of `op`: another operation might never get a worker while all starts wait for theirs. Logs a failure. */
+void snapshot_at_start(struct op *op, const struct instance *instance);
 
 #endif

@@ -1,5 +1,6 @@
-/* What happens without a request: starting instances when a member starts, stopping them when it stops, and the leader's sweep that removes what
- * interrupted deletions and creations left and ephemeral instances that stopped by themselves. Threads of its own. */
+/* What happens without a request: starting instances when a member starts, and the leader's sweep that removes what interrupted deletions and creations
+ * left. Threads of its own. */
+#include "admission_audit.h"
 #include "apply.h"
 #include "halted.h"
 #include "rules.h"
@@ -23,9 +24,6 @@ enum {
     AUTOSTART_DELAY_MAX_S = 3600,
     AWAITED_UNKNOWN_MS = 10000,  /* callers of Ready wait so long while it is not known what to start, */
     AWAITED_STARTS_MS = 300000,  /* and so long for what starts: less than the systemd unit's patience */
-    STOP_DEFAULT_S = 30,         /* boot.host_shutdown_timeout */
-    STOP_MAX_S = 3600,
-    STOP_PARALLEL = 32,
     SWEEP_MAX = 256,             /* instances in one round */
 };
 
@@ -212,6 +210,7 @@ static void *autostart_main(void *ud)
     for (size_t i = 0; i < count && background_pause(0); i++) {
         autostart_one(daemon, list[i]);
         int64_t delay = i + 1 < count ? number_of(list[i], "boot.autostart.delay") : 0;
+        delay = delay > 0 ? delay : 0;
         background_pause((delay < AUTOSTART_DELAY_MAX_S ? delay : AUTOSTART_DELAY_MAX_S) * 1000);
     }
     atomic_store(&awaited_until_ms, 0);
@@ -228,149 +227,35 @@ void instances_autostart(struct daemon *daemon)
     instances_sweep_start(daemon);
 }
 
-/* ---- stopping all ---- */
-
-int64_t instance_shutdown_s(const struct settings *config)
-{
-    const char *value = settings_get(config, "boot.host_shutdown_timeout");
-    int64_t seconds = STOP_DEFAULT_S;
-    return value == NULL || parse_i64(value, 0, STOP_MAX_S, &seconds) == 0 ? seconds : STOP_MAX_S; /* longer is not waited for */
-}
-
-int instance_shut_down(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, bool leads, struct error *err)
-{
-    struct arena arena;
-    struct error first = ERROR_INIT;
-    ProtobufCMessage *answer = NULL;
-    Covey__Internal__V1__StopInstanceRequest request = COVEY__INTERNAL__V1__STOP_INSTANCE_REQUEST__INIT;
-    arena_init(&arena);
-    request.spec = spec;
-    request.force = timeout_s == 0;
-    request.timeout_ms = timeout_s * 1000;
-    int status = agent_call(the_daemon, member, "StopInstance", &request.base, &answer, &arena, request.timeout_ms + INSTANCE_STOP_SLACK_MS, &first);
-    if (status != STATUS_OK && !request.force) {
-        log_info("instances.stop", "instance=%s project=%s error=\"%s\"", spec->name, spec->project, first.text);
-        request.force = true;
-        status = leads ? leads_still(err) : STATUS_OK;
-        status = status != STATUS_OK ? status : agent_call(the_daemon, member, "StopInstance", &request.base, &answer, &arena, INSTANCE_STOP_SLACK_MS, err);
-    } else if (status != STATUS_OK) {
-        *err = first;
-    }
-    arena_clear(&arena);
-    return status;
-}
-
-struct stopping {
-    struct daemon *daemon;
-    Covey__Internal__V1__InstanceStatus **list;
-    int64_t *timeout_s;
-    size_t count, next;
-    pthread_mutex_t lock; /* protects next */
-};
-
-static int read_timeouts(struct sql *sql, void *ud, struct error *err)
-{
-    struct stopping *in = ud;
-    struct arena arena;
-    int status = STATUS_OK;
-    arena_init(&arena);
-    for (size_t i = 0; i < in->count && status == STATUS_OK; i++) {
-        struct instance *instance = NULL;
-        status = instance_load(sql, in->list[i]->project, in->list[i]->name, &arena, &instance, err);
-        in->timeout_s[i] = status == STATUS_OK ? instance_shutdown_s(&instance->expanded.config) : in->timeout_s[i];
-        status = status == STATUS_NOT_FOUND ? STATUS_OK : status;
-        arena_clear(&arena);
-    }
-    return status;
-}
-
-static void *stop_worker(void *ud)
-{
-    struct stopping *in = ud;
-    for (;;) {
-        pthread_mutex_lock(&in->lock);
-        size_t i = in->next < in->count ? in->next++ : in->count;
-        pthread_mutex_unlock(&in->lock);
-        if (i == in->count) {
-            return NULL;
-        }
-        struct error err = ERROR_INIT;
-        Covey__Internal__V1__InstanceSpec spec = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
-        spec.project = in->list[i]->project;
-        spec.name = in->list[i]->name;
-        if (instance_shut_down(daemon_id(in->daemon), &spec, in->list[i]->status_code == CODE_FROZEN ? 0 : in->timeout_s[i], false, &err) != STATUS_OK) {
-            log_error("instances.stop", "instance=%s project=%s error=\"%s\"", spec.name, spec.project, err.text);
-        }
-    }
-}
-
-void instances_stop_all(struct daemon *daemon)
-{
-    struct arena arena;
-    struct error err = ERROR_INIT;
-    struct stopping in = {.daemon = daemon, .lock = PTHREAD_MUTEX_INITIALIZER};
-    Covey__Internal__V1__InstanceStatus **all = NULL;
-    size_t count = 0, threads = 0;
-    pthread_t ids[STOP_PARALLEL];
-    arena_init(&arena);
-    host_instances(daemon->host, &arena, &all, &count);
-    in.list = arena_alloc(&arena, (count + 1) * sizeof *in.list);
-    in.timeout_s = arena_alloc(&arena, (count + 1) * sizeof *in.timeout_s);
-    for (size_t i = 0; i < count; i++) {
-        if (code_alive(all[i]->status_code)) {
-            in.timeout_s[in.count] = STOP_DEFAULT_S;
-            in.list[in.count++] = all[i];
-        }
-    }
-    if (daemon_read(daemon, DB_LOCAL, read_timeouts, &in, NULL, &err) != STATUS_OK) {
-        log_info("instances.stop", "error=\"%s\"", err.text); /* the default timeout counts: a leader is not needed */
-    }
-    while (threads < STOP_PARALLEL && threads < in.count && pthread_create(&ids[threads], NULL, stop_worker, &in) == 0) {
-        threads++;
-    }
-    if (threads == 0) {
-        stop_worker(&in);
-    }
-    for (size_t i = 0; i < threads; i++) {
-        pthread_join(ids[i], NULL);
-    }
-    arena_clear(&arena);
-}
-
 /* ---- the leader's sweep ---- */
 
 struct leftover {
     int64_t id;
     char project[256], name[64];
-    enum { HAS_RUN, MARKED, UNCLEAR } kind; /* ephemeral, was running; to be removed; its deletion has ended without a word of how */
+    enum { MARKED, UNCLEAR } kind; /* to be removed; its deletion has ended without a word of how */
 };
 struct sweep {
     struct leftover list[SWEEP_MAX];
     size_t count;
-    int64_t last[SWEEP_MAX]; /* ids that looked stopped in the round before */
-    size_t last_count;
-    int64_t id; /* for mark() */
+    int64_t after; /* a round goes on behind this id, so that instances that cannot be removed do not keep others waiting */
+    int64_t id;    /* for take_back() */
     bool orphans;
 };
-
-/* Ephemeral instances that an evacuation has stopped are to run again: those on evacuated members, and all while one is under way. */
-#define EPHEMERAL_MAY_GO "n.state <> 2 AND NOT EXISTS (SELECT 1 FROM operations o WHERE o.type IN (50, 51) AND o.status = 103)"
-_Static_assert(MEMBER_EVACUATED == 2 && KIND_EVACUATE == 50 && KIND_RESTORE == 51 && OP_RUNNING == 103, "numbers in EPHEMERAL_MAY_GO");
 
 static int look(struct sql *sql, void *ud, struct error *err)
 {
     struct sweep *sweep = ud;
     int64_t orphans = 0;
     sweep->count = 0;
-    struct sql_stmt *s = sql_query(sql, "SELECT i.id, p.name, i.name, i.phase, i.operation FROM instances i JOIN projects p ON p.id = i.project_id JOIN nodes n ON n.id = i.node_id"
-                                        " WHERE (i.phase = 2 AND (i.operation = '' OR i.operation NOT IN (SELECT uuid FROM operations))) OR (i.phase = 0 AND i.ephemeral = 1 AND " EPHEMERAL_MAY_GO " AND EXISTS (SELECT 1 FROM instances_config c WHERE c.instance_id = i.id"
-                                        " AND c.key = 'volatile.last_state.power' AND c.value = 'RUNNING')) ORDER BY i.id", "");
+    struct sql_stmt *s = sql_query(sql, "SELECT i.id, p.name, i.name, i.operation FROM instances i JOIN projects p ON p.id = i.project_id"
+                                        " WHERE i.phase = 2 AND i.id > ?1 AND (i.operation = '' OR i.operation NOT IN (SELECT uuid FROM operations))"
+                                        " ORDER BY i.id", "i", sweep->after);
     while (sweep->count < SWEEP_MAX && sql_next(s)) { /* the others in a later round */
         struct leftover *one = &sweep->list[sweep->count++];
         one->id = sql_int(s, 0);
         snprintf(one->project, sizeof one->project, "%s", sql_text(s, 1));
         snprintf(one->name, sizeof one->name, "%s", sql_text(s, 2));
-        one->kind = sql_int(s, 3) != PHASE_DELETING ? HAS_RUN : sql_text(s, 4)[0] == '\0' ? MARKED : UNCLEAR;
+        one->kind = sql_text(s, 3)[0] == '\0' ? MARKED : UNCLEAR;
     }
     int status = sql_done(s, err);
     status = status == STATUS_OK ? sql_get_int(sql, &orphans, err, "SELECT count(*) FROM instances WHERE phase = 1 AND operation <> ''"
@@ -392,14 +277,7 @@ static int take_back(struct sql *sql, void *ud, struct buf *result, struct error
     return sql_exec(sql, err, "UPDATE instances SET phase = 0, operation = '' WHERE id = ?1 AND phase = 2 AND operation NOT IN (SELECT uuid FROM operations)", "i", sweep->id);
 }
 
-static int mark(struct sql *sql, void *ud, struct buf *result, struct error *err)
-{
-    const struct sweep *sweep = ud;
-    int status = sql_exec(sql, err, "UPDATE instances SET phase = 2, operation = '' WHERE id = ?1 AND phase = 0 AND ephemeral = 1", "i", sweep->id);
-    return status;
-}
-
-static void sweep_one(struct sweep *sweep, const struct leftover *one, int64_t *stopped, size_t *stopped_count)
+static void sweep_one(struct sweep *sweep, const struct leftover *one)
 {
     struct arena arena;
     struct error err = ERROR_INIT;
@@ -422,14 +300,6 @@ static void sweep_one(struct sweep *sweep, const struct leftover *one, int64_t *
             log_info("instances.sweep", "instance=%s project=%s error=\"%s\"", one->name, one->project, err.text);
         }
     }
-    if (one->kind == HAS_RUN && instance_live_status(instance, spec, &arena) == CODE_STOPPED) {
-        bool before = false;
-        for (size_t i = 0; i < sweep->last_count; i++) {
-            before = before || sweep->last[i] == one->id;
-        }
-        stopped[(*stopped_count)++] = one->id;
-        remove = before && daemon_write(the_daemon, NULL, mark, sweep, NULL, NULL, NULL, &err) == STATUS_OK;
-    }
     if (remove && instance_enter(one->id, "delete", false, &err) == STATUS_OK) {
         status = instance_find(one->project, one->name, &arena, &instance, &spec, &err); /* a move may have ended meanwhile */
         status = status == STATUS_OK && instance->id != one->id ? STATUS_NOT_FOUND : status;
@@ -451,12 +321,9 @@ static void *sweep_main(void *ud)
 {
     struct daemon *daemon = ud;
     struct sweep *sweep = xcalloc(1, sizeof *sweep);
-    int64_t *stopped = xcalloc(SWEEP_MAX, sizeof *stopped);
     while (background_pause(INSTANCE_SWEEP_MS)) {
         struct error err = ERROR_INIT;
-        size_t count = 0;
         if (!daemon_leads(daemon) || daemon_read(daemon, DB_LINEARIZABLE, look, sweep, NULL, &err) != STATUS_OK) {
-            sweep->last_count = 0;
             continue;
         }
         instances_settle_halted();
@@ -464,23 +331,23 @@ static void *sweep_main(void *ud)
             log_info("instances.sweep", "error=\"%s\"", err.text);
         }
         for (size_t i = 0; i < sweep->count; i++) {
-            sweep_one(sweep, &sweep->list[i], stopped, &count);
+            sweep_one(sweep, &sweep->list[i]);
         }
+        sweep->after = sweep->count == SWEEP_MAX ? sweep->list[SWEEP_MAX - 1].id : 0;
         snapshots_sweep();
         volumes_sweep();
         copies_sweep(); /* the volumes of those too */
         snapshots_scheduled();
         apply_sweep();
         instances_settle_devices();
-        memcpy(sweep->last, stopped, count * sizeof *stopped);
-        sweep->last_count = count;
+        admission_audit_sweep();
     }
-    free(stopped);
     free(sweep);
     return NULL;
 }
 
 void instances_sweep_start(struct daemon *daemon)
 {
+    instances_watch_halted();
     background_start("sweep", sweep_main, daemon);
 }

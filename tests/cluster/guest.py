@@ -103,7 +103,7 @@ def data_of_its_own():
 
     assert json.loads(one.get("/")) == ["/1.0"]
     told = json.loads(one.get("/1.0"))
-    assert told == {"state": "", "api_version": "1.0", "instance_type": "container", "location": "node1"}, told
+    assert told == {"state": "Started", "api_version": "1.0", "instance_type": "container", "location": "node1"}, told
     assert json.loads(two.get("/1.0"))["location"] == "node2"
     assert json.loads(one.get("/1.0/config")) == ["/1.0/config/cloud-init.user-data", "/1.0/config/user.foo"]
     assert json.loads(two.get("/1.0/config")) == ["/1.0/config/user.other"]
