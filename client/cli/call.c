@@ -19,7 +19,8 @@ static void add_common(const struct cli *cli, const struct covey_client *client,
     const char *project = cli_project(cli, client), *target = cli_flag(cli, "target");
     if (!method)
         return; /* the call will say so */
-    if (*project && codec_has_field(method->input, "project"))
+    const bool all_projects = cli_switch(cli, "all-projects") && codec_has_field(method->input, "all_projects");
+    if (*project && !all_projects && codec_has_field(method->input, "project"))
         json_object_set_new(request, "project", json_string(project));
     if (target && codec_has_field(method->input, "target"))
         json_object_set_new(request, "target", json_string(target));
@@ -34,7 +35,7 @@ static void add_common(const struct cli *cli, const struct covey_client *client,
         json_object_set_new(request, "from_pool", json_string(cli->pool));
     if (cli->pool != NULL && codec_has_field(method->input, "type"))
         json_object_set_new(request, "type", json_string(cli->type != NULL ? cli->type : "custom"));
-    if (cli_switch(cli, "all-projects") && codec_has_field(method->input, "all_projects"))
+    if (all_projects)
         json_object_set_new(request, "all-projects", json_true());
 }
 
@@ -92,6 +93,11 @@ int cli_call_etag(struct cli *cli, struct covey_client *client, const char *meth
 int cli_call(struct cli *cli, struct covey_client *client, const char *method, json_t *request, json_t **response, struct error *err)
 {
     return cli_call_etag(cli, client, method, request, response, NULL, err);
+}
+
+bool cli_is_stock(const struct cli *cli)
+{
+    return strcmp(cli->program, "lxc") == 0 || strcmp(cli->program, "incus") == 0;
 }
 
 int cli_clustered(struct cli *cli, struct covey_client *client, bool *clustered, struct error *err)

@@ -156,6 +156,8 @@ int cli_wait(struct cli *cli, struct covey_client *client, const json_t *operati
 int cli_call_wait(struct cli *cli, struct covey_client *client, const char *method, json_t *request, json_t **final, struct error *err);
 /* Of what this program is called as: scripts compare that of lxc and incus with what they need. */
 const char *cli_version(const struct cli *cli);
+/* Whether the program was called as lxc or incus. It then also follows them where covey's own default differs. */
+bool cli_is_stock(const struct cli *cli);
 void cli_say(const struct cli *cli, const char *fmt, ...) __attribute__((format(printf, 2, 3))); /* nothing with --quiet */
 int cli_read_all(FILE *in, struct buf *out, struct error *err);
 /* The map that standard input holds as YAML; NULL: it is a terminal or empty. */
@@ -259,9 +261,17 @@ int local_database_query(const char *dir, const char *query, json_t **reply, str
 /* Changes the state of an instance, and says where its log is when that fails. */
 int cli_change_and_wait(struct cli *cli, struct covey_client *client, const char *name, const char *action, int64_t timeout, bool force, struct error *err);
 
+/* Deletes an instance or a snapshot that `arg` names; with `force`, a running instance is stopped first. */
+int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct error *err);
+
 /* ---- snapshot.c ---- */
 /* Deletes the snapshot that `name` means, "c1/snap0"; *is_one: it means one. */
 int cli_delete_snapshot(struct cli *cli, struct covey_client *client, char *name, bool *is_one, struct error *err);
+/* `name` is "c1/snap0". *snapshot is the caller's, NULL on error. */
+int cli_get_snapshot(struct cli *cli, struct covey_client *client, const char *name, json_t **snapshot, char **etag, struct error *err);
+int cli_show_snapshot(struct cli *cli, struct covey_client *client, const char *name, struct error *err);
+int cli_edit_snapshot(struct cli *cli, struct covey_client *client, const char *name, struct error *err);
+int cli_rename_snapshot(struct cli *cli, struct covey_client *client, const char *name, const char *new_name, struct error *err);
 void cli_print_snapshots(const json_t *snapshots); /* of info; nothing when there are none */
 void cli_show_replicas(struct cli *cli, struct covey_client *client, const char *instance); /* likewise; replica.c */
 
@@ -312,7 +322,14 @@ int cli_console(struct cli *cli, struct covey_client *client, const char *name, 
 /* By the command's flags; `source` may be a snapshot. name "": the server makes one up. */
 int copy_instance(struct cli *cli, struct covey_client *from, const char *source, struct covey_client *to, const char *name, struct error *err);
 
+/* Adds to `devices` the instance's devices that --device and --storage change. */
+int override_devices(struct cli *cli, struct covey_client *from, const char *source, json_t *devices, struct error *err);
+
 /* ---- migrate.c ---- */
+/* Reads --mode: true for push, false for pull. */
+int migration_mode(const struct cli *cli, bool *push, struct error *err);
+/* What the other server needs to join the operation of `client`: its URL, secrets and certificate. *peer is the caller's, NULL on error. */
+int migration_peer(struct cli *cli, struct covey_client *client, const json_t *operation, json_t **peer, struct error *err);
 /* Makes `from` offer the instance, and adds to the creation `request` where its target gets it. *operation: the offer, to be cancelled when nobody takes it; the caller's,
  * also after an error. */
 int migration_source(struct cli *cli, struct covey_client *from, const char *name, json_t *request, char **operation, struct error *err);
@@ -340,12 +357,12 @@ int placement_info(struct cli *cli, struct covey_client *client, const char *nam
     X(image_import) X(image_list) X(image_info) X(image_show) X(image_delete) X(image_export) X(image_copy) X(image_refresh) X(publish) \
     X(image_alias_list) X(image_alias_create) X(image_alias_delete) X(image_alias_rename) \
     X(profile_list) X(noun_create) \
-    X(network_list) X(network_create) X(network_info) X(network_list_leases) \
+    X(network_list) X(network_create) X(network_info) X(network_list_leases) X(network_list_allocations) \
     X(given_create) X(acl_list) X(acl_rule_add) X(acl_rule_remove) X(forward_list) X(forward_create) X(forward_show) X(forward_get) X(forward_set) X(forward_unset) \
     X(forward_edit) X(forward_delete) X(forward_port_add) X(forward_port_remove) \
     X(storage_list) X(volume_list) X(volume_create) X(volume_show) X(volume_get) X(volume_set) X(volume_unset) X(volume_edit) X(volume_rename) \
     X(volume_delete) X(volume_attach) X(volume_detach) X(volume_snapshot) X(volume_restore) X(volume_copy) X(volume_move) X(volume_info) X(storage_show) X(storage_create) X(storage_info) X(project_info) X(project_list) X(project_switch) X(project_delete) \
-    X(launch) X(init) X(list) X(info) X(exec) X(console) X(file_mount) X(file_push) X(file_pull) X(file_edit) X(file_delete) X(stop) X(start) X(restart) X(pause) X(delete) X(rename) X(rebuild) X(snapshot) X(restore) X(copy) X(export) X(import) X(volume_export) X(volume_import) \
+    X(launch) X(init) X(list) X(info) X(exec) X(console) X(file_mount) X(file_push) X(file_pull) X(file_edit) X(file_delete) X(stop) X(start) X(restart) X(pause) X(delete) X(rename) X(move) X(rebuild) X(snapshot) X(restore) X(copy) X(export) X(import) X(volume_export) X(volume_import) \
     X(operation_list) X(operation_show) X(operation_delete) X(monitor) X(rpc) X(query) X(top) X(alias_add) X(alias_list) X(alias_remove) X(alias_rename) X(version) X(completion) X(complete) \
     X(remote_add) X(remote_list) X(remote_remove) X(remote_set_default) X(remote_get_default) X(remote_rename) X(remote_set_url) \
     X(admin_init) X(admin_waitready) X(admin_shutdown) X(admin_sql) X(admin_cluster_list_database) X(admin_cluster_show) \

@@ -1,10 +1,15 @@
 #include "columns.h"
 #include <stdlib.h>
+#include <string.h>
 
-int columns_choose(const struct column *all, size_t all_count, const char *letters, struct columns *out, struct error *err)
+static int check_space(const struct columns *columns, struct error *err)
 {
-    out->count = 0;
-    for (const char *letter = letters; *letter; letter++) {
+    return columns->count < COLUMNS_MAX ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "more than %d columns", COLUMNS_MAX);
+}
+
+static int add_letters(const struct column *all, size_t all_count, const char *letters, size_t length, struct columns *out, struct error *err)
+{
+    for (const char *letter = letters; letter < letters + length; letter++) {
         if (*letter == ',')
             continue;
         const struct column *found = NULL;
@@ -12,31 +17,59 @@ int columns_choose(const struct column *all, size_t all_count, const char *lette
             if (all[i].letter == *letter)
                 found = &all[i];
         if (!found)
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Unknown column shorthand char '%c' in '%s'", *letter, letters);
-        if (out->count == COLUMNS_MAX)
-            return error_set(err, STATUS_INVALID_ARGUMENT, "more than %d columns", COLUMNS_MAX);
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Unknown column shorthand char '%c' in '%.*s'", *letter, (int)length, letters);
+        if (check_space(out, err))
+            return (int)err->code;
         out->chosen[out->count++] = found;
+    }
+    return STATUS_OK;
+}
+
+int columns_choose(const struct column *all, size_t all_count, const char *letters, struct columns *out, struct error *err)
+{
+    out->count = 0;
+    if (add_letters(all, all_count, letters, strlen(letters), out, err))
+        return (int)err->code;
+    return out->count ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "no columns");
+}
+
+int columns_choose_with_keys(const struct column *all, size_t all_count, const char *list, struct columns *out, struct error *err)
+{
+    out->count = 0;
+    for (const char *entry = list; *entry; entry += strcspn(entry, ","), entry += *entry == ',') {
+        const size_t length = strcspn(entry, ",");
+        if (!memchr(entry, '.', length)) {
+            if (add_letters(all, all_count, entry, length, out, err))
+                return (int)err->code;
+            continue;
+        }
+        if (check_space(out, err) || key_column_parse(entry, length, &out->keys[out->count], err))
+            return (int)err->code;
+        out->chosen[out->count++] = NULL;
     }
     return out->count ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "no columns");
 }
 
 int columns_print(struct cli *cli, const struct columns *columns, const json_t *items, struct error *err)
 {
-    const char *headers[COLUMNS_MAX];
+    char *headers[COLUMNS_MAX];
     char *cells[COLUMNS_MAX];
     struct table table;
     size_t index;
     const json_t *item;
     for (size_t i = 0; i < columns->count; i++)
-        headers[i] = columns->chosen[i]->header;
-    table_init(&table, headers, columns->count);
+        headers[i] = columns->chosen[i] ? xstrdup(columns->chosen[i]->header) : key_column_header(&columns->keys[i]);
+    table_init(&table, (const char *const *)headers, columns->count);
     json_array_foreach(items, index, item)
     {
         for (size_t i = 0; i < columns->count; i++)
-            cells[i] = columns->chosen[i]->text(item);
+            cells[i] = columns->chosen[i] ? columns->chosen[i]->text(item) : key_column_text(&columns->keys[i], item);
         table_add_row(&table, (const char *const *)cells);
         for (size_t i = 0; i < columns->count; i++)
             free(cells[i]);
     }
-    return cli_list_end(cli, &table, items, err);
+    const int status = cli_list_end(cli, &table, items, err);
+    for (size_t i = 0; i < columns->count; i++)
+        free(headers[i]);
+    return status;
 }

@@ -3,8 +3,9 @@
 #define COVEY_CLI_COLUMNS_H
 
 #include "cli.h"
+#include "key_column.h"
 
-enum { COLUMNS_MAX = 16 };
+enum { COLUMNS_MAX = 64 };
 
 struct column {
     char letter;
@@ -14,12 +15,15 @@ struct column {
 };
 
 struct columns {
-    const struct column *chosen[COLUMNS_MAX];
+    const struct column *chosen[COLUMNS_MAX]; /* NULL: the column is the one in `keys` */
+    struct key_column keys[COLUMNS_MAX];
     size_t count;
 };
 
 /* `Unknown column shorthand char 'x' in 'nx'`. Commas between letters are skipped. */
 int columns_choose(const struct column *all, size_t all_count, const char *letters, struct columns *out, struct error *err);
+/* For instances: an entry of the comma-separated list that contains a dot names a key (key_column.h). `out` borrows `list`. */
+int columns_choose_with_keys(const struct column *all, size_t all_count, const char *list, struct columns *out, struct error *err);
 /* One row for each item, sorted by the first column; json and yaml show the items themselves. */
 int columns_print(struct cli *cli, const struct columns *columns, const json_t *items, struct error *err);
 

@@ -31,6 +31,8 @@ static int get_server_config(struct cli *cli, struct covey_client *client, json_
 
 static int get_instance(struct cli *cli, struct covey_client *client, const char *name, json_t **instance, char **etag, struct error *err)
 {
+    if (strchr(name, '/'))
+        return cli_get_snapshot(cli, client, name, instance, etag, err);
     return cli_call_etag(cli, client, "Instances/GetInstance", json_pack("{s:s}", "name", name), instance, etag, err);
 }
 
@@ -87,6 +89,8 @@ static int change_instance(struct cli *cli, struct covey_client *client, const c
 {
     json_t *instance;
     char *etag;
+    if (strchr(name, '/'))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The configuration of a snapshot cannot be changed");
     int status = get_instance(cli, client, name, &instance, &etag, err);
     if (status)
         return status;
@@ -160,6 +164,11 @@ int run_config_show(struct cli *cli, struct error *err)
     int status = split_target(cli, cli->argc > 0, &client, &name, &rest, err);
     if (status)
         return status;
+    if (name && strchr(name, '/')) {
+        status = cli_show_snapshot(cli, client, name, err);
+        free(name);
+        return status;
+    }
     json_t *shown = NULL, *instance = NULL;
     if (name) {
         bool expanded = cli_switch(cli, "expanded");
@@ -193,6 +202,11 @@ int run_config_edit(struct cli *cli, struct error *err)
     int status = cli_resolve(cli, cli->argc ? cli->argv[0] : NULL, &client, &name, err);
     if (status)
         return status;
+    if (strchr(name, '/')) {
+        status = cli_edit_snapshot(cli, client, name, err);
+        free(name);
+        return status;
+    }
     bool instance = *name;
     free(name);
     if (instance)

@@ -142,8 +142,7 @@ static int add_given(struct cli *cli, json_t *request, struct error *err)
 {
     static const char *const maps[] = {"config", "devices"}, *const others[] = {"description", "profiles"};
     json_t *given = NULL;
-    const bool stock = strcmp(cli->program, "lxc") == 0 || strcmp(cli->program, "incus") == 0;
-    int status = stock ? cli_read_given(cli, &given, err) : STATUS_OK;
+    int status = cli_is_stock(cli) ? cli_read_given(cli, &given, err) : STATUS_OK;
     for (size_t i = 0; i < sizeof maps / sizeof *maps && !status; i++) {
         json_t *map = json_object_get(given, maps[i]);
         if (json_is_object(map))
@@ -218,7 +217,7 @@ static int create(struct cli *cli, bool start, struct error *err)
     int status = empty || published ? cli_resolve(cli, name_arg, &client, &name, err)
                                     : cli_resolve(cli, cli->argv[0], &image_client, &image, err);
     if (!status && !empty && !published)
-        status = cli_resolve(cli, name_arg ? name_arg : cli->argv[0], &client, &name, err);
+        status = cli_resolve(cli, name_arg || cli_is_stock(cli) ? name_arg : cli->argv[0], &client, &name, err);
     if (!status && !name_arg)
         name[0] = 0;
     json_t *request, *remote = NULL, *record = NULL;
@@ -260,9 +259,7 @@ int run_init(struct cli *cli, struct error *err)
     return create(cli, false, err);
 }
 
-/* What --storage and --device change of the devices that the source has. */
-static int copy_devices(struct cli *cli, struct covey_client *from, const char *source, json_t *devices,
-                        struct error *err)
+int override_devices(struct cli *cli, struct covey_client *from, const char *source, json_t *devices, struct error *err)
 {
     const char *values[CLI_FLAGS_MAX], *pool = cli_flag(cli, "storage"), *name;
     const size_t count = cli_flag_list(cli, "device", values, CLI_FLAGS_MAX);
@@ -301,9 +298,10 @@ static int copy_here(struct cli *cli, struct covey_client *client, const char *s
     const char *project = *chosen ? chosen : "default";
     const char *target = cli_flag(cli, "target");
     json_object_set_new(request, "source",
-                        json_pack("{s:s,s:s,s:s,s:b,s:b}", "type", "copy", "source", source, "project", project,
+                        json_pack("{s:s,s:s,s:s,s:b,s:b,s:b}", "type", "copy", "source", source, "project", project,
                                   "instance_only", cli_switch(cli, "instance-only"), "refresh",
-                                  cli_switch(cli, "refresh")));
+                                  cli_switch(cli, "refresh"), "allow_inconsistent",
+                                  cli_switch(cli, "allow-inconsistent")));
     json_object_set_new(request, "project", json_string(wanted ? wanted : project));
     json_object_set_new(request, "target", json_string(target ? target : ""));
     return client_call(client, "Instances/CreateInstance", json_incref(request), operation, err);
@@ -314,13 +312,16 @@ int copy_instance(struct cli *cli, struct covey_client *from, const char *source
 {
     json_t *request = NULL, *operation = NULL;
     char *offer = NULL;
-    const char *mode = cli_flag(cli, "image-mode") ? cli_flag(cli, "image-mode") : "pull";
-    const bool push = strcmp(mode, "push") == 0;
-    if (!push && strcmp(mode, "pull") != 0)
-        return error_set(err, STATUS_UNIMPLEMENTED, "not built yet: mode \"%s\" (pull and push are)", mode);
+    bool push = false;
+    if (migration_mode(cli, &push, err) != STATUS_OK)
+        return (int)err->code;
+    if (from != to && cli_flag(cli, "target-project")) {
+        cli->other_project.client = to;
+        cli->other_project.name = cli_flag(cli, "target-project");
+    }
     int status = describe_new(cli, name, &request, err);
     if (!status)
-        status = copy_devices(cli, from, source, json_object_get(request, "devices"), err);
+        status = override_devices(cli, from, source, json_object_get(request, "devices"), err);
     if (!status && from == to) {
         status = copy_here(cli, to, source, request, &operation, err);
     } else if (!status && push) {
@@ -350,12 +351,13 @@ int run_copy(struct cli *cli, struct error *err)
     struct covey_client *to, *from;
     char *source = NULL, *name = NULL;
     int status = cli_resolve(cli, cli->argv[0], &from, &source, err);
+    const char *default_target = cli_is_stock(cli) ? NULL : cli->argv[0];
     if (!status)
-        status = cli_resolve(cli, cli->argc > 1 ? cli->argv[1] : cli->argv[0], &to, &name, err);
+        status = cli_resolve(cli, cli->argc > 1 ? cli->argv[1] : default_target, &to, &name, err);
     if (!status && cli->argc == 1)
         name[0] = 0;
     else if (!status && !*name && from != to) /* REMOTE: alone: it keeps its name */
-        name = (free(name), xstrdup(source));
+        name = (free(name), xasprintf("%.*s", (int)strcspn(source, "/"), source));
     if (!status)
         status = copy_instance(cli, from, source, to, name, err);
     free(name);
@@ -367,7 +369,7 @@ int run_copy(struct cli *cli, struct error *err)
 int run_rebuild(struct cli *cli, struct error *err)
 {
     const bool empty = cli_switch(cli, "empty");
-    struct covey_client *client, *source_client;
+    struct covey_client *client, *source_client = NULL;
     char *image = NULL, *name = NULL;
     json_t *instance = NULL, *request = NULL;
     bool runs = false;
@@ -375,14 +377,15 @@ int run_rebuild(struct cli *cli, struct error *err)
         return error_because(err, empty ? CAUSE_TOO_MANY_ARGUMENTS : CAUSE_TOO_FEW_ARGUMENTS, STATUS_INVALID_ARGUMENT,
                              empty ? "Can't use an image with --empty" : "Missing instance name");
     int status = cli_resolve(cli, cli->argv[cli->argc - 1], &client, &name, err);
-    if (!status)
+    json_t *remote = NULL, *record = NULL;
+    if (!status && remote_image_server(cli, cli->argv[0]) == NULL)
         status = cli_resolve(cli, cli->argv[0], &source_client, &image, err);
     if (!status && client != source_client)
-        status =
-            error_set(err, STATUS_UNIMPLEMENTED, "not implemented: images of another remote (copy the image first)");
+        status = image_source(cli, cli->argv[0], &remote, &record, err);
+    json_decref(record);
     if (!status) {
         request = json_pack("{s:s}", "name", name);
-        status = set_source(cli, client, image, NULL, request, err);
+        status = set_source(cli, client, image, remote, request, err);
     }
     if (!status && cli_switch(cli, "force"))
         status = cli_call(cli, client, "Instances/GetInstance", json_pack("{s:s}", "name", name), &instance, err);

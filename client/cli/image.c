@@ -1,5 +1,6 @@
 /* image …: lists, downloads, aliases. */
 #include "columns.h"
+#include "filter.h"
 #include "noun.h"
 #include "covey/v1/image.pb-c.h"
 #include <errno.h>
@@ -68,27 +69,6 @@ int run_image_info(struct cli *cli, struct error *err)
     json_array_foreach(json_object_get(image, "profiles"), index, value) printf("    - %s\n", json_string_value(value));
     json_decref(image);
     return STATUS_OK;
-}
-
-static bool image_matches(const json_t *image, char **filters, int count)
-{
-    for (int i = 0; i < count; i++) {
-        const char *filter = filters[i], *equal = strchr(filter, '=');
-        bool match = false;
-        if (equal) {
-            char *key = xasprintf("%.*s", (int)(equal - filter), filter);
-            match = strcmp(json_text(json_object_get(image, "properties"), key), equal + 1) == 0 || strcmp(json_text(image, key), equal + 1) == 0;
-            free(key);
-        } else {
-            size_t index;
-            const json_t *alias;
-            match = str_prefix(json_text(image, "fingerprint"), filter);
-            json_array_foreach(json_object_get(image, "aliases"), index, alias) match = match || strstr(json_text(alias, "name"), filter);
-        }
-        if (!match)
-            return false;
-    }
-    return true;
 }
 
 /* The arguments of a list: an optional "remote:" first, then filters, of which one may stand right behind the colon. NULL: no remote. */
@@ -190,7 +170,7 @@ int run_image_list(struct cli *cli, struct error *err)
     size_t index;
     json_array_foreach(images, index, image)
     {
-        if (image_matches(image, cli->argv + first, cli->argc - first))
+        if (filters_match_image(image, cli->argv + first, cli->argc - first))
             json_array_append(raw, image);
     }
     status = columns_print(cli, &chosen, raw, err);

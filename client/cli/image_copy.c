@@ -118,7 +118,16 @@ static int relay_part(struct covey_stream *to, const Covey__V1__ExportImageRespo
     return rpc_send(to->call, &out.base, err);
 }
 
-/* The bytes pass through this program, for servers that do not reach each other. */
+/* Makes later requests to `to` go to the project that --target-project names. */
+static void enter_target_project(struct cli *cli, const struct covey_client *to)
+{
+    if (cli_flag(cli, "target-project")) {
+        cli->other_project.client = to;
+        cli->other_project.name = cli_flag(cli, "target-project");
+    }
+}
+
+/* The bytes pass through this program, for servers that do not reach each other and for two projects of one server. */
 static int copy_relay(struct cli *cli, struct covey_client *from, struct covey_client *to, const json_t *image,
                       json_t *request, struct error *err)
 {
@@ -141,6 +150,7 @@ static int copy_relay(struct cli *cli, struct covey_client *from, struct covey_c
         covey_stream_free(source);
         return status;
     }
+    enter_target_project(cli, to);
     json_t *header = json_copy(request);
     json_object_set_new(header, "project", json_string(cli_project(cli, to)));
     json_object_set(header, "fingerprint", json_object_get(image, "fingerprint"));
@@ -163,11 +173,11 @@ static int copy_relay(struct cli *cli, struct covey_client *from, struct covey_c
     return status;
 }
 
-/* The image that the first word names, of a server that is no public one. */
-static int source_image(struct cli *cli, struct covey_client **from, json_t **image, struct error *err)
+/* The image that `arg` names, of a server that is no public one. */
+static int source_image(struct cli *cli, const char *arg, struct covey_client **from, json_t **image, struct error *err)
 {
     char *fingerprint;
-    int status = noun_resolve_word(cli, &noun_images, cli->argv[0], from, &fingerprint, err);
+    int status = noun_resolve_word(cli, &noun_images, arg, from, &fingerprint, err);
     if (!status)
         status = noun_get_named(cli, &noun_images, *from, fingerprint, image, NULL, err);
     free(fingerprint);
@@ -176,7 +186,7 @@ static int source_image(struct cli *cli, struct covey_client **from, json_t **im
 
 static json_t *wanted_aliases(struct cli *cli, const json_t *image)
 {
-    const char *aliases[64];
+    const char *aliases[CLI_FLAGS_MAX];
     json_t *list = cli_switch(cli, "copy-aliases") ? alias_list(image) : json_array();
     const size_t count = cli_flag_list(cli, "alias", aliases, sizeof(aliases) / sizeof(*aliases));
     for (size_t i = 0; i < count; i++)
@@ -184,42 +194,66 @@ static json_t *wanted_aliases(struct cli *cli, const json_t *image)
     return list;
 }
 
-int run_image_copy(struct cli *cli, struct error *err)
+/* `image` is NULL for an image of a public server, which only the mode pull can copy; `source` is for that mode. */
+static int transfer_image(struct cli *cli, struct covey_client *from, struct covey_client *to, const char *mode,
+                          json_t *source, const json_t *image, struct error *err)
 {
-    struct covey_client *to, *from = NULL;
-    json_t *source = NULL, *image = NULL;
-    const char *mode = cli_flag(cli, "image-mode") ? cli_flag(cli, "image-mode") : "pull";
-    const bool push = strcmp(mode, "push") == 0, relay = strcmp(mode, "relay") == 0;
-    if (!push && !relay && strcmp(mode, "pull") != 0)
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid mode \"%s\": pull, push or relay", mode);
-    int status = cli_resolve(cli, cli->argv[1], &to, NULL, err);
-    const bool public_server = !status && remote_image_server(cli, cli->argv[0]);
-    if (public_server && (push || relay))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Images of a public server are copied in mode pull only");
-    if (!status && !public_server)
-        status = cli_resolve(cli, cli->argv[0], &from, NULL, err);
-    if (!status && from == to)
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "The source and target servers must be different");
-    if (!status)
-        status = push || relay ? source_image(cli, &from, &image, err)
-                               : image_source(cli, cli->argv[0], &source, &image, err);
-    if (status)
-        return status;
-    if (cli_flag(cli, "target-project")) {
-        cli->other_project.client = to;
-        cli->other_project.name = cli_flag(cli, "target-project");
-    }
+    const char *profiles[CLI_FLAGS_MAX];
+    const size_t count = cli_flag_list(cli, "profile", profiles, CLI_FLAGS_MAX);
     json_t *request = json_pack("{s:b,s:b,s:o}", "public", cli_switch(cli, "public"), "auto_update",
                                 cli_switch(cli, "auto-update"), "aliases", wanted_aliases(cli, image));
-    status = push    ? copy_push(cli, from, to, json_text(image, "fingerprint"), request, err)
-             : relay ? copy_relay(cli, from, to, image, request, err)
-                     : copy_pull(cli, to, source, request, err);
-    if (!status)
-        cli_say(cli, "Image copied successfully!\n");
+    if (count > 0) {
+        json_object_set_new(request, "profiles", json_array());
+    }
+    for (size_t i = 0; i < count; i++) {
+        json_array_append_new(json_object_get(request, "profiles"), json_string(profiles[i]));
+    }
+    int status = STATUS_OK;
+    if (str_eq(mode, "relay")) {
+        status = copy_relay(cli, from, to, image, request, err);
+    } else {
+        enter_target_project(cli, to);
+        status = str_eq(mode, "push") ? copy_push(cli, from, to, json_text(image, "fingerprint"), request, err)
+                                      : copy_pull(cli, to, source, request, err);
+    }
     json_decref(request);
+    return status;
+}
+
+/* Copies the image that `arg` names. */
+static int copy_image(struct cli *cli, const char *arg, struct covey_client *to, struct error *err)
+{
+    struct covey_client *from = NULL;
+    json_t *source = NULL, *image = NULL;
+    const char *mode = cli_flag(cli, "image-mode") ? cli_flag(cli, "image-mode") : "pull";
+    if (!str_eq(mode, "pull") && !str_eq(mode, "push") && !str_eq(mode, "relay"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid mode \"%s\": pull, push or relay", mode);
+    const bool public_server = remote_image_server(cli, arg) != NULL;
+    if (public_server && !str_eq(mode, "pull"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Images of a public server are copied in mode pull only");
+    if (!public_server && cli_resolve(cli, arg, &from, NULL, err) != STATUS_OK)
+        return (int)err->code;
+    if (from == to && !cli_flag(cli, "target-project"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The source and target servers must be different");
+    if (from == to) /* works also when the server does not listen on the network */
+        mode = "relay";
+    int status = str_eq(mode, "pull") ? image_source(cli, arg, &source, &image, err)
+                                      : source_image(cli, arg, &from, &image, err);
+    if (!status)
+        status = transfer_image(cli, from, to, mode, source, image, err);
     json_decref(source);
     json_decref(image);
     return status;
+}
+
+int run_image_copy(struct cli *cli, struct error *err)
+{
+    struct covey_client *to = NULL;
+    if (cli_resolve(cli, cli->argv[1], &to, NULL, err) != STATUS_OK ||
+        copy_image(cli, cli->argv[0], to, err) != STATUS_OK)
+        return (int)err->code;
+    cli_say(cli, "Image copied successfully!\n");
+    return STATUS_OK;
 }
 
 int run_image_refresh(struct cli *cli, struct error *err)
@@ -263,15 +297,35 @@ static int make_still(struct cli *cli, struct covey_client *client, const char *
     return status;
 }
 
+/* Moves a published image to the server `to`. The copy at the source is deleted also after a failure. */
+static int deliver_image(struct cli *cli, struct covey_client *from, struct covey_client *to, const char *fingerprint,
+                         struct error *err)
+{
+    json_t *image = NULL, *request = json_pack("{s:b}", "public", cli_switch(cli, "public"));
+    int status = noun_get_named(cli, &noun_images, from, fingerprint, &image, NULL, err);
+    if (!status)
+        status = copy_relay(cli, from, to, image, request, err);
+    json_decref(image);
+    json_decref(request);
+    struct error removal = ERROR_INIT;
+    const int removed = cli_call_wait(cli, from, "Images/DeleteImage", json_pack("{s:s}", "fingerprint", fingerprint),
+                                      NULL, status ? &removal : err);
+    return status ? status : removed;
+}
+
 int run_publish(struct cli *cli, struct error *err)
 {
     struct covey_client *client;
     char *name;
     json_t *properties = json_object(), *final = NULL;
-    const char *aliases[64], *expires = cli_flag(cli, "expire"), *compression = cli_flag(cli, "compression");
+    const char *aliases[CLI_FLAGS_MAX], *expires = cli_flag(cli, "expire"), *compression = cli_flag(cli, "compression");
     bool stopped = false;
     int status = cli_resolve(cli, cli->argv[0], &client, &name, err);
-    for (int i = 1; i < cli->argc && !status; i++)
+    struct covey_client *target = status ? NULL : client;
+    const bool names_target = cli->argc > 1 && cli->argv[1][strcspn(cli->argv[1], ":=")] == ':';
+    if (!status && (names_target || cli_is_stock(cli)))
+        status = cli_resolve(cli, names_target ? cli->argv[1] : NULL, &target, NULL, err);
+    for (int i = names_target ? 2 : 1; i < cli->argc && !status; i++)
         status = cli_pair(properties, cli->argv[i], err);
     const bool snapshot = !status && strchr(name, '/');
     if (!status && !snapshot)
@@ -296,9 +350,11 @@ int run_publish(struct cli *cli, struct error *err)
         }
     }
     const char *fingerprint = json_text(json_object_get(final, "metadata"), "fingerprint");
+    if (!status && target != client)
+        status = deliver_image(cli, client, target, fingerprint, err);
     const size_t count = cli_flag_list(cli, "alias", aliases, sizeof(aliases) / sizeof(*aliases));
     for (size_t i = 0; i < count && !status; i++)
-        status = image_add_alias(cli, client, aliases[i], fingerprint, err);
+        status = image_add_alias(cli, target, aliases[i], fingerprint, err);
     if (!status)
         cli_say(cli, "Instance published with fingerprint: %s\n", fingerprint);
     json_decref(final);

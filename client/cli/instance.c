@@ -1,4 +1,4 @@
-/* start, stop, restart, pause, delete, rename, info. */
+/* start, stop, restart, pause, delete, info. */
 #include "cli.h"
 #include "covey/v1/image.pb-c.h"
 #include <stdlib.h>
@@ -9,7 +9,8 @@
 /* When the work has failed, not the request, the log says more. */
 int cli_change_and_wait(struct cli *cli, struct covey_client *client, const char *name, const char *action, int64_t timeout, bool force, struct error *err)
 {
-    json_t *operation, *request = json_pack("{s:s,s:s,s:I,s:b}", "name", name, "action", action, "timeout", (json_int_t)timeout, "force", force);
+    json_t *operation, *request = json_pack("{s:s,s:s,s:I,s:b,s:b}", "name", name, "action", action, "timeout", (json_int_t)timeout, "force", force,
+                                            "stateful", cli_switch(cli, "stateful"));
     int status = cli_call(cli, client, "Instances/UpdateInstanceState", request, &operation, err);
     if (status)
         return status;
@@ -55,14 +56,19 @@ static int change_one(struct cli *cli, const char *arg, const char *action, int6
 static int change_all(struct cli *cli, const char *action, int64_t timeout, struct error *err)
 {
     struct covey_client *client;
-    size_t len = cli->argc ? strlen(cli->argv[0]) : 0;
-    if (cli->argc > 1 || (len && cli->argv[0][len - 1] != ':'))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Both --all and instance name given");
-    int status = cli_resolve(cli, cli->argc ? cli->argv[0] : NULL, &client, NULL, err);
-    if (status)
-        return status;
-    return cli_call_wait(cli, client, "Instances/UpdateInstancesState",
-                         json_pack("{s:{s:s,s:I,s:b}}", "state", "action", action, "timeout", (json_int_t)timeout, "force", cli_switch(cli, "force")), NULL, err);
+    for (int i = 0; i < cli->argc; i++) {
+        const size_t len = strlen(cli->argv[i]);
+        if (len && cli->argv[i][len - 1] != ':')
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Both --all and instance name given");
+    }
+    for (int i = 0; i == 0 || i < cli->argc; i++) { /* each remote that is named, or the default one */
+        if (cli_resolve(cli, cli->argc ? cli->argv[i] : NULL, &client, NULL, err) ||
+            cli_call_wait(cli, client, "Instances/UpdateInstancesState",
+                          json_pack("{s:{s:s,s:I,s:b,s:b}}", "state", "action", action, "timeout", (json_int_t)timeout, "force", cli_switch(cli, "force"),
+                                    "stateful", cli_switch(cli, "stateful")), NULL, err))
+            return (int)err->code;
+    }
+    return STATUS_OK;
 }
 
 static int change_state(struct cli *cli, const char *action, struct error *err)
@@ -99,7 +105,7 @@ int run_stop(struct cli *cli, struct error *err) { return change_state(cli, "sto
 int run_restart(struct cli *cli, struct error *err) { return change_state(cli, "restart", err); }
 int run_pause(struct cli *cli, struct error *err) { return change_state(cli, "freeze", err); }
 
-/* ---- delete, rename ---- */
+/* ---- delete ---- */
 
 static int confirm_deletion(struct cli *cli, const char *arg, struct error *err)
 {
@@ -112,7 +118,7 @@ static int confirm_deletion(struct cli *cli, const char *arg, struct error *err)
     return status;
 }
 
-static int delete_one(struct cli *cli, const char *arg, struct error *err)
+int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct error *err)
 {
     if (cli_switch(cli, "interactive") && confirm_deletion(cli, arg, err))
         return (int)err->code;
@@ -132,7 +138,7 @@ static int delete_one(struct cli *cli, const char *arg, struct error *err)
     }
     int64_t code = json_integer_value(json_object_get(instance, "status_code"));
     bool running = code != 0 && code != 102 && code != 112;
-    if (!status && running && !cli_switch(cli, "force"))
+    if (!status && running && !force)
         status = error_set(err, STATUS_FAILED_PRECONDITION, "The instance is currently running, stop it first or pass --force");
     if (!status && running)
         status = cli_change_and_wait(cli, client, name, "stop", -1, true, err);
@@ -154,80 +160,7 @@ int run_delete(struct cli *cli, struct error *err)
 {
     int status = STATUS_OK;
     for (int i = 0; i < cli->argc && !status; i++)
-        status = delete_one(cli, cli->argv[i], err);
-    return status;
-}
-
-/* What `move` changes on the way beside the member: keys and devices are merged with those that the instance has. */
-static int move_request(struct cli *cli, struct covey_client *client, const char *name, json_t *request, struct error *err)
-{
-    const char *values[CLI_FLAGS_MAX], *pool = cli_flag(cli, "storage"), *project = cli_flag(cli, "target-project");
-    const size_t profiles = cli_flag_list(cli, "profile", values, CLI_FLAGS_MAX);
-    if (pool)
-        json_object_set_new(request, "pool", json_string(pool));
-    if (project)
-        json_object_set_new(request, "target_project", json_string(project));
-    if (cli_switch(cli, "instance-only"))
-        json_object_set_new(request, "instance_only", json_true());
-    if (profiles || cli_switch(cli, "no-profiles")) {
-        json_t *list = json_array();
-        for (size_t i = 0; i < profiles && !cli_switch(cli, "no-profiles"); i++)
-            json_array_append_new(list, json_string(values[i]));
-        json_object_set_new(request, "profiles", list);
-    }
-    const size_t count = cli_flag_list(cli, "config", values, CLI_FLAGS_MAX);
-    if (!count)
-        return STATUS_OK;
-    json_t *instance, *changes = cli_pairs((char **)values, (int)count, err);
-    if (!changes)
-        return (int)err->code;
-    int status = cli_call(cli, client, "Instances/GetInstance", json_pack("{s:s}", "name", name), &instance, err);
-    if (!status) {
-        json_t *config = json_object_get(instance, "config");
-        json_object_update(config, changes);
-        json_object_set(request, "config", config);
-        json_decref(instance);
-    }
-    json_decref(changes);
-    return status;
-}
-
-/* To another server: a copy there, then this one goes. */
-static int move_away(struct cli *cli, struct covey_client *client, const char *name, struct covey_client *there, const char *new_name, struct error *err)
-{
-    int status = copy_instance(cli, client, name, there, new_name, err);
-    return status ? status : cli_call_wait(cli, client, "Instances/DeleteInstance", json_pack("{s:s}", "name", name), NULL, err);
-}
-
-/* Also `move`: with a target to another member. The new name may repeat the remote, as `lxc` wants it. */
-int run_rename(struct cli *cli, struct error *err)
-{
-    static const char *const changing[] = {"target", "storage", "target-project", "config", "profile", "no-profiles"};
-    const char *to = cli->argc > 1 ? cli->argv[1] : NULL, *colon = to ? strchr(to, ':') : NULL;
-    struct covey_client *client, *there = NULL;
-    bool moves = false;
-    char *name;
-    for (size_t i = 0; i < sizeof(changing) / sizeof(*changing); i++)
-        moves = moves || cli_flag(cli, changing[i]);
-    if (!moves && !to)
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Nothing to do: give a new name or --target");
-    int status = cli_resolve(cli, cli->argv[0], &client, &name, err);
-    if (!status && colon) {
-        status = cli_resolve(cli, to, &there, NULL, err);
-        to = colon[1] ? colon + 1 : NULL;
-    }
-    if (!status && there && there != client) {
-        status = move_away(cli, client, name, there, to ? to : name, err);
-        free(name);
-        return status;
-    }
-    json_t *request = json_pack("{s:s*,s:s*,s:b,s:b}", "old_name", name, "name", to ? to : name, "migration", moves, "live", !cli_flag(cli, "stateless"));
-    if (!status)
-        status = move_request(cli, client, name, request, err);
-    if (!status)
-        status = cli_call_wait(cli, client, "Instances/RenameInstance", json_incref(request), NULL, err);
-    json_decref(request);
-    free(name);
+        status = cli_delete_instance(cli, cli->argv[i], cli_switch(cli, "force"), err);
     return status;
 }
 

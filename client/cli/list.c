@@ -1,6 +1,7 @@
-/* list: the instances as a table. Filters: "key=value" over the instance's own fields and configuration, anything else a beginning of the name. */
+/* list: the instances as a table. Filters are in filter.c. */
 #include "columns.h"
-#include <regex.h>
+#include "filter.h"
+#include "proto/core/size.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -83,6 +84,50 @@ static char *addresses(const json_t *instance, const char *family)
 static char *col_ipv4(const json_t *i) { return addresses(i, "inet"); }
 static char *col_ipv6(const json_t *i) { return addresses(i, "inet6"); }
 
+static const char *base_image(const json_t *i) { return json_text(json_object_get(i, "config"), "volatile.base_image"); }
+static char *col_image(const json_t *i) { return xasprintf("%.12s", base_image(i)); }
+static char *col_full_image(const json_t *i) { return xstrdup(base_image(i)); }
+
+/* The name of the root disk; "" if there is none. */
+static const char *root_disk(const json_t *instance)
+{
+    const char *name;
+    json_t *device;
+    json_object_foreach(json_object_get(instance, "expanded_devices"), name, device)
+    {
+        if (str_eq(json_text(device, "type"), "disk") && str_eq(json_text(device, "path"), "/"))
+            return name;
+    }
+    return "";
+}
+
+static char *col_pool(const json_t *i) { return xstrdup(json_text(json_object_get(json_object_get(i, "expanded_devices"), root_disk(i)), "pool")); }
+static const json_t *state_of(const json_t *i, const char *part) { return json_object_get(json_object_get(i, "state"), part); }
+static double usage_of(const json_t *resource) { return json_number_value(json_object_get(resource, "usage")); }
+static char *bytes_used(const json_t *resource) { return usage_of(resource) > 0 ? cli_bytes(usage_of(resource)) : xstrdup(""); }
+static char *col_disk(const json_t *i) { return bytes_used(json_object_get(state_of(i, "disk"), root_disk(i))); }
+static char *col_memory(const json_t *i) { return bytes_used(state_of(i, "memory")); }
+
+static char *col_memory_share(const json_t *i)
+{
+    int64_t limit = 0;
+    const double used = usage_of(state_of(i, "memory"));
+    if (used <= 0 || size_parse(json_text(json_object_get(i, "expanded_config"), "limits.memory"), &limit) || limit == 0)
+        return xstrdup("");
+    return xasprintf("%.1f%%", 100 * used / (double)limit);
+}
+
+static char *col_cpu(const json_t *i)
+{
+    const long long used_ns = json_integer_value(json_object_get(state_of(i, "cpu"), "usage"));
+    return used_ns > 0 ? xasprintf("%llds", used_ns / 1000000000) : xstrdup("");
+}
+
+static char *col_processes(const json_t *i)
+{
+    return json_integer_value(state_of(i, "pid")) > 0 ? xasprintf("%lld", (long long)json_integer_value(state_of(i, "processes"))) : xstrdup("");
+}
+
 static const struct column columns[] = {
     {'n', "NAME", col_name, false},
     {'s', "STATE", col_state, false},
@@ -98,41 +143,15 @@ static const struct column columns[] = {
     {'l', "LAST USED AT", col_used, false},
     {'p', "PID", col_pid, true},
     {'P', "PROFILES", col_profiles, false},
+    {'b', "STORAGE POOL", col_pool, false},
+    {'f', "BASE IMAGE", col_image, false},
+    {'F', "BASE IMAGE", col_full_image, false},
+    {'D', "DISK USAGE", col_disk, true},
+    {'m', "MEMORY USAGE", col_memory, true},
+    {'M', "MEMORY USAGE%", col_memory_share, true},
+    {'N', "PROCESSES", col_processes, true},
+    {'u', "CPU USAGE", col_cpu, true},
 };
-
-static bool regex_matches(const char *pattern, const char *text)
-{
-    char *anchored = xasprintf("^(%s)$", pattern);
-    regex_t regex;
-    bool match = strcmp(pattern, text) == 0;
-    if (!regcomp(&regex, anchored, REG_EXTENDED | REG_NOSUB)) {
-        match = match || !regexec(&regex, text, 0, NULL, 0);
-        regfree(&regex);
-    }
-    free(anchored);
-    return match;
-}
-
-static bool matches(const json_t *instance, char **filters, int count)
-{
-    for (int i = 0; i < count; i++) {
-        const char *filter = filters[i], *equal = strchr(filter, '=');
-        bool match;
-        if (equal) {
-            char *key = xasprintf("%.*s", (int)(equal - filter), filter);
-            const char *value = json_text(instance, key);
-            if (!*value)
-                value = json_text(json_object_get(instance, "expanded_config"), key);
-            match = strcasecmp(value, equal + 1) == 0 || regex_matches(equal + 1, value);
-            free(key);
-        } else {
-            match = str_prefix(json_text(instance, "name"), filter) || regex_matches(filter, json_text(instance, "name"));
-        }
-        if (!match)
-            return false;
-    }
-    return true;
-}
 
 static int default_columns(struct cli *cli, struct covey_client *client, char out[32], struct error *err)
 {
@@ -145,8 +164,12 @@ static int default_columns(struct cli *cli, struct covey_client *client, char ou
 int run_list(struct cli *cli, struct error *err)
 {
     struct covey_client *client;
-    size_t len = cli->argc ? strlen(cli->argv[0]) : 0;
-    char *colon = len ? strchr(cli->argv[0], ':') : NULL, *rest = NULL;
+    const bool colon = cli->argc && cli->argv[0][strcspn(cli->argv[0], ":=")] == ':'; /* not one in a filter's value */
+    char *rest = NULL;
+    if (cli_switch(cli, "fast") && cli_flag(cli, "columns"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Can't specify --fast with --columns");
+    if (cli_switch(cli, "all-projects") && cli_flag(cli, "project"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Can't specify --project with --all-projects");
     int status = cli_check_format(cli, err);
     if (!status)
         status = cli_resolve(cli, colon ? cli->argv[0] : NULL, &client, colon ? &rest : NULL, err);
@@ -157,18 +180,18 @@ int run_list(struct cli *cli, struct error *err)
     if (!status && !cli_flag(cli, "columns"))
         status = default_columns(cli, client, letters, err);
     if (!status)
-        status = columns_choose(columns, sizeof(columns) / sizeof(*columns), cli_flag(cli, "columns") ? cli_flag(cli, "columns") : letters, &chosen, err);
+        status = columns_choose_with_keys(columns, sizeof(columns) / sizeof(*columns), cli_flag(cli, "columns") ? cli_flag(cli, "columns") : letters, &chosen, err);
     const char *format = cli_flag(cli, "format");
-    bool full = str_eq(format, "json") || str_eq(format, "yaml");
+    bool full = str_eq(format, "json") || str_eq(format, "yaml") || filters_need_state(cli->argv, cli->argc);
     for (size_t i = 0; i < chosen.count; i++)
-        full = full || chosen.chosen[i]->state;
+        full = full || (chosen.chosen[i] && chosen.chosen[i]->state);
     json_t *reply = NULL, *raw = json_array(), *instance;
     if (!status)
         status = cli_call(cli, client, "Instances/ListInstances", json_pack("{s:i}", "recursion", full ? 2 : 1), &reply, err);
     size_t index;
     json_array_foreach(json_object_get(reply, "instances"), index, instance)
     {
-        if (matches(instance, cli->argv, cli->argc))
+        if (filters_match_instance(instance, cli->argv, cli->argc))
             json_array_append(raw, instance);
     }
     if (!status)

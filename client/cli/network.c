@@ -136,3 +136,22 @@ int run_network_list_leases(struct cli *cli, struct error *err)
     json_decref(reply);
     return status;
 }
+
+int run_network_list_allocations(struct cli *cli, struct error *err)
+{
+    static const char *const headers[] = {"USED BY", "ADDRESS", "NETWORK", "TYPE", "NAT", "HARDWARE ADDRESS"};
+    struct covey_client *client;
+    json_t *reply, *one;
+    struct table table;
+    size_t index;
+    if (cli_list_begin(cli, &client, err) || cli_call(cli, client, "Networks/ListNetworkAllocations", NULL, &reply, err))
+        return (int)err->code;
+    const json_t *allocations = json_object_get(reply, "allocations");
+    table_init(&table, headers, sizeof(headers) / sizeof(*headers));
+    json_array_foreach(allocations, index, one)
+        table_add(&table, json_text(one, "used_by"), json_text(one, "addresses"), json_text(one, "network"), json_text(one, "type"),
+                  json_is_true(json_object_get(one, "nat")) ? "true" : "false", json_text(one, "hwaddr"));
+    const int status = cli_list_end(cli, &table, allocations, err);
+    json_decref(reply);
+    return status;
+}

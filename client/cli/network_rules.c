@@ -35,7 +35,8 @@ static int take_matching(const struct cli *cli, json_t *list, const json_t *filt
 
 int run_acl_list(struct cli *cli, struct error *err)
 {
-    static const char *const headers[] = {"NAME", "DESCRIPTION", "USED BY"};
+    static const char *const headers[] = {"PROJECT", "NAME", "DESCRIPTION", "USED BY"};
+    const size_t first = cli_switch(cli, "all-projects") ? 0 : 1;
     struct covey_client *client = NULL;
     json_t *reply = NULL, *acl = NULL;
     struct table table;
@@ -43,12 +44,14 @@ int run_acl_list(struct cli *cli, struct error *err)
     if (cli_list(cli, "NetworkAcls/ListNetworkAcls", &client, &reply, err) != STATUS_OK) {
         return (int)err->code;
     }
-    table_init(&table, headers, 3);
+    table_init(&table, headers + first, 4 - first);
     const json_t *acls = json_object_get(reply, "acls");
     json_array_foreach(acls, i, acl)
     {
         char *used = xasprintf("%zu", json_array_size(json_object_get(acl, "used_by")));
-        table_add(&table, json_text(acl, "name"), json_text(acl, "description"), used);
+        const char *const cells[] = {json_text(acl, "project"), json_text(acl, "name"), json_text(acl, "description"),
+                                     used};
+        table_add_row(&table, cells + first);
         free(used);
     }
     int status = cli_list_end(cli, &table, acls, err);

@@ -72,13 +72,43 @@ void table_add(struct table *table, ...)
     free(cells);
 }
 
+/* As lxc sorts: runs of digits compare by their value, so that c2 comes before c10, and sort before other characters. */
+static int compare_naturally(const char *left, const char *right)
+{
+    static const char digits[] = "0123456789";
+    while (*left && *right) {
+        const size_t left_run = strspn(left, digits), right_run = strspn(right, digits);
+        if (!left_run != !right_run)
+            return left_run ? -1 : 1;
+        if (!left_run) {
+            if (*left != *right)
+                break;
+            left++;
+            right++;
+            continue;
+        }
+        const size_t left_zeros = strspn(left, "0"), right_zeros = strspn(right, "0");
+        if (left_run - left_zeros != right_run - right_zeros)
+            return left_run - left_zeros < right_run - right_zeros ? -1 : 1;
+        const int order = strncmp(left + left_zeros, right + right_zeros, left_run - left_zeros);
+        if (order || left_zeros != right_zeros)
+            return order ? order : left_zeros < right_zeros ? -1 : 1;
+        left += left_run;
+        right += right_run;
+    }
+    return strcmp(left, right);
+}
+
 static int compare_rows(const void *a, const void *b, void *ud)
 {
     const struct table *table = ud;
     for (size_t i = 0; i < table->columns; i++) {
-        int order = strcmp(((char *const *)a)[i], ((char *const *)b)[i]);
-        if (order)
-            return order;
+        const char *left = ((char *const *)a)[i], *right = ((char *const *)b)[i];
+        if (strcmp(left, right) == 0)
+            continue;
+        if (!*left || !*right) /* empty cells come last */
+            return *left ? -1 : 1;
+        return compare_naturally(left, right);
     }
     return 0;
 }

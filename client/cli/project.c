@@ -87,15 +87,37 @@ int run_project_switch(struct cli *cli, struct error *err)
     return status;
 }
 
+static int confirm_forced_deletion(struct cli *cli, const char *name, struct error *err)
+{
+    char *question =
+        xasprintf("Remove %s and everything it contains (instances, images, volumes, networks, ...) (yes/no): ", name);
+    bool confirmed = false;
+    const int status = cli_ask_bool(cli, question, "no", &confirmed, err);
+    free(question);
+    return status == STATUS_OK && confirmed ? STATUS_OK
+                                            : error_set(err, STATUS_CANCELLED, "User aborted delete operation");
+}
+
+static int delete_project(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
+{
+    const bool force = cli_switch(cli, "force-project");
+    if ((force && confirm_forced_deletion(cli, name, err) != STATUS_OK) ||
+        cli_call(cli, client, "Projects/DeleteProject",
+                 json_pack("{s:s, s:o*}", "name", name, "force", force ? json_true() : NULL), NULL, err) != STATUS_OK)
+        return (int)err->code;
+    cli_say(cli, "Project %s deleted\n", name);
+    if (str_eq(cli_project(cli, client), name)) /* every later command would ask for it */
+        return remote_choose_project(cli, client, "default", err);
+    return STATUS_OK;
+}
+
 int run_project_delete(struct cli *cli, struct error *err)
 {
     struct covey_client *client;
     char *name;
-    int status = run_noun_delete(cli, err);
-    if (status || (status = noun_resolve(cli, &noun_projects, &client, &name, err)))
-        return status;
-    if (str_eq(cli_project(cli, client), name)) /* every later command would ask for it */
-        status = remote_choose_project(cli, client, "default", err);
+    if (noun_resolve(cli, &noun_projects, &client, &name, err) != STATUS_OK)
+        return (int)err->code;
+    const int status = delete_project(cli, client, name, err);
     free(name);
     return status;
 }

@@ -455,8 +455,11 @@ int run_remote_add(struct cli *cli, struct error *err)
         json_object_set_new(json_object_get(cli->remotes, "remotes"), name, json_pack("{s:s,s:s,s:b}", "addr", where, "protocol", "simplestreams", "public", 1));
         return save(cli, err);
     }
-    if (cli_flag(cli, "protocol") && strcmp(cli_flag(cli, "protocol"), "grpc") != 0)
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid protocol: %s", cli_flag(cli, "protocol"));
+    const char *protocol = cli_flag(cli, "protocol");
+    if (protocol && !str_eq(protocol, "grpc") && !str_eq(protocol, "lxd") && !str_eq(protocol, "incus"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid protocol: %s", protocol);
+    if (cli_flag(cli, "auth-type") && !str_eq(cli_flag(cli, "auth-type"), "tls"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Authentication type '%s' not supported by server", cli_flag(cli, "auth-type"));
     json_t *token = where ? token_decode_trust(where) : NULL;
     if (token) {
         secret = where;

@@ -1,5 +1,5 @@
-/* snapshot, restore; and what delete and info say of snapshots ("c1/snap0"). */
-#include "cli.h"
+/* snapshot and restore, and what config, delete, info and rename do with snapshots ("c1/snap0"). */
+#include "noun.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -22,15 +22,16 @@ int run_snapshot(struct cli *cli, struct error *err)
     if (cli_resolve(cli, cli->argv[0], &client, &name, err) != STATUS_OK) {
         return (int)err->code;
     }
-    json_t *request = json_pack("{s:s, s:s, s:b}", "instance", name, "name", cli->argc > 1 ? cli->argv[1] : "",
+    const char *snapshot = cli->argc > 1 ? cli->argv[1] : split(name);
+    json_t *request = json_pack("{s:s, s:s, s:b}", "instance", name, "name", snapshot != NULL ? snapshot : "",
                                 "stateful", cli_switch(cli, "stateful"));
     int status = STATUS_OK;
     if (cli_switch(cli, "no-expiry")) {
         json_object_set_new(request, "expires_at", json_string("0001-01-01T00:00:00Z"));
     }
-    if (cli_switch(cli, "reuse") && cli->argc > 1) { /* the one of that name goes, if there is one */
+    if (cli_switch(cli, "reuse") && snapshot != NULL) { /* the one of that name goes, if there is one */
         status = cli_call_wait(cli, client, "Instances/DeleteInstanceSnapshot",
-                               json_pack("{s:s, s:s}", "instance", name, "name", cli->argv[1]), NULL, err);
+                               json_pack("{s:s, s:s}", "instance", name, "name", snapshot), NULL, err);
         status = status == STATUS_NOT_FOUND ? STATUS_OK : status;
     }
     status = status == STATUS_OK
@@ -67,6 +68,78 @@ int cli_delete_snapshot(struct cli *cli, struct covey_client *client, char *name
     return snapshot == NULL ? STATUS_OK
                             : cli_call_wait(cli, client, "Instances/DeleteInstanceSnapshot",
                                             json_pack("{s:s, s:s}", "instance", name, "name", snapshot), NULL, err);
+}
+
+/* A request that names the snapshot "c1/snap0" by `instance` and by the field `key`. */
+static json_t *snapshot_request(const char *name, const char *key)
+{
+    const size_t length = strcspn(name, "/");
+    return json_pack("{s:s%, s:s}", "instance", name, length, key, name + length + 1);
+}
+
+int cli_get_snapshot(struct cli *cli, struct covey_client *client, const char *name, json_t **snapshot, char **etag,
+                     struct error *err)
+{
+    return cli_call_etag(cli, client, "Instances/GetInstanceSnapshot", snapshot_request(name, "name"), snapshot, etag,
+                         err);
+}
+
+int cli_show_snapshot(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
+{
+    static const char *const fields[] = {
+        "expires_at",       "architecture", "config", "created_at", "devices",  "ephemeral", "expanded_config",
+        "expanded_devices", "last_used_at", "name",   "profiles",   "stateful", "size",      NULL};
+    json_t *snapshot = NULL;
+    if (cli_get_snapshot(cli, client, name, &snapshot, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *shown = record_only(snapshot, fields);
+    if (cli_switch(cli, "expanded")) {
+        json_object_set(shown, "config", json_object_get(snapshot, "expanded_config"));
+        json_object_set(shown, "devices", json_object_get(snapshot, "expanded_devices"));
+    }
+    const int status = cli_print_yaml(shown);
+    json_decref(shown);
+    json_decref(snapshot);
+    return status;
+}
+
+int cli_edit_snapshot(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
+{
+    static const char *const writable[] = {"expires_at", NULL};
+    json_t *snapshot = NULL, *changed = NULL;
+    char *etag = NULL;
+    if (cli_get_snapshot(cli, client, name, &snapshot, &etag, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *shown = record_only(snapshot, writable);
+    int status = record_edit(cli, "Instances/GetInstanceSnapshot", shown, &etag, &changed, err);
+    if (status == STATUS_OK) {
+        json_t *request = snapshot_request(name, "name");
+        json_object_update_new(
+            request, json_pack("{s:O*, s:s*}", "expires_at", json_object_get(changed, "expires_at"), "if_match", etag));
+        status = cli_call_wait(cli, client, "Instances/UpdateInstanceSnapshot", request, NULL, err);
+    }
+    json_decref(changed);
+    json_decref(shown);
+    json_decref(snapshot);
+    free(etag);
+    return status;
+}
+
+int cli_rename_snapshot(struct cli *cli, struct covey_client *client, const char *name, const char *new_name,
+                        struct error *err)
+{
+    const size_t parent = strcspn(name, "/");
+    if (strcspn(new_name, "/") != parent || strncmp(name, new_name, parent) != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid new snapshot name, parent must be the same as source");
+    }
+    if (new_name[parent] == '\0') {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid new snapshot name");
+    }
+    json_t *request = snapshot_request(name, "old_name");
+    json_object_set_new(request, "name", json_string(new_name + parent + 1));
+    return cli_call_wait(cli, client, "Instances/RenameInstanceSnapshot", request, NULL, err);
 }
 
 void cli_print_snapshots(const json_t *snapshots)

@@ -16,23 +16,9 @@ static const char *const not_built[] = {
 static const struct {
     const char *path, *flag;
 } flags_not_built[] = {
-    {"copy", "allow-inconsistent"},
-    {"file mount", "auth-user"},
-    {"file mount", "listen"},
-    {"file mount", "no-auth"},
-    {"image copy", "vm"},
-    {"image export", "vm"},
-    {"image info", "vm"},
-    {"image show", "vm"},
-    {"move", "allow-inconsistent"},
-    {"move", "device"},
-    {"remote add", "auth-type"},
-    {"remote add", "domain"},
-    {"stop", "console"},
-    {"stop", "stateful"},
-    {"storage volume copy", "mode"},
-    {"storage volume list", "all-projects"},
-    {"storage volume move", "mode"},
+    {"file mount", "auth-user"}, {"file mount", "listen"}, {"file mount", "no-auth"},
+    {"image copy", "vm"},        {"image export", "vm"},   {"image info", "vm"},
+    {"image show", "vm"},        {"remote add", "domain"}, {"stop", "console"},
 };
 
 int flag_unknown(const struct cli *cli, const struct command *command, const char *name, size_t len, char letter,

@@ -194,102 +194,6 @@ int run_volume_info(struct cli *cli, struct error *err)
     return in_pool(cli, volume_info, err);
 }
 
-/* ---- copies and moves ---- */
-
-struct places { /* of both words, "<pool>/<volume>[/<snapshot>]" */
-    struct covey_client *client;
-    char *pool, *volume, *to_pool, *to_volume;
-};
-
-static void free_places(struct places *places)
-{
-    free(places->pool);
-    free(places->to_pool);
-}
-
-static int read_place(struct cli *cli, const char *word, struct covey_client **client, char **pool, char **volume,
-                      struct error *err)
-{
-    int status = cli_resolve(cli, word, client, pool, err);
-    char *slash = status == STATUS_OK ? strchr(*pool, '/') : NULL;
-    if (status == STATUS_OK && (slash == NULL || slash == *pool || slash[1] == '\0')) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Not <pool>/<volume>: \"%s\"", word);
-    }
-    if (status == STATUS_OK) {
-        *slash = '\0';
-        *volume = slash + 1;
-    }
-    return status;
-}
-
-static int read_places(struct cli *cli, struct places *out, struct error *err)
-{
-    struct covey_client *target = NULL;
-    *out = (struct places){0};
-    int status = read_place(cli, cli->argv[0], &out->client, &out->pool, &out->volume, err);
-    status = status == STATUS_OK ? read_place(cli, cli->argv[1], &target, &out->to_pool, &out->to_volume, err) : status;
-    if (status != STATUS_OK) {
-        free_places(out);
-        return status;
-    }
-    if (target != out->client) {
-        free_places(out);
-        error_set(err, STATUS_UNIMPLEMENTED, "not implemented: a volume on another remote than its source");
-        return STATUS_UNIMPLEMENTED;
-    }
-    return STATUS_OK;
-}
-
-static const char *flag_or(const struct cli *cli, const char *flag, const char *otherwise)
-{
-    const char *value = cli_flag(cli, flag);
-    return value != NULL ? value : otherwise;
-}
-
-static int call_and_wait(struct cli *cli, struct covey_client *client, const char *method, json_t *request,
-                         struct error *err)
-{
-    json_t *answer = NULL;
-    int status = client_call(client, method, request, &answer, err);
-    status = status == STATUS_OK ? cli_wait(cli, client, json_object_get(answer, "operation"), NULL, err) : status;
-    json_decref(answer);
-    return status;
-}
-
-int run_volume_copy(struct cli *cli, struct error *err)
-{
-    struct places in;
-    if (read_places(cli, &in, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const char *chosen = cli_project(cli, in.client), *project = chosen[0] != '\0' ? chosen : "default";
-    json_t *source = json_pack("{s:s, s:s, s:s, s:s, s:s, s:b, s:b}", "type", "copy", "name", in.volume, "pool",
-                               in.pool, "project", project, "location", flag_or(cli, "target", ""), "volume_only",
-                               cli_switch(cli, "volume-only"), "refresh", cli_switch(cli, "refresh"));
-    json_t *request = json_pack("{s:s, s:s, s:s, s:s, s:s, s:o}", "pool", in.to_pool, "type", "custom", "name",
-                                in.to_volume, "project", flag_or(cli, "target-project", project), "target",
-                                flag_or(cli, "destination-target", ""), "source", source);
-    int status = call_and_wait(cli, in.client, "StorageVolumes/CreateStorageVolume", request, err);
-    free_places(&in);
-    return status;
-}
-
-int run_volume_move(struct cli *cli, struct error *err)
-{
-    struct places in;
-    if (read_places(cli, &in, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    json_t *request =
-        json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s}", "from_pool", in.pool, "type", "custom", "old_name",
-                  in.volume, "project", cli_project(cli, in.client), "target", flag_or(cli, "target", ""), "name",
-                  in.to_volume, "pool", in.to_pool, "to_project", flag_or(cli, "target-project", ""), "to_member",
-                  flag_or(cli, "destination-target", ""));
-    int status = call_and_wait(cli, in.client, "StorageVolumes/RenameStorageVolume", request, err);
-    free_places(&in);
-    return status;
-}
-
 /* ---- instances that attach it ---- */
 
 struct attachment {
@@ -305,7 +209,7 @@ static int attach(struct cli *cli, json_t *record, void *ud, struct error *err)
     }
     json_object_set_new(
         devices, in->device,
-        json_pack("{s:s, s:s, s:s, s:s}", "type", "disk", "pool", in->pool, "source", in->volume, "path", in->path));
+        json_pack("{s:s, s:s, s:s, s:s*}", "type", "disk", "pool", in->pool, "source", in->volume, "path", in->path));
     return STATUS_OK;
 }
 
@@ -334,9 +238,13 @@ static int change_instance(struct cli *cli, record_change change, struct attachm
 {
     struct covey_client *client = NULL;
     char *pool = NULL;
+    const char *type = NULL;
+    in->volume = after_type(cli->argv[1], &type);
+    if (type != NULL && !str_eq(type, "custom")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Only \"custom\" volumes can be attached to instances");
+    }
     int status = cli_resolve(cli, cli->argv[0], &client, &pool, err);
     in->pool = pool;
-    in->volume = cli->argv[1];
     status = status == STATUS_OK ? noun_change(cli, cli->command->noun, client, cli->argv[2], change, in, err) : status;
     free(pool);
     return status;
@@ -344,8 +252,9 @@ static int change_instance(struct cli *cli, record_change change, struct attachm
 
 int run_volume_attach(struct cli *cli, struct error *err)
 {
-    bool named = cli->argc == 5;
-    struct attachment in = {.device = cli->argv[named ? 3 : 1], .path = cli->argv[named ? 4 : 3]};
+    const char *type = NULL;
+    struct attachment in = {.device = cli->argc == 5 ? cli->argv[3] : after_type(cli->argv[1], &type),
+                            .path = cli->argc > 3 ? cli->argv[cli->argc - 1] : NULL};
     return change_instance(cli, attach, &in, err);
 }
 

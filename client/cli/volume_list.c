@@ -36,13 +36,21 @@ static char *col_location(const json_t *volume)
     return xstrdup(json_text(volume, "location"));
 }
 
+static char *col_project(const json_t *volume)
+{
+    return xstrdup(json_text(volume, "project"));
+}
+
+static char *col_usage(const json_t *volume)
+{
+    const json_t *used = json_object_get(json_object_get(volume, "usage"), "used");
+    return used != NULL ? cli_bytes(json_number_value(used)) : xstrdup("");
+}
+
 static const struct column columns[] = {
-    {'t', "TYPE", col_type},
-    {'n', "NAME", col_name},
-    {'d', "DESCRIPTION", col_description},
-    {'c', "CONTENT-TYPE", col_content},
-    {'u', "USED BY", col_used},
-    {'L', "LOCATION", col_location},
+    {'e', "PROJECT", col_project}, {'U', "USAGE", col_usage, true},       {'t', "TYPE", col_type},
+    {'n', "NAME", col_name},       {'d', "DESCRIPTION", col_description}, {'c', "CONTENT-TYPE", col_content},
+    {'u', "USED BY", col_used},    {'L', "LOCATION", col_location},
 };
 
 /* "type=custom" becomes "type eq custom", several must all hold. The caller's; NULL after an error. */
@@ -65,35 +73,81 @@ static char *filter_of(const struct cli *cli, struct error *err)
     return buf_take(&text);
 }
 
-int run_volume_list(struct cli *cli, struct error *err)
+/* Adds the field `usage` to the volumes that have one. */
+static int add_usage(struct covey_client *client, const char *pool, const char *project, json_t *volumes,
+                     struct error *err)
 {
-    struct covey_client *client;
-    struct columns chosen;
-    char *pool = NULL;
-    json_t *reply = NULL;
+    size_t index = 0;
+    json_t *volume = NULL, *state = NULL;
+    json_array_foreach(volumes, index, volume)
+    {
+        const char *name = json_text(volume, "name"), *type = json_text(volume, "type");
+        const char *location = json_text(volume, "location"), *own_project = json_text(volume, "project");
+        if (strchr(name, '/') != NULL || str_eq(type, "image")) {
+            continue;
+        }
+        json_t *request = json_pack("{s:s, s:s, s:s, s:s, s:s}", "pool", pool, "type", type, "name", name, "project",
+                                    str_empty(own_project) ? project : own_project, "target",
+                                    str_eq(location, "none") ? "" : location);
+        if (client_call(client, "StorageVolumes/GetStorageVolumeState", request, &state, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        json_object_update(volume, state);
+        json_decref(state);
+    }
+    return STATUS_OK;
+}
+
+static int choose_columns(struct cli *cli, struct covey_client *client, struct columns *chosen, struct error *err)
+{
     const char *letters = cli_flag(cli, "volume-columns");
     bool clustered = false;
-    char *filter = filter_of(cli, err);
-    int status = filter == NULL ? (int)err->code : cli_check_format(cli, err);
-    status = status == STATUS_OK ? cli_resolve(cli, cli->argv[0], &client, &pool, err) : status;
-    status = status == STATUS_OK ? cli_clustered(cli, client, &clustered, err) : status;
+    if (cli_clustered(cli, client, &clustered, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (letters == NULL) {
-        letters = clustered ? "tndcuL" : "tndcu";
+        letters = clustered ? "etndcuL" : "etndcu";
+        letters += cli_switch(cli, "all-projects") ? 0 : 1;
     }
-    status = status == STATUS_OK ? columns_choose(columns, sizeof(columns) / sizeof(*columns), letters, &chosen, err)
-                                 : status;
-    status = status == STATUS_OK
-                 ? cli_call(cli, client, "StorageVolumes/ListStorageVolumes",
-                            json_pack("{s:s, s:i, s:s}", "pool", pool, "recursion", 1, "filter", filter), &reply, err)
-                 : status;
-    free(pool);
-    free(filter);
+    return columns_choose(columns, sizeof(columns) / sizeof(*columns), letters, chosen, err);
+}
+
+static int list_volumes(struct cli *cli, struct covey_client *client, const char *pool, const char *filter,
+                        struct error *err)
+{
+    struct columns chosen = {.count = 0};
+    json_t *reply = NULL;
+    if (choose_columns(cli, client, &chosen, err) != STATUS_OK ||
+        cli_call(cli, client, "StorageVolumes/ListStorageVolumes",
+                 json_pack("{s:s, s:i, s:s}", "pool", pool, "recursion", 1, "filter", filter), &reply,
+                 err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    bool needs_usage = false;
+    for (size_t i = 0; i < chosen.count; i++) {
+        needs_usage = needs_usage || chosen.chosen[i]->state;
+    }
+    json_t *volumes = json_array();
+    json_array_extend(volumes, json_object_get(reply, "volumes"));
+    int status = needs_usage ? add_usage(client, pool, cli_project(cli, client), volumes, err) : STATUS_OK;
     if (status == STATUS_OK) {
-        json_t *none = json_array();
-        const json_t *volumes = json_object_get(reply, "volumes");
-        status = columns_print(cli, &chosen, volumes != NULL ? volumes : none, err);
-        json_decref(none);
+        status = columns_print(cli, &chosen, volumes, err);
     }
+    json_decref(volumes);
     json_decref(reply);
+    return status;
+}
+
+int run_volume_list(struct cli *cli, struct error *err)
+{
+    struct covey_client *client = NULL;
+    char *pool = NULL;
+    if (cli_check_format(cli, err) != STATUS_OK || cli_resolve(cli, cli->argv[0], &client, &pool, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    char *filter = filter_of(cli, err);
+    const int status = filter != NULL ? list_volumes(cli, client, pool, filter, err) : (int)err->code;
+    free(filter);
+    free(pool);
     return status;
 }

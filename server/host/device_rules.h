@@ -4,6 +4,7 @@
 #define COVEY_SERVER_DEVICE_RULES_H
 
 #include "proto/core/error.h"
+#include "proto/core/size.h"
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -39,8 +40,6 @@ int device_check_new(const struct device *device, struct error *err);
 
 bool vlan_valid(const char *value); /* 1 to 4094 */
 
-/* "512MiB", "1GB", "2048" -> bytes; -1 if invalid. */
-int size_parse(const char *text, int64_t *bytes);
 /* "10Mbit", "1Gibit", "64000": bits in a second; -1 if invalid. */
 int rate_parse(const char *text, int64_t *bits);
 /* Of a disk: "10MB" or "300iops", in a second; the other is 0. -1 if invalid. */

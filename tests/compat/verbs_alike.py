@@ -350,10 +350,11 @@ def result_of(run, line, name, names):
     return said.returncode, VOLATILE.sub(r"\1: ...", re.sub(r"q[ab]\b", "X", text))
 
 
-def compare(member, commands, in_turn=False, **names):
-    """Runs all lines, returns those whose results differ. in_turn: by one client first, then by the other."""
+def compare(member, commands, in_turn=False, own=None, **names):
+    """Runs all lines, returns those whose results differ. in_turn: by one client first, then by the other.
+    own: runs covey's client instead of member.covey."""
     lines = commands.strip().splitlines()
-    clients = ((member.lxc, "qa"), (member.covey, "qb"))
+    clients = ((member.lxc, "qa"), (own or member.covey, "qb"))
     if in_turn:
         results = zip(*[[result_of(run, line, name, names) for line in lines] for run, name in clients])
     else:
@@ -423,4 +424,5 @@ def verbs_alike():
     assert not different, "\n" + "\n".join(different)
 
 
-main()
+if __name__ == "__main__":
+    main()

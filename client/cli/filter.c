@@ -1,0 +1,221 @@
+/* See filter.h. */
+#include "filter.h"
+
+#include <arpa/inet.h>
+#include <limits.h>
+#include <regex.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { IPV4_BITS = 32, IPV6_BITS = 128 };
+
+/* Returns a POSIX expression for one in Go's syntax. Unless it has an anchor, it must match the whole text. */
+static char *posix_pattern(const char *pattern)
+{
+    struct buf out = {0};
+    const bool anchored = strpbrk(pattern, "^$") != NULL;
+    buf_puts(&out, anchored ? "" : "^(");
+    for (const char *at = pattern; *at != '\0'; at++) {
+        const size_t length = *at == '\\' && at[1] != '\0' ? 2 : 1;
+        if (str_prefix(at, "\\d")) {
+            buf_puts(&out, "[0-9]");
+        } else {
+            buf_add(&out, at, length);
+        }
+        at += length - 1;
+    }
+    buf_puts(&out, anchored ? "" : ")$");
+    return buf_take(&out);
+}
+
+static bool pattern_matches(const char *pattern, const char *text)
+{
+    char *posix = posix_pattern(pattern);
+    regex_t regex;
+    bool match = str_eq(pattern, text);
+    if (regcomp(&regex, posix, REG_EXTENDED | REG_NOSUB) == 0) {
+        match = match || regexec(&regex, text, 0, NULL, 0) == 0;
+        regfree(&regex);
+    }
+    free(posix);
+    return match;
+}
+
+/* Whether each dot-separated part of `abbreviation` begins the same part of `key`. */
+static bool abbreviates(const char *abbreviation, const char *key)
+{
+    for (;;) {
+        const size_t length = strcspn(abbreviation, ".");
+        if (strncmp(abbreviation, key, length) != 0) {
+            return false;
+        }
+        abbreviation += length;
+        key += strcspn(key, ".");
+        if (*abbreviation == '\0' || *key == '\0') {
+            return *abbreviation == *key;
+        }
+        abbreviation++;
+        key++;
+    }
+}
+
+static bool setting_matches(const json_t *settings, const char *key, const char *pattern)
+{
+    const char *name = NULL;
+    json_t *value = NULL;
+    json_object_foreach((json_t *)settings, name, value)
+    {
+        if (abbreviates(key, name) && pattern_matches(pattern, json_text(settings, name))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool field_matches(const json_t *object, const char *key, const char *pattern)
+{
+    const json_t *field = json_object_get(object, key);
+    const char *text = json_string_value(field);
+    if (json_is_boolean(field)) {
+        text = json_is_true(field) ? "true" : "false";
+    }
+    return text != NULL && (strcasecmp(text, pattern) == 0 || pattern_matches(pattern, text));
+}
+
+/* `wanted` is an address or a subnet. */
+static bool address_within(int family, const char *address, const char *wanted)
+{
+    uint8_t own[sizeof(struct in6_addr)], other[sizeof(struct in6_addr)];
+    int64_t bits = family == AF_INET ? IPV4_BITS : IPV6_BITS;
+    const char *slash = strchr(wanted, '/');
+    char *network = xasprintf("%.*s", (int)strcspn(wanted, "/"), wanted);
+    const bool valid = inet_pton(family, address, own) == 1 && inet_pton(family, network, other) == 1 &&
+                       (slash == NULL || parse_i64(slash + 1, 0, bits, &bits) == 0);
+    free(network);
+    if (!valid) {
+        return false;
+    }
+    const size_t bytes = (size_t)bits / CHAR_BIT, rest = (size_t)bits % CHAR_BIT;
+    return memcmp(own, other, bytes) == 0 && (rest == 0 || (own[bytes] ^ other[bytes]) >> (CHAR_BIT - rest) == 0);
+}
+
+static bool has_address(const json_t *instance, int family, const char *wanted)
+{
+    const char *name = NULL;
+    json_t *nic = NULL, *address = NULL;
+    size_t index = 0;
+    json_object_foreach(json_object_get(json_object_get(instance, "state"), "network"), name, nic)
+    {
+        json_array_foreach(json_object_get(nic, "addresses"), index, address)
+        {
+            if (address_within(family, json_text(address, "address"), wanted)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static const struct shorthand {
+    const char *key, *field;
+    int family; /* of the addresses that it is about, if there is no field */
+} shorthands[] = {
+    {"type", "type", 0},         {"status", "status", 0}, {"state", "status", 0},   {"architecture", "architecture", 0},
+    {"location", "location", 0}, {"ipv4", NULL, AF_INET}, {"ipv6", NULL, AF_INET6},
+};
+
+static const struct shorthand *find_shorthand(const char *filter)
+{
+    const size_t length = strcspn(filter, "=");
+    for (size_t i = 0; i < sizeof shorthands / sizeof *shorthands && filter[length] == '='; i++) {
+        if (strlen(shorthands[i].key) == length && strncasecmp(shorthands[i].key, filter, length) == 0) {
+            return &shorthands[i];
+        }
+    }
+    return NULL;
+}
+
+static bool shorthand_matches(const json_t *instance, const struct shorthand *shorthand, const char *alternatives)
+{
+    char *copy = xstrdup(alternatives);
+    bool match = false;
+    for (char *rest = copy; rest != NULL && !match;) {
+        const char *one = strsep(&rest, ",");
+        match = shorthand->field != NULL ? field_matches(instance, shorthand->field, one)
+                                         : has_address(instance, shorthand->family, one);
+    }
+    free(copy);
+    return match;
+}
+
+static bool instance_matches(const json_t *instance, const char *filter)
+{
+    const char *equal = strchr(filter, '='), *name = json_text(instance, "name");
+    if (equal == NULL) {
+        return str_prefix(name, filter) || pattern_matches(filter, name);
+    }
+    const struct shorthand *shorthand = find_shorthand(filter);
+    if (shorthand != NULL) {
+        return shorthand_matches(instance, shorthand, equal + 1);
+    }
+    const json_t *config = json_object_get(instance, "expanded_config");
+    char *key = xasprintf("%.*s", (int)(equal - filter), filter);
+    const bool match = json_object_get(instance, key) != NULL
+                           ? field_matches(instance, key, equal + 1)
+                           : setting_matches(config, key, equal + 1) || str_eq(json_text(config, key), equal + 1);
+    free(key);
+    return match;
+}
+
+static bool image_matches(const json_t *image, const char *filter)
+{
+    const char *equal = strchr(filter, '=');
+    if (equal != NULL) {
+        char *key = xasprintf("%.*s", (int)(equal - filter), filter);
+        const bool match = setting_matches(json_object_get(image, "properties"), key, equal + 1) ||
+                           field_matches(image, key, equal + 1);
+        free(key);
+        return match;
+    }
+    size_t index = 0;
+    const json_t *alias = NULL;
+    json_array_foreach(json_object_get(image, "aliases"), index, alias)
+    {
+        if (strstr(json_text(alias, "name"), filter) != NULL) {
+            return true;
+        }
+    }
+    return str_prefix(json_text(image, "fingerprint"), filter);
+}
+
+static bool all_match(bool (*matches)(const json_t *object, const char *filter), const json_t *object, char **filters,
+                      int count)
+{
+    for (int i = 0; i < count; i++) {
+        if (!matches(object, filters[i])) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool filters_match_instance(const json_t *instance, char **filters, int count)
+{
+    return all_match(instance_matches, instance, filters, count);
+}
+
+bool filters_match_image(const json_t *image, char **filters, int count)
+{
+    return all_match(image_matches, image, filters, count);
+}
+
+bool filters_need_state(char **filters, int count)
+{
+    for (int i = 0; i < count; i++) {
+        const struct shorthand *shorthand = find_shorthand(filters[i]);
+        if (shorthand != NULL && shorthand->field == NULL) {
+            return true;
+        }
+    }
+    return false;
+}
