@@ -157,6 +157,8 @@ static const char *const names[] = {
     "metrics_cpu_seconds",
     "network",
     "network_acl",
+    "network_acls_all_projects",
+    "network_allocations",
     "network_bridge_acl",
     "network_counters_errors_dropped",
     "network_dhcp_expiry",
