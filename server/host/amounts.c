@@ -26,9 +26,9 @@ int io_rate_parse(const char *text, struct io_rate *out)
     size_t length = strlen(text), unit = strlen("iops");
     *out = (struct io_rate){0};
     if (length <= unit || !str_eq(text + length - unit, "iops"))
-        return size_parse(text, &out->bytes) == 0 && out->bytes > 0 ? 0 : -1;
+        return size_parse(text, &out->bytes);
     snprintf(number, sizeof(number), "%.*s", (int)(length - unit), text);
-    return length - unit < sizeof(number) ? parse_i64(number, 1, INT32_MAX, &out->operations) : -1;
+    return length - unit < sizeof(number) ? parse_i64(number, 0, INT32_MAX, &out->operations) : -1;
 }
 
 int cpu_limit_parse(const char *text, int64_t *count, struct error *err)

@@ -104,7 +104,7 @@ static bool is_infiniband(const char *value)
 /* What IP addresses of an interface may be: one or several, or none at all. */
 static bool is_addresses(const char *value, bool (*is_address)(const char *))
 {
-    char item[48];
+    char item[INET6_ADDRSTRLEN + sizeof("/128")];
     for (const char *at = value; !str_eq(value, "none"); at++) {
         at += strspn(at, " ");
         size_t length = strcspn(at, ", ");
@@ -120,16 +120,6 @@ static bool is_addresses(const char *value, bool (*is_address)(const char *))
     return true;
 }
 
-static bool is_ipv4s(const char *value)
-{
-    return is_addresses(value, is_ipv4);
-}
-
-static bool is_ipv6s(const char *value)
-{
-    return is_addresses(value, is_ipv6);
-}
-
 /* Networks with the length of their prefix. */
 static bool is_route(const char *value)
 {
@@ -141,6 +131,27 @@ static bool is_route(const char *value)
     snprintf(address, sizeof(address), "%.*s", (int)(slash - value), value);
     return is_ipv4(address) ? parse_i64(slash + 1, 0, 32, &length) == 0
                             : is_ipv6(address) && parse_i64(slash + 1, 0, 128, &length) == 0;
+}
+
+static bool is_ipv4_or_subnet(const char *value)
+{
+    return is_ipv4(value) || (is_route(value) && !strchr(value, ':'));
+}
+
+static bool is_ipv6_or_subnet(const char *value)
+{
+    return is_ipv6(value) || (is_route(value) && strchr(value, ':'));
+}
+
+/* device_rules.c decides which NICs may have several addresses or a prefix length. */
+static bool is_ipv4s(const char *value)
+{
+    return is_addresses(value, is_ipv4_or_subnet);
+}
+
+static bool is_ipv6s(const char *value)
+{
+    return is_addresses(value, is_ipv6_or_subnet);
 }
 
 static bool is_ipv4_routes(const char *value)
@@ -156,7 +167,7 @@ static bool is_ipv6_routes(const char *value)
 static bool is_rate(const char *value)
 {
     int64_t bits;
-    return rate_parse(value, &bits) == 0 && bits > 0;
+    return rate_parse(value, &bits) == 0;
 }
 
 static bool is_gateway(const char *value)
@@ -166,7 +177,7 @@ static bool is_gateway(const char *value)
 
 static bool is_mode(const char *value)
 {
-    return value[strspn(value, "01234567")] == 0 && strlen(value) <= 4;
+    return value[strspn(value, "01234567")] == 0 && strlen(value + strspn(value, "0")) <= 4;
 }
 
 static bool is_host_path(const char *value)

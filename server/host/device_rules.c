@@ -4,7 +4,6 @@
 #include "device_options.h"
 #include "proto/core/core.h"
 #include "proxy_rules.h"
-#include <arpa/inet.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,7 +16,7 @@ const char *device_get(const struct device *device, const char *key)
     return NULL;
 }
 
-static int invalid(const struct device *device, struct error *err, const char *fmt, const char *a)
+int device__invalid(const struct device *device, struct error *err, const char *fmt, const char *a)
 {
     char why[320];
     snprintf(why, sizeof(why), fmt, a);
@@ -34,20 +33,20 @@ static int check_disk(const struct device *device, struct error *err)
     const char *path = device_get(device, "path"), *source = device_get(device, "source"), *pool = device_get(device, "pool");
     if (path && str_eq(path, "/")) {
         if (source)
-            return invalid(device, err, "Root disk entry may not have a \"source\" property set%s", "");
-        return pool ? STATUS_OK : invalid(device, err, "Root disk entry must have a \"pool\" property set%s", "");
+            return device__invalid(device, err, "Root disk entry may not have a \"source\" property set%s", "");
+        return pool ? STATUS_OK : device__invalid(device, err, "Root disk entry must have a \"pool\" property set%s", "");
     }
     if (!path || !source)
-        return invalid(device, err, "Disk entry is missing the required \"source\" or \"path\" property%s", "");
+        return device__invalid(device, err, "Disk entry is missing the required \"source\" or \"path\" property%s", "");
     const bool memory = !pool && str_eq(source, DEVICE_TMPFS);
     if ((device_get(device, "size") && !memory) || device_get(device, "size.state"))
-        return invalid(device, err, "Only the root disk may have a size quota%s", "");
+        return device__invalid(device, err, "Only the root disk may have a size quota%s", "");
     if (device_get(device, "required") && device_get(device, "optional"))
-        return invalid(device, err, "Cannot use both \"required\" and deprecated \"optional\" properties at the same time%s", "");
+        return device__invalid(device, err, "Cannot use both \"required\" and deprecated \"optional\" properties at the same time%s", "");
     if (pool && device_get(device, "shift"))
-        return invalid(device, err, "The \"shift\" property cannot be used with custom storage volumes%s", "");
+        return device__invalid(device, err, "The \"shift\" property cannot be used with custom storage volumes%s", "");
     if (!pool && !memory && !is_ceph(source) && source[0] != '/')
-        return invalid(device, err, "Invalid value for device option \"source\": %s", "Must be an absolute path");
+        return device__invalid(device, err, "Invalid value for device option \"source\": %s", "Must be an absolute path");
     return STATUS_OK;
 }
 
@@ -57,11 +56,11 @@ static int check_nic(const struct device *device, struct error *err)
     const char *network = device_get(device, "network"), *nictype = device_get(device, "nictype");
     for (size_t i = 0; network && i < sizeof(excluded) / sizeof(excluded[0]); i++)
         if (device_get(device, excluded[i]))
-            return invalid(device, err, "Cannot use \"%s\" property in conjunction with \"network\" property", excluded[i]);
+            return device__invalid(device, err, "Cannot use \"%s\" property in conjunction with \"network\" property", excluded[i]);
     if (!network && !nictype)
-        return invalid(device, err, "Invalid value for device option \"nictype\": %s", "Required value");
+        return device__invalid(device, err, "Invalid value for device option \"nictype\": %s", "Required value");
     if (!network && !str_eq(nictype, "p2p") && !device_get(device, "parent") && !str_eq(nictype, "routed"))
-        return invalid(device, err, "Invalid value for device option \"parent\": %s", "Required value");
+        return device__invalid(device, err, "Invalid value for device option \"parent\": %s", "Required value");
     return STATUS_OK;
 }
 
@@ -89,21 +88,23 @@ static int check_nic_options(const struct device *device, struct error *err)
         if (!value || strstr(nic_only[i].nictypes, nictype ? nictype : "bridged") || (parse_bool(value, &off) == 0 && !off))
             continue;
         snprintf(text, sizeof(text), "Option \"%s\" cannot be used with nictype \"%s\"", nic_only[i].key, nictype ? nictype : "bridged");
-        return invalid(device, err, "%s", text);
+        return device__invalid(device, err, "%s", text);
     }
     const char *vlan = device_get(device, "vlan");
     if (vlan && !device_get(device, "parent") && !device_get(device, "network"))
-        return invalid(device, err, "The \"vlan\" option needs \"parent\"%s", "");
+        return device__invalid(device, err, "The \"vlan\" option needs \"parent\"%s", "");
     if (str_eq(vlan, "none") && nictype && !str_eq(nictype, "bridged"))
-        return invalid(device, err, "Invalid value for device option \"vlan\": %s", "only ports of bridges can be in none");
+        return device__invalid(device, err, "Invalid value for device option \"vlan\": %s", "only ports of bridges can be in none");
     static const char *const lists[] = {"ipv4.address", "ipv6.address"}, *const gateways[] = {"ipv4.gateway", "ipv6.gateway"};
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         const char *value = device_get(device, lists[i]);
         if (value && strchr(value, ',') && !str_eq(nictype, "routed") && !str_eq(nictype, "ipvlan"))
-            return invalid(device, err, "Invalid value for device option \"%s\": only one address is possible", lists[i]);
+            return device__invalid(device, err, "Invalid value for device option \"%s\": only one address is possible", lists[i]);
+        if (value && strchr(value, '/') && !str_eq(device_get(device, "mode"), "l2"))
+            return device__invalid(device, err, "Invalid value for device option \"%s\": a prefix length needs nictype \"ipvlan\" with mode \"l2\"", lists[i]);
         const char *gateway = device_get(device, gateways[i]);
         if (gateway && strpbrk(gateway, ".:") && !str_eq(device_get(device, "mode"), "l2"))
-            return invalid(device, err, "Invalid value for device option \"%s\": an address needs nictype \"ipvlan\" with mode \"l2\"", gateways[i]);
+            return device__invalid(device, err, "Invalid value for device option \"%s\": an address needs nictype \"ipvlan\" with mode \"l2\"", gateways[i]);
     }
     return STATUS_OK;
 }
@@ -111,17 +112,17 @@ static int check_nic_options(const struct device *device, struct error *err)
 static int check_unix(const struct device *device, struct error *err)
 {
     if (!device_get(device, "source") && !device_get(device, "path"))
-        return invalid(device, err, "Unix device entry is missing the required \"source\" or \"path\" property%s", "");
+        return device__invalid(device, err, "Unix device entry is missing the required \"source\" or \"path\" property%s", "");
     return !device_get(device, "major") == !device_get(device, "minor")
                ? STATUS_OK
-               : invalid(device, err, "Both \"major\" and \"minor\" must be supplied, or neither%s", "");
+               : device__invalid(device, err, "Both \"major\" and \"minor\" must be supplied, or neither%s", "");
 }
 
 static int check_hotplug(const struct device *device, struct error *err)
 {
     return device_get(device, "vendorid") || device_get(device, "productid")
                ? STATUS_OK
-               : invalid(device, err, "Unix hotplug devices require a \"vendorid\" or a \"productid\"%s", "");
+               : device__invalid(device, err, "Unix hotplug devices require a \"vendorid\" or a \"productid\"%s", "");
 }
 
 static int check_proxy(const struct device *device, struct error *err)
@@ -131,7 +132,7 @@ static int check_proxy(const struct device *device, struct error *err)
 
 static int check_tpm(const struct device *device, struct error *err)
 {
-    return device_get(device, "path") ? STATUS_OK : invalid(device, err, "Invalid value for device option \"path\": %s", "Required value");
+    return device_get(device, "path") ? STATUS_OK : device__invalid(device, err, "Invalid value for device option \"path\": %s", "Required value");
 }
 
 static const struct {
@@ -158,7 +159,7 @@ int device_check(const struct device *device, struct error *err)
     if (str_empty(device->name) || strlen(device->name) > DEVICE_NAME_MAX || strchr(device->name, ' ') || !str_plain(device->name) || device->name[0] == '.')
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid device name \"%.64s\"", device->name ? device->name : "");
     if (device->option_count > DEVICE_OPTIONS_MAX)
-        return invalid(device, err, "Too many options%s", "");
+        return device__invalid(device, err, "Too many options%s", "");
     if (!type_name)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Missing device type for device \"%s\"", device->name);
     const struct type_rule *type = device_type_find(type_name);
@@ -171,13 +172,13 @@ int device_check(const struct device *device, struct error *err)
         if (!rule && str_prefix(option->key, "user."))
             continue;
         if (!rule)
-            return invalid(device, err, "Invalid device option \"%.64s\"", option->key);
+            return device__invalid(device, err, "Invalid device option \"%.64s\"", option->key);
         if (str_empty(option->value))
             continue;
         if (strlen(option->value) > DEVICE_VALUE_MAX || (rule->check && !rule->check(option->value))) {
             snprintf(text, sizeof(text), "Invalid value for device option \"%.32s\": Invalid value \"%.64s\": it must be %s", option->key, option->value,
                      device_value_wanted(rule));
-            return invalid(device, err, "%s", text);
+            return device__invalid(device, err, "%s", text);
         }
     }
     for (size_t i = 0; i < sizeof(checks) / sizeof(checks[0]); i++)
@@ -234,100 +235,22 @@ int device_supported(const struct device *device, struct error *err)
     const struct type_rule *type = device_type_find(device_get(device, "type"));
     const char *nictype = device_get(device, "nictype"), *gputype = device_get(device, "gputype");
     if (type && str_eq(type->type, "pci"))
-        return invalid(device, err, "Unsupported device type%s", ": devices of type pci are for virtual machines");
+        return device__invalid(device, err, "Unsupported device type%s", ": devices of type pci are for virtual machines");
     if (!type || !type->supported)
-        return invalid(device, err, "not built yet: device type \"%s\"", type ? type->type : "");
+        return device__invalid(device, err, "not built yet: device type \"%s\"", type ? type->type : "");
     if (str_eq(type->type, "disk") && device_get(device, "source") && !device_get(device, "pool") && is_ceph(device_get(device, "source")))
-        return invalid(device, err, "not built yet: source \"%s\": sources on Ceph", device_get(device, "source"));
+        return device__invalid(device, err, "not built yet: source \"%s\": sources on Ceph", device_get(device, "source"));
     if (str_eq(nictype, "ovn"))
-        return invalid(device, err, "not built yet: nictype \"%s\"", nictype);
+        return device__invalid(device, err, "not built yet: nictype \"%s\"", nictype);
     if (gputype && !str_eq(gputype, "physical"))
-        return invalid(device, err, "not built yet: gputype \"%s\"", gputype);
+        return device__invalid(device, err, "not built yet: gputype \"%s\"", gputype);
     for (size_t i = 0; i < device->option_count; i++) {
         const struct option_rule *rule = device_option_find(type, device->options[i].key);
         if (!rule || rule->supported || str_empty(device->options[i].value))
             continue;
         if (device_option_is_off(rule, device->options[i].value))
             continue; /* switched off is what we do anyway */
-        return invalid(device, err, "not built yet: option \"%s\"", rule->key);
+        return device__invalid(device, err, "not built yet: option \"%s\"", rule->key);
     }
     return STATUS_OK;
-}
-
-static int check_new_name(const struct device *device, struct error *err)
-{
-    const char *type = device_get(device, "type");
-    if (!str_eq(device_get(device, "name"), "lo") || (!str_eq(type, "nic") && !str_eq(type, "infiniband"))) {
-        return STATUS_OK;
-    }
-    return invalid(device, err, "Invalid value for device option \"name\": \"%s\" is the instance's loopback interface", "lo");
-}
-
-static int check_new_hwaddr(const struct device *device, struct error *err)
-{
-    const char *hwaddr = str_eq(device_get(device, "type"), "nic") ? device_get(device, "hwaddr") : NULL;
-    unsigned head = 0;
-    if (hwaddr == NULL ||
-        (sscanf(hwaddr, "%2x", &head) == 1 && (head & 1) == 0 && strspn(hwaddr, "0:") < strlen(hwaddr))) {
-        return STATUS_OK;
-    }
-    return invalid(device, err,
-                   "Invalid value for device option \"hwaddr\": \"%s\" is the address of a group or of nobody, which "
-                   "no interface can have",
-                   hwaddr);
-}
-
-static int check_new_vlans(const struct device *device, struct error *err)
-{
-    const char *vlan = device_get(device, "vlan"), *tagged = device_get(device, "vlan.tagged");
-    const int number = vlan != NULL ? atoi(vlan) : 0; /* "none": 0 */
-    for (const char *at = tagged; number > 0 && at != NULL; at = strchr(at, ',') != NULL ? strchr(at, ',') + 1 : NULL) {
-        int first = 0, last = 0;
-        const int count = sscanf(at, "%d-%d", &first, &last);
-        if (number == first || (count == 2 && number > first && number <= last)) {
-            return invalid(device, err,
-                           "Invalid value for device option \"vlan.tagged\": Tagged VLAN ID \"%s\" cannot be the same as "
-                           "untagged VLAN ID (option \"vlan\")",
-                           vlan);
-        }
-    }
-    return STATUS_OK;
-}
-
-/* Reads the next address of a list, as bytes; false: there is none. */
-static bool next_address(int family, const char **list, struct in6_addr *out)
-{
-    char text[INET6_ADDRSTRLEN];
-    *list += strspn(*list, ", ");
-    const size_t length = strcspn(*list, ", ");
-    snprintf(text, sizeof text, "%.*s", (int)length, *list);
-    *list += length;
-    *out = (struct in6_addr){0};
-    return inet_pton(family, text, out) == 1;
-}
-
-static int check_new_addresses(const struct device *device, const char *key, int family, struct error *err)
-{
-    struct in6_addr one, other;
-    const char *list = device_get(device, key);
-    while (list != NULL && next_address(family, &list, &one)) {
-        for (const char *rest = list; next_address(family, &rest, &other);) {
-            if (memcmp(&one, &other, sizeof one) == 0) {
-                char text[128], address[INET6_ADDRSTRLEN];
-                snprintf(text, sizeof text, "Invalid value for device option \"%s\": %s is named twice", key,
-                         inet_ntop(family, &one, address, sizeof address));
-                return invalid(device, err, "%s", text);
-            }
-        }
-    }
-    return STATUS_OK;
-}
-
-int device_check_new(const struct device *device, struct error *err)
-{
-    int status = check_new_name(device, err);
-    status = status == STATUS_OK ? check_new_hwaddr(device, err) : status;
-    status = status == STATUS_OK ? check_new_vlans(device, err) : status;
-    status = status == STATUS_OK ? check_new_addresses(device, "ipv4.address", AF_INET, err) : status;
-    return status == STATUS_OK ? check_new_addresses(device, "ipv6.address", AF_INET6, err) : status;
 }

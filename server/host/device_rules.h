@@ -35,14 +35,17 @@ int devices_check(const struct device *devices, size_t count, bool need_root, st
 const struct device *devices_root(const struct device *devices, size_t count);
 /* What this version can start: `Device validation failed for "NAME": not built yet: …`. Supposes device_check. */
 int device_supported(const struct device *device, struct error *err);
-/* What older versions took though it cannot work: refused in devices that are new or whose name, VLANs or addresses change. Supposes device_check. */
+/* What older versions took though it cannot work: refused in devices that are new or changed (device_changes.c). Supposes device_check. */
 int device_check_new(const struct device *device, struct error *err);
+
+/* Sets `Device validation failed for "NAME": …`; `fmt` takes the one string `a`. */
+int device__invalid(const struct device *device, struct error *err, const char *fmt, const char *a);
 
 bool vlan_valid(const char *value); /* 1 to 4094 */
 
 /* "10Mbit", "1Gibit", "64000": bits in a second; -1 if invalid. */
 int rate_parse(const char *text, int64_t *bits);
-/* Of a disk: "10MB" or "300iops", in a second; the other is 0. -1 if invalid. */
+/* Of a disk: "10MB" or "300iops", in a second; the other is 0, and 0 is no limit. -1 if invalid. */
 struct io_rate {
     int64_t bytes, operations;
 };

@@ -11,6 +11,7 @@
 
 enum {
     PRIORITY_MAX = 10,
+    PERCENT_MAX = 10000,  /* gives the largest CPU weight of cgroup v2 */
     PERIOD_MS_MAX = 1000, /* the kernel's longest */
     RAW_LXC_BYTES_MAX = 64 << 10,
     FUSE_ITEM_MAX = 64, /* a type with its program */
@@ -66,7 +67,7 @@ static int check_size(const char *value, struct error *err)
 static int check_memory(const char *value, struct error *err)
 {
     int64_t bytes;
-    return memory_limit_parse(value, INT64_MAX, &bytes) == 0 ? STATUS_OK : wrong(err, "", value);
+    return memory_limit_parse(value, 0, &bytes) == 0 ? STATUS_OK : wrong(err, "", value);
 }
 
 static int check_cpus(const char *value, struct error *err)
@@ -180,7 +181,7 @@ static int check_modules(const char *value, struct error *err)
             return wrong(err, ": not a list of kernel modules", value);
         at += length;
         at += strspn(at, " ");
-        if (!*at)
+        if (!at[strspn(at, ", ")])
             return STATUS_OK;
         if (*at != ',')
             return wrong(err, ": not a list of kernel modules", value);
@@ -219,24 +220,32 @@ static int check_syscalls(const char *value, struct error *err)
     return STATUS_OK;
 }
 
+/* Reads "25ms" or "25" and advances *text. */
+static int read_milliseconds(const char **text, int64_t max, int64_t *out)
+{
+    char digits[8];
+    const size_t length = strspn(*text, "0123456789");
+    snprintf(digits, sizeof(digits), "%.*s", (int)(length < sizeof(digits) ? length : 0), *text);
+    *text += length;
+    *text += str_prefix(*text, "ms") ? strlen("ms") : 0;
+    return parse_i64(digits, 1, max, out);
+}
+
 int cpu_allowance_parse(const char *text, struct cpu_allowance *out)
 {
     char digits[8];
     size_t length = strspn(text, "0123456789");
     *out = (struct cpu_allowance){0};
-    if (!length || length >= sizeof(digits))
+    if (str_eq(text + length, "%")) {
+        snprintf(digits, sizeof(digits), "%.*s", (int)(length < sizeof(digits) ? length : 0), text);
+        if (parse_i64(digits, 0, PERCENT_MAX, &out->percent))
+            return -1;
+        out->percent = out->percent > 0 ? out->percent : 1; /* 0% asks for the smallest share */
+        return 0;
+    }
+    if (read_milliseconds(&text, INT32_MAX, &out->run_ms) || *text++ != '/')
         return -1;
-    snprintf(digits, sizeof(digits), "%.*s", (int)length, text);
-    if (str_eq(text + length, "%"))
-        return parse_i64(digits, 1, 100, &out->percent);
-    if (!str_prefix(text + length, "ms/") || parse_i64(digits, 1, INT32_MAX, &out->run_ms))
-        return -1;
-    text += length + strlen("ms/");
-    length = strspn(text, "0123456789");
-    if (!length || length >= sizeof(digits) || !str_eq(text + length, "ms"))
-        return -1;
-    snprintf(digits, sizeof(digits), "%.*s", (int)length, text);
-    return parse_i64(digits, 1, PERIOD_MS_MAX, &out->of_ms);
+    return read_milliseconds(&text, PERIOD_MS_MAX, &out->of_ms) || *text ? -1 : 0;
 }
 
 int memory_limit_parse(const char *text, int64_t total, int64_t *bytes)
@@ -249,16 +258,29 @@ int memory_limit_parse(const char *text, int64_t total, int64_t *bytes)
     if (length >= sizeof(digits))
         return -1;
     snprintf(digits, sizeof(digits), "%.*s", (int)length, text);
-    if (parse_i64(digits, 1, 100, &percent))
+    if (parse_i64(digits, 1, PERCENT_MAX, &percent))
         return -1;
     *bytes = total / 100 * percent;
     return 0;
 }
 
+/* lxc.net.N.ipv4.address and the like, which configure a NIC without changing what it is connected to. */
+static bool is_nic_address(const char *key, size_t length)
+{
+    static const char *const options[] = {".ipv4.address", ".ipv4.gateway", ".ipv6.address", ".ipv6.gateway"};
+    if (!str_prefix(key, "lxc.net."))
+        return false;
+    const char *index = key + strlen("lxc.net."), *option = index + strspn(index, "0123456789");
+    for (size_t i = 0; i < sizeof(options) / sizeof(options[0]) && option > index; i++)
+        if (str_prefix(option, options[i]) && option + strlen(options[i]) == key + length)
+            return true;
+    return false;
+}
+
 int raw_lxc_check(const char *text, struct error *err)
 {
-    static const char *const refused[] = {"lxc.net",         "lxc.log",   "lxc.console",
-                                          "lxc.rootfs.path", "lxc.idmap", "lxc.uts.name"};
+    static const char *const refused[] = {"lxc.net",     "lxc.log.file",    "lxc.log.syslog",
+                                          "lxc.console", "lxc.rootfs.path", "lxc.idmap"};
     if (strlen(text) > RAW_LXC_BYTES_MAX)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Longer than %d bytes", RAW_LXC_BYTES_MAX);
     for (const char *line = text; *line; line += strcspn(line, "\r\n"), line += strspn(line, "\r\n")) {
@@ -270,7 +292,7 @@ int raw_lxc_check(const char *text, struct error *err)
             return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid raw.lxc line: %.*s", (int)strcspn(line, "\r\n"),
                              line);
         for (size_t i = 0; i < sizeof(refused) / sizeof(refused[0]); i++)
-            if (str_prefix(line, refused[i]))
+            if (str_prefix(line, refused[i]) && !is_nic_address(line, key))
                 return error_set(err, STATUS_INVALID_ARGUMENT, "Setting %.*s is not allowed in raw.lxc", (int)key,
                                  line);
     }
@@ -323,16 +345,16 @@ static const struct instance_key {
     {"backups.keep", NONE, check_kept, false},
     {"backups.schedule", NONE, check_backup_schedule, false},
     {"boot.autorestart", LIVE, check_bool, false},
-    {"boot.autostart", START, check_bool, false},
-    {"boot.autostart.delay", START, check_count, false},
-    {"boot.autostart.priority", START, check_integer, false},
+    {"boot.autostart", LIVE, check_bool, false},
+    {"boot.autostart.delay", LIVE, check_integer, false},
+    {"boot.autostart.priority", LIVE, check_integer, false},
     {"boot.host_shutdown_action", LIVE, check_shutdown_action, false},
-    {"boot.host_shutdown_timeout", START, check_count, false},
-    {"boot.stop.priority", START, check_integer, false},
+    {"boot.host_shutdown_timeout", LIVE, check_integer, false},
+    {"boot.stop.priority", LIVE, check_integer, false},
     {"cloud-init.network-config", START, NULL, false},
     {"cloud-init.user-data", START, NULL, false},
     {"cloud-init.vendor-data", START, NULL, false},
-    {"cluster.evacuate", START, check_evacuate, false},
+    {"cluster.evacuate", LIVE, check_evacuate, false},
     {"environment.*", START, check_line, false},
     {"image.*", START, NULL, true},
     {"limits.cpu", LIVE, check_cpus, false},
@@ -375,8 +397,8 @@ static const struct instance_key {
     {"replica.members", NONE, check_replicas, false},
     {"replica.schedule", NONE, check_replica_schedule, false},
     {"security.agent.metrics", NONE, check_bool, false},
-    {"security.devlxd", START, check_bool, false},
-    {"security.devlxd.images", START, check_bool, false},
+    {"security.devlxd", LIVE, check_bool, false},
+    {"security.devlxd.images", LIVE, check_bool, false},
     {"security.idmap.base", START, check_count, false},
     {"security.idmap.isolated", START, check_bool, false},
     {"security.idmap.size", START, check_idmap_size, false},

@@ -32,7 +32,7 @@ int subnet_parse(const char *text, struct subnet *out)
         return -1;
     memcpy(address, text, (size_t)(slash - text));
     address[slash - text] = 0;
-    if (address_parse(address, out) || strlen(slash + 1) > 3 || parse_i64(slash + 1, 1, bits_of(out->family), &prefix))
+    if (address_parse(address, out) || strlen(slash + 1) > 3 || parse_i64(slash + 1, 0, bits_of(out->family), &prefix))
         return -1;
     out->prefix = (unsigned)prefix;
     return 0;
@@ -217,7 +217,7 @@ static bool is_own_cidr(const char *value, int family)
     struct subnet subnet;
     if (str_eq(value, "none") || str_eq(value, "auto"))
         return true;
-    return subnet_parse(value, &subnet) == 0 && subnet.family == family && subnet_usable(&subnet, &subnet) &&
+    return subnet_parse(value, &subnet) == 0 && subnet.family == family && subnet.prefix > 0 && subnet_usable(&subnet, &subnet) &&
            !is_special(&subnet);
 }
 
@@ -259,6 +259,12 @@ static bool is_network4(const char *value) { return is_network(value, AF_INET); 
 static bool is_network6(const char *value) { return is_network(value, AF_INET6); }
 static bool are_networks4(const char *value) { return each(value, is_network4); }
 static bool are_networks6(const char *value) { return each(value, is_network6); }
+
+bool subnet_list_valid(const char *list, int family)
+{
+    return family == AF_INET ? are_networks4(list) : are_networks6(list);
+}
+
 static bool are_interfaces(const char *value) { return each(value, is_interface); }
 
 static bool is_range(const char *value, int family)
@@ -276,7 +282,7 @@ static bool are_ranges6(const char *value) { return each(value, is_range6); }
 static bool is_expiry(const char *value)
 {
     size_t digits = strspn(value, "0123456789");
-    return str_eq(value, "infinite") || (digits && digits <= 9 && (!value[digits] || (strchr("smhdw", value[digits]) && !value[digits + 1])));
+    return str_eq(value, "infinite") || (digits && digits <= 9 && (!value[digits] || (strchr("smhdwSMHDW", value[digits]) && !value[digits + 1])));
 }
 
 static bool is_domain(const char *value)
@@ -293,7 +299,7 @@ static bool is_domain(const char *value)
 static bool are_domains(const char *value) { return each(value, is_domain); }
 static bool is_native(const char *value) { return str_eq(value, "native"); }
 static bool is_standard(const char *value) { return str_eq(value, "standard"); }
-static bool is_before(const char *value) { return str_eq(value, "before"); }
+static bool is_order(const char *value) { return str_eq(value, "before") || str_eq(value, "after"); }
 static bool is_dns_mode(const char *value) { return str_eq(value, "managed") || str_eq(value, "dynamic") || str_eq(value, "none"); }
 
 static bool is_acl(const char *value) { return value[0] != '\0' && value[strspn(value, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-")] == '\0'; }
@@ -303,15 +309,15 @@ static bool is_acl_action(const char *value) { return str_eq(value, "allow") || 
 static bool is_any_ip(const char *value) { return is_ipv4(value) || is_ipv6(value); }
 static bool is_protocol(const char *value) { return str_eq(value, "vxlan") || str_eq(value, "gre"); }
 
-static bool is_up_to(const char *value, int64_t max)
+static bool is_between(const char *value, int64_t min, int64_t max)
 {
     int64_t number;
-    return parse_i64(value, 1, max, &number) == 0;
+    return parse_i64(value, min, max, &number) == 0;
 }
 
-static bool is_port(const char *value) { return is_up_to(value, 65535); }
-static bool is_ttl(const char *value) { return is_up_to(value, 255); }
-static bool is_vni(const char *value) { return is_up_to(value, (1 << 24) - 1); }
+static bool is_port(const char *value) { return is_between(value, 1, 65535); }
+static bool is_ttl(const char *value) { return is_between(value, 0, 255); }
+static bool is_vni(const char *value) { return is_between(value, 0, (1 << 24) - 1); }
 
 /* tunnel.NAME.…; its interface is called after the network and it. */
 static bool tunnel_key_valid(const char *network, const char *key, const char *value)
@@ -345,7 +351,7 @@ struct network_key {
 /* What a refused value should have been. */
 static const struct value_rule wishes[] = {
     {is_bool, "true or false"},
-    {is_before, "before"},
+    {is_order, "before or after"},
     {is_native, "native"},
     {is_standard, "standard"},
     {are_interfaces, "names of interfaces with commas between"},
@@ -372,8 +378,8 @@ static const struct value_rule wishes[] = {
 static const struct network_key keys[] = {
     {-1, "user.*", NULL, NULL},
     {-1, "maas.subnet.*", NULL, NULL}, /* stored only, as the server's maas.* */
-    {NETWORK_BRIDGE, "ipv4.nat.order", is_before, "before"},
-    {NETWORK_BRIDGE, "ipv6.nat.order", is_before, "before"},
+    {NETWORK_BRIDGE, "ipv4.nat.order", is_order, "before"},
+    {NETWORK_BRIDGE, "ipv6.nat.order", is_order, "before"},
     {NETWORK_BRIDGE, "bridge.driver", is_native, "native"},
     {NETWORK_BRIDGE, "bridge.mode", is_standard, "standard"},
     {NETWORK_BRIDGE, "bridge.external_interfaces", are_interfaces, NULL},
@@ -424,7 +430,7 @@ static const char *const unbuilt[] = {"fan.*", "bgp.*", "ipv4.gateway", "ipv6.ga
                                       "ipv4.ovn.ranges", "ipv6.ovn.ranges", "ovn.*", "dns.zone.*", "ipv4.routes", "ipv6.routes", "ipv4.routes.anycast", "ipv6.routes.anycast"};
 /* The same for single values of keys that are built. */
 static const struct device_option unbuilt_values[] = {
-    {"bridge.driver", "openvswitch"}, {"bridge.mode", "fan"}, {"ipv4.nat.order", "after"}, {"ipv6.nat.order", "after"},
+    {"bridge.driver", "openvswitch"}, {"bridge.mode", "fan"},
 };
 
 static bool key_matches(const char *pattern, const char *key)
@@ -502,17 +508,9 @@ static bool own_subnet(const struct device_option *config, size_t count, const c
 
 static int family_check(const struct device_option *config, size_t count, const char *family, struct error *err)
 {
-    static const char *const need_address[] = {"dhcp.ranges", "dhcp.gateway"};
     struct subnet subnet, first, last;
     char key[40];
-    snprintf(key, sizeof(key), "%s.address", family);
-    const char *address = network_get(config, count, key);
-    bool later = address && str_eq(address, "auto"), own = own_subnet(config, count, family, &subnet);
-    for (size_t i = 0; i < sizeof(need_address) / sizeof(need_address[0]); i++) {
-        snprintf(key, sizeof(key), "%s.%s", family, need_address[i]);
-        if (!own && !later && network_get(config, count, key))
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Config key \"%s\" needs an address in \"%s.address\"", key, family);
-    }
+    const bool own = own_subnet(config, count, family, &subnet); /* without an address, the DHCP keys have no effect */
     snprintf(key, sizeof(key), "%s.dhcp.ranges", family);
     const char *ranges = network_get(config, count, key);
     for (const char *at = ranges; own && at && *at; at += strcspn(at, ","), at += *at == ',') {
@@ -540,7 +538,5 @@ int network_config_check(int64_t type, const struct device_option *config, size_
         rc = family_check(config, count, "ipv6", err);
     if (!rc && own_subnet(config, count, "ipv6", &subnet) && parse_i64(network_get(config, count, "bridge.mtu"), 0, MTU_MAX, &mtu) == 0 && mtu < MTU_IPV6_MIN)
         rc = error_set(err, STATUS_INVALID_ARGUMENT, "The minimum MTU for an interface with an IPv6 address is %d", MTU_IPV6_MIN);
-    if (!rc && network_get(config, count, "ipv6.dhcp.ranges") && !network_get_bool(config, count, "ipv6.dhcp.stateful"))
-        rc = error_set(err, STATUS_INVALID_ARGUMENT, "Config key \"ipv6.dhcp.ranges\" needs \"ipv6.dhcp.stateful\"");
     return rc;
 }

@@ -30,6 +30,8 @@ struct subnet {
 };
 int subnet_parse(const char *text, struct subnet *out); /* "10.0.0.1/24"; 0 or -1 */
 int address_parse(const char *text, struct subnet *out); /* "10.0.0.1": a subnet of one */
+/* Whether each item of a comma-separated list is a subnet of the family, without host bits. */
+bool subnet_list_valid(const char *list, int family);
 bool subnet_contains(const struct subnet *subnet, const struct subnet *other);
 bool subnet_overlaps(const struct subnet *a, const struct subnet *b);
 void subnet_network(const struct subnet *subnet, struct subnet *out); /* host part zero */

@@ -2,7 +2,10 @@
 #include "rules.h"
 
 #include "proto/core/core.h"
+#include "server/base/keys.h"
 #include "server/host/device_rules.h"
+#include "server/host/schedule.h"
+#include "server/host/snapshot_pattern.h"
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>
@@ -54,7 +57,7 @@ bool pool_key_member(const char *key)
     return false;
 }
 
-enum value_kind { ANY, BOOL, SIZE, INTEGER, LVM_NAME, FILESYSTEM, CEPH_NAME, CEPH_FEATURES, DATASET, CLONES, RECORD };
+enum value_kind { ANY, BOOL, SIZE, INTEGER, LVM_NAME, FILESYSTEM, CEPH_NAME, CEPH_FEATURES, DATASET, CLONES, RECORD, EXPIRY, PATTERN, SCHEDULE };
 struct pool_key {
     const char *drivers; /* "" = all; else names between blanks */
     const char *key;     /* a last "." = prefix */
@@ -66,14 +69,14 @@ static const struct pool_key pool_keys[] = {
     {"", "volatile.initial_source", ANY},
     {"", "user.", ANY},
     {" btrfs lvm zfs ", "size", SIZE},
-    {" dir btrfs lvm zfs ", "rsync.bwlimit", ANY},
+    {" dir btrfs lvm zfs ", "rsync.bwlimit", SIZE},
     {" dir btrfs lvm zfs ", "rsync.compression", BOOL},
     {"", "volume.size", SIZE},
     {" lvm ceph ", "volume.block.filesystem", FILESYSTEM},
     {" lvm ceph ", "volume.block.mount_options", ANY},
-    {"", "volume.snapshots.expiry", ANY},
-    {"", "volume.snapshots.pattern", ANY},
-    {"", "volume.snapshots.schedule", ANY},
+    {"", "volume.snapshots.expiry", EXPIRY},
+    {"", "volume.snapshots.pattern", PATTERN},
+    {"", "volume.snapshots.schedule", SCHEDULE},
     {"", "volume.security.shifted", BOOL},
     {"", "volume.security.unmapped", BOOL},
     {" btrfs ", "btrfs.mount_options", ANY},
@@ -103,18 +106,6 @@ static const struct pool_key pool_keys[] = {
     {" cephfs ", "cephfs.", ANY},
     {" ceph cephfs ", "volatile.pool.pristine", ANY},
 };
-
-static bool size_valid(const char *text)
-{
-    static const char *const units[] = {"", "B", "kB", "MB", "GB", "TB", "PB", "EB", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"};
-    size_t digits = strspn(text, "0123456789");
-    for (size_t i = 0; digits > 0 && digits <= 18 && i < sizeof units / sizeof *units; i++) {
-        if (strcmp(text + digits, units[i]) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
 
 /* As LVM has them; never an option of its programs. */
 static bool lvm_name_valid(const char *name)
@@ -180,8 +171,13 @@ static int value_check(enum value_kind kind, const char *key, const char *value,
     if (value[0] == '\0') {
         return STATUS_OK; /* removes the key */
     }
+    if ((kind == PATTERN && snapshot_pattern_check(value, err) != STATUS_OK) || (kind == SCHEDULE && schedule_check(value, err) != STATUS_OK)) {
+        return error_prefix(err, "Invalid value for storage pool config key \"%s\"", key);
+    }
     const char *why = kind == BOOL && parse_bool(value, &flag) != 0                               ? "not a boolean"
-                      : kind == SIZE && !size_valid(value)                                        ? "not a size"
+                      : kind == SIZE && size_parse(value, &number) != 0                          ? "not a size"
+                      : kind == EXPIRY && expiry_add(value, time_unix_ns(), &number) != 0      ? "not an expiry like \"1d 12H\""
+                      : kind == SCHEDULE && schedule_at_start(value)                           ? "volumes have no \"@startup\""
                       : kind == INTEGER && parse_i64(value, 0, INT64_C(1) << 32, &number) != 0 ? "not a number"
                       : kind == LVM_NAME && !lvm_name_valid(value)                             ? "not a name of LVM"
                       : kind == CEPH_NAME && !ceph_name_valid(value) ? "not a name of at most 63 letters, digits, \"+\", \"_\", \".\" and \"-\""

@@ -63,7 +63,8 @@ static int is_list(const char *value, struct error *err)
 
 static bool is_path(const char *item)
 {
-    return *item == '/' && str_plain(item) && strstr(item, "/..") == NULL;
+    const char *last = strrchr(item, '/');
+    return *item == '/' && str_plain(item) && strstr(item, "/../") == NULL && !str_eq(last, "/..");
 }
 
 static int are_paths(const char *value, struct error *err)

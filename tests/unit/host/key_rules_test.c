@@ -18,7 +18,7 @@ static const struct {
     {"backups.keep", "7", "0", "Invalid value for an integer \"0\""},
     {"backups.schedule", "@daily", "@startup", "Backups are not made at starts: \"@startup\""},
     {"boot.autostart", "off", "2", "Invalid value for a boolean \"2\""},
-    {"boot.autostart.delay", "30", "-1", "Invalid value for an integer \"-1\""},
+    {"boot.autostart.delay", "30", "1s", "Invalid value for an integer \"1s\""},
     {"boot.autostart.priority", "-5", "high", "Invalid value for an integer \"high\""},
     {"boot.host_shutdown_timeout", "60", "1m", "Invalid value for an integer \"1m\""},
     {"boot.stop.priority", "3", "3.5", "Invalid value for an integer \"3.5\""},
@@ -134,8 +134,8 @@ static void others_are_unknown(void **state)
 static void allowances(void **state)
 {
     struct cpu_allowance out;
-    static const char *const wrong[] = {"",         "%",         "0%",          "101%",        "25ms",     "25ms/",
-                                        "25ms/100", "0ms/100ms", "25ms/100msx", "25 ms/100ms", "99999999%"};
+    static const char *const wrong[] = {"",         "%",         "-1%",         "10001%",      "25ms",     "25ms/",
+                                        "25s/100s", "0ms/100ms", "25ms/100msx", "25 ms/100ms", "99999999%"};
     assert_int_equal(cpu_allowance_parse("50%", &out), 0);
     assert_true(out.percent == 50 && out.run_ms == 0);
     assert_int_equal(cpu_allowance_parse("250ms/100ms", &out), 0);
@@ -151,7 +151,7 @@ static void memory(void **state)
     assert_int_equal(bytes, 1000);
     assert_int_equal(memory_limit_parse("1KiB", 4000, &bytes), 0);
     assert_int_equal(bytes, 1024);
-    assert_int_equal(memory_limit_parse("101%", 4000, &bytes), -1);
+    assert_int_equal(memory_limit_parse("10001%", 4000, &bytes), -1);
     assert_int_equal(memory_limit_parse("%", 4000, &bytes), -1);
     assert_int_equal(memory_limit_parse("0", 4000, &bytes), -1);
 }
