@@ -47,9 +47,13 @@ def mounted(member):
 def changes_during_a_start(member, gate):
     rest = member.rest
     rest.post(f"{URL}/snapshots", {"name": "s"})
-    gate.start_with(rest, lambda: rest.put(URL, {"restore": "s"}))
-    assert rest.get(URL)["status"] == "Running"
-    gate.start_with(rest, lambda: rest.patch(URL, tmpfs("own")))
+    # Right behind the request for the start, before its member knows of it. Either order gives the same result.
+    for method, change in (("PUT", {"restore": "s"}), ("PATCH", tmpfs("own"))):
+        rest.put(f"{URL}/state", {"action": "stop", "force": True})
+        start = rest.put(f"{URL}/state", {"action": "start"}, wait=False)
+        rest.call(method, URL, change)
+        rest.wait(f"/1.0/operations/{start['id']}")
+        assert rest.get(URL)["status"] == "Running"
     assert mounted(member) == {"own"}
     gate.start_with(rest, lambda: rest.patch("/1.0/profiles/a", tmpfs("a")),
                     lambda: rest.patch("/1.0/profiles/b", tmpfs("b")))
