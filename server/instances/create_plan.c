@@ -3,6 +3,7 @@
 #include "backup_source.h"
 #include "create.h"
 #include "guest_changes.h"
+#include "nics.h"
 #include "relocate.h"
 #include "server/base/instance_types.h"
 #include "server/base/keys.h"
@@ -239,6 +240,11 @@ static int compose(struct sql *sql, struct creation *work, struct error *err)
     devices_from_map(&work->own.devices, request->devices, request->n_devices, arena);
     if (source_is_migration(request->source)) {
         base_image = leave_behind(&work->own.config, arena);
+    }
+    /* A client that asks for a refresh sends the MAC addresses of the original, which stays. */
+    if (request->source->refresh &&
+        instance_keep_own_macs(sql, 0, &(struct settings){0}, &work->own.config, arena, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (work->backup != NULL) {
         if (instance_expand(sql, work->profile_ids, work->profile_count, &work->own, &work->expanded, arena, err) !=

@@ -290,7 +290,7 @@ static int start_created(struct op *op, const Covey__V1__CreateInstanceRequest *
     const int status = start_held(op, id, request, &instance, err);
     instance_leave(id);
     if (status == STATUS_OK) {
-        snapshots_at_start(instance, op_uuid(op));
+        snapshot_at_start(op, instance);
     }
     return status;
 }

@@ -3,6 +3,7 @@
  * gives a running instance its devices (apply.h), all or nothing; the rest is read by the next start. */
 #include "admission.h"
 #include "apply.h"
+#include "nics.h"
 #include "server/base/change.h"
 #include "server/base/project.h"
 #include "server/base/quota.h"
@@ -139,6 +140,12 @@ static int make_plan(struct sql *sql, const struct work *work, struct plan *plan
     }
     settings_from_map(&next->config, request->config, request->n_config, arena);
     devices_from_map(&next->devices, request->devices, request->n_devices, arena);
+    /* A client that refreshes a copy sends the configuration of the original, with its uuid and MAC addresses. */
+    const char *uuid = settings_get(&next->config, "volatile.uuid");
+    if (uuid != NULL && !str_eq(uuid, instance_uuid(instance)) &&
+        instance_keep_own_macs(sql, instance->id, &instance->own.config, &next->config, arena, err) != STATUS_OK) {
+        return err->code;
+    }
     if (plan_profiles(sql, work, plan, err) != STATUS_OK) {
         return err->code;
     }
