@@ -26,6 +26,7 @@ struct report { /* at most one per instance */
     int64_t id;     /* 0: there is no such instance */
     bool has_run;   /* the database says that it runs */
     bool seen_idle; /* no operation held it in the round before */
+    bool seen_busy; /* an operation held it in some round, and may have stopped it on purpose */
     UT_hash_handle hh;
 };
 
@@ -111,12 +112,16 @@ static int exited_by_itself(const struct instance *instance, struct arena *arena
     return STATUS_OK;
 }
 
-static int handle_exit(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
-                       struct arena *arena, bool *restart, struct error *err)
+static int handle_exit(const struct report *report, const struct instance *instance,
+                       const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, bool *restart,
+                       struct error *err)
 {
     const bool autorestart = config_flag(&instance->expanded.config, "boot.autorestart", false) != 0;
+    /* Members of older versions do not say why a container stopped. That is enough to record it, unless an operation
+     * was at work: an evacuation, for example, relies on the record that the instance ran. */
+    const bool needs_proof = instance->ephemeral || report->seen_busy;
     bool by_itself = false;
-    if ((autorestart || instance->ephemeral) && exited_by_itself(instance, arena, &by_itself, err) != STATUS_OK) {
+    if ((autorestart || needs_proof) && exited_by_itself(instance, arena, &by_itself, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (by_itself && autorestart) {
@@ -127,7 +132,7 @@ static int handle_exit(const struct instance *instance, const Covey__Internal__V
         log_warn("instance.autorestart", "instance=%s project=%s error=\"exited %d times within a minute: giving up\"",
                  instance->name, instance->project, RESTARTS_MAX + 1);
     }
-    if (instance->ephemeral && !by_itself) {
+    if (needs_proof && !by_itself) {
         return STATUS_OK;
     }
     log_info("instance.halted", "instance=%s project=%s", instance->name, instance->project);
@@ -162,7 +167,7 @@ static int examine(const struct report *report, struct arena *arena, bool *resta
     }
     /* The report of an early exit may have arrived before the start noted the instance as running. */
     instance_status_note(the_daemon, instance->member, instance->project, instance->name, CODE_STOPPED);
-    return handle_exit(instance, spec, arena, restart, err);
+    return handle_exit(report, instance, spec, arena, restart, err);
 }
 
 /* False: the report has to wait. */
@@ -173,6 +178,7 @@ static bool settle(struct report *report)
         return true;
     }
     report->seen_idle = !instance_busy(report->id);
+    report->seen_busy = report->seen_busy || !report->seen_idle;
     if (!report->seen_idle || !report->has_run) {
         return was_idle && report->seen_idle; /* a start may have ended after the row was read */
     }
