@@ -2,7 +2,6 @@
 #include "snapshots.h"
 
 #include "server/cluster/members.h"
-#include "server/host/schedule.h"
 #include <inttypes.h>
 
 struct looking {
@@ -48,7 +47,7 @@ int instances_due(struct instances_due *due, struct arena *arena, struct error *
     return daemon_read(the_daemon, DB_LINEARIZABLE, look, &in, NULL, err);
 }
 
-static int take(const struct instance *instance, const char *occasion, int64_t wait_ms, struct arena *arena)
+static int take(const struct instance *instance, const char *occasion, struct arena *arena)
 {
     struct error err = ERROR_INIT;
     Covey__V1__CreateInstanceSnapshotRequest request = COVEY__V1__CREATE_INSTANCE_SNAPSHOT_REQUEST__INIT;
@@ -59,7 +58,6 @@ static int take(const struct instance *instance, const char *occasion, int64_t w
         .method = "CreateInstanceSnapshot",
         .request = &request.base,
         .occasion = arena_printf(arena, "schedule %" PRId64 " %s", instance->id, occasion),
-        .wait_ms = wait_ms,
     };
     const int status = snapshot_ask(&asked, arena, &err);
     if (status != STATUS_OK && status != STATUS_FAILED_PRECONDITION) {
@@ -67,18 +65,6 @@ static int take(const struct instance *instance, const char *occasion, int64_t w
                  err.text);
     }
     return status;
-}
-
-void snapshots_at_start(const struct instance *instance, const char *operation)
-{
-    const char *schedule = settings_get(&instance->expanded.config, "snapshots.schedule");
-    struct arena arena;
-    if (str_empty(schedule) || !schedule_at_start(schedule)) {
-        return;
-    }
-    arena_init(&arena);
-    take(instance, operation, INSTANCE_CREATE_MS, &arena);
-    arena_clear(&arena);
 }
 
 void snapshots_scheduled(void)
@@ -102,7 +88,7 @@ void snapshots_scheduled(void)
         if (!stopped || config_flag(&in.list[i].expanded.config, "snapshots.schedule.stopped", false)) {
             const int status = instance_busy(in.list[i].id) /* the operation would give up, and nobody hear of it */
                                    ? STATUS_FAILED_PRECONDITION
-                                   : take(&in.list[i], arena_printf(&arena, "%" PRId64, in.minutes[i]), 0, &arena);
+                                   : take(&in.list[i], arena_printf(&arena, "%" PRId64, in.minutes[i]), &arena);
             snapshot_answered(&next, in.list[i].id, in.minutes[i], status);
         }
     }

@@ -102,7 +102,6 @@ int instances_due(struct instances_due *due, struct arena *arena, struct error *
 void snapshots_sweep(void);
 /* The same thread: those that snapshots.schedule asks for in this minute. */
 void snapshots_scheduled(void);
-void snapshots_at_start(const struct instance *instance, const char *operation);
 /* snapshot_create.c: takes the snapshot that @startup asks for, after `op` has started and unlocked the instance. It is
  * a step of `op`: another operation might never get a worker while all starts wait for theirs. Logs a failure. */
 void snapshot_at_start(struct op *op, const struct instance *instance);
