@@ -2,6 +2,7 @@
 #include "custom_transfer.h"
 
 #include "inner.h"
+#include "received_owners.h"
 #include "volumes.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -94,51 +95,35 @@ int custom__send(struct host *host, const struct custom_transfer *how, const cha
     if (id_ranges_of_volume(folder, host->map.size, &ids, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const struct rsync_job job = {.volume = folder, .own = how->own, .no_xattrs = how->no_xattrs, .custom = &ids};
+    const struct rsync_job job = {.volume = folder, .own = how->own, .options = how->options, .custom = &ids};
     int status = rsync__exchange(host, &job, lane, err);
     id_ranges_free(&ids);
     return status;
 }
 
-static void add_range(struct id_ranges *to, struct id_range range)
+/* Another covey sends the ids that containers see, and rsync maps them as it writes. LXD and Incus send those of their
+ * disk, which no single map need cover: the files are received as they are and shifted afterwards. */
+static int receive_files(struct host *host, const struct custom_transfer *how, const char *folder,
+                         const struct id_ranges *disk, const struct rsync_lane *lane, struct error *err)
 {
-    to->items = xrealloc(to->items, (to->count + 1) * sizeof *to->items);
-    to->items[to->count++] = range;
-}
-
-/* `disk`: what the files have here. *out: from that to what they have at the sender. */
-static int seen_ids(const struct id_ranges *disk, const char *sender, struct id_ranges *out, struct error *err)
-{
-    struct id_ranges theirs = {0};
-    json_t *list = str_empty(sender) ? json_array() : json_loads(sender, 0, NULL);
-    int status = id_ranges_read(list, &theirs, err);
-    json_decref(list);
-    for (size_t i = 0; i < disk->count && status == STATUS_OK; i++) {
-        const struct id_range *here = &disk->items[i];
-        if (theirs.count == 0) {
-            add_range(out, *here);
-        }
-        for (size_t k = 0; k < theirs.count; k++) {
-            const struct id_range *there = &theirs.items[k];
-            const int64_t first = there->inside > here->inside ? there->inside : here->inside,
-                          here_end = here->inside + here->size, there_end = there->inside + there->size,
-                          end = there_end < here_end ? there_end : here_end;
-            if (there->group == here->group && first < end) {
-                add_range(out, (struct id_range){.group = here->group,
-                                                 .host = here->host + first - here->inside,
-                                                 .inside = there->host + first - there->inside,
-                                                 .size = end - first});
-            }
-        }
+    const struct id_ranges unmapped = {0};
+    const struct rsync_job job = {.volume = folder,
+                                  .receives = true,
+                                  .devices = disk->count == 0,
+                                  .own = how->own,
+                                  .options = how->options,
+                                  .custom = how->own ? disk : &unmapped};
+    if (rsync__exchange(host, &job, lane, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    id_ranges_free(&theirs);
-    return status;
+    const char *sender = str_empty(how->snapshot_ids) ? how->ids : how->snapshot_ids;
+    return how->own ? STATUS_OK : received_owners__shift(host, folder, sender, disk, err);
 }
 
 int custom__receive(struct host *host, const struct custom_transfer *how, const char *folder, const char *former,
                     const struct rsync_lane *lane, struct error *err)
 {
-    struct id_ranges disk = {0}, seen = {0};
+    struct id_ranges disk = {0};
     char *files = xasprintf("%s/rootfs", folder);
     const bool empty = access(files, F_OK) < 0;
     free(files);
@@ -150,16 +135,8 @@ int custom__receive(struct host *host, const struct custom_transfer *how, const 
     }
     inner__prepare(host, how->volume->pool, folder, how->inner);
     status = id_ranges_of_volume(folder, host->map.size, &disk, err);
-    status = status == STATUS_OK ? seen_ids(&disk, how->ids, &seen, err) : status;
-    const struct rsync_job job = {.volume = folder,
-                                  .receives = true,
-                                  .devices = disk.count == 0,
-                                  .own = how->own,
-                                  .no_xattrs = how->no_xattrs,
-                                  .custom = &seen};
-    status = status == STATUS_OK ? rsync__exchange(host, &job, lane, err) : status;
+    status = status == STATUS_OK ? receive_files(host, how, folder, &disk, lane, err) : status;
     status = status == STATUS_OK ? inner__finish(host, how->volume->pool, folder, how->inner, err) : status;
     id_ranges_free(&disk);
-    id_ranges_free(&seen);
     return status;
 }

@@ -6,11 +6,13 @@
 #include "rsync.h"
 
 struct custom_transfer {
-    bool disk;                                     /* its bytes travel as they are, not by rsync */
-    bool no_xattrs, own;                           /* rsync_job has them */
+    bool disk; /* its bytes travel as they are, not by rsync */
+    bool own;  /* as in struct rsync_job */
+    struct rsync_options options;
     const Covey__Internal__V1__VolumeSpec *volume; /* that is made */
-    const char *ids;     /* JSON: those of the files at the sender; "" = those that containers see */
-    const json_t *inner; /* volumes that lie in it: inner.h */
+    const char *ids;          /* JSON: those of the files at the sender; "" = those that containers see */
+    const char *snapshot_ids; /* the same of the snapshot that comes, which may differ; NULL */
+    const json_t *inner;      /* volumes that lie in it: inner.h */
 };
 
 int custom__send(struct host *host, const struct custom_transfer *how, const char *folder,

@@ -5,6 +5,7 @@
 #include "custom_transfer.h"
 #include "exec_private.h"
 #include "inner.h"
+#include "received_owners.h"
 #include "rsync.h"
 #include "server/migration/index.h"
 #include "server/migration/offer.h"
@@ -260,10 +261,17 @@ static struct rsync_lane lane_of(const struct migration_session *session)
     return (struct rsync_lane){lane_read, lane_write, session->streams[FS]};
 }
 
+static struct rsync_options agreed_options(const struct migration_session *session)
+{
+    const struct migration_offer *offer = &session->offer;
+    return (struct rsync_options){
+        .no_xattrs = !offer->xattrs, .no_delete = offer->no_delete, .compress = offer->compress};
+}
+
 static int exchange(struct host *host, const struct migration_session *session, struct rsync_job job, struct error *err)
 {
     const struct rsync_lane lane = lane_of(session);
-    job.no_xattrs = !session->offer.xattrs;
+    job.options = agreed_options(session);
     job.own = session->offer.links;
     return rsync__exchange(host, &job, &lane, err);
 }
@@ -311,7 +319,7 @@ static int send_folder(void *ud, const char *path, struct error *err)
     if (in->custom) {
         const struct rsync_lane lane = lane_of(in->session);
         const struct custom_transfer how = {
-            .disk = in->session->offer.disk, .no_xattrs = !in->session->offer.xattrs, .own = in->session->offer.links};
+            .disk = in->session->offer.disk, .options = agreed_options(in->session), .own = in->session->offer.links};
         return custom__send(in->host, &how, path, &lane, err);
     }
     return exchange(in->host, in->session, (struct rsync_job){.volume = path}, err);
@@ -361,7 +369,9 @@ static int send_all(struct sending *in, const Covey__Internal__V1__SendMigration
             return err->code;
         }
     }
-    return volumes__read(in->host, request->volume, send_folder, in, err);
+    /* A root is frozen while it is read. A custom volume is not, so a clone is sent where the driver has clones. */
+    return in->custom ? volumes__still(in->host, request->volume, send_folder, in, err)
+                      : volumes__read(in->host, request->volume, send_folder, in, err);
 }
 
 int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationRequest *request, struct error *err)
@@ -457,9 +467,23 @@ static int record_ids(const struct taking *in, const char *snapshot, struct erro
     }
     const bool is_own = was != NULL && seen && id_ranges_outside(&in->ids, false, 0) != (int64_t)root.st_uid &&
                         id_ranges_outside(&own, false, 0) == (int64_t)root.st_uid;
-    int status = idmap__record(in->host, in->folder, is_own ? &own : &in->ids, err);
+    int status = received_owners__adopt(in->host, in->folder, is_own ? &own : &in->ids, err);
     id_ranges_free(&own);
     return status;
+}
+
+/* The id map that the files of a custom volume's snapshot have at the sender; NULL if it does not tell. */
+static const char *volume_snapshot_ids(const struct taking *in, const char *snapshot)
+{
+    for (size_t i = 0; snapshot != NULL && i < in->taken->n_snapshots; i++) {
+        const Snapshot *one = in->taken->snapshots[i];
+        for (size_t k = 0; str_eq(one->name, snapshot) && k < one->settings->n_config; k++) {
+            if (str_eq(one->settings->config[k]->key, "volatile.idmap.last")) {
+                return one->settings->config[k]->value;
+            }
+        }
+    }
+    return NULL;
 }
 
 static int receive_one(struct taking *in, const char *former, const char *snapshot, struct error *err)
@@ -468,15 +492,18 @@ static int receive_one(struct taking *in, const char *former, const char *snapsh
     if (in->request->volume != NULL) {
         const struct rsync_lane lane = lane_of(in->session);
         const struct custom_transfer how = {.disk = in->session->offer.disk,
-                                            .no_xattrs = !in->session->offer.xattrs,
+                                            .options = agreed_options(in->session),
                                             .own = in->session->offer.links,
                                             .volume = in->request->volume,
                                             .ids = in->request->ids,
+                                            .snapshot_ids = volume_snapshot_ids(in, snapshot),
                                             .inner = inner};
         return custom__receive(in->host, &how, in->folder, former, &lane, err);
     }
-    const struct rsync_job job = {
-        .volume = in->folder, .receives = true, .devices = in->ids.count == 0, .former = former};
+    const struct rsync_job job = {.volume = in->folder,
+                                  .receives = true,
+                                  .devices = config__bool(in->request->spec, "security.privileged"),
+                                  .former = former};
     inner__prepare(in->host, in->request->spec->pool, in->folder, inner);
     int status = exchange(in->host, in->session, job, err);
     status = status == STATUS_OK ? inner__finish(in->host, in->request->spec->pool, in->folder, inner, err) : status;
@@ -527,7 +554,12 @@ static int take_all(struct taking *in, struct error *err)
 {
     const Covey__Internal__V1__TakeMigrationRequest *request = in->request;
     struct migration_stream *control = in->session->streams[CONTROL];
-    struct migration_offer answer = {.ids = in->session->offer.ids,
+    /* Compression is slower than most networks: it is declined unless the sender does not negotiate. */
+    in->session->offer.compress = in->session->offer.compress && in->session->offer.fixed;
+    struct migration_offer answer = {.compress = in->session->offer.compress,
+                                     .no_delete = in->session->offer.no_delete,
+                                     .fixed = in->session->offer.fixed,
+                                     .ids = in->session->offer.ids,
                                      .refresh = true,
                                      .xattrs = in->session->offer.xattrs,
                                      .links = in->session->offer.links,

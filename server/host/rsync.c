@@ -22,9 +22,10 @@ struct exchange {
 static json_t *arguments(const struct rsync_job *job, const char *other)
 {
     char *files = xasprintf("%s/rootfs", job->volume);
-    json_t *out = json_pack("{s:s, s:b, s:b, s:b, s:b, s:s}", "volume", job->custom != NULL ? files : job->volume,
-                            "receives", (int)job->receives, "privileged", (int)job->devices, "all", (int)job->own,
-                            "plain", (int)job->no_xattrs, "other", other);
+    json_t *out = json_pack("{s:s, s:b, s:b, s:b, s:b, s:b, s:b, s:s}", "volume",
+                            job->custom != NULL ? files : job->volume, "receives", (int)job->receives, "privileged",
+                            (int)job->devices, "all", (int)job->own, "plain", (int)job->options.no_xattrs, "no_delete",
+                            (int)job->options.no_delete, "compress", (int)job->options.compress, "other", other);
     if (out != NULL && job->custom != NULL) {
         json_object_set_new(out, "ids", id_ranges_json(job->custom));
     }

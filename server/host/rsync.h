@@ -12,15 +12,20 @@ struct rsync_lane {
     void *ud;
 };
 
+/* What was agreed with another server. All false: what members of one cluster use. */
+struct rsync_options {
+    bool no_xattrs, no_delete, compress;
+};
+
 struct rsync_job {
     const char *volume; /* a folder */
     bool receives;      /* it becomes what the other one is, else it is sent */
-    bool devices;       /* device nodes are made, too: for privileged containers */
+    bool devices;       /* device nodes are kept, not only whiteouts: for privileged containers */
     bool own;           /* the other end is a member of covey: hard links and access lists travel, too */
-    bool no_xattrs;     /* the other end cannot send extended attributes */
+    struct rsync_options options;
     const char *former; /* a folder much like the volume, whose files are copied first: they need not travel; NULL */
     /* Of a custom volume only its files travel, not its folder: as `inside` of these ranges at the other end, and `host` on
-     * the disk. NULL: all, with the ids that they have here. */
+     * the disk (no ranges: the same on both). NULL: all, with the ids that they have here. */
     const struct id_ranges *custom;
 };
 /* Runs to the end of both sides. */

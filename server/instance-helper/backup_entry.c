@@ -120,7 +120,7 @@ static int64_t adopt_id(const struct id_ranges *owners, bool group, int64_t id, 
 }
 
 int helper__adopt_entry(struct archive_entry *entry, const struct backup_place *place, const struct id_ranges *owners,
-                        bool devices, bool *taken, struct error *err)
+                        bool *taken, struct error *err)
 {
     char path[HELPER_PATH_BYTES_MAX], link[HELPER_PATH_BYTES_MAX];
     const char *target = archive_entry_hardlink(entry);
@@ -138,7 +138,7 @@ int helper__adopt_entry(struct archive_entry *entry, const struct backup_place *
                          "The backup has a link to a file outside of its volume: \"%.200s\"", target);
     }
     *taken = target || type == AE_IFREG || type == AE_IFDIR || type == AE_IFLNK || type == AE_IFIFO ||
-             (devices && (type == AE_IFCHR || type == AE_IFBLK));
+             type == AE_IFCHR || type == AE_IFBLK;
     archive_entry_set_uid(entry, adopt_id(owners, false, archive_entry_uid(entry), helper__in_rootfs(path)));
     archive_entry_set_gid(entry, adopt_id(owners, true, archive_entry_gid(entry), helper__in_rootfs(path)));
     helper__adopt_lists(entry);

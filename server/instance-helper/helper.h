@@ -69,10 +69,6 @@ int helper__exec(void); /* exit code of the process */
 /* background.c. In a child that is to go on by itself: a session of its own, "log" for what it says, and a lock on the file "lock". */
 int helper__go_on(const json_t *in, struct error *err);
 
-/* shown_ids.c. What is below this tree, which is mounted nowhere yet, is seen with other ids: `host` of each range as its
- * `inside`. */
-int helper__show_ids(int tree, const json_t *list, struct error *err);
-
 /* Text field or "" ; number field or `otherwise`. */
 const char *helper__text(const json_t *in, const char *key);
 int64_t helper__number(const json_t *in, const char *key, int64_t otherwise);
@@ -171,6 +167,21 @@ int helper__keep_receive_rights(bool devices, struct error *err);
 bool helper__belongs(const char *path);
 bool helper__in_rootfs(const char *path);
 
+/* ---- portable_files.c: files and attributes that not every volume can hold ---- */
+/* Whether the entry is a device node that only a privileged container can have: any but a whiteout of overlayfs. */
+bool helper__is_device(struct archive_entry *entry);
+/* Removes all such nodes below the directory. Nobody may change it meanwhile. */
+int helper__remove_devices(int directory, struct error *err);
+/* Whether the files of this volume (a descriptor of its directory) are on btrfs, which alone takes the attributes btrfs.* */
+bool helper__is_btrfs(int volume);
+
+/* ---- tree_walk.c ---- */
+/* `entry` is named "." or "./PATH"; `file` is open for reading if it is a regular file, else -1. Both are borrowed. */
+typedef int (*helper_visitor)(void *ud, struct archive_entry *entry, int file, struct error *err);
+/* Visits the working directory and all below it, parents first. Files that vanish meanwhile are skipped. `volume`: it is the top directory of a
+ * volume, whose marks and backup.yaml are left out. */
+int helper__walk_tree(bool volume, helper_visitor visit, void *ud, struct error *err);
+
 /* ---- part.c: an archive that several processes write ---- */
 struct part;
 /* Opens the writer on the stream; after the last entry helper__part_close() sends what is left, and the caller frees *out behind the writer. ARCHIVE_ codes. */
@@ -198,8 +209,8 @@ struct backup_place {
 /* Gives an entry of the volume ("./x") its name there. False: it is left out. */
 bool helper__place_entry(struct archive_entry *entry, const struct backup_place *place);
 /* The other way, for an archive that anybody may have made: *taken, it is of this volume and may be restored; then its name, its link and its ids, which
- * the archive has as `owners`, are those of the volume. `devices`: it may be a device node. */
-int helper__adopt_entry(struct archive_entry *entry, const struct backup_place *place, const struct id_ranges *owners, bool devices, bool *taken, struct error *err);
+ * the archive has as `owners`, are those of the volume. */
+int helper__adopt_entry(struct archive_entry *entry, const struct backup_place *place, const struct id_ranges *owners, bool *taken, struct error *err);
 /* Access lists that came as extended attributes, as LXD's images and backups have them, which the library does not restore: as lists. */
 void helper__adopt_lists(struct archive_entry *entry);
 /* A folder of the volume that is this process's root, into an archive that the caller has opened. */

@@ -1,12 +1,13 @@
 /* `rsync`: brings a folder to what another one is, by the program rsync, which sends only what differs. The other folder
  * is here, or at the other end of two pipes, where a helper like this one or a server of LXD runs its part. The files
- * keep the ids that they have on the disk.
+ * keep the ids that they have on the disk, unless the program runs in a user namespace.
  *
  * What the other end sends is hostile: the program sees a root folder of its own with the volume and, to be read only,
  * /usr; it has the rights that files need and no others, no network and no processes but its own. */
 #include "helper.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <grp.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -21,8 +22,9 @@
 enum {
     MEMORY_BYTES_MAX = 2 << 29, /* address space of each process: lists of millions of files */
     SAID_BYTES_MAX = 400,       /* of the program's messages, the first ones */
-    SOME_VANISHED = 24,         /* exit code: files went while it read them, as they do in a container that runs */
-    PIPE_IN = 3,                /* for the shell that stands for a remote one */
+    SOME_VANISHED =
+        24,      /* exit code: files went while it read them, as they do in a volume in use. Both ends report it */
+    PIPE_IN = 3, /* for the shell that stands for a remote one */
     PIPE_OUT = 4,
 };
 
@@ -34,16 +36,19 @@ struct job {
     struct folders open, trees;
     int from, to;       /* pipes; -1: the other folder is here */
     const char *stream; /* a stream of btrfs is received into this folder of the volume; the program is not rsync */
+    int users;          /* user namespace in which the program runs; -1: the host's */
     bool receives, privileged, all, plain, custom;
+    bool compress, no_delete;
+    bool no_btrfs; /* the volume cannot hold the attributes btrfs.* */
 };
 
 /* ---- the program's root folder ---- */
 
 static int graft(int tree, const char *name, bool only_read, struct error *err)
 {
-    struct mount_attr attributes = {.attr_set = MOUNT_ATTR_RDONLY};
+    struct mount_attr attributes = {.attr_set = MOUNT_ATTR_NODEV | (only_read ? MOUNT_ATTR_RDONLY : 0)};
     if (tree < 0 || mkdir(name, 0700) < 0 || move_mount(tree, "", AT_FDCWD, name, MOVE_MOUNT_F_EMPTY_PATH) < 0 ||
-        (only_read && mount_setattr(AT_FDCWD, name, AT_RECURSIVE, &attributes, sizeof(attributes)) < 0))
+        mount_setattr(AT_FDCWD, name, AT_RECURSIVE, &attributes, sizeof(attributes)) < 0)
         return error_errno(err, errno, "Failed to show %s to rsync", name);
     return STATUS_OK;
 }
@@ -51,7 +56,8 @@ static int graft(int tree, const char *name, bool only_read, struct error *err)
 /* The shell wants one. */
 static int graft_null(int tree, struct error *err)
 {
-    int fd = mkdir("dev", 0700) < 0 ? -1 : open("dev/null", O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    int fd =
+        mkdir("dev", 0755) < 0 || chmod("dev", 0755) < 0 ? -1 : open("dev/null", O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
     if (fd < 0 || close(fd) < 0 || move_mount(tree, "", AT_FDCWD, "dev/null", MOVE_MOUNT_F_EMPTY_PATH) < 0)
         return error_errno(err, errno, "Failed to show /dev/null to rsync");
     return STATUS_OK;
@@ -117,11 +123,20 @@ static struct folders trees_of(const struct folders *open)
                             clone_tree(AT_FDCWD, "/dev/null")};
 }
 
+/* A change of the user also clears the signal at the parent's death. */
+static int enter_users(int users, struct error *err)
+{
+    if (setns(users, CLONE_NEWUSER) < 0 || setgroups(0, NULL) < 0 || setresgid(0, 0, 0) < 0 || setresuid(0, 0, 0) < 0 ||
+        prctl(PR_SET_PDEATHSIG, SIGKILL) < 0)
+        return error_errno(err, errno, "Failed to become the root user of the volume");
+    return STATUS_OK;
+}
+
 static int enter(const struct job *job, struct error *err)
 {
     static const char *const links[][2] = {{"usr/bin", "bin"}, {"usr/lib", "lib"}, {"usr/lib64", "lib64"}};
     const struct folders *trees = &job->trees;
-    if (helper__make_root(MS_NOSUID | MS_NODEV, "size=64k,mode=0700", err))
+    if (helper__make_root(MS_NOSUID | MS_NODEV, "size=64k,mode=0755", err))
         return err->code;
     if (graft(trees->usr, "usr", true, err) || graft_null(trees->null, err) ||
         graft(trees->volume, "volume", !job->receives, err) ||
@@ -130,10 +145,11 @@ static int enter(const struct job *job, struct error *err)
     for (size_t i = 0; i < sizeof(links) / sizeof(links[0]); i++)
         if (symlink(links[i][0], links[i][1]) < 0)
             return error_errno(err, errno, "Failed to make a root folder for rsync");
-    if (helper__pivot_root(err))
+    if (helper__pivot_root(err) || (job->users >= 0 && enter_users(job->users, err)))
         return err->code;
+    /* A receiving rsync cannot be told to skip device nodes. It creates them, and unwanted ones are removed afterwards. */
     return job->stream ? helper__keep_receive_rights(job->privileged, err)
-                       : helper__keep_file_rights(job->privileged, err);
+                       : helper__keep_file_rights(job->receives, err);
 }
 
 /* ---- the program ---- */
@@ -160,11 +176,12 @@ static void add(struct arguments *to, const char *const list[])
 static void choose(const struct job *job, struct arguments *out)
 {
     /* Of a file that changed in the same second and kept its size only the nanoseconds tell. */
-    static const char *const common[] = {"--numeric-ids", "--devices",          "--partial", "--sparse",
-                                         "--delete",      "--modify-window=-1", NULL},
-                             *const xattrs[] = {"--xattrs", "--filter=-x security.selinux", "--filter=-x trusted.*",
-                                                NULL},
-                             *const none[] = {NULL};
+    static const char
+        *const common[] = {"--numeric-ids", "--devices", "--partial", "--sparse", "--modify-window=-1", NULL},
+               *const delete[] = {"--delete", NULL}, *const compress[] = {"--compress", "--compress-level=2", NULL},
+               *const no_btrfs[] = {"--filter=-x btrfs.*", NULL},
+               *const xattrs[] = {"--xattrs", "--filter=-x security.selinux", "--filter=-x trusted.*", NULL},
+               *const none[] = {NULL};
     static const char *const marks[] = {"--exclude=/" VOLUME_MARKS "*", "--exclude=/" BACKUP_CONFIG "*", NULL},
                              *const all[] = {"-HA", NULL};
     static const char *const receive[] = {"--server", "-vlogDtpre.iLsfx", NULL},
@@ -183,7 +200,10 @@ static void choose(const struct job *job, struct arguments *out)
     else
         add(out, send);
     add(out, common);
+    add(out, job->no_delete ? none : delete);
+    add(out, job->compress ? compress : none);
     add(out, job->plain ? none : xattrs);
+    add(out, job->no_btrfs && !job->plain ? no_btrfs : none);
     add(out, job->all && (local || !job->receives) ? all : none);
     add(out, job->custom ? none : marks);
     add(out, local ? here : job->receives ? into : from);
@@ -231,10 +251,10 @@ static void listen(int said, char text[SAID_BYTES_MAX + 1])
             text[i] = i + 1 < len ? ' ' : '\0';
 }
 
-static int judge(int exit_status, bool receives, const char *program, const char *said, struct error *err)
+static int judge(int exit_status, const char *program, const char *said, struct error *err)
 {
     int code = WIFEXITED(exit_status) ? WEXITSTATUS(exit_status) : -1;
-    if (code == 0 || (code == SOME_VANISHED && !receives))
+    if (code == 0 || code == SOME_VANISHED)
         return STATUS_OK;
     if (code < 0)
         return error_set(err, STATUS_UNAVAILABLE, "%s was killed by signal %d", program, WTERMSIG(exit_status));
@@ -287,7 +307,7 @@ static int run(const struct job *job, struct error *err)
     close(said[0]);
     while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
         ;
-    return judge(status, job->receives, job->stream ? "btrfs receive" : "rsync", text, err);
+    return judge(status, job->stream ? "btrfs receive" : "rsync", text, err);
 }
 
 static int open_folder(const char *path, int *out, struct error *err)
@@ -305,7 +325,7 @@ static int open_pipe(const char *path, int flags, int *out, struct error *err)
 int helper__receive_closed(int volume, const char *folder, int pipe, bool devices, struct error *err)
 {
     char *path = xasprintf("/volume/%s", folder);
-    struct job job = {.receives = true, .privileged = devices, .from = pipe, .to = -1, .stream = path};
+    struct job job = {.receives = true, .privileged = devices, .from = pipe, .to = -1, .stream = path, .users = -1};
     job.open = (struct folders){.volume = volume, .other = -1};
     job.trees = trees_of(&job.open);
     int status = run(&job, err);
@@ -314,25 +334,34 @@ int helper__receive_closed(int volume, const char *folder, int pipe, bool device
 }
 
 /* "volume"; "receives": it becomes what the other one is, else it is sent; "from" and "to" (pipes), or "other" (a folder here);
- * "ids": it is a custom volume, whose files the other end sees with these (shown_ids.c); "privileged": device nodes are made; "all", "plain": see choose(). */
+ * "ids": it is a custom volume, whose files the other end sees with the inner ids of these ranges; "privileged": device nodes are kept;
+ * "all", "plain", "compress", "no_delete": see choose(). */
 int helper__rsync(const json_t *in, json_t *out, struct error *err)
 {
+    const json_t *ids = json_object_get(in, "ids");
     struct job job = {.receives = json_is_true(json_object_get(in, "receives")),
                       .privileged = json_is_true(json_object_get(in, "privileged")),
                       .all = json_is_true(json_object_get(in, "all")),
                       .plain = json_is_true(json_object_get(in, "plain")),
-                      .custom = json_is_array(json_object_get(in, "ids"))};
+                      .compress = json_is_true(json_object_get(in, "compress")),
+                      .no_delete = json_is_true(json_object_get(in, "no_delete")),
+                      .custom = json_is_array(ids),
+                      .users = json_array_size(ids) > 0 ? helper__open_users(ids, err) : -1};
+    if (err->code)
+        return err->code;
     if (open_folder(helper__text(in, "volume"), &job.open.volume, err) ||
         open_folder(helper__text(in, "other"), &job.open.other, err) ||
         open_pipe(helper__text(in, "from"), O_RDONLY, &job.from, err) ||
         open_pipe(helper__text(in, "to"), O_WRONLY, &job.to, err))
         return err->code;
     job.trees = trees_of(&job.open);
-    int status = job.custom ? helper__show_ids(job.trees.volume, json_object_get(in, "ids"), err) : STATUS_OK;
-    status = status ? status : run(&job, err);
+    job.no_btrfs = job.receives && !helper__is_btrfs(job.open.volume);
+    int status = run(&job, err);
     if (guards_marks(&job))
         drop_foreign(job.open.volume);
-    return status || !job.receives
-               ? status
-               : helper__sync_volume(job.open.volume, err); /* this process ends now, and its files with it */
+    if (status || !job.receives)
+        return status; /* this process ends now, and its files with it */
+    if (!job.privileged && helper__remove_devices(job.open.volume, err))
+        return err->code;
+    return helper__sync_volume(job.open.volume, err);
 }

@@ -1,7 +1,7 @@
 /* `pack` and `restore`: a container's whole volume as a pax archive through a pipe, to another member. Both work as the container's root in the volume
  * (confine.c), so owners, access lists and capabilities travel as the container knows them, whatever id map the members have. Kept are all kinds of files,
- * hard links, holes, times to the nanosecond and extended attributes; not kept: labels of the host's security policy, flags of chattr. Anything that cannot be
- * restored is an error. */
+ * hard links, holes, times to the nanosecond and extended attributes; not kept: labels of the host's security policy, flags of chattr, properties of btrfs on another
+ * file system, device nodes other than whiteouts in an unprivileged container. Anything else that cannot be restored is an error. */
 #include "arriving.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -15,7 +15,6 @@ enum {
     BLOCK_BYTES = 256 << 10,
     LARGE_BYTES = 1 << 20, /* a file that is worth a call for itself */
 };
-#define HOST_FILES "^./" VOLUME_MARKS "*" /* pattern of files that are the host's: made anew there, not readable here */
 #define SOCKET_MARK "covey.socket"  /* archives know no sockets: they travel as named pipes with this attribute, which no file can have */
 
 struct transfer {
@@ -24,6 +23,7 @@ struct transfer {
     const struct backup_place *place; /* in a backup, which holds many volumes; NULL: the archive is this one */
     struct id_ranges owners;          /* that the backup's files have */
     bool open;                        /* what may only be read there may be written here: more is to come */
+    bool btrfs;                       /* the target is on btrfs */
     struct part *part;                /* writes into the stream; NULL: somebody else does */
 };
 
@@ -41,9 +41,11 @@ static void tell(json_t *out, const struct confined_result *result)
 
 /* ---- pack ---- */
 
-/* Labels of the host's policy stay here; `trusted`: the volume may have attributes that only the host's root sets. */
-static bool travels(const char *attribute, bool trusted)
+/* Labels of the host's policy stay here; `trusted`: the volume may have attributes that only the host's root sets; `btrfs`: and the properties of btrfs. */
+static bool travels(const char *attribute, bool trusted, bool btrfs)
 {
+    if (str_prefix(attribute, "btrfs."))
+        return btrfs;
     return str_prefix(attribute, "trusted.") ? trusted : !str_prefix(attribute, "security.") || str_eq(attribute, "security.capability");
 }
 
@@ -53,7 +55,7 @@ struct attribute {
     size_t size;
 };
 
-static void choose_attributes(struct archive_entry *entry, bool trusted)
+static void choose_attributes(struct archive_entry *entry, bool trusted, bool btrfs)
 {
     int count = archive_entry_xattr_reset(entry), kept = 0;
     struct attribute *list = xcalloc((size_t)count + 1, sizeof(*list));
@@ -61,7 +63,7 @@ static void choose_attributes(struct archive_entry *entry, bool trusted)
     const void *value;
     size_t size;
     while (count > 0 && archive_entry_xattr_next(entry, &name, &value, &size) == ARCHIVE_OK) {
-        if (!travels(name, trusted))
+        if (!travels(name, trusted, btrfs))
             continue;
         list[kept] = (struct attribute){xstrdup(name), xmalloc(size + 1), size};
         memcpy(list[kept++].value, value, size);
@@ -77,69 +79,80 @@ static void choose_attributes(struct archive_entry *entry, bool trusted)
     free(list);
 }
 
-/* An archive takes the whole file in order and leaves its holes out by itself. One that has grown since it was looked at is taken as it was. */
-static int pack_data(struct archive *disk, struct archive *out, int64_t size, const char *path, struct error *err)
+static int write_bytes(struct archive *out, const char *data, size_t len, struct error *err)
+{
+    for (size_t at = 0; at < len;) {
+        la_ssize_t n = archive_write_data(out, data + at, len - at);
+        if (n <= 0)
+            return error_set(err, STATUS_UNAVAILABLE, "The transfer broke off: %s", archive_error_string(out));
+        at += (size_t)n;
+    }
+    return STATUS_OK;
+}
+
+/* Writes the bytes of the file from `at` to `end`. Zeros stand for a hole (`file` -1), and for what was truncated since the file was described. */
+static int pack_range(struct archive *out, int file, int64_t at, int64_t end, const char *path, struct error *err)
 {
     static const char zeros[BLOCK_BYTES];
-    int64_t done = 0;
-    for (;;) {
-        const void *block = NULL;
-        size_t len = 0;
-        la_int64_t offset = size;
-        int rc = archive_read_data_block(disk, &block, &len, &offset);
-        if (rc != ARCHIVE_OK && rc != ARCHIVE_EOF)
-            return error_set(err, STATUS_INTERNAL, "Failed to read \"%.200s\": %s", path, archive_error_string(disk));
-        if (rc == ARCHIVE_EOF) {
-            offset = size;
-            len = 0;
-        }
-        offset = offset < size ? offset : size;
-        len = (int64_t)len < size - offset ? len : (size_t)(size - offset);
-        while (done < offset) {
-            la_ssize_t n = archive_write_data(out, zeros, (size_t)(offset - done < BLOCK_BYTES ? offset - done : BLOCK_BYTES));
-            if (n <= 0)
-                return error_set(err, STATUS_UNAVAILABLE, "The transfer broke off: %s", archive_error_string(out));
-            done += n;
-        }
-        for (size_t at = 0; at < len;) {
-            la_ssize_t n = archive_write_data(out, (const char *)block + at, len - at);
-            if (n <= 0)
-                return error_set(err, STATUS_UNAVAILABLE, "The transfer broke off: %s", archive_error_string(out));
-            at += (size_t)n;
-        }
-        done += (int64_t)len;
-        if (rc == ARCHIVE_EOF)
-            return STATUS_OK;
+    static char block[BLOCK_BYTES];
+    while (at < end) {
+        const size_t wanted = (size_t)(end - at < BLOCK_BYTES ? end - at : BLOCK_BYTES);
+        const ssize_t n = file >= 0 ? pread(file, block, wanted, at) : 0;
+        if (n < 0)
+            return error_errno(err, errno, "Failed to read \"%.200s\"", path);
+        const size_t len = n > 0 ? (size_t)n : wanted;
+        if (write_bytes(out, n > 0 ? block : zeros, len, err))
+            return err->code;
+        at += (int64_t)len;
     }
+    return STATUS_OK;
+}
+
+/* An archive takes the whole file in order and leaves its holes out by itself. One that has grown since it was looked at is taken as it was. */
+static int pack_data(struct archive *out, struct archive_entry *entry, int file, int64_t size, struct error *err)
+{
+    const char *path = archive_entry_pathname(entry);
+    la_int64_t done = 0, offset = 0, length = 0;
+    if (archive_entry_sparse_reset(entry) == 0)
+        return pack_range(out, file, 0, size, path, err);
+    while (archive_entry_sparse_next(entry, &offset, &length) == ARCHIVE_OK) {
+        if (pack_range(out, -1, done, offset, path, err) || pack_range(out, file, offset, offset + length, path, err))
+            return err->code;
+        done = offset + length;
+    }
+    return pack_range(out, -1, done, size, path, err);
 }
 
 /* A large file without holes goes right into the stream. */
-static int pass_data(const struct transfer *transfer, struct archive *out, struct archive_entry *entry, int64_t size, bool *passed, struct error *err)
+static int pass_data(const struct transfer *transfer, struct archive *out, struct archive_entry *entry, int file, int64_t size, bool *passed, struct error *err)
 {
-    const char *path = archive_entry_sourcepath(entry);
-    const bool large = transfer->part && path && size >= LARGE_BYTES && archive_entry_sparse_count(entry) == 0;
-    int file = large ? open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC) : -1, status = STATUS_OK;
-    struct stat st;
     *passed = false;
-    if (file >= 0 && fstat(file, &st) == 0 && S_ISREG(st.st_mode)) {
-        posix_fadvise(file, 0, 0, POSIX_FADV_SEQUENTIAL); /* the disk reads ahead */
-        status = helper__part_pass(transfer->part, out, file, size, passed, err);
-    }
-    if (file >= 0)
-        close(file);
-    return status;
+    if (!transfer->part || size < LARGE_BYTES || archive_entry_sparse_count(entry) > 0 || lseek(file, 0, SEEK_SET) < 0)
+        return STATUS_OK;
+    posix_fadvise(file, 0, 0, POSIX_FADV_SEQUENTIAL); /* the disk reads ahead */
+    return helper__part_pass(transfer->part, out, file, size, passed, err);
 }
 
-static int pack_entry(const struct transfer *transfer, struct archive *disk, struct archive *out, struct archive_entry_linkresolver *links,
-                      struct archive_entry *entry, struct confined_result *result, struct error *err)
+struct packing {
+    const struct transfer *transfer;
+    struct archive *out;
+    struct archive_entry_linkresolver *links;
+    struct confined_result *result;
+};
+
+static int pack_entry(void *ud, struct archive_entry *entry, int file, struct error *err)
 {
+    const struct packing *packing = ud;
+    const struct transfer *transfer = packing->transfer;
+    struct archive *out = packing->out;
+    struct confined_result *result = packing->result;
     struct archive_entry *spare = NULL, *same = entry;
     const char *path = archive_entry_pathname(entry);
     if (!path)
         return error_set(err, STATUS_INTERNAL, "A file of the instance has no usable name");
     if (str_eq(path, ".") && !transfer->place)
         return STATUS_OK;
-    choose_attributes(entry, true);
+    choose_attributes(entry, true, true);
     if (!transfer->place)
         helper__subvolume_mark(entry);
     if (transfer->place && !helper__place_entry(entry, transfer->place))
@@ -154,7 +167,7 @@ static int pack_entry(const struct transfer *transfer, struct archive *disk, str
         archive_entry_set_filetype(entry, AE_IFIFO);
         archive_entry_xattr_add_entry(entry, SOCKET_MARK, "1", 1);
     }
-    archive_entry_linkify(links, &same, &spare);
+    archive_entry_linkify(packing->links, &same, &spare);
     int rc = archive_write_header(out, entry);
     if (rc != ARCHIVE_OK && (rc < ARCHIVE_WARN || !transfer->place)) /* a name that is not UTF-8 is marked as bytes */
         return error_set(err, rc == ARCHIVE_FATAL ? STATUS_UNAVAILABLE : STATUS_INTERNAL, "Failed to send \"%.200s\": %s", path, archive_error_string(out));
@@ -162,37 +175,20 @@ static int pack_entry(const struct transfer *transfer, struct archive *disk, str
     int64_t size = archive_entry_hardlink(entry) || archive_entry_filetype(entry) != AE_IFREG ? 0 : archive_entry_size(entry);
     result->bytes += size;
     bool passed = false;
-    int status = pass_data(transfer, out, entry, size, &passed, err);
-    return status || passed || !size ? status : pack_data(disk, out, size, path, err);
+    int status = pass_data(transfer, out, entry, file, size, &passed, err);
+    return status || passed || !size ? status : pack_data(out, entry, file, size, err);
 }
 
-/* What the host has mounted in a volume is not its own, but for a file system that is its `rootfs`. Subvolumes are. */
-static bool is_strange(struct archive_entry *entry)
+/* Packs the working directory. */
+static int pack_tree(const struct transfer *transfer, struct archive *out, struct confined_result *result, struct error *err)
 {
-    const char *path = archive_entry_sourcepath(entry);
-    struct statx info;
-    return path && archive_entry_filetype(entry) == AE_IFDIR && !str_eq(path, ".") && !str_eq(path, "./rootfs") &&
-           statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW, STATX_TYPE, &info) == 0 &&
-           (info.stx_attributes & STATX_ATTR_MOUNT_ROOT);
-}
-
-static int pack_tree(const struct transfer *transfer, struct archive *disk, struct archive *out, struct archive_entry_linkresolver *links,
-                     struct confined_result *result, struct error *err)
-{
-    for (;;) {
-        struct archive_entry *entry = archive_entry_new();
-        int rc = archive_read_next_header2(disk, entry), status = STATUS_OK;
-        const bool strange = rc == ARCHIVE_OK && is_strange(entry); /* before it gets another name */
-        if (rc == ARCHIVE_OK)
-            status = pack_entry(transfer, disk, out, links, entry, result, err);
-        else if (rc != ARCHIVE_EOF)
-            status = error_set(err, STATUS_INTERNAL, "Failed to read the instance's files: %s", archive_error_string(disk));
-        if (rc == ARCHIVE_OK && !status && !strange && archive_read_disk_descend(disk) < ARCHIVE_WARN)
-            status = error_set(err, STATUS_INTERNAL, "Failed to read the instance's files: %s", archive_error_string(disk));
-        archive_entry_free(entry);
-        if (rc == ARCHIVE_EOF || status)
-            return status;
-    }
+    struct packing packing = {transfer, out, archive_entry_linkresolver_new(), result};
+    if (!packing.links)
+        core_oom();
+    archive_entry_linkresolver_set_strategy(packing.links, archive_format(out));
+    int status = helper__walk_tree(!transfer->place || !*transfer->place->folder, pack_entry, &packing, err);
+    archive_entry_linkresolver_free(packing.links);
+    return status;
 }
 
 static int end_archive(const struct transfer *transfer, struct archive *out)
@@ -209,34 +205,24 @@ static int pack_work(void *ud, struct confined_result *result, struct error *err
     int status = helper__enter_root(&transfer->in, err);
     if (status)
         return status;
-    struct archive *disk = archive_read_disk_new(), *out = archive_write_new(), *left_out = archive_match_new();
-    struct archive_entry_linkresolver *links = archive_entry_linkresolver_new();
+    struct archive *out = archive_write_new();
     const struct backup_place *place = transfer->place;
-    if (!disk || !out || !left_out || !links)
+    if (!out)
         core_oom();
     if (place)
         setlocale(LC_CTYPE, "C.UTF-8");
     if (place && chdir(*place->folder ? place->folder : "/") < 0)
         status = error_errno(err, errno, "Failed to enter the volume");
-    else if (archive_read_disk_set_symlink_physical(disk) != ARCHIVE_OK || archive_match_exclude_pattern(left_out, HOST_FILES) != ARCHIVE_OK ||
-        ((!place || !*place->folder) && archive_match_exclude_pattern(left_out, "^./" BACKUP_CONFIG "*") != ARCHIVE_OK) ||
-        archive_read_disk_set_matching(disk, left_out, NULL, NULL) != ARCHIVE_OK ||
-        archive_read_disk_set_behavior(disk, ARCHIVE_READDISK_NO_FFLAGS) != ARCHIVE_OK ||
-        archive_write_set_format_pax(out) != ARCHIVE_OK ||
+    else if (archive_write_set_format_pax(out) != ARCHIVE_OK ||
         /* Names are bytes, in no character set; a backup is for other programs too, which take UTF-8 and know no records of this library. */
         archive_write_set_options(out, place ? "xattrheader=SCHILY" : "hdrcharset=BINARY") != ARCHIVE_OK ||
-        helper__part_open(out, transfer->stream, &transfer->part) != ARCHIVE_OK || archive_read_disk_open(disk, ".") != ARCHIVE_OK)
-        status = error_set(err, STATUS_INTERNAL, "Failed to begin the archive: %s",
-                           archive_error_string(out) ? archive_error_string(out) : archive_error_string(disk));
-    archive_entry_linkresolver_set_strategy(links, archive_format(out));
+        helper__part_open(out, transfer->stream, &transfer->part) != ARCHIVE_OK)
+        status = error_set(err, STATUS_INTERNAL, "Failed to begin the archive: %s", archive_error_string(out));
     if (!status)
-        status = pack_tree(transfer, disk, out, links, result, err);
+        status = pack_tree(transfer, out, result, err);
     if (!status && end_archive(transfer, out) != ARCHIVE_OK)
         status = error_set(err, STATUS_UNAVAILABLE, "The transfer broke off: %s", archive_error_string(out));
-    archive_entry_linkresolver_free(links);
     archive_write_free(out);
-    archive_read_free(disk);
-    archive_match_free(left_out);
     free(transfer->part);
     return status;
 }
@@ -245,19 +231,9 @@ int helper__pack_folder(struct archive *out, const char *folder, struct confined
 {
     const struct backup_place place = {.prefix = folder, .folder = folder, .stable = true};
     const struct transfer transfer = {.place = &place};
-    struct archive *disk = archive_read_disk_new();
-    struct archive_entry_linkresolver *links = archive_entry_linkresolver_new();
-    if (!disk || !links)
-        core_oom();
-    archive_entry_linkresolver_set_strategy(links, archive_format(out));
-    bool opened = chdir("/") == 0 && chdir(folder) == 0 && archive_read_disk_set_symlink_physical(disk) == ARCHIVE_OK &&
-                  archive_read_disk_set_behavior(disk, ARCHIVE_READDISK_NO_FFLAGS) == ARCHIVE_OK &&
-                  archive_read_disk_open(disk, ".") == ARCHIVE_OK;
-    int status = opened ? pack_tree(&transfer, disk, out, links, result, err)
-                        : error_set(err, STATUS_INTERNAL, "Failed to read the folder \"%s\" of the volume", folder);
-    archive_entry_linkresolver_free(links);
-    archive_read_free(disk);
-    return status;
+    if (chdir("/") < 0 || chdir(folder) < 0)
+        return error_errno(err, errno, "Failed to read the folder \"%s\" of the volume", folder);
+    return pack_tree(&transfer, out, result, err);
 }
 
 int helper__pack_place(const char *volume, int64_t size, const struct backup_place *place, int stream, struct confined_result *result, struct error *err)
@@ -328,6 +304,8 @@ static int restore_entry(struct archive *in, struct arriving *arriving, struct a
     int64_t size = target || archive_entry_filetype(entry) != AE_IFREG ? 0 : archive_entry_size(entry);
     result->entries++;
     result->bytes += size;
+    if (to->uid >= 0 && helper__is_device(entry))
+        return STATUS_OK;
     if (!helper__has_owner(to, archive_entry_uid(entry), archive_entry_gid(entry)))
         return error_set(err, STATUS_FAILED_PRECONDITION, "\"%.200s\" belongs to %lld:%lld, which the instance's id map on this member does not have", path,
                          (long long)archive_entry_uid(entry), (long long)archive_entry_gid(entry));
@@ -374,10 +352,10 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
         if (rc != ARCHIVE_OK && (rc < ARCHIVE_WARN || !transfer->place)) /* others write what this library only warns of */
             status = error_set(err, STATUS_DATA_LOSS, transfer->place ? "The backup is damaged: %s" : "The transfer is damaged: %s",
                                archive_error_string(in) ? archive_error_string(in) : "it ends too early");
-        if (!status && transfer->place) {
-            status = helper__adopt_entry(entry, transfer->place, &transfer->owners, transfer->in.uid < 0, &taken, err);
-            choose_attributes(entry, transfer->in.uid < 0);
-        }
+        if (!status && transfer->place)
+            status = helper__adopt_entry(entry, transfer->place, &transfer->owners, &taken, err);
+        if (!status && taken)
+            choose_attributes(entry, !transfer->place || transfer->in.uid < 0, transfer->btrfs);
         if (!status && taken)
             status = restore_entry(in, arrives ? &arriving : NULL, disk, entry, &transfer->in, &unchecked, &closed, result, err);
     }
@@ -412,6 +390,7 @@ int helper__restore(const json_t *in, json_t *out, struct error *err)
     if (transfer.in.folder < 0)
         status = error_errno(err, errno, "Failed to open the target folder");
     status = status ? status : helper__give_folder(&transfer.in, err);
+    transfer.btrfs = !status && helper__is_btrfs(transfer.in.folder);
     if (!status)
         status = helper__confined(&transfer.in, restore_work, &transfer, &result, err);
     status = status ? status : helper__sync_volume(transfer.in.folder, err);

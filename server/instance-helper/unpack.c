@@ -96,8 +96,8 @@ static int write_entry(struct unpack *u, struct archive *in, struct archive *dis
     archive_entry_set_pathname(entry, path);
     unsigned type = archive_entry_filetype(entry);
     bool node = !target && (type == AE_IFCHR || type == AE_IFBLK);
-    if ((!target && type == AE_IFSOCK) || (node && u->to.uid >= 0))
-        return STATUS_OK; /* sockets mean nothing in an image, nodes nothing in an unprivileged container */
+    if ((!target && type == AE_IFSOCK) || (u->to.uid >= 0 && helper__is_device(entry)))
+        return STATUS_OK; /* sockets mean nothing in an image, nodes other than whiteouts nothing in an unprivileged container */
     if (check_entry(u, entry, path, err) || helper__count_entry(&u->bytes_checked, err))
         return err->code;
     if (make_link(u, entry, path))

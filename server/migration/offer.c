@@ -117,10 +117,10 @@ int migration_offer_send(struct migration_stream *control, const struct migratio
     if (offer->index) {
         PRESENT(&header, index, LXD(HEADER___INDEX_INDEX), INDEX_VERSION);
     }
-    rsync.delete_ = true;
+    rsync.delete_ = !offer->no_delete;
     rsync._delete_case = LXD(RSYNC_FEATURES___DELETE_DELETE);
-    PRESENT(&rsync, compress, LXD(RSYNC_FEATURES___COMPRESS_COMPRESS), false);
-    PRESENT(&rsync, bidirectional, LXD(RSYNC_FEATURES___BIDIRECTIONAL_BIDIRECTIONAL), true);
+    PRESENT(&rsync, compress, LXD(RSYNC_FEATURES___COMPRESS_COMPRESS), offer->compress);
+    PRESENT(&rsync, bidirectional, LXD(RSYNC_FEATURES___BIDIRECTIONAL_BIDIRECTIONAL), !offer->fixed);
     PRESENT(&header, rsync, LXD(HEADER___RSYNC_RSYNC), &rsync);
     offer_ids(offer->ids, &header, &arena);
     header.snapshots = arena_alloc(&arena, (offer->count + 1) * sizeof(void *));
@@ -215,6 +215,9 @@ int migration_offer_receive(struct migration_stream *control, struct arena *aren
     out->index = header->index >= INDEX_VERSION;
     out->disk = header->form == FORM_DISK;
     out->xattrs = header->rsync == NULL || header->rsync->xattrs;
+    out->compress = header->rsync != NULL && header->rsync->compress;
+    out->no_delete = header->rsync != NULL && !header->rsync->delete_;
+    out->fixed = header->rsync != NULL && !header->rsync->bidirectional;
     out->links = header->rsync != NULL && header->rsync->links;
     out->snapshots = arena_alloc(arena, (header->n_snapshots + 1) * sizeof(void *));
     for (size_t i = 0; i < header->n_snapshots; i++) {

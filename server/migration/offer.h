@@ -10,8 +10,10 @@ struct migration_offer {
     json_t *ids; /* whose files the volumes' are, as server/host/id_ranges.h has it; owned by whoever has the offer */
     Covey__Internal__V1__MigrationSnapshot **snapshots; /* names, times and configuration */
     size_t count;
-    bool refresh; /* an answer: only the snapshots that it names are wanted */
-    bool xattrs;  /* both ends can send extended attributes */
+    bool refresh;             /* an answer: only the snapshots that it names are wanted */
+    bool xattrs;              /* both ends can send extended attributes */
+    bool compress, no_delete; /* rsync runs with --compress; without --delete */
+    bool fixed;   /* the sender uses the options of rsync that it has offered, whatever the answer says (lxd-migrate) */
     bool links;   /* both ends can send hard links and access lists */
     bool index;   /* both ends know the message that tells settings: index.h */
     bool disk;    /* the bytes of disks travel, not files */

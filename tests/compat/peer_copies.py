@@ -1,0 +1,180 @@
+"""Moving in: instances, volumes and backups that come from real LXD and Incus daemons, and from their migration tools."""
+import os
+import shutil
+import subprocess
+
+import harness
+from harness import PASSWORD, Skip, busybox_image, client_certificate, main, needs_covey, test
+from namespaces import NetworkCluster
+from peer_daemons import PeerDaemon
+
+MODES = ("pull", "push", "relay")
+
+
+def shell(run, instance, script):
+    return run("exec", instance, "--", "sh", "-ec", script).stdout.split()
+
+
+def connect(peer, member):
+    """The peer's client gets the remote `covey`."""
+    if peer.kind == "lxd":
+        peer.client("remote", "add", "covey", member.core_address, "--accept-certificate", "--password", PASSWORD)
+        return
+    token = member.lxc("config", "trust", "add", "--name", "incus", "--quiet").stdout.split()[-1]
+    peer.client("remote", "add", "covey", token)
+
+
+def prepare_source(peer):
+    """c1 has run and has three snapshots: from before its first start, while running and while stopped. It has written to the
+    volume `data`, whose snapshots are from before and after that."""
+    peer.client("init", "busybox", "c1")
+    os.mknod(f"{peer.dir}/storage-pools/default/containers/c1/rootfs/root/node", 0o20666, os.makedev(1, 3))
+    peer.client("snapshot", *(["create"] if peer.kind == "incus" else []), "c1", "new")
+    peer.client("storage", "volume", "create", "default", "data")
+    volume = f"{peer.dir}/storage-pools/default/custom/default_data"
+    with open(f"{volume}/early", "w", encoding="ascii") as file:
+        file.write("early\n")
+    peer.rest.post("/1.0/storage-pools/default/volumes/custom/data/snapshots", {"name": "unused"})
+    peer.client("storage", "volume", "attach", "default", "data", "c1", "/data")
+    peer.client("start", "c1")
+    shell(peer.client, "c1", "for d in /root /data; do echo one >$d/text; chown 1000:1001 $d/text; mknod $d/gone c 0 0; done")
+    peer.rest.post("/1.0/storage-pools/default/volumes/custom/data/snapshots", {"name": "used"})
+    peer.client("storage", "volume", "detach", "default", "data", "c1")
+    peer.rest.post("/1.0/instances/c1/snapshots", {"name": "running"})
+    shell(peer.client, "c1", "echo two >/root/text")
+    peer.client("stop", "-f", "c1")
+    peer.rest.post("/1.0/instances/c1/snapshots", {"name": "stopped"})
+    with open(f"{volume}/stray", "w", encoding="ascii") as file:  # by the host's root, outside of the id map
+        file.write("stray\n")
+
+
+def check_instance(member, name, text):
+    member.lxc("start", name)
+    seen = shell(member.lxc, name, "cat /root/text; stat -c %u:%g /root/text /bin; test -c /root/gone; test ! -e /root/node")
+    assert seen == [text, "1000:1001", "0:0"], seen
+    member.lxc("stop", "-f", name)
+
+
+def copy_instances(peer, member):
+    for mode in MODES:
+        name = f"{peer.kind}-{mode}"
+        peer.client("copy", "c1", f"covey:{name}", "--mode", mode)
+        assert len(member.rest.get(f"/1.0/instances/{name}/snapshots")) == 3
+        check_instance(member, name, "two")
+    member.lxc("restore", name, "running")
+    check_instance(member, name, "one")
+    member.lxc("restore", name, "new")
+    member.lxc("start", name)
+    assert shell(member.lxc, name, "stat -c %u:%g /bin") == ["0:0"]
+    member.lxc("delete", "-f", name)
+
+    name = f"{peer.kind}-alone"
+    peer.client("copy", "c1", f"covey:{name}", "--instance-only")
+    member.lxc("config", "template", "create", name, "new.tpl")
+    check_instance(member, name, "two")
+
+    name = f"{peer.kind}-pull"
+    peer.client("start", "c1")
+    shell(peer.client, "c1", "echo three >/root/text")
+    peer.rest.post("/1.0/instances/c1/snapshots", {"name": "later"})
+    peer.client("copy", "c1", f"covey:{name}", "--refresh", "--stateless")
+    assert len(member.rest.get(f"/1.0/instances/{name}/snapshots")) == 4
+    check_instance(member, name, "three")
+    peer.client("stop", "-f", "c1")
+
+
+def copy_volumes(peer, member):
+    reader = f"{peer.kind}-alone"
+    for mode in MODES:
+        peer.client("storage", "volume", "copy", "default/data", f"covey:default/{peer.kind}-{mode}", "--mode", mode)
+        member.lxc("storage", "volume", "attach", "default", f"{peer.kind}-{mode}", reader, f"/{mode}")
+    peer.client("storage", "volume", "copy", "default/data", f"covey:default/{peer.kind}-pull", "--refresh")
+    member.lxc("storage", "volume", "restore", "default", f"{peer.kind}-push", "used")
+    member.lxc("storage", "volume", "restore", "default", f"{peer.kind}-relay", "unused")
+    member.lxc("start", reader)
+    seen = shell(member.lxc, reader, "stat -c %u:%g /pull /pull/stray /pull/text /push/text /relay /relay/early;"
+                 "test -c /pull/gone; touch /pull/x /push/x /relay/x")
+    assert seen == ["0:0", "0:0", "1000:1001", "1000:1001", "0:0", "0:0"], seen
+    member.lxc("stop", "-f", reader)
+
+
+def import_backup(peer, member):
+    backup = os.path.join(harness.CURRENT.dir, f"{peer.kind}.tar.gz")
+    name = f"{peer.kind}-imported"
+    peer.client("export", "c1", backup)
+    member.lxc("import", backup, name)
+    check_instance(member, name, "three")
+    member.lxc("restore", name, "running")
+    check_instance(member, name, "one")
+
+
+def copy_back(peer, member):
+    """What covey sends and writes is still good for the peer."""
+    backup = os.path.join(harness.CURRENT.dir, f"for-{peer.kind}.tar.gz")
+    member.lxc("export", f"{peer.kind}-push", backup)
+    peer.client("import", backup, "back")
+    peer.client("storage", "volume", "copy", f"covey:default/{peer.kind}-pull", "default/back")
+    peer.client("storage", "volume", "attach", "default", "back", "back", "/data")
+    peer.client("start", "back")
+    assert shell(peer.client, "back", "stat -c %u:%g /root/text /data/text") == ["1000:1001", "1000:1001"]
+    peer.client("stop", "-f", "back")
+
+
+def converse(peer, tool, answers):
+    """Runs an interactive tool, which drops input that comes before its question; returns its output."""
+    said, answered = "", 0
+    with subprocess.Popen([*peer.launcher, "timeout", "90", tool], env=peer.environment, bufsize=0, stdin=subprocess.PIPE,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+        while chunk := process.stdout.read(4096):
+            said += chunk.decode(errors="replace")
+            for question in [question for question in answers if question in said[answered:]]:
+                process.stdin.write(f"{answers.pop(question)}\n".encode())
+                answered = len(said)
+    return said
+
+
+def run_migration_tool(peer, member):
+    """lxd-migrate or incus-migrate sends a directory, which has device nodes as a real host's root does."""
+    root = os.path.join(harness.CURRENT.dir, "host")
+    os.mkdir(root)
+    subprocess.run(["tar", "-C", root, "-xf", busybox_image(), "rootfs"], check=True)
+    os.mknod(f"{root}/rootfs/root/node", 0o20666, os.makedev(1, 3))
+    certificate = client_certificate("migrate")
+    member.lxc("config", "trust", "add", f"{certificate}.crt")
+    said = converse(peer, f"{peer.kind}-migrate", {
+        "is the target": "no", "server URL": f"https://{member.core_address}", "ok (y/n)": "y",
+        "authentication mechanism above": "2", "certificate path": f"{certificate}.crt", "keyfile path": f"{certificate}.key",
+        "virtual-machine (2)": "1", "Name of the new": "migrated", "path to a root": f"{root}/rootfs",
+        "additional filesystem mounts": "no", "one of the options above": "1"})
+    assert "successfully created" in said, said
+    member.lxc("start", "migrated")
+    member.lxc("snapshot", "migrated")
+    assert shell(member.lxc, "migrated", "stat -c %u:%g /bin; test ! -e /root/node") == ["0:0"]
+
+
+def move_in(kind):
+    needs_covey("the other server is the peer")
+    if not shutil.which(f"{kind}-migrate"):
+        raise Skip(f"{kind}-migrate is not installed")
+    member = NetworkCluster(1)[1]
+    peer = PeerDaemon(kind, beside=member).start().listen().import_image()
+    connect(peer, member)
+    prepare_source(peer)
+    copy_instances(peer, member)
+    copy_volumes(peer, member)
+    import_backup(peer, member)
+    copy_back(peer, member)
+    run_migration_tool(peer, member)
+
+
+@test(300)
+def copies_from_lxd():
+    move_in("lxd")
+
+
+@test(300)
+def copies_from_incus():
+    move_in("incus")
+
+
+main()
