@@ -147,7 +147,8 @@ static int restore(struct rpc_call *call, const char *method, const ProtobufCMes
     if (status != STATUS_OK) {
         return status;
     }
-    json_object_del(index, "header"); /* only who unpacks the file asks for its streams */
+    json_object_del(index, "header"); /* only who unpacks the file asks for its streams and its layout */
+    json_object_del(index, "layout");
     restore.project = (char *)project_or_default(codec_get_string(request, "project"));
     restore.member = daemon_id(the_daemon);
     restore.file = (char *)file;

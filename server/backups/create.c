@@ -12,6 +12,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { MAKE_ATTEMPTS_MAX = 3 }; /* for an instance whose volumes are replaced again and again */
+
 struct making {
     const ProtobufCMessage *request;
     struct arena *arena;
@@ -72,20 +74,15 @@ static int check_project(struct sql *sql, const char *project, struct error *err
                : STATUS_OK;
 }
 
-/* Only a driver with streams of its own has another form than files. */
-static int check_optimized(struct sql *sql, const struct making *in, struct error *err)
+/* Only a driver with streams of its own has another form than files. Others make an ordinary backup, as in LXD. */
+static int choose_format(struct sql *sql, struct making *in, struct error *err)
 {
     Covey__Internal__V1__PoolSpec *pool = NULL;
     const struct volume *volume = in->owner.volume;
     int status = volume != NULL ? pool_spec_of(sql, volume->pool_id, volume->member, &pool, in->arena, err)
                                 : instance_pool(sql, in->owner.instance, in->arena, &pool, err);
-    if (status != STATUS_OK) {
-        return status;
-    }
-    return pool != NULL && str_eq(pool->driver, "btrfs")
-               ? STATUS_OK
-               : error_set(err, STATUS_FAILED_PRECONDITION, "Storage driver \"%s\" has no optimized backups",
-                           pool != NULL ? pool->driver : "");
+    in->optimized = pool != NULL && str_eq(pool->driver, "btrfs");
+    return status;
 }
 
 static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
@@ -108,7 +105,7 @@ static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *er
         return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is busy running a \"%s\" operation",
                          instance->phase == PHASE_CREATING ? "create" : "delete");
     }
-    if (in->optimized && check_optimized(sql, in, err) != STATUS_OK) {
+    if (in->optimized && choose_format(sql, in, err) != STATUS_OK) {
         return (int)err->code;
     }
     const struct backup_filter owner = backup_filter_of(&in->owner);
@@ -240,6 +237,16 @@ static int write_made(struct sql *sql, void *ud, struct buf *result, struct erro
                : status;
 }
 
+/* The file will be made where the instance is now. A failed attempt has left none. */
+static int write_member(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct run *run = ud;
+    return sql_exec(sql, err,
+                    "UPDATE backups SET node_id = (SELECT node_id FROM instances WHERE id = backups.instance_id)"
+                    " WHERE operation = ?1",
+                    "s", op_uuid(run->op));
+}
+
 static int write_given_up(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     return backups_drop(sql, &(struct backup_filter){.operation = ud}, err);
@@ -296,6 +303,43 @@ static int make(struct run *run, struct error *err)
     }
 }
 
+/* A backup does not hold its instance, which may be moved, rebuilt or renamed between reading the rows and reading the
+ * volumes; a new leader takes up all such operations at the same time. Waits for that to end and reads the rows again. */
+static int follow_instance(struct run *run, struct error *err)
+{
+    const int64_t instance = run->backup->instance;
+    char id[37], step[48];
+    if (instance_enter(instance, "backup", false, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    uuid_new(id);
+    snprintf(step, sizeof step, "follow-%s", id); /* each run and attempt has its own */
+    int status = op_write(run->op, step, write_member, run, NULL, err);
+    if (status == STATUS_OK) {
+        status = daemon_read(the_daemon, DB_LINEARIZABLE, read_run, run, NULL, err);
+    }
+    instance_leave(instance);
+    return status != STATUS_OK || run->count > 0 ? status : error_set(err, STATUS_NOT_FOUND, "Instance not found");
+}
+
+static int make_following(struct run *run, struct error *err)
+{
+    /* A root disk that is being shrunk must not be read. */
+    if (busy_with(BUSY_INSTANCE, run->backup->instance, "update") && follow_instance(run, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (unsigned attempt = 1;; attempt++) {
+        const int status = make(run, err);
+        if (status != STATUS_NOT_FOUND || run->backup->instance == 0 || attempt == MAKE_ATTEMPTS_MAX) {
+            return status;
+        }
+        *err = (struct error)ERROR_INIT;
+        if (follow_instance(run, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+}
+
 static int create(struct op *op, const ProtobufCMessageDescriptor *descriptor, struct error *err)
 {
     struct run run = {.op = op, .arena = op_arena(op), .asked = op_request(op, descriptor, err)};
@@ -303,7 +347,7 @@ static int create(struct op *op, const ProtobufCMessageDescriptor *descriptor, s
         run.count == 0) {
         return (int)err->code; /* without a row: done by an earlier run */
     }
-    int status = make(&run, err);
+    int status = make_following(&run, err);
     crash_point("backup:made");
     status = status == STATUS_OK ? op_write(op, "made", write_made, &run, NULL, err) : status;
     if (status == STATUS_OK) {
@@ -348,7 +392,6 @@ static const struct op_kind kinds[] = {{.type = KIND_BACKUP_CREATE,
 
 static int choose_compression(struct making *in, struct error *err)
 {
-    struct compression compression;
     in->compression = codec_get_string(in->request, "compression_algorithm");
     if (in->compression[0] == '\0') {
         char usual[256];
@@ -358,7 +401,7 @@ static int choose_compression(struct making *in, struct error *err)
         }
         in->compression = arena_strdup(in->arena, usual);
     }
-    return compression_read(in->compression, &compression, err);
+    return compression_check(in->compression, err);
 }
 
 /* Everything that can be judged before there is an operation. */

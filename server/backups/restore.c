@@ -105,10 +105,28 @@ static void move_root(Covey__V1__InstanceSnapshot *snapshot, const char *pool, s
                        &snapshot->n_expanded_devices, arena);
 }
 
+/* The archive has the snapshots that the index lists; the configuration may know more. */
+static bool is_listed(const json_t *index, const char *name)
+{
+    const json_t *one;
+    size_t i;
+    json_array_foreach(json_object_get(index, "snapshots"), i, one)
+    {
+        if (str_eq(json_string_value(one), name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static int read_snapshots(struct restoring *in, const json_t *index, struct error *err)
 {
     json_t *config = json_object_get(index, "config"), *one;
     size_t i;
+    if (json_array_size(json_object_get(config, "snapshots")) > SNAPSHOTS_MAX ||
+        json_array_size(json_object_get(index, "snapshots")) > SNAPSHOTS_MAX) {
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d snapshots of an instance", SNAPSHOTS_MAX);
+    }
     in->from.snapshots =
         arena_alloc(in->arena, (json_array_size(json_object_get(config, "snapshots")) + 1) * sizeof(void *));
     json_array_foreach(json_object_get(config, "snapshots"), i, one)
@@ -118,16 +136,11 @@ static int read_snapshots(struct restoring *in, const json_t *index, struct erro
         if (snapshot == NULL || snapshot_name_check(snapshot->name, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (in->from.count == SNAPSHOTS_MAX) {
-            return error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d snapshots of an instance", SNAPSHOTS_MAX);
+        if (!is_listed(index, snapshot->name)) {
+            continue;
         }
         move_root(snapshot, in->from.pool, in->arena);
         in->from.snapshots[in->from.count++] = snapshot;
-    }
-    /* The archive has those of the list in the index; the configuration may know more. */
-    size_t listed = json_array_size(json_object_get(index, "snapshots"));
-    if (listed < in->from.count) {
-        in->from.count = listed == 0 ? 0 : in->from.count;
     }
     return STATUS_OK;
 }

@@ -5,6 +5,7 @@
 #include "server/base/project.h"
 #include "server/cluster/members.h"
 #include "server/host/device_rules.h"
+#include "server/instances/backup_source.h"
 #include "server/pools/pools.h"
 #include <inttypes.h>
 #include <jansson.h>
@@ -219,17 +220,15 @@ static int bring_snapshots(struct restoring *in, struct error *err)
         daemon_read(the_daemon, DB_LINEARIZABLE, read_snapshots, &rows, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
+    const char **names = arena_alloc(in->arena, (rows.count + 1) * sizeof *names);
+    Covey__Internal__V1__VolumeSpec **targets = arena_alloc(in->arena, (rows.count + 1) * sizeof(void *));
     for (size_t i = 0; i < rows.count; i++) {
-        Covey__Internal__V1__UnpackBackupRequest unpack = COVEY__INTERNAL__V1__UNPACK_BACKUP_REQUEST__INIT;
-        ProtobufCMessage *answer = NULL;
-        unpack.id = in->request->file;
-        unpack.custom = true;
-        unpack.snapshot = (char *)rows.list[i].name;
-        unpack.target = volume_snapshot_spec(&rows.list[i], in->spec, in->arena);
-        if (agent_call_leading(the_daemon, in->request->member, "UnpackBackup", &unpack.base, &answer, in->arena,
-                               INSTANCE_MOVE_MS, err) != STATUS_OK) {
-            return (int)err->code;
-        }
+        names[i] = rows.list[i].name;
+        targets[i] = volume_snapshot_spec(&rows.list[i], in->spec, in->arena);
+    }
+    if (backup_unpack_snapshots(in->request->member, in->request->file, true, names, targets, rows.count, in->arena,
+                                err) != STATUS_OK) {
+        return (int)err->code;
     }
     return op_write(in->op, WHOLE_STEP, write_whole, (void *)op_uuid(in->op), NULL, err);
 }

@@ -53,11 +53,12 @@ static int pack(struct work *in, struct error *err)
         json_decref(index);
         return (int)err->code;
     }
-    char *path = backups__path(in->host, request->id, false);
-    json_t *args = json_pack("{s:s, s:s, s:s, s:s, s:o, s:s, s:O, s:I}", "file", path, "filter", compression.filter,
-                             "level", compression.level, "threads", compression.threads, "index", index, "config",
+    char *path = backups__path(in->host, request->id, false), *scratch = xasprintf("%s/backups", in->host->state_dir);
+    json_t *args = json_pack("{s:s, s:o, s:o, s:s, s:O, s:I}", "file", path, "compression",
+                             compression_json(&compression, scratch), "index", index, "config",
                              optimized ? "" : request->config_path, "volumes", in->volumes, "size",
                              (json_int_t)in->host->map.size);
+    free(scratch);
     free(path);
     if (streams.header != NULL) {
         json_object_set(args, "header", streams.header);

@@ -12,12 +12,21 @@ struct unpacking { /* one volume of a backup */
     const InstanceSpec *spec; /* whose root it will be; NULL: another volume */
     const char *snapshot;     /* its name; NULL: the instance or the volume itself */
     bool custom, disk;
+    const Covey__Internal__V1__VolumeSpec *volume; /* that it will be, unless it is a root */
+    const char *file;                              /* of the backup */
+    const json_t *index;
+    struct backup_pass
+        *pass; /* shared by the snapshots that are unpacked together; NULL: the file is read for this one */
 };
 
 /* ---- backups.c ---- */
 char *backups__path(const struct host *host, const char *id, bool finished); /* caller frees */
+/* The path of the finished backup, or else of the upload; the caller frees it. NULL with NOT_FOUND. */
+char *backups__find(const struct host *host, const char *id, struct error *err);
 /* An empty file that is not finished. */
 int backups__make_file(struct host *host, const char *id, int *fd, struct error *err);
+
+/* ---- backup_unpack.c ---- */
 /* The ids that the files of this volume have in the archive, as JSON. */
 json_t *backups__owners(const json_t *index, const struct unpacking *in);
 

@@ -84,10 +84,12 @@ static json_t *helper_request(const struct publishing *in, const char *volume)
     json_t *properties = json_object();
     for (size_t i = 0; i < request->n_properties; i++)
         json_object_set_new(properties, request->properties[i]->key, json_string(request->properties[i]->value));
-    return json_pack("{s:s, s:I, s:s, s:s, s:s, s:s, s:o, s:I}", "volume", volume, "size",
-                     (json_int_t)in->host->map.size, "filter", in->how.filter, "level", in->how.level, "threads",
-                     in->how.threads, "architecture", request->architecture, "properties", properties, "expires_at",
-                     (json_int_t)request->expires_at);
+    char *scratch = xasprintf("%s/images", in->host->state_dir);
+    json_t *compression = compression_json(&in->how, scratch);
+    free(scratch);
+    return json_pack("{s:s, s:I, s:o, s:s, s:o, s:I}", "volume", volume, "size", (json_int_t)in->host->map.size,
+                     "compression", compression, "architecture", request->architecture, "properties", properties,
+                     "expires_at", (json_int_t)request->expires_at);
 }
 
 /* Everything that comes from the helper. */

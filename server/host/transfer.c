@@ -2,6 +2,7 @@
  * on, the helper of the target unpacks them from a pipe; nothing is kept in memory but what is on its way. The new copy counts when the source has told its
  * totals and all agree: until then it is a folder that the next start removes. Thread: the call's, and one more that waits for the helper. */
 #include "streams.h"
+#include "volume_ids.h"
 #include "volumes.h"
 #include "worker.h"
 #include "proto/rpc/bytes.h"
@@ -268,12 +269,12 @@ static int fill(void *ud, const char *folder, struct error *err)
     return rc;
 }
 
-/* Its files get the host's usual ids. */
+/* Its files get the ids of a new volume. */
 static int fill_volume(void *ud, const char *folder, struct error *err)
 {
     struct pull *in = ud;
     struct id_ranges ids = {0};
-    id_ranges_plain(&ids, in->host->map.uid, in->host->map.gid, in->host->map.size);
+    volume_ids__new(in->host, in->volume, &ids);
     int rc = take(in, json_pack("{s:s, s:o}", "target", folder, "ids", id_ranges_json(&ids)), NULL, err);
     rc = rc ? rc : idmap__record(in->host, folder, &ids, err);
     id_ranges_free(&ids);

@@ -11,20 +11,22 @@
 enum {
     METADATA_ENTRIES_MAX = 4 << 20, /* entries looked at before metadata.yaml must have come */
     ARCHIVE_BLOCK_BYTES = 64 << 10,
+    SEARCH_RATIO_MAX = 100, /* content searched for metadata.yaml, per byte of the file; real systems compress by less than 10 */
 };
+#define SEARCH_BYTES_MIN (INT64_C(1) << 30) /* searched in any case */
 #define FREE_BYTES_MIN (INT64_C(128) << 20) /* left on the file system */
 #define FREE_CHECK_BYTES (INT64_C(32) << 20)
 #define ENTRY_BYTES 4096 /* what the smallest file or folder takes */
 
-struct archive *helper__archive_open(int fd, struct gunzip **gunzip, struct error *err)
+static struct archive *open_filtered(int fd, int (*support_format)(struct archive *), struct gunzip **gunzip, struct error *err)
 {
     struct archive *a = archive_read_new();
     if (!a)
         core_oom();
     if (gunzip)
         *gunzip = NULL;
-    int rc = archive_read_support_format_tar(a) | archive_read_support_filter_gzip(a) | archive_read_support_filter_bzip2(a) |
-             archive_read_support_filter_xz(a) | archive_read_support_filter_lzma(a) | archive_read_support_filter_zstd(a);
+    int rc = support_format(a) | archive_read_support_filter_gzip(a) | archive_read_support_filter_bzip2(a) | archive_read_support_filter_xz(a) |
+             archive_read_support_filter_lzma(a) | archive_read_support_filter_zstd(a) | archive_read_support_filter_lz4(a);
     if (rc != ARCHIVE_OK) {
         /* A filter without its library would start a program of that name: not here. */
         error_set(err, STATUS_INTERNAL, "The archive library lacks a compression format: %s", archive_error_string(a));
@@ -39,6 +41,58 @@ struct archive *helper__archive_open(int fd, struct gunzip **gunzip, struct erro
         return NULL;
     }
     return a;
+}
+
+struct archive *helper__archive_open(int fd, struct gunzip **gunzip, struct error *err)
+{
+    return open_filtered(fd, archive_read_support_format_tar, gunzip, err);
+}
+
+struct archive *helper__archive_open_raw(int fd, struct error *err)
+{
+    return open_filtered(fd, archive_read_support_format_raw, NULL, err);
+}
+
+static la_ssize_t read_span(struct archive *a, void *ud, const void **block)
+{
+    static char data[ARCHIVE_BLOCK_BYTES];
+    struct archive_span *span = ud;
+    *block = data;
+    while (span->length > 0) {
+        int64_t *left = span->skip > 0 ? &span->skip : &span->length;
+        const ssize_t n = read(span->fd, data, *left < ARCHIVE_BLOCK_BYTES ? (size_t)*left : ARCHIVE_BLOCK_BYTES);
+        if (n <= 0) {
+            archive_set_error(a, EIO, "%s", n < 0 ? strerror(errno) : "it ends too early");
+            return ARCHIVE_FATAL;
+        }
+        *left -= n;
+        if (left == &span->length)
+            return n;
+    }
+    return 0;
+}
+
+struct archive *helper__archive_open_span(struct archive_span *span, struct error *err)
+{
+    struct archive *a = archive_read_new();
+    if (!a)
+        core_oom();
+    if (archive_read_support_format_tar(a) == ARCHIVE_OK && archive_read_open(a, span, NULL, read_span, NULL) == ARCHIVE_OK)
+        return a;
+    error_set(err, STATUS_DATA_LOSS, "The backup is damaged: %s", archive_error_string(a));
+    archive_read_free(a);
+    return NULL;
+}
+
+int helper__write_all(int fd, const void *data, size_t len)
+{
+    for (size_t done = 0; done < len;) {
+        const ssize_t n = write(fd, (const char *)data + done, len - done);
+        if (n < 0 && errno != EINTR)
+            return -1;
+        done += n > 0 ? (size_t)n : 0;
+    }
+    return 0;
 }
 
 const char *helper__entry_path(const char *path, char *out, size_t size, struct error *err)
@@ -132,8 +186,19 @@ int helper__read_entry(struct archive *a, struct archive_entry *entry, const cha
     }
 }
 
-/* Reads until all that must be there has come. */
-static int find_metadata(struct archive *a, bool whole, struct buf *text, struct error *err)
+/* The bytes that the entry's content takes in the archive: holes take none. */
+static int64_t stored_bytes(struct archive_entry *entry)
+{
+    la_int64_t offset = 0, length = 0, total = 0;
+    if (archive_entry_sparse_reset(entry) == 0)
+        return archive_entry_size(entry);
+    while (archive_entry_sparse_next(entry, &offset, &length) == ARCHIVE_OK)
+        total += length; /* the library keeps them apart and within the file's size */
+    return total;
+}
+
+/* Reads until all that must be there has come, but no further than `bytes_max`. */
+static int find_metadata(struct archive *a, int64_t bytes_max, bool whole, struct buf *text, struct error *err)
 {
     struct archive_entry *entry;
     char path[HELPER_PATH_BYTES_MAX];
@@ -154,18 +219,22 @@ static int find_metadata(struct archive *a, bool whole, struct buf *text, struct
             if (helper__read_entry(a, entry, "metadata.yaml", METADATA_BYTES_MAX, text, err))
                 return err->code;
         }
+        if ((!metadata || !rootfs) && stored_bytes(entry) > bytes_max - archive_filter_bytes(a, 0))
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Image has no %s within the first %lld MiB of its content: put it at the start of the archive",
+                             metadata ? "rootfs folder" : "metadata.yaml", (long long)(bytes_max >> 20));
     }
     return STATUS_OK;
 }
 
-int helper__archive_metadata(int fd, bool whole, json_t **out, struct error *err)
+int helper__archive_metadata(int fd, int64_t file_bytes, bool whole, json_t **out, struct error *err)
 {
     struct buf text = {0};
     struct archive *a = helper__archive_open(fd, NULL, err);
     *out = NULL;
     if (!a)
         return err->code;
-    int status = find_metadata(a, whole, &text, err);
+    const int64_t bytes_max = file_bytes > SEARCH_BYTES_MIN / SEARCH_RATIO_MAX ? file_bytes * SEARCH_RATIO_MAX : SEARCH_BYTES_MIN;
+    int status = find_metadata(a, bytes_max, whole, &text, err);
     if (!status)
         status = metadata_read(text.data ? text.data : "", text.len, out, err);
     buf_free(&text);

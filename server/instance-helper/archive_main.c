@@ -9,6 +9,7 @@ static const struct helper_entry commands[] = {
     {"publish", helper__publish, true},
     {"backup", helper__backup, true},
     {"backup-index", helper__backup_index, true},
+    {"backup-stream", helper__backup_stream, true},
     {"templates", helper__templates, true},
     {"describe", helper__describe, true},
     {"describe-anew", helper__describe_anew, true},

@@ -48,6 +48,7 @@ int helper__restore(const json_t *in, json_t *out, struct error *err);
 int helper__publish(const json_t *in, json_t *out, struct error *err);
 int helper__backup(const json_t *in, json_t *out, struct error *err);
 int helper__backup_index(const json_t *in, json_t *out, struct error *err);
+int helper__backup_stream(const json_t *in, json_t *out, struct error *err);
 int helper__rsync(const json_t *in, json_t *out, struct error *err);
 int helper__receive(const json_t *in, json_t *out, struct error *err);
 /* rsync.c: `btrfs receive` from the pipe (taken) into this folder of the volume, as closed in as rsync is. */
@@ -199,6 +200,8 @@ int helper__part_file(int stream, const char *path, int fd, int64_t size, struct
 
 /* ---- backup_entry.c, transfer.c: volumes in a backup ---- */
 #define BACKUP_CONFIG "backup.yaml" /* what the instance was, beside its root */
+#define BACKUP_INDEX "backup/index.yaml"
+#define BACKUP_CONFIG_DIGEST "config_sha256" /* key of the index: the digest of that file as covey wrote it */
 #define BACKUP_STREAM ".bin"        /* of a volume that the pool's driver has packed */
 #define BACKUP_DISK ".img"          /* of a volume that is a disk: one file */
 struct backup_place {
@@ -215,21 +218,27 @@ int helper__adopt_entry(struct archive_entry *entry, const struct backup_place *
 void helper__adopt_lists(struct archive_entry *entry);
 /* A folder of the volume that is this process's root, into an archive that the caller has opened. */
 int helper__pack_folder(struct archive *out, const char *folder, struct confined_result *result, struct error *err);
-/* backup.c. "filter" (none, gzip, …), "level" and "threads" ("" = the usual ones), as compression_read() gives them. */
-int helper__add_filter(struct archive *archive, const json_t *in, struct error *err);
 /* Writes a volume into the stream as a part of a backup. `size`: id_ranges.h */
 int helper__pack_place(const char *volume, int64_t size, const struct backup_place *place, int stream, struct confined_result *result, struct error *err);
 
 /* ---- squashfs.c ---- */
-bool helper__is_squashfs(int fd);
-/* A squashfs as a tar archive, made by a program without rights while it is read from `archive`. */
-struct squashfs {
-    int archive, messages;
-    pid_t reader;
+typedef int (*helper_tar_user)(void *ud, int archive, struct error *err);
+/* Calls `use` with the file itself or, if that is a squashfs, with a pipe that yields its content as a tar archive. The file must be readable for
+ * everybody. `whole`: `use` reads the archive to its end. */
+int helper__with_tar(int file, bool whole, helper_tar_user use, void *ud, struct error *err);
+/* In a process without privileges: writes a squashfs of the tar archive to `file`. POSIX ACLs are lost: the format has none. */
+int helper__squashfs_write(int archive, int file, int64_t bytes_max, const char *threads, struct error *err);
+
+/* ---- compressor.c ---- */
+struct compressor {
+    pid_t pid;
+    int stream; /* takes the tar archive */
+    int answer;
 };
-int helper__squashfs_open(int image, struct squashfs *out, struct error *err);
-/* `whole`: its end was reached; else it is broken off. An error tells what is wrong with the squashfs. */
-int helper__squashfs_close(struct squashfs *squashfs, bool whole, struct error *err);
+/* `setting`: from compression_json(). The result goes to `file`, a regular file or a pipe, which the caller closes. `what` names it in errors. */
+int helper__compressor_begin(const json_t *setting, int file, const char *what, struct compressor *out, struct error *err);
+/* `status`: of whoever wrote the archive. The compressor's own error comes before a broken pipe. */
+int helper__compressor_end(struct compressor *compressor, int status, struct error *err);
 
 /* ---- gunzip.c ---- */
 struct gunzip;
@@ -239,13 +248,25 @@ la_ssize_t helper__gunzip_read(struct archive *archive, void *ud, const void **b
 int helper__gunzip_close(struct gunzip *in, bool whole, struct error *err);
 
 /* ---- archive.c ---- */
-/* metadata.yaml of an image, as the API shows it; the caller releases *out. `whole`: a unified image, which must have a root folder too. */
-int helper__archive_metadata(int fd, bool whole, json_t **out, struct error *err);
+/* metadata.yaml of an image, as the API shows it; the caller releases *out. `whole`: a unified image, which must have a root folder too.
+ * `file_bytes`: the size of the image's file, which limits how far both are searched for. */
+int helper__archive_metadata(int fd, int64_t file_bytes, bool whole, json_t **out, struct error *err);
 /* Whether it begins like an archive. */
 int helper__archive_check(int fd, struct error *err);
 /* Opens an archive for reading with the filters and formats that images may have. `gunzip` (may be NULL: only its beginning is read): for
  * helper__gunzip_close() when the archive is closed, after a failure too. */
 struct archive *helper__archive_open(int fd, struct gunzip **gunzip, struct error *err);
+/* Opens a file with the same filters, as one entry that holds its decompressed bytes. */
+struct archive *helper__archive_open_raw(int fd, struct error *err);
+/* Some entries of an uncompressed tar archive that comes through a pipe. */
+struct archive_span {
+    int fd;
+    int64_t skip, length; /* bytes before the first of them; bytes of them, beyond which nothing is read */
+};
+/* `span` is changed as the archive is read, and must outlive it. */
+struct archive *helper__archive_open_span(struct archive_span *span, struct error *err);
+/* Returns 0, or -1 with errno. */
+int helper__write_all(int fd, const void *data, size_t len);
 /* The data of the present entry, a plain file of at most `bytes_max`, as text. `what`: its name, for errors. */
 int helper__read_entry(struct archive *a, struct archive_entry *entry, const char *what, size_t bytes_max, struct buf *text, struct error *err);
 /* Path of an entry without leading "/" or "./" and trailing "/"; NULL and error when it has ".." or is too long. */

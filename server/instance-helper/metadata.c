@@ -3,75 +3,60 @@
 #include "helper.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
-struct image {
-    int file, rootfs; /* descriptors; -1: there is no file for the root file system, or it is not looked at */
-    bool whole;       /* the first file must have a root folder */
+struct image_file {
+    bool is_rootfs; /* the second file of a split image: it only has to be an archive */
+    bool whole;     /* it must have a root folder */
+    int64_t bytes;
+    int archive;
+    json_t *out;
 };
 
-static int read_image(void *ud, json_t *out, struct error *err)
+static int read_archive(void *ud, json_t *out, struct error *err)
 {
-    const struct image *image = ud;
+    const struct image_file *file = ud;
     json_t *metadata = NULL;
-    int status = helper__archive_metadata(image->file, image->whole, &metadata, err);
-    if (status == STATUS_OK && image->rootfs >= 0) {
-        status = helper__archive_check(image->rootfs, err);
+    if (file->is_rootfs) {
+        return helper__archive_check(file->archive, err);
     }
+    int status = helper__archive_metadata(file->archive, file->bytes, file->whole, &metadata, err);
     json_object_set(out, "metadata", metadata);
     json_decref(metadata);
     return status;
 }
 
-static int ask(struct image *image, json_t *out, struct error *err)
+static int read_confined(void *ud, int archive, struct error *err)
 {
-    struct confined nothing = {.uid = -1, .gid = -1, .folder = -1};
-    return helper__ask_confined(&nothing, read_image, image, out, err);
+    const struct confined nothing = {.uid = -1, .gid = -1, .folder = -1};
+    struct image_file *file = ud;
+    file->archive = archive;
+    return helper__ask_confined(&nothing, read_archive, file, file->out, err);
 }
 
-static int ask_with_squashfs(struct image *image, json_t *out, struct error *err)
+static int read_file(const char *path, struct image_file *file, struct error *err)
 {
-    struct squashfs squashfs;
-    struct error why = ERROR_INIT;
-    int file = image->rootfs, status = helper__squashfs_open(file, &squashfs, err);
-    if (status != STATUS_OK) {
-        return status;
+    struct stat st;
+    const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+    if (fd < 0 || fstat(fd, &st) < 0) {
+        return error_errno(err, errno, "Failed to open the image"); /* this process ends now, and its files with it */
     }
-    image->rootfs = squashfs.archive;
-    status = ask(image, out, err);
-    image->rootfs = file;
-    if (helper__squashfs_close(&squashfs, false, &why) != STATUS_OK) {
-        *err = why;
-        return (int)why.code;
-    }
+    file->bytes = st.st_size;
+    int status = helper__with_tar(fd, false, read_confined, file, err);
+    close(fd);
     return status;
-}
-
-static int open_image(const char *path, int *file, struct error *err)
-{
-    *file = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-    return *file < 0 ? error_errno(err, errno, "Failed to open the image") : STATUS_OK;
 }
 
 /* "path" (unified or metadata), "rootfs" (or ""), "check": the root file system too -> "metadata", as the API shows it. */
 int helper__metadata(const json_t *in, json_t *out, struct error *err)
 {
     const char *rootfs = helper__text(in, "rootfs");
-    bool check = json_is_true(json_object_get(in, "check"));
-    struct image image = {.file = -1, .rootfs = -1, .whole = check && str_empty(rootfs)};
-    int status = open_image(helper__text(in, "path"), &image.file, err);
-    if (status == STATUS_OK && check && !str_empty(rootfs)) {
-        status = open_image(rootfs, &image.rootfs, err);
+    const bool check = json_is_true(json_object_get(in, "check"));
+    struct image_file first = {.whole = check && str_empty(rootfs), .out = out},
+                      second = {.is_rootfs = true, .out = out};
+    if (read_file(helper__text(in, "path"), &first, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    if (status == STATUS_OK) {
-        bool squashfs = image.rootfs >= 0 && helper__is_squashfs(image.rootfs);
-        status = squashfs ? ask_with_squashfs(&image, out, err) : ask(&image, out, err);
-    }
-    for (int i = 0; i < 2; i++) {
-        int file = i ? image.rootfs : image.file;
-        if (file >= 0) {
-            close(file);
-        }
-    }
-    return status;
+    return check && !str_empty(rootfs) ? read_file(rootfs, &second, err) : STATUS_OK;
 }

@@ -80,13 +80,6 @@ static int write_image(void *ud, struct confined_result *result, struct error *e
         core_oom();
     }
     setlocale(LC_CTYPE, "C.UTF-8"); /* names in UTF-8 are for everybody */
-    if (helper__add_filter(out, in->in, err) != STATUS_OK) {
-        archive_write_free(out);
-        return (int)err->code;
-    }
-    if (str_eq(helper__text(in->in, "filter"), "gzip")) {
-        archive_write_set_filter_option(out, "gzip", "timestamp", NULL); /* a library without this option writes none */
-    }
     if (archive_write_set_format_pax_restricted(out) != ARCHIVE_OK ||
         archive_write_set_options(out, "xattrheader=SCHILY") != ARCHIVE_OK ||
         archive_write_set_bytes_per_block(out, BLOCK_BYTES) != ARCHIVE_OK ||
@@ -110,21 +103,27 @@ static int write_image(void *ud, struct confined_result *result, struct error *e
     return status;
 }
 
-/* "volume", "size" (of its id map), "stream" (a pipe to write to), "filter", "level" and "threads" (helper__add_filter), "architecture" (when its metadata
+/* "volume", "size" (of its id map), "stream" (a pipe to write to), "compression" (compressor.c), "architecture" (when its metadata
  * has none), "properties", "expires_at". */
 int helper__publish(const json_t *in, json_t *out, struct error *err)
 {
-    struct publish publish = {.in = in, .archive = open(helper__text(in, "stream"), O_WRONLY | O_CLOEXEC)};
+    struct compressor compressor = {0};
     struct confined_result result = {0};
-    if (publish.archive < 0) {
+    const int image = open(helper__text(in, "stream"), O_WRONLY | O_CLOEXEC);
+    if (image < 0) {
         return error_errno(err, errno, "Failed to open the image");
     }
-    int status = helper__open_volume(helper__text(in, "volume"), helper__number(in, "size", 0), &publish.volume, err);
+    int status = helper__compressor_begin(json_object_get(in, "compression"), image, "image", &compressor, err);
+    close(image);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    struct publish publish = {.in = in, .archive = compressor.stream};
+    status = helper__open_volume(helper__text(in, "volume"), helper__number(in, "size", 0), &publish.volume, err);
     if (status == STATUS_OK) {
         publish.volume.attributes = true;
         status = helper__confined(&publish.volume, write_image, &publish, &result, err);
         helper__close_volume(&publish.volume);
     }
-    close(publish.archive);
-    return status;
+    return helper__compressor_end(&compressor, status, err);
 }

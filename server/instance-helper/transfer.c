@@ -23,6 +23,7 @@ struct transfer {
     const struct backup_place *place; /* in a backup, which holds many volumes; NULL: the archive is this one */
     struct id_ranges owners;          /* that the backup's files have */
     bool open;                        /* what may only be read there may be written here: more is to come */
+    struct archive_span span;         /* of the volume in a backup; length 0: all of the stream is read */
     bool btrfs;                       /* the target is on btrfs */
     struct part *part;                /* writes into the stream; NULL: somebody else does */
 };
@@ -324,6 +325,12 @@ static int restore_entry(struct archive *in, struct arriving *arriving, struct a
     return STATUS_OK;
 }
 
+static struct archive *open_backup(struct transfer *transfer, struct gunzip **gunzip, struct error *err)
+{
+    transfer->span.fd = transfer->stream;
+    return transfer->span.length > 0 ? helper__archive_open_span(&transfer->span, err) : helper__archive_open(transfer->stream, gunzip, err);
+}
+
 static int restore_work(void *ud, struct confined_result *result, struct error *err)
 {
     struct transfer *transfer = ud;
@@ -335,7 +342,7 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
     if (arrives)
         status = arriving_open(&arriving, transfer->stream, err);
     struct gunzip *gunzip = NULL;
-    struct archive *in = arrives ? arriving.archive : status ? NULL : helper__archive_open(transfer->stream, &gunzip, err), *disk = archive_write_disk_new();
+    struct archive *in = arrives ? arriving.archive : status ? NULL : open_backup(transfer, &gunzip, err), *disk = archive_write_disk_new();
     if (!disk)
         core_oom();
     if (!status && !in)
@@ -372,8 +379,21 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
     return status ? status : ended;
 }
 
+struct restoring {
+    struct transfer transfer;
+    struct confined_result *result;
+};
+
+static int restore_confined(void *ud, int archive, struct error *err)
+{
+    struct restoring *restoring = ud;
+    restoring->transfer.stream = archive;
+    return helper__confined(&restoring->transfer.in, restore_work, &restoring->transfer, restoring->result, err);
+}
+
 /* "stream" (a pipe to read from), "target" (an existing empty folder), the id map -> "entries", "bytes". "open": no subvolume is made read-only. With "prefix" the stream is a backup, of which
- * the volume below that folder is restored; "owners": the ids that its files have, "folder": where in the target they go. */
+ * the volume below that folder is restored; "owners": the ids that its files have, "folder": where in the target they go,
+ * "skip" and "length": where they are in the stream, if that is uncompressed and goes on behind them. */
 int helper__restore(const json_t *in, json_t *out, struct error *err)
 {
     const struct backup_place place = {helper__text(in, "prefix"), helper__text(in, "folder")};
@@ -385,6 +405,7 @@ int helper__restore(const json_t *in, json_t *out, struct error *err)
     status = status ? status : open_stream(in, &transfer, O_RDONLY, err);
     if (status)
         return status;
+    transfer.span = (struct archive_span){.skip = helper__number(in, "skip", 0), .length = helper__number(in, "length", 0)};
     transfer.in.attributes = true;
     transfer.in.folder = open(helper__text(in, "target"), O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
     if (transfer.in.folder < 0)
@@ -392,7 +413,7 @@ int helper__restore(const json_t *in, json_t *out, struct error *err)
     status = status ? status : helper__give_folder(&transfer.in, err);
     transfer.btrfs = !status && helper__is_btrfs(transfer.in.folder);
     if (!status)
-        status = helper__confined(&transfer.in, restore_work, &transfer, &result, err);
+        status = helper__with_tar(transfer.stream, true, restore_confined, &(struct restoring){transfer, &result}, err);
     status = status ? status : helper__sync_volume(transfer.in.folder, err);
     if (transfer.in.folder >= 0)
         close(transfer.in.folder);

@@ -179,27 +179,13 @@ static int child_work(void *ud, struct confined_result *out, struct error *err)
 }
 
 /* Runs one archive into the target folder in a child. */
-static int in_child(struct unpack *u, struct error *err)
+static int in_child(void *ud, int archive, struct error *err)
 {
+    struct unpack *u = ud;
     struct confined_result result = {0};
+    u->image = archive;
     int status = helper__confined(&u->to, child_work, u, &result, err);
     u->rootfs_seen = result.rootfs;
-    return status;
-}
-
-static int unpack_squashfs(struct unpack *u, int image, struct error *err)
-{
-    struct squashfs squashfs;
-    struct error why = ERROR_INIT;
-    int status = helper__squashfs_open(image, &squashfs, err);
-    if (status)
-        return status;
-    u->image = squashfs.archive;
-    status = in_child(u, err);
-    if (helper__squashfs_close(&squashfs, !status, &why)) { /* what is wrong with it comes before what follows from that */
-        *err = why;
-        status = (int)why.code;
-    }
     return status;
 }
 
@@ -208,8 +194,7 @@ static int unpack_file(struct unpack *u, const char *path, struct error *err)
     int image = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     if (image < 0)
         return error_errno(err, errno, "Failed to open the image");
-    u->image = image;
-    int status = helper__is_squashfs(image) ? unpack_squashfs(u, image, err) : in_child(u, err);
+    int status = helper__with_tar(image, true, in_child, u, err);
     close(image);
     return status;
 }

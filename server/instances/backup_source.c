@@ -96,6 +96,40 @@ int backup_source_rows(struct sql *sql, const struct backup_source *from, int64_
     return status;
 }
 
+/* The first request names all snapshots, so that the file is read once. A member of an earlier version unpacks only
+ * one; it is known by the last volume being absent, and is asked for each of the others. */
+int backup_unpack_snapshots(uint64_t member, const char *file, bool custom, const char *const *names,
+                            Covey__Internal__V1__VolumeSpec *const *targets, size_t count, struct arena *arena,
+                            struct error *err)
+{
+    Covey__Internal__V1__UnpackBackupRequest **requests = arena_alloc(arena, (count + 1) * sizeof(void *));
+    ProtobufCMessage *answer = NULL;
+    if (count == 0) {
+        return STATUS_OK;
+    }
+    for (size_t i = 0; i < count; i++) {
+        requests[i] = arena_alloc(arena, sizeof *requests[i]);
+        covey__internal__v1__unpack_backup_request__init(requests[i]);
+        requests[i]->id = (char *)file;
+        requests[i]->custom = custom;
+        requests[i]->snapshot = (char *)names[i];
+        requests[i]->target = targets[i];
+    }
+    requests[0]->others = requests + 1;
+    requests[0]->n_others = count - 1;
+    for (size_t i = 0; i < count; i++) {
+        if (agent_call_leading(the_daemon, member, "UnpackBackup", &requests[i]->base, &answer, arena, INSTANCE_MOVE_MS,
+                               err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (i == 0 && agent_call_leading(the_daemon, member, "GetVolumeUsage", &targets[count - 1]->base, &answer,
+                                         arena, 0, ERROR_IGNORED) == STATUS_OK) {
+            break;
+        }
+    }
+    return STATUS_OK;
+}
+
 struct rows {
     struct op *op;
     int64_t instance;
@@ -114,15 +148,15 @@ int backup_source_bring(struct op *op, const struct instance *instance, const Co
                         const char *file, struct error *err)
 {
     struct rows in = {.op = op, .instance = instance->id};
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_rows, &in, NULL, err);
-    for (size_t i = 0; i < in.count && status == STATUS_OK; i++) {
-        Covey__Internal__V1__UnpackBackupRequest request = COVEY__INTERNAL__V1__UNPACK_BACKUP_REQUEST__INIT;
-        ProtobufCMessage *answer = NULL;
-        request.id = (char *)file;
-        request.snapshot = (char *)in.list[i].name;
-        request.target = snapshot_volume(in.list[i].volume, spec, op_arena(op));
-        status = agent_call_leading(the_daemon, instance->member, "UnpackBackup", &request.base, &answer, op_arena(op),
-                                    INSTANCE_MOVE_MS, err);
+    struct arena *arena = op_arena(op);
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_rows, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status;
+    const char **names = arena_alloc(arena, (in.count + 1) * sizeof *names);
+    Covey__Internal__V1__VolumeSpec **targets = arena_alloc(arena, (in.count + 1) * sizeof(void *));
+    for (size_t i = 0; i < in.count; i++) {
+        names[i] = in.list[i].name;
+        targets[i] = snapshot_volume(in.list[i].volume, spec, arena);
+    }
+    return backup_unpack_snapshots(instance->member, file, false, names, targets, in.count, arena, err);
 }

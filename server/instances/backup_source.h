@@ -27,6 +27,11 @@ struct backup_source {
 int create_from_backup(struct rpc_call *call, const Covey__V1__CreateInstanceRequest *request,
                        const struct backup_source *from, Covey__V1__Operation **out, struct error *err);
 
+/* The member that has the upload `file` makes the volumes of its snapshots: `targets[i]` of the one called `names[i]`. */
+int backup_unpack_snapshots(uint64_t member, const char *file, bool custom, const char *const *names,
+                            Covey__Internal__V1__VolumeSpec *const *targets, size_t count, struct arena *arena,
+                            struct error *err);
+
 /* ---- for create.c ---- */
 #define SOURCE_BACKUP "backup" /* of stored requests only */
 bool source_is_backup(const Covey__V1__InstanceSource *source);

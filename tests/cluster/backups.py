@@ -283,8 +283,7 @@ def backups():
     assert shown["name"] == "backup0" and shown["expires_at"].startswith("0001-"), shown
     for code, text, body in ((400, "slashes", {"name": "a/b"}), (409, "already exists", {"name": "kept"}),
                              (400, "isn't currently supported", {"compression_algorithm": "rar"}),
-                             (400, "has no option", {"compression_algorithm": "gzip -9 /etc/passwd"}),
-                             (400, '"dir" has no optimized backups', {"optimized_storage": True})):
+                             (400, "has no option", {"compression_algorithm": "gzip -9 /etc/passwd"})):
         refused(code, text, one.rest.post, path, body)
     one.rest.post(f"{path}/kept", {"name": "renamed"})
     refused(404, "Instance backup not found", one.rest.post, f"{path}/kept", {"name": "x"})

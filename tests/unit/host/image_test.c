@@ -357,7 +357,7 @@ static void test_squashfs(void **state)
     check_volume(info.fingerprint, true, "bdev/sda:0 cdev/null:0 d:0 ddev:0 detc:0 fb:7 fetc/a:7 fholes:0 ppipe:0 ");
     host_image_info_free(&info);
     shell(arena_printf(&w.arena, "head -c 200 %s >%s/cut && head -c 100000 /dev/urandom >>%s/cut", root, w.dir, w.dir));
-    FAILS(STATUS_INVALID_ARGUMENT, "Image's root is not a readable squashfs", upload(w.split_meta, arena_printf(&w.arena, "%s/cut", w.dir), NULL, &info));
+    FAILS(STATUS_INVALID_ARGUMENT, "The file is not a readable squashfs", upload(w.split_meta, arena_printf(&w.arena, "%s/cut", w.dir), NULL, &info));
     shell(arena_printf(&w.arena, "echo no archive | gzip >%s/cut", w.dir));
     FAILS(STATUS_INVALID_ARGUMENT, "is not a readable archive", upload(w.split_meta, arena_printf(&w.arena, "%s/cut", w.dir), NULL, &info));
 }
