@@ -7,6 +7,7 @@
 #include "server/host/device_rules.h"
 #include "server/instances/backup_source.h"
 #include "server/pools/pools.h"
+#include "server/volumes/import.h"
 #include <inttypes.h>
 #include <jansson.h>
 #include <stdlib.h>
@@ -25,8 +26,9 @@ struct restoring {
     const char *content; /* id of the volume that the file was unpacked into */
     struct backup_owner owner;
     Covey__Internal__V1__VolumeSpec *spec;
-    bool block;   /* it is a disk */
-    int64_t size; /* of that, in bytes */
+    bool unmapped; /* security.unmapped: its files keep their IDs */
+    bool block;    /* it is a disk */
+    int64_t size;  /* of that, in bytes */
 };
 
 static const char *text_of(const json_t *object, const char *key)
@@ -74,21 +76,6 @@ static int read_made(struct sql *sql, void *ud, struct error *err)
     return status == STATUS_OK ? volume_spec(sql, in->owner.volume, in->arena, &in->spec, err) : status;
 }
 
-/* Keys of another driver, and what a host has decided, are left out. */
-static void take_config(struct settings *out, const json_t *config, struct arena *arena)
-{
-    const char *key = NULL;
-    json_t *value = NULL;
-    json_object_foreach((json_t *)(uintptr_t)config, key, value)
-    {
-        struct settings one = {0};
-        settings_set(&one, key, json_string_value(value), arena);
-        if (!str_prefix(key, "volatile.") && volume_config_check(&one, ERROR_IGNORED) == STATUS_OK) {
-            settings_set(out, key, json_string_value(value), arena);
-        }
-    }
-}
-
 /* A request like anybody's. `id`: each run asks for the same one; NULL: it may be done again. */
 static int ask(const struct restoring *in, const char *method, const ProtobufCMessage *request, const char *id,
                struct error *err)
@@ -125,7 +112,7 @@ static int create(struct restoring *in, struct error *err)
     create.name = in->request->name;
     create.type = "custom";
     create.description = arena_strdup(in->arena, text_of(volume, "description"));
-    take_config(&config, json_object_get(volume, "config"), in->arena);
+    volume_import_config(json_object_get(volume, "config"), in->pool->driver, in->arena, &config);
     if (in->block && volume_size(&config) < in->size) { /* what the file holds counts */
         settings_set(&config, "size", arena_printf(in->arena, "%" PRId64 "B", in->size), in->arena);
     }
@@ -183,7 +170,7 @@ static int write_snapshots(struct sql *sql, void *ud, struct buf *result, struct
         status = status == STATUS_OK ? snapshot_name_check(made.name, err) : status;
         status = status == STATUS_OK ? read_time(one, "created_at", &made.created_ns, err) : status;
         status = status == STATUS_OK ? read_time(one, "expires_at", &made.expires_ns, err) : status;
-        take_config(&made.config, json_object_get(one, "config"), in->arena);
+        volume_import_config(json_object_get(one, "config"), in->pool->driver, in->arena, &made.config);
         status = status == STATUS_OK ? volume_snapshot_add(sql, &made, op_uuid(in->op), err) : status;
         if (status == STATUS_ALREADY_EXISTS) {
             status = error_set(err, STATUS_INVALID_ARGUMENT, "The backup's index.yaml names snapshot \"%s\" twice",
@@ -253,6 +240,9 @@ static void read_content(struct restoring *in)
     const json_t *volume = json_object_get(json_object_get(index, "config"), "volume");
     int64_t size = 0;
     in->block = strcmp(text_of(volume, "content_type"), "block") == 0;
+    if (parse_bool(text_of(json_object_get(volume, "config"), VOLUME_UNMAPPED), &in->unmapped) != 0) {
+        in->unmapped = false;
+    }
     if (in->block && size_parse(text_of(json_object_get(volume, "config"), "size"), &size) == 0) {
         in->size = size;
     }
@@ -278,6 +268,7 @@ static int bring(struct restoring *in, struct error *err)
     content.kind = VOLUME_SNAPSHOT;
     content.id = id;
     content.block = in->block;
+    content.unmapped = in->unmapped;
     content.size = in->size;
     unpack.id = in->request->file;
     unpack.custom = true;
@@ -359,6 +350,8 @@ static const struct op_kind kind = {
 struct beginning {
     const Request *request;
     const char *backend; /* of an optimized backup, which takes a pool of the same driver; else NULL */
+    const struct caller *caller;
+    struct volume_import import;
     struct arena *arena;
 };
 
@@ -386,8 +379,13 @@ static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *er
                          in->backend, spec->driver);
     }
     const struct copy_owner owner = {uuid, request->project, "", pool.id};
-    return count == 0 ? copy_add(sql, owner, VOLUME_BACKUP, request->member, request->file, uuid, err)
-                      : error_set(err, STATUS_ALREADY_EXISTS, "Volume by that name already exists");
+    if (count > 0) {
+        return error_set(err, STATUS_ALREADY_EXISTS, "Volume by that name already exists");
+    }
+    if (volume_import_admit(sql, &in->import, &filter, in->caller, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return copy_add(sql, owner, VOLUME_BACKUP, request->member, request->file, uuid, err);
 }
 
 static int check_index(const json_t *index, struct error *err)
@@ -416,9 +414,12 @@ int restore_volume(struct rpc_call *call, const ProtobufCMessage *message, Proto
     request.name = str_empty(request.name) ? arena_strdup(arena, text_of(index, "name")) : request.name;
     const char *backend =
         strcmp(text_of(index, "optimized"), "true") == 0 ? arena_strdup(arena, text_of(index, "backend")) : NULL;
+    struct beginning in = {.request = &request, .backend = backend, .caller = rpc_caller(call), .arena = arena};
+    if (status == STATUS_OK) {
+        status = volume_import_read(json_object_get(index, "config"), arena, &in.import, err);
+    }
     json_decref(index);
     status = status == STATUS_OK ? volume_name_check(request.name, err) : status;
-    struct beginning in = {.request = &request, .backend = backend, .arena = arena};
     const char *path = arena_printf(arena, "/1.0/storage-pools/%s/volumes/custom/%s", request.pool, request.name);
     struct buf resources = {0};
     buf_puts(&resources, "{\"storage_volumes\":[");
