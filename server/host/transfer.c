@@ -130,6 +130,7 @@ int transfer__fetch(struct host *host, const InstanceSpec *spec, struct rpc_call
     rc = volumes__root(host, spec, &volume, err);
     if (!rc && access(volume, F_OK) < 0)
         rc = error_set(err, STATUS_NOT_FOUND, "This member has no volume of instance \"%s\"", spec->name);
+    rc = rc ? rc : owners__finish(host, one, spec, err);
     logs__adopt(host, spec);
     rc = rc ? rc : send_logs(host, spec, call, err);
     rc = rc ? rc : send_volume(host, volume, call, err);
