@@ -117,7 +117,7 @@ static void test_metadata(void **state)
         {"architecture: pdp11\ncreation_date: 1\n", "Architecture isn't supported: pdp11"},
         {"architecture: x86_64\ncreation_date: soon\n", "creation_date is not a number"},
         {"- a\n- b\n", "it is not a map"},
-        {"a: &x [1]\nb: *x\n", "aliases are not allowed"},
+        {"a: &x [*x]\n", "unknown anchor"},
         {"a: [[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]\n", "nested deeper"},
         {"architecture: x86_64\ncreation_date: 1\nproperties: [a]\n", "properties is not a map"},
         {"architecture: \"x86_64\n", "Could not parse metadata.yaml"},
