@@ -1,5 +1,7 @@
-"""What backups, images and copies keep, on unusual volumes and file systems; the formats and compressions that they come in."""
+"""What backups, images and copies keep on unusual volumes and file systems, and the formats that they come in."""
+import concurrent.futures
 import contextlib
+import glob
 import gzip
 import io
 import itertools
@@ -10,7 +12,7 @@ import tarfile
 import threading
 
 import harness
-from harness import PASSWORD, Cluster, main, needs_covey, refused, test
+from harness import PASSWORD, Cluster, main, needs_covey, refused, test, wait_until
 
 BINARY = {"Content-Type": "application/octet-stream"}
 VOLUMES = "/1.0/storage-pools/default/volumes/custom"
@@ -59,7 +61,8 @@ def whiteouts(member):
     member.lxc("storage", "volume", "create", "default", "layers")
     member.lxc("launch", "busybox", "c1")
     member.lxc("storage", "volume", "attach", "default", "layers", "c1", "/data")
-    member.lxc("exec", "c1", "--", "sh", "-ec", "mknod /root/gone c 0 0; mknod /data/gone c 0 0; echo x >/data/instance.x")
+    member.lxc("exec", "c1", "--", "sh", "-ec",
+               "mknod /root/gone c 0 0; mknod /data/gone c 0 0; echo x >/data/instance.x")
     member.lxc("storage", "volume", "detach", "default", "layers", "c1")
     member.lxc("stop", "-f", "c1")
     root = root_of(member, "c1")
@@ -84,18 +87,16 @@ def whiteouts(member):
 
 
 @contextlib.contextmanager
-def files_come_and_go(directory, with_directories):
+def files_come_and_go(directory):
     """Each name is there for a moment, so most of those that a reader has listed are gone when it gets to them."""
     done = threading.Event()
 
     def churn():
         for number in itertools.count():
             write(f"{directory}/new-{number}", b"x", directory)
-            if with_directories:
-                os.mkdir(f"{directory}/directory-{number}")
+            os.mkdir(f"{directory}/directory-{number}")
             if number >= 5:
                 os.unlink(f"{directory}/new-{number - 5}")
-            if number >= 5 and with_directories:
                 os.rmdir(f"{directory}/directory-{number - 5}")
             if done.wait(0.002):
                 return
@@ -108,17 +109,30 @@ def files_come_and_go(directory, with_directories):
         thread.join()
 
 
+def copy_while_files_vanish(member, directory):
+    """rsync lists a directory before it sends its files, in the order of their names. The last one goes in between."""
+    write(f"{directory}/a-first", b"x", directory)
+    write(f"{directory}/y-large", os.urandom(32 * MIB), directory)
+    write(f"{directory}/z-last", b"x", directory)
+    arriving = f"{member.dir}/storage-pools/default/custom/.tmp-*/rootfs/a-first"
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        copy = pool.submit(member.lxc, "storage", "volume", "copy", "default/busy", "self:default/busy-sent",
+                           "--volume-only")
+        wait_until(lambda: glob.glob(arriving) or copy.done(), 120, "the first file to arrive", every=0.002)
+        os.unlink(f"{directory}/z-last")
+        copy.result()
+
+
 def busy_volume(member):
     member.lxc("storage", "volume", "create", "default", "busy")
     directory = volume_of(member, "busy")
     lasting = {f"old-{number}" for number in range(1500)}
     for name in lasting:
         write(f"{directory}/{name}", name.encode(), directory)
-    with files_come_and_go(directory, with_directories=True):
+    with files_come_and_go(directory):
         member.lxc("storage", "volume", "snapshot", "default", "busy", "s0")
         member.lxc("storage", "volume", "export", "default", "busy", scratch("busy.tar.gz"), "--volume-only")
-    with files_come_and_go(directory, with_directories=False):
-        member.lxc("storage", "volume", "copy", "default/busy", "self:default/busy-sent", "--volume-only")
+    copy_while_files_vanish(member, directory)
     member.lxc("storage", "volume", "import", "default", scratch("busy.tar.gz"), "busy-imported")
     member.lxc("storage", "volume", "restore", "default", "busy", "s0")
     for name in ("busy", "busy-imported", "busy-sent"):
@@ -149,7 +163,8 @@ def without_idmapped_mounts(member):
     lower, upper, work, merged = (scratch(name) for name in ("lower", "upper", "work", "merged"))
     for directory in (lower, upper, work, merged):
         os.mkdir(directory)
-    subprocess.run(["mount", "-t", "overlay", "-o", f"lowerdir={lower},upperdir={upper},workdir={work}", "none", merged], check=True)
+    options = f"lowerdir={lower},upperdir={upper},workdir={work}"
+    subprocess.run(["mount", "-t", "overlay", "-o", options, "none", merged], check=True)
     member.lxc("storage", "create", "plain", "dir", f"source={merged}")
     member.lxc("storage", "volume", "create", "plain", "first")
     directory = volume_of(member, "first", "plain")
@@ -195,7 +210,7 @@ def edited_backups(member):
         member.lxc("file", "push", "-", "edit/root/text", stdin=name)
         member.lxc("snapshot", "edit", name)
     backup = scratch("edit.tar")
-    member.lxc("export", "edit", backup, "--compression", "none", "--optimized-storage")  # a dir pool has no such format
+    member.lxc("export", "edit", backup, "--compression", "none", "--optimized-storage")  # falls back on a dir pool
 
     def edit(data):
         return data.replace(b"before", b"after")
@@ -218,12 +233,15 @@ def metadata_version_2(member, backup):
     """The default of LXD 6.4 and later."""
     snapshots = [{"name": name, "architecture": "x86_64", "profiles": ["default"]} for name in ("s0", "s1", "s2")]
     config = {"version": 2, "snapshots": snapshots, "pools": [{"name": "default", "driver": "dir"}],
-              "instance": {"name": "edit", "architecture": "x86_64", "profiles": ["default"], "config": {"user.note": "new"}},
+              "instance": {"name": "edit", "architecture": "x86_64", "profiles": ["default"],
+                           "config": {"user.note": "new"}},
               "volumes": [{"name": "attached", "type": "custom", "config": {"user.volume": "other"}},
-                          {"name": "edit", "type": "container", "config": {"user.volume": "root"}, "snapshots": [{"name": "s0"}]}]}
+                          {"name": "edit", "type": "container", "config": {"user.volume": "root"},
+                           "snapshots": [{"name": "s0"}]}]}
 
     def converted():
-        index = {"name": "edit", "pool": "default", "type": "container", "snapshots": ["s0", "s1", "s2"], "config": config}
+        index = {"name": "edit", "pool": "default", "type": "container", "snapshots": ["s0", "s1", "s2"],
+                 "config": config}
         return repack(backup, {"backup/index.yaml": lambda _: json.dumps(index).encode(),
                                "backup/container/backup.yaml": lambda _: json.dumps(config).encode()})
     import_bytes(member, converted(), "version2")
@@ -248,7 +266,8 @@ def many_snapshots(member):
         write(f"{directory}/file", bytes([number]) + os.urandom(MIB // 2), directory)
         member.rest.post(f"{VOLUMES}/many/snapshots", {"name": f"s{number}"})
     backup = scratch("many.tar.zst")
-    member.lxc("storage", "volume", "export", "default", "many", backup, "--compression", "zstd -1", "--optimized-storage")
+    member.lxc("storage", "volume", "export", "default", "many", backup, "--compression", "zstd -1",
+               "--optimized-storage")
     before = bytes_read(member)
     member.lxc("storage", "volume", "import", "default", backup, "again")
     passes = (bytes_read(member) - before) / os.path.getsize(backup)
@@ -261,8 +280,9 @@ def compressions(member):
     for setting in ("rar", "gzip --long", "zstd -o /tmp/x", "xz -T", "xz -99"):
         for path in ("/1.0", "/1.0/projects/default"):
             refused(400, "ompression", member.rest.patch, path, {"config": {"backups.compression_algorithm": setting}})
-    for number, (setting, magic) in enumerate((("zstd -3 --long", b"\x28\xb5"), ("xz -0e -T 2", b"\xfd7"), ("pigz -p 2 -1", b"\x1f\x8b"),
-                                               ("lz4", b"\x04\x22"), ("squashfs", b"hs"))):
+    magics = {"zstd -3 --long": b"\x28\xb5", "xz -0e -T 2": b"\xfd7", "pigz -p 2 -1": b"\x1f\x8b", "lz4": b"\x04\x22",
+              "squashfs": b"hs"}
+    for number, (setting, magic) in enumerate(magics.items()):
         member.rest.patch("/1.0", {"config": {"backups.compression_algorithm": setting}})
         member.lxc("export", "edit", scratch("compressed"), *([] if setting == "squashfs" else ["--instance-only"]))
         assert read(scratch("compressed")).startswith(magic), setting
@@ -291,7 +311,8 @@ def metadata_behind_gigabytes(member):
         entry = next(entry for entry in source if entry.name.endswith("metadata.yaml"))
         target.addfile(entry, source.extractfile(entry))
     image = gzip.compress(header.tobuf()) + gzip.compress(bytes(MIB)) * 8192 + gzip.compress(rest.getvalue())
-    refused(400, "no metadata.yaml within the first 1024 MiB", member.rest.call, "POST", "/1.0/images", image, headers=BINARY)
+    refused(400, "no metadata.yaml within the first 1024 MiB",
+            member.rest.call, "POST", "/1.0/images", image, headers=BINARY)
 
 
 @test(300)

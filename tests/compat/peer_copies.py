@@ -1,4 +1,4 @@
-"""Moving in: instances, volumes and backups that come from real LXD and Incus daemons, and from their migration tools."""
+"""Instances, volumes and backups that come from real LXD and Incus daemons, and from their migration tools."""
 import os
 import shutil
 import subprocess
@@ -25,8 +25,8 @@ def connect(peer, member):
 
 
 def prepare_source(peer):
-    """c1 has run and has three snapshots: from before its first start, while running and while stopped. It has written to the
-    volume `data`, whose snapshots are from before and after that."""
+    """c1 has run and has three snapshots: from before its first start, while running and while stopped. It has written
+    to the volume `data`, whose snapshots are from before and after that."""
     peer.client("init", "busybox", "c1")
     os.mknod(f"{peer.dir}/storage-pools/default/containers/c1/rootfs/root/node", 0o20666, os.makedev(1, 3))
     peer.client("snapshot", *(["create"] if peer.kind == "incus" else []), "c1", "new")
@@ -37,7 +37,8 @@ def prepare_source(peer):
     peer.rest.post("/1.0/storage-pools/default/volumes/custom/data/snapshots", {"name": "unused"})
     peer.client("storage", "volume", "attach", "default", "data", "c1", "/data")
     peer.client("start", "c1")
-    shell(peer.client, "c1", "for d in /root /data; do echo one >$d/text; chown 1000:1001 $d/text; mknod $d/gone c 0 0; done")
+    shell(peer.client, "c1",
+          "for d in /root /data; do echo one >$d/text; chown 1000:1001 $d/text; mknod $d/gone c 0 0; done")
     peer.rest.post("/1.0/storage-pools/default/volumes/custom/data/snapshots", {"name": "used"})
     peer.client("storage", "volume", "detach", "default", "data", "c1")
     peer.rest.post("/1.0/instances/c1/snapshots", {"name": "running"})
@@ -50,7 +51,8 @@ def prepare_source(peer):
 
 def check_instance(member, name, text):
     member.lxc("start", name)
-    seen = shell(member.lxc, name, "cat /root/text; stat -c %u:%g /root/text /bin; test -c /root/gone; test ! -e /root/node")
+    seen = shell(member.lxc, name,
+                 "cat /root/text; stat -c %u:%g /root/text /bin; test -c /root/gone; test ! -e /root/node")
     assert seen == [text, "1000:1001", "0:0"], seen
     member.lxc("stop", "-f", name)
 
@@ -123,8 +125,8 @@ def copy_back(peer, member):
 def converse(peer, tool, answers):
     """Runs an interactive tool, which drops input that comes before its question; returns its output."""
     said, answered = "", 0
-    with subprocess.Popen([*peer.launcher, "timeout", "90", tool], env=peer.environment, bufsize=0, stdin=subprocess.PIPE,
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+    with subprocess.Popen([*peer.launcher, "timeout", "90", tool], env=peer.environment, bufsize=0,
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
         while chunk := process.stdout.read(4096):
             said += chunk.decode(errors="replace")
             for question in [question for question in answers if question in said[answered:]]:
@@ -143,9 +145,10 @@ def run_migration_tool(peer, member):
     member.lxc("config", "trust", "add", f"{certificate}.crt")
     said = converse(peer, f"{peer.kind}-migrate", {
         "is the target": "no", "server URL": f"https://{member.core_address}", "ok (y/n)": "y",
-        "authentication mechanism above": "2", "certificate path": f"{certificate}.crt", "keyfile path": f"{certificate}.key",
-        "virtual-machine (2)": "1", "Name of the new": "migrated", "path to a root": f"{root}/rootfs",
-        "additional filesystem mounts": "no", "one of the options above": "1"})
+        "authentication mechanism above": "2", "certificate path": f"{certificate}.crt",
+        "keyfile path": f"{certificate}.key", "virtual-machine (2)": "1", "Name of the new": "migrated",
+        "path to a root": f"{root}/rootfs", "additional filesystem mounts": "no",
+        "one of the options above": "1"})
     assert "successfully created" in said, said
     member.lxc("start", "migrated")
     member.lxc("snapshot", "migrated")
