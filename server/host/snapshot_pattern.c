@@ -2,6 +2,7 @@
  * the layouts of Go's time package, which show how 2006-01-02 15:04:05 -0700 would be written. */
 #include "snapshot_pattern.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -137,7 +138,15 @@ static bool add_quoted_date(const char **at, const struct tm *now, int64_t nanos
     return true;
 }
 
-/* What follows creation_date: |date:'LAYOUT', |time:'LAYOUT', .Format("LAYOUT") or .Unix(). */
+/* Methods of Go's time.Time without arguments, as formats of strftime(). */
+static const struct {
+    const char *name, *format;
+} date_methods[] = {
+    {".YearDay", "%-j"}, {".Year", "%Y"},  {".Month", "%B"},   {".Weekday", "%A"},
+    {".Day", "%-d"},     {".Hour", "%-H"}, {".Minute", "%-M"}, {".Second", "%-S"},
+};
+
+/* What follows creation_date: |date:'LAYOUT', |time:'LAYOUT', .Format("LAYOUT") or a method such as .Unix(). */
 static bool add_formatted(const char **at, const struct tm *now, int64_t nanoseconds, struct buf *out)
 {
     if (accept_token(at, "|")) {
@@ -147,12 +156,40 @@ static bool add_formatted(const char **at, const struct tm *now, int64_t nanosec
     if (accept_token(at, ".Format(")) {
         return add_quoted_date(at, now, nanoseconds, out) && accept_token(at, ")");
     }
-    if (accept_token(at, ".Unix()") || accept_token(at, ".Unix")) {
+    if (accept_token(at, ".Unix")) {
         struct tm copy = *now;
         buf_printf(out, "%lld", (long long)(timegm(&copy) - now->tm_gmtoff));
+        if (accept_token(at, "Nano")) {
+            buf_printf(out, "%09lld", (long long)nanoseconds);
+        }
+        accept_token(at, "()");
         return true;
     }
+    for (size_t i = 0; i < sizeof date_methods / sizeof *date_methods; i++) {
+        if (accept_token(at, date_methods[i].name)) {
+            char text[32];
+            buf_add(out, text, strftime(text, sizeof text, date_methods[i].format, now));
+            accept_token(at, "()");
+            return true;
+        }
+    }
     return false;
+}
+
+/* Applies |lower and |upper to what `out` has from `start` on. */
+static bool apply_filters(const char **at, struct buf *out, size_t start)
+{
+    while (accept_token(at, "|")) {
+        const bool upper = accept_token(at, "upper");
+        if (!upper && !accept_token(at, "lower")) {
+            return false;
+        }
+        for (size_t i = start; i < out->len; i++) {
+            const unsigned char letter = (unsigned char)out->data[i];
+            out->data[i] = (char)(upper ? toupper(letter) : tolower(letter));
+        }
+    }
+    return true;
 }
 
 static int expand_pattern(const char *pattern, const struct tm *now, int64_t nanoseconds, struct buf *name,
@@ -160,9 +197,11 @@ static int expand_pattern(const char *pattern, const struct tm *now, int64_t nan
 {
     for (const char *at = pattern; *at != '\0';) {
         const char *start = at;
+        const size_t length = name->len;
         if (str_prefix(at, "{{") || str_prefix(at, "{%")) {
             if (!accept_token(&at, "{{") || !accept_token(&at, "creation_date") ||
-                !add_formatted(&at, now, nanoseconds, name) || !accept_token(&at, "}}")) {
+                !add_formatted(&at, now, nanoseconds, name) || !apply_filters(&at, name, length) ||
+                !accept_token(&at, "}}")) {
                 return error_set(err, STATUS_INVALID_ARGUMENT,
                                  "snapshots.pattern: only {{ creation_date|date:'2006-01-02_15-04-05' }} is known "
                                  "here, not \"%.40s\"",

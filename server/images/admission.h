@@ -31,7 +31,7 @@ struct image_admission image_admission_of(const Covey__V1__CreateImageRequest *r
 int image_admit(struct sql *sql, const struct image_admission *admission, struct error *err);
 
 /* The steps of image_admit() that need no database, for handlers to call before they start a transaction. */
-int image_admit_values(const struct image_admission *admission, struct error *err);
+int image_admit_values(const struct image_admission *in, struct error *err);
 
 /* The refusal of an image that is larger than `bytes_left`; STATUS_OK for one that fits. */
 int image_check_fits(int64_t size, int64_t bytes_left, struct error *err);

@@ -44,7 +44,7 @@ static json_t *read_value(struct reader *r, const yaml_event_t *event, struct er
 /* The value that comes next; *end when the list or map ends instead. */
 static json_t *read_next(struct reader *r, yaml_event_type_t closing, bool *end, struct error *err)
 {
-    yaml_event_t event;
+    yaml_event_t event = {0};
     if (next_event(r, &event, err) != STATUS_OK) {
         return NULL;
     }

@@ -54,7 +54,9 @@ static void patterns_know_the_layouts_of_go(void **state)
     } cases[] = {{"{{creation_date|date:'2006-1-2_3.4.5pm'}}", "1970-1-1_12.0.0pm"},
                  {"{{ creation_date|time:\"15:04:05.000Z07:00\" }}", "12:00:00.250Z"},
                  {"{{ creation_date.Format(\"Jan_2006.01-0700\") }}", "Jan_1970.01+0000"},
-                 {"at-{{ creation_date.Unix() }}", "at-43200"}};
+                 {"at-{{ creation_date.Unix() }}", "at-43200"},
+                 {"{{ creation_date.Year() }}-{{ creation_date.YearDay }}-%d", "1970-1-0"},
+                 {"A{{ creation_date|date:'Mon'|lower }}", "Athu"}};
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         char name[SNAPSHOT_NAME_BYTES_MAX + 1];
         struct error err = ERROR_INIT;
