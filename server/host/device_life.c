@@ -77,9 +77,7 @@ static void end_parts(const struct part_owner *owner, const json_t *parts, const
     for (size_t i = json_array_size(parts); i > 0; i--) {
         const json_t *part = json_array_get(parts, i - 1);
         const struct part_kind *kind = parts__kind(part);
-        /* What was released may belong to another container by now. */
-        const bool harmless = kind != NULL && (kind->release != NULL || json_object_get(part, "released") == NULL);
-        if (harmless && kind->ended != NULL && !parts__have(but, part)) {
+        if (kind != NULL && kind->ended != NULL && !parts__have(but, part)) {
             kind->ended(owner, part);
         }
     }

@@ -76,11 +76,31 @@ void parts__release(const struct part_owner *owner, json_t *started, const json_
         }
         const struct part_kind *kind = parts__kind(part);
         json_t *copy = json_copy(json_array_get(started, i)); /* other lists share the original */
-        json_object_set_new(copy, "released", json_true());
+        if (json_object_get(copy, "released") == NULL) {
+            json_object_set(copy, "released", json_array_get(started, i));
+        }
         if (kind->release != NULL) {
             kind->release(owner, copy, successor);
         }
         json_array_set_new(started, i, copy);
+    }
+}
+
+/* A part of the start that the container has again is no longer released. Mounts and nodes stay so, because the monitor
+ * has given up its own. */
+static void reclaim(const struct part_owner *owner, json_t *started, json_t *part)
+{
+    const struct part_kind *kind = parts__kind(part);
+    for (size_t i = 0; i < json_array_size(started) && kind != &mount_part && kind != &node_part; i++) {
+        if (!json_equal(json_object_get(json_array_get(started, i), "released"), part)) {
+            continue;
+        }
+        if (kind->release != NULL) { /* as if it had been changed into itself */
+            json_t *copy = json_copy(part);
+            kind->release(owner, copy, part);
+            json_decref(copy);
+        }
+        json_array_set(started, i, part);
     }
 }
 
@@ -98,6 +118,7 @@ static int give_up(const struct part_owner *owner, json_t *started, json_t *pres
     }
     if (changed) {
         parts__release(owner, started, part, next);
+        reclaim(owner, started, next);
         json_array_set(present, index, next);
         return STATUS_OK;
     }
@@ -132,6 +153,7 @@ int parts__go_to(const struct part_owner *owner, json_t *started, json_t *presen
         if (kind->attach(owner, part, err) != STATUS_OK) {
             return error_prefix(err, "Failed to start device \"%s\"", part_text(part, "device"));
         }
+        reclaim(owner, started, part);
         json_array_append(present, part);
     }
     return STATUS_OK;
@@ -150,25 +172,6 @@ static bool same(const json_t *a, const json_t *b)
     return json_array_size(a) == json_array_size(b);
 }
 
-/* After a change was taken back, the parts of the start that the container has again are no longer released. Mounts
- * stay so: the monitor has given up its own. */
-static void reclaim(const struct part_owner *owner, json_t *started, const json_t *former, const json_t *present)
-{
-    for (size_t i = 0; i < json_array_size(started); i++) {
-        json_t *part = json_array_get(former, i);
-        const struct part_kind *kind = parts__kind(part);
-        if (part == json_array_get(started, i) || kind == NULL || kind == &mount_part || !parts__have(present, part)) {
-            continue;
-        }
-        if (kind->release != NULL) { /* as if it had been changed into itself */
-            json_t *copy = json_copy(part);
-            kind->release(owner, copy, part);
-            json_decref(copy);
-        }
-        json_array_set(started, i, part);
-    }
-}
-
 int parts__change(const struct part_owner *owner, json_t *record, const json_t *wanted, struct error *err)
 {
     json_t *before = json_object_get(record, "now");
@@ -177,7 +180,6 @@ int parts__change(const struct part_owner *owner, json_t *record, const json_t *
         return (int)err->code;
     }
     json_t *present = json_copy(before);
-    json_t *former = json_copy(started);
     struct error why = ERROR_INIT, undone = ERROR_INIT;
     int status = STATUS_OK;
     if (!same(before, wanted)) { /* whoever finds this after the daemon's death takes it back */
@@ -193,9 +195,7 @@ int parts__change(const struct part_owner *owner, json_t *record, const json_t *
     }
     json_object_set_new(record, "now", present);
     if (status != STATUS_OK) {
-        reclaim(owner, started, former, present);
         *err = why;
     }
-    json_decref(former);
     return status;
 }

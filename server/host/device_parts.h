@@ -15,7 +15,8 @@ bool parts__stays(const json_t *part, const json_t *from, const json_t *to);
  * list `started` (may be NULL) that it loses are marked there as "released". */
 int parts__go_to(const struct part_owner *owner, json_t *started, json_t *present, const json_t *wanted,
                  struct error *err);
-/* Marks the part in `started` as "released", if it is there. `successor`: what it became in place, else NULL. */
+/* Marks the part in `started`, if it is there: "released" then holds it as it was. `successor`: what it became in
+ * place, else NULL. */
 void parts__release(const struct part_owner *owner, json_t *started, const json_t *part, const json_t *successor);
 /* All of `wanted`, or what it had. The record's "now" follows, and is the caller's to write. */
 int parts__change(const struct part_owner *owner, json_t *record, const json_t *wanted, struct error *err);

@@ -22,7 +22,8 @@ struct part_kind {
     int (*detach)(const struct part_owner *owner, const json_t *part, struct error *err);
     /* Turns a part into another one of its device in place. NULL, or *done left false: it is taken away, and the new one given. */
     int (*change)(const struct part_owner *owner, const json_t *from, const json_t *to, bool *done, struct error *err);
-    /* The container has ended, and with it what was inside; what is left on the host goes. May be NULL. */
+    /* The container has ended, and with it what was inside; what is left on the host goes. A part that is
+     * marked "released" may belong to another container by now. May be NULL. */
     void (*ended)(const struct part_owner *owner, const json_t *part);
     /* Refuses it when the host has something else in its place, before anything of the container is made. May be NULL. */
     int (*check)(const json_t *part, struct error *err);

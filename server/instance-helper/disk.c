@@ -106,7 +106,20 @@ static void remove_place(const char *name)
     }
 }
 
-/* The monitor has disks of the start mounted for itself (mounts.c), which would keep their file systems from going elsewhere. */
+/* At a reboot from within liblxc binds this place again, and fails if it is no mount of its own. The daemon removes the
+ * stand-in then. Until that, the container's root makes the mount points of inner disks in it. */
+static void put_stand_in(const char *path, bool folder)
+{
+    const int status =
+        folder ? mount("covey", path, "tmpfs", MS_NODEV | MS_NOSUID | MS_NOEXEC, "mode=1777,size=64k,nr_inodes=4096")
+               : mount("/dev/null", path, NULL, MS_BIND, NULL);
+    if (status < 0) {
+        log_warn("helper.disk", "path=%s errno=%d", path, errno);
+    }
+}
+
+/* The monitor has disks of the start mounted for itself (mounts.c), which would keep their file systems
+ * from going elsewhere. So it has nodes, whose files are deleted next. */
 static void take_from_monitor(int monitor, const char *folder, const struct stat *disk)
 {
     struct stat st;
@@ -114,8 +127,9 @@ static void take_from_monitor(int monitor, const char *folder, const struct stat
     for (int i = 0; more; i++) {
         char *path = xasprintf("%s/%d", folder, i);
         more = stat(path, &st) == 0;
-        if (more && st.st_dev == disk->st_dev && st.st_ino == disk->st_ino) {
-            umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW);
+        if (more && st.st_dev == disk->st_dev && st.st_ino == disk->st_ino &&
+            umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW) == 0) {
+            put_stand_in(path, S_ISDIR(st.st_mode));
         }
         free(path);
     }
@@ -154,8 +168,7 @@ int helper__disk(const json_t *in, json_t *out, struct error *err)
     }
     int status = (int)err->code;
     struct stat source;
-    const bool bound =
-        !comes && str_eq(helper__text(disk, "kind"), "mount") && stat(helper__text(disk, "source"), &source) == 0;
+    const bool bound = !comes && stat(helper__text(disk, "source"), &source) == 0;
     const int monitor = bound ? helper__open_monitor(c->init_pid(c)) : -1;
     if (status == STATUS_OK) {
         status = comes ? attach(c, disk, path, err) : detach(c, disk, path, err);

@@ -25,6 +25,13 @@ def marks(member, *directories):
     return run_inside(member, "c1", "".join(f"cat {one}/mark 2>/dev/null || echo -;" for one in directories)).split()
 
 
+def reboot(member):
+    """From within: liblxc mounts what the container had at its start."""
+    pid = pid_of(member, "c1")
+    run_inside(member, "c1", "reboot")
+    wait_until(lambda: pid_of(member, "c1") not in (0, pid), 60, "the reboot")
+
+
 def check_nested(member):
     """The names of the devices are in the opposite order of their paths."""
     paths = ("/srv/www", "/srv/www/cache", "/srv/www/cache/deep")
@@ -47,9 +54,7 @@ def check_nested(member):
     refused(403, "Read-only file system", add, member, c=disk(member, "full", paths[0]) | {"readonly": "true"})
     expect("third", "inner", "deep")
 
-    pid = pid_of(member, "c1")
-    run_inside(member, "c1", "reboot")
-    wait_until(lambda: pid_of(member, "c1") not in (0, pid), 60, "the reboot")
+    reboot(member)
     wait_until(lambda: marks(member, *paths) == ["third", "inner", "deep"], 60, "the disks after the reboot")
 
     add(member, memory={"type": "disk", "source": "tmpfs:", "path": "/srv/www/tmp"})
@@ -85,6 +90,8 @@ def check_links(member):
     run_inside(member, "c1", "grep zone /usr/share/UTC && ! grep zone /etc/passwd")
     member.lxc("config", "device", "remove", "c1", "zone", "one")
     run_inside(member, "c1", "grep own /usr/share/UTC && ! grep -e /real -e /elsewhere /proc/mounts")
+    reboot(member)
+    wait_until(lambda: not run_inside(member, "c1", "grep -e /real -e UTC /proc/mounts; true"), 60, "no disk")
 
 
 @test(240)

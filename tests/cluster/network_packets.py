@@ -174,6 +174,28 @@ def check_mtus(member):
     assert link(port)["ifindex"] == index, "an unrelated change replaced the NIC"
 
 
+# Records how tunnels are asked for, and makes an interface that every kernel has.
+IP = """#!/bin/sh
+case "$*" in *"type gretap"*|*"type vxlan"*)
+    echo "$*" >>/usr/local/sbin/asked
+    set -- link add name "$4" type veth
+esac
+PATH=/usr/sbin:/usr/bin:/sbin:/bin exec ip "$@"
+"""
+
+
+def check_tunnels(member):
+    """GRE passes routers; VXLAN keeps its documented defaults."""
+    enter = ("nsenter", "-m", "-t", str(member.process.pid), "sh", "-ec")
+    member.shell(*enter, f"mount -t tmpfs mock /usr/local/sbin; cd /usr/local/sbin; cat >ip <<'END'\n{IP}END\n"
+                 "chmod 755 ip")
+    member.rest.post("/1.0/networks", {"name": "br2", "config": {"ipv4.address": "none", "ipv6.address": "none"} | {
+        f"tunnel.{name}.{key}": value for name in ("gre", "vxlan")
+        for key, value in (("protocol", name), ("local", member.host), ("remote", "192.0.2.9"))}})
+    gre, vxlan = member.shell(*enter, "sort /usr/local/sbin/asked; umount -l /usr/local/sbin").splitlines()
+    assert "ttl" not in gre and "dstport 4789" in vxlan and "ttl 1" in vxlan, (gre, vxlan)
+
+
 def start_containers():
     member = HostCluster(1)[1]
     # Rejections are what these checks wait for, so the kernel must send each of them.
@@ -200,6 +222,7 @@ def network_packets():
     check_forwards(member, packets)
     check_proxies(member, packets)
     check_mtus(member)
+    check_tunnels(member)
 
 
 if __name__ == "__main__":
