@@ -84,9 +84,11 @@ def other_lists_over_all_projects(member, callers):
     assert {project for project, _ in seen(admin, "networks")} == {"default"} and not seen(inside, "networks")
     refused(403, "Untrusted callers", member.tls().get, f"/1.0/images?{everywhere}")
     refused(400, "Cannot specify a project", inside.get, f"/1.0/images?{everywhere}&project=mine")
+    member.rest.post("/1.0/networks", {"name": "listed", "config": {"ipv4.address": "none", "ipv6.address": "none"}})
     for noun in ("image", "profile", "network"):
         lines = member.covey(noun, "list", "--all-projects", "-f", "csv").stdout.splitlines()
-        assert "default" in {line.split(",")[0] for line in lines}, lines
+        assert "default" in {line.split(",")[0] for line in lines}, (noun, lines)
+    member.rest.delete("/1.0/networks/listed")
 
 
 def rights_go_with_a_renamed_project(member):
