@@ -47,7 +47,8 @@ add_library(covey_contract STATIC ${contract_sources})
 target_link_libraries(covey_contract PUBLIC covey_core covey_proto_gen PkgConfig::JANSSON m)
 if(rpc_sources)
   add_library(covey_rpc STATIC ${rpc_sources})
-  target_link_libraries(covey_rpc PUBLIC covey_contract PkgConfig::GRPC)
+  pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET zlib) # gRPC needs it too
+  target_link_libraries(covey_rpc PUBLIC covey_contract PkgConfig::GRPC PkgConfig::ZLIB)
 endif()
 
 # Tests of the basics, the registry and the codec need no gRPC; every other tests/unit/proto/*_test.c links the whole runtime.

@@ -102,7 +102,13 @@ static void deliver_and_go_on(struct rpc_call *call, grpc_byte_buffer *buffer)
 void call__on_recv(struct tag *tag, bool ok)
 {
     struct rpc_call *call = CALL_OF(tag, recv_tag);
+    struct error err = ERROR_INIT;
 
+    /* `incoming` is this thread's until `reading` is cleared. */
+    if (ok && call->is_server && server__inflate(call, &call->incoming, &err) != STATUS_OK) {
+        refuse_message(call, &err);
+        ok = false;
+    }
     pthread_mutex_lock(&call->lock);
     grpc_byte_buffer *buffer = call->incoming;
     call->incoming = NULL;

@@ -169,7 +169,7 @@ static uint64_t bytes_of(const struct taken *taken)
 bool handover__look(struct handover *handover)
 {
     int64_t now = time_mono_ms();
-    uint64_t sum = 0, most = 0;
+    uint64_t sum = 0, total = 0, most = 0;
     struct taken *loudest = NULL;
     if (handover->strangers == 0)
         return false;
@@ -188,12 +188,13 @@ bool handover__look(struct handover *handover)
             continue;
         }
         sum += bytes < RPC_STRANGER_BYTES_MAX ? bytes : RPC_STRANGER_BYTES_MAX;
+        total += bytes;
         if (bytes > most) {
             most = bytes;
             loudest = taken;
         }
     }
-    if (sum > RPC_STRANGERS_BYTES_MAX && loudest != NULL)
+    if ((sum > RPC_STRANGERS_BYTES_MAX || total > RPC_STRANGERS_LOUD_BYTES_MAX) && loudest != NULL)
         end(handover, loudest);
     bool left = handover->strangers > 0;
     pthread_mutex_unlock(&handover->lock);

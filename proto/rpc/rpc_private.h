@@ -30,6 +30,7 @@ enum {
     RPC_STRANGER_BYTES_MAX = 64 << 10, /* what one may send meanwhile: a certificate and a few calls */
     RPC_STRANGER_LOUD_MS = 2000,     /* unless that comes at once */
     RPC_STRANGERS_BYTES_MAX = 1 << 20, /* and all together. A stream costs them 20 bytes and us 15 KiB */
+    RPC_STRANGERS_LOUD_BYTES_MAX = 64 << 20, /* what all of them may send within RPC_STRANGER_LOUD_MS: gRPC buffers a request before we see its caller */
     RPC_STRANGER_CALLS_MAX = 128,    /* at a time, so that they cannot take all threads; beyond: RESOURCE_EXHAUSTED */
     RPC_BRIEF_BYTES_MAX = 64 << 10,  /* larger requests are unpacked by worker threads */
     RPC_WAIT_SLACK_MS = 2000,        /* gRPC ends a call at its deadline; our own waits end this much later at the latest */
@@ -277,6 +278,10 @@ int server__admit_caller(struct rpc_call *call, struct error *err); /* after cal
 /* Unpacks a unary request or the first message of a stream, unless it is too large for its caller. */
 ProtobufCMessage *server__unpack_first(const struct rpc_call *call, grpc_byte_buffer *buffer, struct arena *arena, struct error *err);
 void server__fail(struct rpc_call *call, int status, const struct error *err); /* finish without retry, gives the handler's reference back */
+
+/* ---- inflate.c ---- */
+/* Replaces a compressed message of the call's caller by its content; others, and NULL, stay as they are. */
+int server__inflate(const struct rpc_call *call, grpc_byte_buffer **buffer, struct error *err);
 
 /* ---- handover.c ---- */
 #define HANDOVER_TARGET "external:covey" /* what such a server "listens" on, and the argument's key */

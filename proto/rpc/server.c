@@ -226,6 +226,8 @@ int server__admit_caller(struct rpc_call *call, struct error *err)
     }
     if (call->endpoint->owner->handover != NULL && (call->peer_member || call->caller.class != CALLER_NONE))
         handover__trusted(call->endpoint->owner->handover, call->peer_port);
+    if (server__inflate(call, &call->payload, err) != STATUS_OK)
+        return err->code;
     if (call->caller.class != CALLER_NONE)
         return STATUS_OK;
     if (check_request_size(call, call->payload, err) != STATUS_OK) /* before it is queued or forwarded */
@@ -348,6 +350,7 @@ struct endpoint *server__endpoint_new(struct rpc_server *server, bool is_unix)
         arg_int(GRPC_ARG_ALLOW_REUSEPORT, 0), /* else two daemons bind one port without an error */
         arg_int(GRPC_ARG_MAX_RECEIVE_MESSAGE_LENGTH, CODEC_MESSAGE_MAX),
         arg_int(GRPC_ARG_MAX_SEND_MESSAGE_LENGTH, CODEC_ANSWER_MAX),
+        arg_int(GRPC_ARG_ENABLE_PER_MESSAGE_DECOMPRESSION, 0), /* see inflate.c */
         arg_int(GRPC_ARG_MAX_METADATA_SIZE, RPC_METADATA_BYTES_MAX),
         arg_int(GRPC_ARG_HTTP2_MAX_FRAME_SIZE, RPC_FRAME_BYTES_MAX),
         arg_int(GRPC_ARG_MAX_CONCURRENT_STREAMS, RPC_STREAMS_MAX),

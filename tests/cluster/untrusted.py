@@ -4,6 +4,8 @@ import base64
 import json
 import os
 
+import grpc
+
 from harness import PASSWORD, Cluster, certificate_body, client_certificate, main, needs_covey, refused, test
 
 FOREIGN = {"Origin": "https://other.example"}
@@ -50,6 +52,27 @@ def bodies(member):
             member.rest.delete(f"/1.0/certificates/{entry['fingerprint']}")
     refused(413, "untrusted client", client.post, "/1.0/certificates", many)
     client.close()
+
+
+def compressed_messages(member):
+    """gRPC messages may be compressed, and are inflated only up to their limit."""
+    untrusted = [("covey-caller-protocol", "tls")]  # as the gateway names a client without a certificate
+    before = peak_memory_mib(member.process.pid)
+    with grpc.insecure_channel(f"unix:{member.dir}/grpc.socket") as channel:
+        get_profile = channel.unary_unary("/covey.v1.Profiles/GetProfile")
+        add_certificate = channel.unary_unary("/covey.v1.Certificates/CreateCertificate")
+        upload = channel.stream_unary("/covey.v1.Images/UploadImage")
+        padded = b"\x0a\x07default" + b"\xfa\x07\x80\x80\x10" + bytes(1 << 18)  # a name and an unknown field
+        for algorithm in (grpc.Compression.Gzip, grpc.Compression.Deflate):
+            assert b"default" in get_profile(padded, compression=algorithm, timeout=60)
+        huge = bytes(96 << 20)
+        for call, request in ((add_certificate, huge), (upload, iter([huge]))):
+            try:
+                call(request, metadata=untrusted, compression=grpc.Compression.Gzip, timeout=60)
+                raise AssertionError("accepted")
+            except grpc.RpcError as error:
+                assert peak_memory_mib(member.process.pid) - before < 48
+                assert "when it is decompressed" in error.details(), error
 
 
 def upgrade_status(client, headers):
@@ -139,6 +162,7 @@ def gateway_guards():
     needs_covey("its limits")
     cluster = Cluster(1)
     member = cluster[1]
+    compressed_messages(member)
     bodies(member)
     source = {"type": "image", "fingerprint": cluster.import_image()}
     member.rest.post("/1.0/instances", {"name": "c", "source": source})
