@@ -2,6 +2,7 @@
  * started again. Every step may be repeated: the snapshot stays. */
 #include "admission.h"
 #include "destination.h"
+#include "nics.h"
 #include "snapshots.h"
 
 #include "server/base/project.h"
@@ -53,6 +54,10 @@ static int compose(struct sql *sql, const struct instance *now, const Covey__V1_
     devices_from_map(&out->own.devices, was->devices, was->n_devices, arena);
     const char *former = settings_get(config, owners);
     settings_set(config, "volatile.last_state.power", "STOPPED", arena);
+    /* The snapshots of a copy have the MAC addresses of the original. */
+    if (instance_keep_own_macs(sql, now->id, &now->own.config, config, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     struct instance then = *now;
     then.own = out->own;
     then.profile_ids = out->profiles;
@@ -118,6 +123,7 @@ static int write_restored(struct sql *sql, void *ud, struct buf *result, struct 
     struct restored next;
     if (instance_load_id(sql, in->instance_id, arena, &now, err) != STATUS_OK ||
         compose(sql, now, was, true, arena, &next, err) != STATUS_OK ||
+        instance_fill_volatile(sql, &next.own, &next.expanded.devices, arena, err) != STATUS_OK ||
         spec_store(sql, "instance", now->id, &next.own, arena, err) != STATUS_OK ||
         instance_store_profiles(sql, now, next.profiles, next.profile_count, err) != STATUS_OK ||
         volume_settings_restore(sql, now->id, in->snapshot_id, err) != STATUS_OK) {

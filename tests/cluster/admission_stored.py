@@ -37,7 +37,7 @@ def other_changes_are_accepted(admin, tenant):
     tenant.patch(OLD, {"config": {"user.note": "1", "limits.memory": "48MiB"}})
     tenant.put(OLD, tenant.get(OLD) | {"description": "whole"})
     routed = tenant.get("/1.0/profiles/routed?project=t")
-    routed["devices"]["eth0"]["mtu"] = "1400"
+    routed["devices"]["eth0"]["name"] = "lan"
     tenant.put("/1.0/profiles/routed?project=t", routed)
     for project in ("t", "packed"):
         admin.put(f"/1.0/projects/{project}", admin.get(f"/1.0/projects/{project}") | {"description": "changed"})
