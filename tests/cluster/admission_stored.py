@@ -3,7 +3,8 @@ import os
 import subprocess
 
 from harness import PASSWORD, ROOT, certificate_body, client_certificate, main, needs_covey, refused, test, wait_until
-from namespaces import NetworkCluster, inside
+from namespaces import inside
+from networks import HostCluster
 
 DATA = os.path.join(ROOT, "tests", "data", "stored-values")
 OLD = "/1.0/instances/old?project=t"
@@ -50,7 +51,7 @@ def other_changes_are_accepted(admin, tenant):
 @test(240)
 def admission_of_stored_values():
     needs_covey("its own data")
-    cluster = NetworkCluster(0, formed=False)
+    cluster = HostCluster(0, formed=False)
     first, second = cluster.add(start=False), cluster.add()
     open_state(first)
     admin = first.rest
