@@ -190,7 +190,7 @@ def let_another_have(osd, name):
 
 @test(900)
 def instances_on_ceph_change_members_without_a_copy():
-    """Needs a Ceph cluster that /etc/ceph/ceph.conf names (tests/vm/ceph), and a host that can map its images."""
+    """Needs a Ceph cluster and a host that can map its images. vm/ceph_cluster provides both."""
     if not os.path.exists("/etc/ceph/ceph.conf"):
         raise Skip("there is no Ceph cluster")
     cluster = Cluster(3)

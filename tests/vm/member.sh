@@ -1,14 +1,15 @@
 # shellcheck shell=bash
 # Read by scripts for tests/vm/run: how they start a member of their own. COVEY_PREFIX is the installed tree.
 source=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-export PATH=$COVEY_PREFIX/bin:$PATH LD_LIBRARY_PATH=$COVEY_PREFIX/lib COVEY_DIR=/tmp/covey
+scratch=${TMPDIR:-/tmp}
+export PATH=$COVEY_PREFIX/bin:$PATH LD_LIBRARY_PATH=$COVEY_PREFIX/lib COVEY_DIR=$scratch/covey
 passed=0 failed=0
-trap 'code=$?; [ $code = 0 ] || { say "exit code $code"; tail -n 30 /tmp/covey.log; }' EXIT
+trap 'code=$?; [ $code = 0 ] || { say "exit code $code"; tail -n 30 "$scratch/covey.log"; }' EXIT
 
 say() { echo "[$(cut -d ' ' -f 1 /proc/uptime)] $*"; }
 
 start_member() {
-  coveyd --dir "$COVEY_DIR" --group root --logfile /tmp/covey.log &
+  coveyd --dir "$COVEY_DIR" --group root --logfile "$scratch/covey.log" &
   member=$!
   covey admin waitready --timeout 300
 }
@@ -22,8 +23,8 @@ stop_member() {
 add_basics() {
   covey storage create default "${1:-dir}" "${@:2}"
   covey profile device add default root disk path=/ pool=default
-  "$source/deploy/make-busybox-image" /tmp/busybox.tar.gz >/dev/null
-  covey image import /tmp/busybox.tar.gz --alias busybox
+  "$source/deploy/make-busybox-image" "$scratch/busybox.tar.gz" >/dev/null
+  covey image import "$scratch/busybox.tar.gz" --alias busybox
 }
 
 # CONTAINER: its first process, as the host has it.
@@ -65,7 +66,7 @@ check() {
   local what=$1 code
   shift
   set +e
-  (set -e; "$@") >/tmp/check 2>&1
+  (set -e; "$@") >"$scratch/check" 2>&1
   code=$?
   set -e
   if [ $code = 0 ]; then
@@ -74,7 +75,7 @@ check() {
   else
     failed=$((failed + 1))
     say "FAIL  $what: exit code $code"
-    sed 's/^/        /' /tmp/check
+    sed 's/^/        /' "$scratch/check"
   fi
 }
 

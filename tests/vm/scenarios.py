@@ -54,6 +54,11 @@ def beside_ceph(machine, *command):
     return run(script("with-ceph"), script("run"), script("ceph-client"), *command, machine=machine)
 
 
+def with_rbd_fuse(*command):
+    """Runs the command on this host beside a new Ceph cluster. Each member has its own devices, as on its own host."""
+    run(script("with-ceph"), script("with-rbd-fuse"), *command)
+
+
 def driver_suite(start, machine, driver):
     """Runs the driver's cases of unit/host/volume. None may be skipped."""
     output = start(machine, os.path.join(BUILD, "tests", "unit", "test_host_volume"), f"*{driver}*")
@@ -105,12 +110,17 @@ def ceph_life_cycle():
 
 @scenario(HOUR)
 def ceph_clone_limits():
-    beside_ceph(USER_MODE, script("ceph-clones"), "limits")
+    with_rbd_fuse(script("ceph-clones"), "limits")
 
 
 @scenario(HOUR)
 def ceph_xfs():
     beside_ceph(QEMU, script("ceph-clones"), "xfs")
+
+
+@scenario(HOUR)
+def ceph_cluster():
+    with_rbd_fuse("env", "COVEY_TEST_HOST=real", sys.executable, os.path.join(ROOT, "tests", "cluster", "ceph.py"))
 
 
 @scenario(2 * HOUR)
