@@ -139,7 +139,6 @@ void host_file_systems(struct host *host, const char *project, const char *name,
                        struct host_file_system **out, size_t *count)
 {
     char *key = host_container_name(project, name);
-    char *pools = xasprintf("%s/storage-pools/", host->state_dir);
     json_t *parts = devices__recorded(host, key, "now"), *part;
     size_t i;
     *out = arena_alloc(arena, (json_array_size(parts) + 1) * sizeof(**out));
@@ -147,11 +146,12 @@ void host_file_systems(struct host *host, const char *project, const char *name,
     *count = 1;
     json_array_foreach(parts, i, part)
     {
-        if (str_prefix(part_text(part, "source"), pools) && *part_text(part, "path"))
-            (*out)[(*count)++] = (struct host_file_system){arena_printf(arena, "/%s", part_text(part, "path")),
+        const char *path = part_text(part, json_object_get(part, "given_path") != NULL ? "given_path" : "path");
+        /* Bind mounts only: the source of a tmpfs or of a block device says nothing about the mounted files. */
+        if (str_eq(part_text(part, "kind"), "mount") && !json_is_true(json_object_get(part, "filesystem")) && *path)
+            (*out)[(*count)++] = (struct host_file_system){arena_printf(arena, "/%s", path),
                                                            arena_strdup(arena, part_text(part, "source"))};
     }
     json_decref(parts);
-    free(pools);
     free(key);
 }

@@ -22,15 +22,15 @@ static void families_are_written_once(void **state)
     metrics_add(&sets[1], &other, DISK_READS, odd, 0);
     metrics_write(both, 2, "lxd_", &text);
     assert_string_equal(
-        text.data, "# HELP lxd_cpu_seconds_total Processor time used, in seconds.\n"
+        text.data, "# HELP lxd_cpu_seconds_total CPU time used, in seconds.\n"
                    "# TYPE lxd_cpu_seconds_total counter\n"
                    "lxd_cpu_seconds_total{cpu=\"0\",mode=\"user\",name=\"c1\",project=\"default\",type=\"container\"} "
                    "1.500000000\n"
-                   "# HELP lxd_disk_reads_completed_total Read requests that a disk has answered.\n"
+                   "# HELP lxd_disk_reads_completed_total Completed read requests.\n"
                    "# TYPE lxd_disk_reads_completed_total counter\n"
                    "lxd_disk_reads_completed_total{device=\"a\\\"b\\\\c\\nd\",name=\"c2\",project=\"mine\",type="
                    "\"container\"} 0\n"
-                   "# HELP lxd_procs_total Processes and threads.\n"
+                   "# HELP lxd_procs_total Number of processes and threads.\n"
                    "# TYPE lxd_procs_total gauge\n"
                    "lxd_procs_total{name=\"c1\",project=\"default\",type=\"container\"} 3\n"
                    "lxd_procs_total{name=\"c2\",project=\"mine\",type=\"container\"} 18446744073709551615\n"
