@@ -1,0 +1,64 @@
+"""The API extensions of Debian's LXD and Incus that covey does not announce, by the reason.
+
+Every other extension of those servers must be announced. Delete a name here when its feature is complete.
+"""
+NOT_ANNOUNCED = {
+    "virtual machines": """
+        virtual-machines image_types vm_boot_priority console_vga_type gpu_mdev gpu_sriov pci_device_type
+        disk_state_quota qemu_metrics agent_nic_config qemu_raw_conf vsock_api cpu_hotplug instance_generation_id
+        disk_io_cache amd_sev security_csm custom_volume_iso disk_io_bus disk_io_bus_virtio_blk agent_config_drive
+        disk_io_bus_cache_filesystem qemu_raw_qmp qemu_scriptlet instances_state_os_info instance_console_screenshot
+        instance_debug_memory instance_smbios11 security_iommu network_io_bus disk_io_bus_usb
+        shared_custom_block_volumes""",
+    "live migration": """
+        container_snapshot_stateful_migration migration_pre_copy migration_stateful clustering_evacuation_live
+        migration_vm_live container_migration_stateful storage_live_migration clustering_evacuation_stop_options""",
+    "OVN networks": """
+        network_type_ovn projects_networks projects_networks_restricted_uplinks network_ovn_external_subnets
+        network_ovn_nat network_ovn_external_routes_remove network_physical_ovn_ingress_mode network_ovn_dhcp
+        network_physical_routes_anycast network_ovn_acl network_ovn_acl_defaults network_ovn_nat_address network_peer
+        ovn_nic_acceleration network_state_ovn network_acl_log network_load_balancer ovn_nic_nesting network_ovn_l3only
+        ovn_nic_acceleration_vdpa ovn_ssl_config network_state_ovn_lr network_integrations network_acl_stateless
+        network_ovn_isolated network_load_balancer_health_check network_integrations_peer_name ovn_nic_promiscuous
+        ovn_nic_ip_address_none network_load_balancer_state network_ovn_external_interfaces network_ovn_state_addresses
+        network_state_ovn_ls network_ovn_ipv4_dhcp_expiry""",
+    "BGP, DNS zones, SR-IOV networks and MAAS": """
+        network_bgp network_bgp_holdtime network_dns network_dns_nat network_dns_records projects_networks_zones
+        network_zones_all_projects network_type_sriov maas_network""",
+    "other network options": """
+        network_nat_order instances_nic_host_name instances_nic_limits_priority network_bridge_external_create
+        instance_nic_macvlan_mode network_bridge_acl_devices instance_nic_routed_host_address network_ipv4_dhcp_routes
+        network_dns_nameservers""",
+    "CephFS and buckets": """
+        storage_cephfs storage_cephfs_fscache storage_cephfs_create_missing container_disk_ceph storage_buckets
+        storage_buckets_create_credentials storage_buckets_local storage_bucket_backup storage_buckets_all_projects""",
+    "storage keys that are accepted but ignored": """
+        storage_zfs_remove_snapshots storage_zfs_use_refquota storage_rsync_bwlimit storage_rsync_compression
+        ceph_rbd_du""",
+    "other storage options": """
+        storage_lvm_vg_rename storage_lvm_thinpool_rename storage_images_delete storage_ceph_force_osd_reuse
+        storage_pool_source_wipe zfs_block_mode zfs_delegate disk_initial_volume_configuration storage_lvm_cluster
+        storage_zfs_vdev disk_volume_subpath projects_limits_disk_pool storage_lvm_metadatasize
+        storage_lvm_cluster_create custom_volume_refresh_exclude_older_snapshots storage_initial_owner
+        snapshot_disk_usage""",
+    "external authentication and certificates": """
+        macaroon_authentication candid_authentication candid_config candid_config_key rbac oidc oidc_claim oidc_scopes
+        auth_user auth_tls_jwt authorization_scriptlet instance_access project_access certificate_description acme
+        acme_dns01 acme_http01_port""",
+    "hardware details and kinds of GPU": """
+        resources_infiniband resources_disk_sata resources_network_firmware resources_gpu_mdev resources_network_usb
+        resources_gpu_usb resources_pci_vpd resources_load resources_cpu_flags gpu_mig gpu_mig_uuid device_usb_serial
+        numa_cpu_placement numa_cpu_balanced""",
+    "image requirements": "image_restrictions image_restriction_privileged image_restriction_nesting",
+    "logs and further figures": """
+        pprof_http loki loki_config_instance syslog_socket internal_metrics event_lifecycle_name_and_project
+        migration_progress metrics_memory_oom_total metrics_cpu_effective_total
+        instances_state_total instance_state_cpu_time""",
+    "Incus's names for the guest API": "restrict_dev_incus dev_incus_events dev_incus_images",
+    "other additions": """
+        container_syscall_intercept_hugetlbfs metadata_configuration image_template_permissions
+        instance_memory_swap_bytes instances_lxcfs_per_instance cluster_rebalance image_import_alias
+        init_preseed_storage_volumes init_preseed_profile_project api_filtering_extended""",
+}
+# Announced by released versions, although it is only a heading in LXD's documentation.
+OWN = {"proxy_priv_drop"}

@@ -1,0 +1,102 @@
+"""The deliberate differences between covey and LXD 5.0.2. docs/guide/differences.md has a row for each name here.
+
+A pattern is a regular expression for the whole label of a case, "SCOPE KEY=VALUE" (differential_values.py).
+"""
+LXD_ONLY, COVEY_ONLY, OTHER_RESULT = "only LXD accepts", "only covey accepts", "the results differ"
+
+# Name: the direction, and the patterns. Each pattern must match a case that differs in this direction.
+# Entries without patterns are about behaviour that other tests check.
+DIFFERENCES = {
+    "External authentication": (LXD_ONLY, [r"server (candid\.api|rbac\.agent|rbac\.api)\.url=.*"]),
+    "BGP and DNS zones": (LXD_ONLY, [r"server core\.(bgp|dns)_address=.*", r"bridge bgp\..*"]),
+    "Go profiling": (LXD_ONLY, [r"server core\.debug_address=.*"]),
+    "OVN uplinks": (LXD_ONLY, [r"physical (ipv[46]\.(gateway|ovn\.ranges|routes.*)|dns\.nameservers|ovn\..*)=.*"]),
+    "MAAS": (LXD_ONLY, [r"bridged-nic maas\..*"]),
+    "Ceph paths as disks": (LXD_ONLY, [r"disk source=ceph.*"]),
+    "Devices of virtual machines": (LXD_ONLY, [
+        r"disk (path=|source=cloud-init:config)", r"gpu gputype=sriov", r"tpm path=", r"pci address=.*"]),
+    "InfiniBand addresses": (LXD_ONLY, [r"infiniband hwaddr=.*"]),
+    "Malformed values": (LXD_ONLY, [
+        r"server core\.https_trusted_proxy=proxy",
+        r"\w+ backups\.compression_algorithm=gzip --nonesuch",
+        r"profile security\.syscalls\.\w+=mount( please|,umount2| notify| log)",
+        r"profile security\.syscalls\.intercept\.mount\.fuse=ext4",
+        r"profile (user\.|limits\.kernel\.nonesuch)=1",
+        r"profile limits\.(cpu=1-0|kernel\.nofile=(many|4096:1024))",
+        r"profile linux\.kernel_modules=(-r|,overlay)",
+        r"profile raw\.idmap=(both 1000|.*2000-2001|all 1 1|# note.*)",
+        r"profile raw\.lxc=LXC\..*",
+        r"(profile |volume |pool volume\.)snapshots\.pattern=(\{\{|%d-%d|a/b)",
+        r"project restricted\.[\w.]+=one,,two",
+        r"[\w-]+ limits\.\w+=fast",
+        r"network-nic (limits\.ingress=10MB|security\.\w+_filtering=maybe)",
+        r"[\w-]+ (hwaddr=01:.*|host_name=a-name-that-is-too-long)",
+        r"disk (propagation=public|raw\.mount\.options=no atime)",
+        r"proxy listen=udp:.*",
+        r"unix-char (major=1|minor=3)",
+        r"gpu (gputype=other|id=first)",
+        r"served-bridge dns\.\w+=a b",
+        r"served-bridge ipv[46]\.dhcp\.ranges=(10\.66\.0\.20-.*|10\.67\..*|0\.0\..*|::10-::20)"]),
+    "Numbers out of range": (LXD_ONLY, [
+        r"server images\.remote_cache_expiry=(-1|42949672\d\d)",
+        r"profile limits\.(cpu\.allowance=1000ms/2000ms|processes=(0|-1))",
+        r"macvlan(-nic)? vlan=0",
+        r"routed-nic ipv4\.host_table=0",
+        r"(proxy (listen|connect)=.*:|forward-port \w+_port=|acl-rule \w+_port=)(0|65536)",
+        r"bridge ipv4\.address=10\.66\.0\.255/24"]),
+    "Line breaks": (LXD_ONLY, [r"server core\.https_allowed_\w+=a\\nb", r"profile [\w.]+=(a\\nb|1\\n2)"]),
+    "Parent directories in paths": (LXD_ONLY, [r"(disk|unix-char|project) [\w.]+=.*/\.\./.*"]),
+    "Reserved liblxc keys": (LXD_ONLY, [r"profile raw\.lxc=lxc\.(console\.path|idmap|rootfs\.path)=.*"]),
+    "Snapshot name templates": (LXD_ONLY, [
+        r"(profile |volume |pool volume\.)snapshots\.pattern=\{% if.*"]),
+    "Checks against the host": (LXD_ONLY, [r"instance (limits\.cpu=900-901|linux\.kernel_modules=nonesuch)"]),
+    "Location of a pool": (LXD_ONLY, [r"pool volatile\.initial_source=.*"]),
+    "Named ACL subjects": (LXD_ONLY, [r"acl-rule destination=(@internal|@external|rules)"]),
+    "Additional keys": (COVEY_ONLY, [
+        r"server (cluster\.healing_threshold|core\.timezone|instances\.[\w.]+)=(?s:.*)",
+        r"profile (backups\.|placement\.|replica\.|boot\.autorestart|boot\.host_shutdown_action).*",
+        r"profile security\.syscalls\.intercept\.sysinfo=.*",
+        r"project (features\.storage\.buckets|features\.networks\.zones|restricted\.devices\.nic\.routes)=.*",
+        r"[\w-]+ queue\.tx\.length=.*"]),
+    "Additional values": (COVEY_ONLY, [
+        r"profile (cluster\.evacuate=force-stop|security\.idmap\.size=auto)",
+        r"disk source=tmpfs:",
+        r"\w+ images\.default_architecture=(amd64|arm64)",
+        r"[\w-]+ (bridge\.)?mtu=(576|65535)",
+        r"(volume |pool volume\.)snapshots\.schedule=@never",
+        r"server cluster\.offline_threshold=10"]),
+    "Lenient syntax": (COVEY_ONLY, [
+        r"\w+ [\w.]+expiry=1d  2H",
+        r"\w+ [\w.]+schedule=(@daily,@hourly|0 0 \* \* 7|0  6 \* \* \*)",
+        r"profile limits\.cpu=0,0",
+        r"project (limits\.instances=\+7|restricted\.idmap\.uid=1000-1000)",
+        r"(proxy|acl-rule|forward-port) \w+=(.*80-80|80,)",
+        r"acl-rule state=",
+        r"(bridge security\.acls=rules, rules|forward-port listen_port=80,80)",
+        r"[\w-]+ (name=x|(vendor|product)id=1D6B)",
+        r"device name=(x{64}|ü)"]),
+    "Settings without effect": (COVEY_ONLY, [
+        r"instance (volatile\.nonesuch|security\.secureboot)=.*",
+        r"project restricted\.networks\.subnets=.*",
+        r"root-disk recursive=true",
+        r"disk nonesuch=",
+        r"icmp-rule source=.*2001:db8::1",
+        r"bridged-nic ipv4\.address=.*",
+        r"ipvlan-l2-nic ipv4\.gateway=auto"]),
+    "Unparsed text": (COVEY_ONLY, [
+        r"profile cloud-init\.[\w-]+=.*a: \[\\n", r"profile raw\.lxc=lxc\.(ephem|prlim).*"]),
+    "One volume for images and backups": (COVEY_ONLY, [r"server storage\.images_volume=default/server"]),
+    "Listen addresses": (OTHER_RESULT, [r"server core\.https_address=(127\.0\.0\.1|\[?::1?\]?|0\.0\.0\.0|localhost)"]),
+    "Labels of metrics": (OTHER_RESULT, []),
+    "Soft memory limit": (OTHER_RESULT, []),
+    "Ephemeral instances": (OTHER_RESULT, []),
+    "Ready state": (OTHER_RESULT, []),
+    "Project limits": (LXD_ONLY, []),
+    "Restricted projects": (LXD_ONLY, []),
+    "VXLAN port": (OTHER_RESULT, []),
+    "Time zone": (OTHER_RESULT, []),
+    "Default remote": (OTHER_RESULT, []),
+    "Client output": (OTHER_RESULT, []),
+    "Other types": (LXD_ONLY, []),
+    "Client flags": (LXD_ONLY, []),
+}
