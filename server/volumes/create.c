@@ -22,6 +22,7 @@ struct creation {
     int64_t term, found; /* `found`: of the row that an earlier try has made; -1 = there is none */
     bool done;           /* by an earlier try */
     const struct caller *requestor;
+    const char *request_id;
 };
 
 int volume_store_config(struct sql *sql, int64_t id, const struct settings *config, struct error *err)
@@ -77,13 +78,17 @@ int volume_add_defaults(struct sql *sql, struct volume *volume, const char *driv
 static int admit(struct sql *sql, struct creation *in, const struct phased_row *pool, struct error *err)
 {
     struct settings defaults = {0};
-    /* The daemon itself makes this request only for an import, whose caller it has admitted already. */
+    int64_t imports = 0; /* an import makes this request itself, with the UUID of its operation as the request ID */
+    if (sql_get_int(sql, &imports, err, "SELECT count(*) FROM operations WHERE uuid = ?1 AND type = ?2", "si",
+                    in->request_id, (int64_t)KIND_VOLUME_BACKUP_RESTORE) != STATUS_OK) {
+        return (int)err->code;
+    }
     const struct volume_admission admission = {.next = &in->volume,
                                                .inherited = &defaults,
                                                .project = project_or_default(in->request->project),
                                                .caller = in->requestor,
                                                .targeted = !str_empty(in->request->target),
-                                               .from_backup = in->requestor->class == CALLER_MEMBER};
+                                               .from_backup = imports > 0};
     if (volume_add_defaults(sql, &in->volume, pool->type, in->arena, &defaults, err) != STATUS_OK ||
         volume_name_free(sql, &in->volume, err) != STATUS_OK) {
         return (int)err->code;
@@ -286,7 +291,8 @@ int create_storage_volume(struct rpc_call *call, const ProtobufCMessage *message
                           .request = request,
                           .volume = {.name = request->name, .pool = request->pool, .description = request->description},
                           .term = (int64_t)daemon_term(the_daemon),
-                          .requestor = rpc_caller(call)};
+                          .requestor = rpc_caller(call),
+                          .request_id = rpc_request_id(call)};
     Covey__V1__CreateStorageVolumeResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__v1__create_storage_volume_response__init(out);
     *response = &out->base;

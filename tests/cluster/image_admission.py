@@ -193,6 +193,7 @@ def check_streams(paths):
     meta = archive({"metadata.yaml": METADATA.encode()}, "w:xz")
     offered = [server.offer("odd", serial, meta, archive({"data": os.urandom(KIB)}, "w:xz"))
                for serial in ("20240131_9:30", "20240131_10:05", "20240130_23:59")]
+    server.files |= {urllib.parse.quote(path): data for path, data in server.files.items()}
     product = server.products["odd"]
     product |= {"aliases": "odd, spaced ", "requirements": {"cgroup": "v2"}}
     for version in product["versions"].values():
