@@ -1,4 +1,5 @@
 """Instances after their daemon or host has died: ephemeral ones, half-changed owners, a monitor that hangs."""
+import contextlib
 import glob
 import json
 import os
@@ -63,7 +64,8 @@ def instance_recovery():
     # "lost" ends as in a power failure, "brief" by itself.
     member.kill()
     for pid in (*reversed(lost), brief):
-        os.kill(pid, signal.SIGKILL)
+        with contextlib.suppress(ProcessLookupError):  # an init dies with its monitor
+            os.kill(pid, signal.SIGKILL)
     wait_until(lambda: all(stat_of(pid)[0] == "Z" for pid in (*lost, brief_monitor)), 60, "their end")
     os.kill(hung_monitor, signal.SIGSTOP)
     try:
