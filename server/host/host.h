@@ -55,7 +55,7 @@ void host_instances(struct host *host, struct arena *arena, Covey__Internal__V1_
 char *host_group_of(int64_t pid, const char *controller, bool *v2);
 /* The number after `word` at the beginning of a line; 0 when there is none. word NULL: the text is the number. */
 uint64_t host_number_after(const char *text, const char *word);
-/* What a running container has of this host's pools: its root and its custom volumes. */
+/* The file systems of a running container's root and of its bind-mounted disks (custom volumes and host paths). */
 struct host_file_system {
     const char *path;   /* in the container */
     const char *folder; /* on this host */
