@@ -171,12 +171,6 @@ static int compose_settings(struct sql *sql, const struct check *check, struct e
     return instance_expand(sql, next->profile_ids, next->profile_count, &own, &next->expanded, check->arena, err);
 }
 
-/* What a lost member held of an instance counts from its first start on. */
-static bool counts_for_quota(const struct instance *instance)
-{
-    return instance->phase != PHASE_DELETING && settings_get(&instance->own.config, QUOTA_LEFT) == NULL;
-}
-
 int admission_check(struct sql *sql, const struct admission *admission, struct arena *arena, struct error *err)
 {
     struct instance *next = admission->next;
@@ -204,7 +198,7 @@ int admission_check(struct sql *sql, const struct admission *admission, struct a
                                       .before = check.enters_project ? NULL : check.expanded,
                                       .after = &next->expanded,
                                       .accepted = inherited};
-    if (counts_for_quota(next) && quota_admit(sql, next->project_id, &claim, 1, admission->change, err) != STATUS_OK) {
+    if (quota_admit(sql, next->project_id, &claim, 1, admission->change, err) != STATUS_OK) {
         return (int)err->code;
     }
     admission_audit_note(sql, inherited != NULL ? next : NULL, arena);
@@ -256,7 +250,13 @@ static int check_profile_user(struct sql *sql, const struct instance *now, struc
     return check_restrictions(&check, err);
 }
 
-/* The instances of each project claim together. */
+/* What a lost member held of an instance counts from its first start on. */
+static bool counts_for_quota(const struct instance *instance)
+{
+    return instance->phase != PHASE_DELETING && settings_get(&instance->own.config, QUOTA_LEFT) == NULL;
+}
+
+/* The instances of each project claim together. One that is not counted claims alone: it releases nothing. */
 static int check_user_quotas(struct sql *sql, const struct instance *before, const struct instance *after, size_t count,
                              struct arena *arena, struct error *err)
 {
@@ -268,11 +268,17 @@ static int check_user_quotas(struct sql *sql, const struct instance *before, con
         }
         size_t claim_count = 0;
         for (size_t i = first; i < count; i++) {
-            const bool same_project = before[i].project_id == before[first].project_id;
-            done[i] = done[i] || same_project;
-            if (same_project && counts_for_quota(&before[i])) {
-                claims[claim_count++] = (struct quota_claim){
-                    .name = before[i].name, .before = &before[i].expanded, .after = &after[i].expanded};
+            const int64_t project = before[i].project_id;
+            const struct quota_claim claim = {
+                .name = before[i].name, .before = &before[i].expanded, .after = &after[i].expanded};
+            if (project != before[first].project_id) {
+                continue;
+            }
+            done[i] = true;
+            if (counts_for_quota(&before[i])) {
+                claims[claim_count++] = claim;
+            } else if (quota_admit(sql, project, &claim, 1, NULL, err) != STATUS_OK) {
+                return (int)err->code;
             }
         }
         if (quota_admit(sql, before[first].project_id, claims, claim_count, NULL, err) != STATUS_OK) {
