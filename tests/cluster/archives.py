@@ -29,7 +29,7 @@ def start_server():
     cluster = Cluster(1)
     cluster.import_image()
     cluster[1].lxc("remote", "add", "self", cluster[1].core_address, "--accept-certificate", "--password", PASSWORD)
-    return cluster[1]
+    return cluster
 
 
 def root_of(member, name, pool="default"):
@@ -56,7 +56,7 @@ def read(path):
 # --- what is kept ---
 
 
-def whiteouts(member):
+def whiteouts(member, other):
     """Whiteouts of overlayfs stay; other device nodes never reach an unprivileged container, and stop nothing."""
     member.lxc("storage", "volume", "create", "default", "layers")
     member.lxc("launch", "busybox", "c1")
@@ -81,9 +81,9 @@ def whiteouts(member):
         assert "gone" in found and "node" not in found, (name, found)
     member.lxc("storage", "volume", "export", "default", "layers", scratch("layers.tar.gz"))
     member.lxc("storage", "volume", "import", "default", scratch("layers.tar.gz"), "imported")
-    member.lxc("storage", "volume", "copy", "default/layers", "self:default/sent")
-    for name in ("imported", "sent"):
-        assert sorted(os.listdir(volume_of(member, name))) == ["gone", "instance.x"], name
+    member.lxc("storage", "volume", "copy", "default/layers", "other:default/sent")
+    for server, name in ((member, "imported"), (other, "sent")):
+        assert sorted(os.listdir(volume_of(server, name))) == ["gone", "instance.x"], name
 
 
 @contextlib.contextmanager
@@ -109,21 +109,21 @@ def files_come_and_go(directory):
         thread.join()
 
 
-def copy_while_files_vanish(member, directory):
+def copy_while_files_vanish(member, other, directory):
     """rsync lists a directory before it sends its files, in the order of their names. The last one goes in between."""
     write(f"{directory}/a-first", b"x", directory)
     write(f"{directory}/y-large", os.urandom(32 * MIB), directory)
     write(f"{directory}/z-last", b"x", directory)
-    arriving = f"{member.dir}/storage-pools/default/custom/.tmp-*/rootfs/a-first"
+    arriving = f"{other.dir}/storage-pools/default/custom/.tmp-*/rootfs/a-first"
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        copy = pool.submit(member.lxc, "storage", "volume", "copy", "default/busy", "self:default/busy-sent",
+        copy = pool.submit(member.lxc, "storage", "volume", "copy", "default/busy", "other:default/busy-sent",
                            "--volume-only")
         wait_until(lambda: glob.glob(arriving) or copy.done(), 120, "the first file to arrive", every=0.002)
         os.unlink(f"{directory}/z-last")
         copy.result()
 
 
-def busy_volume(member):
+def busy_volume(member, other):
     member.lxc("storage", "volume", "create", "default", "busy")
     directory = volume_of(member, "busy")
     lasting = {f"old-{number}" for number in range(1500)}
@@ -132,11 +132,11 @@ def busy_volume(member):
     with files_come_and_go(directory):
         member.lxc("storage", "volume", "snapshot", "default", "busy", "s0")
         member.lxc("storage", "volume", "export", "default", "busy", scratch("busy.tar.gz"), "--volume-only")
-    copy_while_files_vanish(member, directory)
+    copy_while_files_vanish(member, other, directory)
     member.lxc("storage", "volume", "import", "default", scratch("busy.tar.gz"), "busy-imported")
     member.lxc("storage", "volume", "restore", "default", "busy", "s0")
-    for name in ("busy", "busy-imported", "busy-sent"):
-        assert lasting <= set(os.listdir(volume_of(member, name))), name
+    for server, name in ((member, "busy"), (member, "busy-imported"), (other, "busy-sent")):
+        assert lasting <= set(os.listdir(volume_of(server, name))), name
 
 
 def btrfs_properties(member):
@@ -158,31 +158,34 @@ def btrfs_properties(member):
     member.lxc("storage", "delete", "fast")
 
 
-def without_idmapped_mounts(member):
-    """overlayfs has none, like ZFS before 2.2."""
-    lower, upper, work, merged = (scratch(name) for name in ("lower", "upper", "work", "merged"))
-    for directory in (lower, upper, work, merged):
-        os.mkdir(directory)
-    options = f"lowerdir={lower},upperdir={upper},workdir={work}"
-    subprocess.run(["mount", "-t", "overlay", "-o", options, "none", merged], check=True)
-    member.lxc("storage", "create", "plain", "dir", f"source={merged}")
+def without_idmapped_mounts(member, other):
+    """ramfs has none, like ZFS before 2.2."""
+    disk = scratch("ramfs")
+    os.mkdir(disk)
+    subprocess.run(["mount", "-t", "ramfs", "none", disk], check=True)
+    member.lxc("storage", "create", "plain", "dir", f"source={disk}")
     member.lxc("storage", "volume", "create", "plain", "first")
     directory = volume_of(member, "first", "plain")
     owner = os.stat(directory).st_uid + 1000
     write(f"{directory}/file", b"text", directory)
     os.chown(f"{directory}/file", owner, -1)
-    member.lxc("storage", "volume", "copy", "plain/first", "self:plain/second")
+    member.lxc("storage", "volume", "copy", "plain/first", "other:default/passing")
+    member.lxc("storage", "volume", "copy", "other:default/passing", "plain/second", "--mode", "relay")
+    assert os.stat(f"{volume_of(other, 'passing')}/file").st_uid == owner
     assert os.stat(f"{volume_of(member, 'second', 'plain')}/file").st_uid == owner
-    subprocess.run(["umount", "--lazy", merged], check=True)
+    subprocess.run(["umount", "--lazy", disk], check=True)
 
 
 @test(300)
 def archives_keep_files():
-    member = start_server()
-    whiteouts(member)
-    busy_volume(member)
+    cluster = start_server()
+    member = cluster[1]
+    other = cluster.add().bootstrap()  # a cluster copies its own volumes without rsync, whatever remote names it
+    member.lxc("remote", "add", "other", other.core_address, "--accept-certificate", "--password", PASSWORD)
+    whiteouts(member, other)
+    busy_volume(member, other)
     btrfs_properties(member)
-    without_idmapped_mounts(member)
+    without_idmapped_mounts(member, other)
 
 
 # --- formats ---
@@ -317,7 +320,7 @@ def metadata_behind_gigabytes(member):
 
 @test(300)
 def archive_formats():
-    member = start_server()
+    member = start_server()[1]
     metadata_version_2(member, edited_backups(member))
     many_snapshots(member)
     compressions(member)
