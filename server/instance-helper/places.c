@@ -129,8 +129,8 @@ static int resolve(const struct layout *layout, struct place *place, char out[PA
         }
         place->indirect = true;
         out[target[0] == '/' ? 0 : used] = '\0';
-        memmove(rest + head, at, strlen(at) + 1);
-        memcpy(rest, target, head);
+        memcpy(target + head, at, strlen(at) + 1);
+        memcpy(rest, target, strlen(target) + 1);
         at = rest;
     }
     return out[0] != '\0' ? STATUS_OK : refuse(place, "leads to the root directory of the instance", err);
