@@ -59,7 +59,7 @@ network create mv --type=macvlan parent=lo --target node2 => pending
 network create mv --type=macvlan => created
 network show mv => type: macvlan
 network list -f csv => mv,macvlan,YES
-launch bb c1 --target node2 -c user.x=1 => Creating c1
+launch bb c1 --target node2 -c user.x=1 => Launching c1
 list -f csv -c nsL => c1,RUNNING,node2
 info c1 => Location: node2
 config set c1 limits.memory=64MiB
