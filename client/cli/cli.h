@@ -202,6 +202,8 @@ enum { CLI_SHORT_TIME_SIZE = 32, CLI_DECIMAL_SIZE = 32 };
 void cli_short_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE]);
 /* "2026/11/21 11:42 UTC", the other form that lxc uses; "" for the times before 1971 that stand for never. */
 void cli_minute_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE]);
+/* The same in the local time zone, as `lxc info` shows it. */
+void cli_local_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE]);
 /* "5.22GB", by thousands. */
 const char *cli_decimal_size(long long bytes, char out[CLI_DECIMAL_SIZE]);
 struct table {

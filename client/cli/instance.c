@@ -214,9 +214,9 @@ static void print_instance(const json_t *instance, const json_t *state)
     if (json_integer_value(json_object_get(state, "pid")) > 0)
         printf("PID: %lld\n", (long long)json_integer_value(json_object_get(state, "pid")));
     char at[CLI_SHORT_TIME_SIZE];
-    cli_minute_time(json_text(instance, "created_at"), at);
+    cli_local_time(json_text(instance, "created_at"), at);
     printf("Created: %s\n", at);
-    cli_minute_time(json_text(instance, "last_used_at"), at);
+    cli_local_time(json_text(instance, "last_used_at"), at);
     if (*at)
         printf("Last Used: %s\n", at);
     if (json_integer_value(json_object_get(state, "pid")) <= 0)

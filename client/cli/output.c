@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
+#include <time.h>
 #include <unistd.h>
 #include <wchar.h>
 
@@ -22,6 +23,18 @@ void cli_minute_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE])
     out[0] = 0;
     if (known)
         snprintf(out, CLI_SHORT_TIME_SIZE, "%.4s/%.2s/%.2s %.5s UTC", rfc3339, rfc3339 + 5, rfc3339 + 8, rfc3339 + 11);
+}
+
+void cli_local_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE])
+{
+    struct tm parts = {0};
+    cli_minute_time(rfc3339, out);
+    if (!*out || !strptime(rfc3339, "%Y-%m-%dT%H:%M", &parts))
+        return;
+    const time_t moment = timegm(&parts);
+    tzset();
+    if (!localtime_r(&moment, &parts) || !strftime(out, CLI_SHORT_TIME_SIZE, "%Y/%m/%d %H:%M %Z", &parts))
+        cli_minute_time(rfc3339, out);
 }
 
 const char *cli_decimal_size(long long bytes, char out[CLI_DECIMAL_SIZE])

@@ -156,8 +156,8 @@ void cli_print_snapshots(const json_t *snapshots)
     json_array_foreach(snapshots, index, one)
     {
         char taken[CLI_SHORT_TIME_SIZE], expires[CLI_SHORT_TIME_SIZE];
-        cli_minute_time(json_text(one, "created_at"), taken);
-        cli_minute_time(json_text(one, "expires_at"), expires);
+        cli_local_time(json_text(one, "created_at"), taken);
+        cli_local_time(json_text(one, "expires_at"), expires);
         table_add(&table, json_text(one, "name"), taken, expires,
                   json_is_true(json_object_get(one, "stateful")) ? "YES" : "NO");
     }

@@ -50,7 +50,7 @@ static void print_snapshots(const json_t *snapshots)
     {
         char expires[CLI_SHORT_TIME_SIZE];
         const char *name = json_text(one, "name"), *slash = strchr(name, '/');
-        cli_minute_time(json_text(one, "expires_at"), expires);
+        cli_local_time(json_text(one, "expires_at"), expires);
         table_add(&table, slash != NULL ? slash + 1 : name, json_text(one, "description"), expires);
     }
     print_table("Snapshots", &table);
@@ -66,8 +66,8 @@ static void print_backups(const json_t *backups)
     json_array_foreach(backups, index, one)
     {
         char taken[CLI_SHORT_TIME_SIZE], expires[CLI_SHORT_TIME_SIZE];
-        cli_minute_time(json_text(one, "created_at"), taken);
-        cli_minute_time(json_text(one, "expires_at"), expires);
+        cli_local_time(json_text(one, "created_at"), taken);
+        cli_local_time(json_text(one, "expires_at"), expires);
         table_add(&table, json_text(one, "name"), taken, expires,
                   json_is_true(json_object_get(one, "volume_only")) ? "YES" : "NO",
                   json_is_true(json_object_get(one, "optimized_storage")) ? "YES" : "NO");

@@ -221,7 +221,8 @@ static bool looks_like_number(const char *text)
     (void)strtod(text, &end);
     const char *digits = text + (*text == '-' || *text == '+');
     size_t plain = strspn(digits, "0123456789_");
-    if (!*end || !digits[plain] || str_prefix(digits, "0b") || str_prefix(digits, "0o"))
+    const char *base_digits = str_prefix(digits, "0b") ? "01_" : str_prefix(digits, "0o") ? "01234567_" : NULL;
+    if (!*end || !digits[plain] || (base_digits && !digits[2 + strspn(digits + 2, base_digits)]))
         return true;
     bool sixty = plain > 0;
     const char *at = digits + plain;

@@ -328,7 +328,7 @@ stop rX
 info rX
 """
 
-VOLATILE = re.compile(r"(hwaddr|uuid|created_at|instance-id|line|space used|Bytes \w+|Packets \w+|PID|Memory \(\w+\)|Created|Last Used):? \S+( \d\d:\d\d UTC)?")
+VOLATILE = re.compile(r"(hwaddr|uuid|created_at|instance-id|line|space used|Bytes \w+|Packets \w+|PID|Memory \(\w+\)|Created|Last Used):? \S+( \d\d:\d\d)?")
 
 
 def result_of(run, line, name, names):
@@ -345,6 +345,8 @@ def result_of(run, line, name, names):
     text = text.replace("`lxc ", "`covey ")
     text = re.sub(r'([A-Z][a-zACL ]+) "[^"]*" not found', r"\1 not found", text)  # covey says which one
     text = re.sub(r'; ("covey cluster enable|those of the public server) .*', "", text)  # and the next step
+    if words.startswith("network acl show"):
+        text = text.removesuffix("\nproject: default")  # lxc 5.0.2 does not know this field
     if words.startswith("file push") or (words.startswith("file ") and said.returncode):
         text = "in words of its own"
     return said.returncode, VOLATILE.sub(r"\1: ...", re.sub(r"q[ab]\b", "X", text))
