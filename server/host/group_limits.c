@@ -264,10 +264,11 @@ int group_limits(const struct host_groups *groups, const InstanceSpec *spec, str
                  struct group_value out[GROUP_VALUES_MAX], size_t *count, struct error *err)
 {
     static const struct place processes[] = {{"pids.max", "max"}, {"pids.max", "max"}};
+    const char *process_limit = config__get(spec, "limits.processes");
     struct building b = {.groups = groups, .spec = spec, .arena = arena, .out = out};
     *count = 0;
-    if (add(&b, "limits.processes", processes, config__get(spec, "limits.processes"), err) || memory(&b, err) ||
-        cpus(&b, err) || cpu_time(&b, err) || disk(&b, err) || hugepages(&b, err))
+    if (add(&b, "limits.processes", processes, str_eq(process_limit, "-1") ? NULL : process_limit, err) ||
+        memory(&b, err) || cpus(&b, err) || cpu_time(&b, err) || disk(&b, err) || hugepages(&b, err))
         return err->code;
     *count = b.count;
     return STATUS_OK;

@@ -48,7 +48,7 @@ static int check_count(const char *value, struct error *err)
 
 static int check_processes(const char *value, struct error *err)
 {
-    return check_range(value, 1, INT32_MAX, err);
+    return strcmp(value, "-1") == 0 ? STATUS_OK : check_range(value, 1, INT32_MAX, err); /* -1: no limit */
 }
 
 static int check_priority(const char *value, struct error *err)

@@ -85,8 +85,7 @@ static int check_references(struct sql *sql, const struct check *check, struct e
     const struct device_set changed = devices_changed(&check->expanded->devices, all, check->arena);
     const bool arrives = admission->now == NULL || check->enters_project || next->member != admission->now->member;
     if (device_set_implemented(&changed, err) != STATUS_OK ||
-        networks_check_devices(sql, admission->is_copy ? all : &check->expanded->devices, &changed, next->id, err) !=
-            STATUS_OK) {
+        networks_check_devices(sql, admission->is_copy ? all : &check->expanded->devices, &changed, err) != STATUS_OK) {
         return (int)err->code;
     }
     return volumes_check_devices(sql, next->project_id, next->member, arrives ? all : &changed, err);
@@ -328,7 +327,7 @@ int admission_check_profile(struct sql *sql, const struct profile_admission *pro
     if (check_own_values(now, next, true, arena, err) != STATUS_OK ||
         config_check_new(&now->config, &next->config, err) != STATUS_OK ||
         device_set_supported(&now->devices, &next->devices, err) != STATUS_OK ||
-        networks_check_devices(sql, &now->devices, &changed, 0, err) != STATUS_OK) {
+        networks_check_devices(sql, &now->devices, &changed, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (project_id(sql, profile->project, &project, err) != STATUS_OK ||

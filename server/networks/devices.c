@@ -118,7 +118,7 @@ static int filter_check(struct sql *sql, const struct device_settings *device, s
 }
 
 int networks_check_devices(struct sql *sql, const struct device_set *before, const struct device_set *devices,
-                           int64_t instance, struct error *err)
+                           struct error *err)
 {
     struct arena arena;
     int status = STATUS_OK;

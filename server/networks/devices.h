@@ -10,7 +10,7 @@ const char *networks_of_device(const struct device_settings *device);
  * addresses are filtered has one, or can get one. Duplicates: server/instances/nics.h. `before`: the stored devices,
  * NULL = new. `Invalid devices: Device validation failed for "eth0": …`. */
 int networks_check_devices(struct sql *sql, const struct device_set *before, const struct device_set *devices,
-                           int64_t instance, struct error *err);
+                           struct error *err);
 /* IPv4 addresses that instances and profiles name in the networks of those devices that are to get one by themselves, as their addresses are filtered. */
 int networks_named_addresses(struct sql *sql, const struct device_set *devices, struct arena *arena, char ***out,
                              size_t *count, struct error *err);

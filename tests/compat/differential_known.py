@@ -39,7 +39,7 @@ DIFFERENCES = {
         r"served-bridge ipv[46]\.dhcp\.ranges=(10\.66\.0\.20-.*|10\.67\..*|0\.0\..*|::10-::20)"]),
     "Numbers out of range": (LXD_ONLY, [
         r"server images\.remote_cache_expiry=(-1|42949672\d\d)",
-        r"profile limits\.(cpu\.allowance=1000ms/2000ms|processes=(0|-1))",
+        r"profile limits\.(cpu\.allowance=1000ms/2000ms|processes=0)",
         r"macvlan(-nic)? vlan=0",
         r"routed-nic ipv4\.host_table=0",
         r"(proxy (listen|connect)=.*:|forward-port \w+_port=|acl-rule \w+_port=)(0|65536)",
