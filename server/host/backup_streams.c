@@ -2,6 +2,7 @@
  * A volume there has the shape that LXD gives it: without our marks, a custom one without `rootfs` above its files. So copies are sent, which have been
  * given that shape, and what is received gets ours. Any thread; blocks on the disk. */
 #include "backups.h"
+#include "received_owners.h"
 #include "volumes.h"
 #include <dirent.h>
 #include <errno.h>
@@ -350,6 +351,7 @@ static int adopt(const struct pool *pool, const char *from, const char *to, cons
     struct id_ranges ids = {0};
     json_t *owners = backups__owners(index, in);
     int status = id_ranges_read(owners, &ids, err);
+    received_owners__drop_duplicates(&ids);
     status = status ? status : pool->driver->volume_clone(pool, from, to, err);
     status = status ? status : shape_in(to, in->custom, err);
     status = status ? status : idmap__record(pool->host, to, &ids, err);

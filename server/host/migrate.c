@@ -444,7 +444,7 @@ static int copy_folder(void *ud, const char *folder, struct error *err)
 
 /* The ids of the files that came. LXD leaves those of a snapshot as they were, whatever its instance got later: the
  * snapshot's configuration tells them. Who owns the container's root folder shows which are meant. */
-static int record_ids(const struct taking *in, const char *snapshot, struct error *err)
+static int record_ids(struct taking *in, const char *snapshot, struct error *err)
 {
     struct id_ranges own = {0};
     struct stat root = {0};
@@ -467,7 +467,9 @@ static int record_ids(const struct taking *in, const char *snapshot, struct erro
     }
     const bool is_own = was != NULL && seen && id_ranges_outside(&in->ids, false, 0) != (int64_t)root.st_uid &&
                         id_ranges_outside(&own, false, 0) == (int64_t)root.st_uid;
-    int status = received_owners__adopt(in->host, in->folder, is_own ? &own : &in->ids, err);
+    struct id_ranges *ids = is_own ? &own : &in->ids;
+    received_owners__drop_duplicates(ids);
+    int status = received_owners__adopt(in->host, in->folder, ids, err);
     id_ranges_free(&own);
     return status;
 }

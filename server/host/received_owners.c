@@ -7,6 +7,27 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+static bool is_same_range(const struct id_range *a, const struct id_range *b)
+{
+    return a->group == b->group && a->host == b->host && a->inside == b->inside && a->size == b->size;
+}
+
+void received_owners__drop_duplicates(struct id_ranges *ids)
+{
+    enum { LOOK_BACK = 2 * ID_RANGES_MAX }; /* no usable map has more ranges */
+    size_t kept = 0;
+    for (size_t i = 0; i < ids->count; i++) {
+        bool known = false;
+        for (size_t k = 0; k < kept && k < LOOK_BACK && !known; k++) {
+            known = is_same_range(&ids->items[k], &ids->items[i]);
+        }
+        if (!known) {
+            ids->items[kept++] = ids->items[i];
+        }
+    }
+    ids->count = kept;
+}
+
 /* ---- instances ---- */
 
 static int adopt_file(FTS *walk, FTSENT *file, uid_t uid, gid_t gid, struct error *err)

@@ -4,6 +4,9 @@
 
 #include "host_private.h"
 
+/* LXD lists the range of a raw.idmap line "both" twice, and the kernel refuses such a map. */
+void received_owners__drop_duplicates(struct id_ranges *ids);
+
 /* Records that the files of an instance's volume have `ids`, and gives the volume's directory, its metadata and its
  * templates to the container's root. LXD leaves those to the host's root, whom the confined helpers cannot act as. */
 int received_owners__adopt(const struct host *host, const char *folder, const struct id_ranges *ids, struct error *err);

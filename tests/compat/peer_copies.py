@@ -85,6 +85,18 @@ def copy_instances(peer, member):
     peer.client("stop", "-f", "c1")
 
 
+def copy_with_raw_idmap(peer, member):
+    """LXD lists the range of such a line twice, each time for users and groups."""
+    peer.client("launch", "busybox", "raw", "-c", "security.idmap.isolated=true", "-c", "raw.idmap=both 1900000 2000")
+    shell(peer.client, "raw", "touch /root/file; chown 2000:2000 /root/file")
+    peer.rest.post("/1.0/instances/raw/snapshots", {"name": "s0"})
+    peer.client("stop", "-f", "raw")
+    peer.client("copy", "raw", "covey:raw")
+    member.lxc("start", "raw")
+    assert shell(member.lxc, "raw", "stat -c %u:%g /bin /root/file") == ["0:0", "2000:2000"]
+    member.lxc("stop", "-f", "raw")
+
+
 def copy_volumes(peer, member):
     reader = f"{peer.kind}-alone"
     for mode in MODES:
@@ -164,6 +176,7 @@ def move_in(kind):
     connect(peer, member)
     prepare_source(peer)
     copy_instances(peer, member)
+    copy_with_raw_idmap(peer, member)
     copy_volumes(peer, member)
     import_backup(peer, member)
     copy_back(peer, member)
