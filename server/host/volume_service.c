@@ -403,6 +403,8 @@ int volumes__restore(struct host *host, const Covey__Internal__V1__RestoreVolume
         status = make_of(host, &snapshot, NULL, NULL, &volume.pool, make_plan, &plan, err);
         if (!status && request->volume->block) /* it has grown since */
             status = disk__resize(volume.path, request->volume->size, err);
+        if (!status) /* the snapshot may be from before security.unmapped was set */
+            status = volume_ids__record_unmapped(host, request->volume, volume.path, err);
         struct error why = ERROR_INIT; /* e.g. it is full: it is restored all the same */
         if (!status && about.len > 0 && write_description(&volume, about.data, &why))
             log_info("volume.describe", "volume=%s text=\"%s\"", request->volume->id, why.text);

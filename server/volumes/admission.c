@@ -189,7 +189,7 @@ static bool gains_host_ids(const struct check *check)
 {
     const struct volume_admission *in = check->in;
     const bool arrives = in->external || (in->current != NULL && in->current->project_id != in->next->project_id);
-    if (volume_flag(arrives ? &in->next->config : &check->changed, VOLUME_UNMAPPED)) {
+    if (in->source_unmapped || volume_flag(arrives ? &in->next->config : &check->changed, VOLUME_UNMAPPED)) {
         return true;
     }
     for (size_t i = 0; i < in->snapshot_count && arrives; i++) {
@@ -262,6 +262,16 @@ static int check_quota(struct sql *sql, const struct volume_admission *in, struc
     return status != STATUS_OK && size_is_zero && is_waived(in, err) ? STATUS_OK : status;
 }
 
+/* An older member would ignore these keys and change the owners of the files. */
+static int check_members_share(struct sql *sql, const struct check *check, struct error *err)
+{
+    const struct settings *config = &check->in->next->config;
+    if (!volume_flag(config, VOLUME_SHIFTED) && !volume_flag(config, VOLUME_UNMAPPED)) {
+        return STATUS_OK;
+    }
+    return volume_require_level(sql, COVEY_API_SHARING, err);
+}
+
 static int check_all(struct sql *sql, struct check *check, struct error *err)
 {
     char *driver = NULL;
@@ -273,11 +283,23 @@ static int check_all(struct sql *sql, struct check *check, struct error *err)
     check->driver = arena_strdup(check->arena, driver);
     free(driver);
     find_changed(check);
-    if (check_validity(check, err) != STATUS_OK || check_restrictions(sql, check, err) != STATUS_OK ||
-        check_protected_keys(check, err) != STATUS_OK) {
+    if (check_validity(check, err) != STATUS_OK || check_members_share(sql, check, err) != STATUS_OK ||
+        check_restrictions(sql, check, err) != STATUS_OK || check_protected_keys(check, err) != STATUS_OK) {
         return (int)err->code;
     }
     return check_quota(sql, check->in, err);
+}
+
+int volume_require_level(struct sql *sql, int64_t level, struct error *err)
+{
+    int64_t older = 0;
+    if (sql_get_int(sql, &older, err, "SELECT count(*) FROM nodes WHERE state <> ?1 AND api_extensions < ?2", "ii",
+                    (int64_t)MEMBER_PENDING, level) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return older > 0
+               ? error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions")
+               : STATUS_OK;
 }
 
 int volume_admit(struct sql *sql, const struct volume_admission *admission, struct error *err)

@@ -16,13 +16,17 @@ struct volume_admission {
     const char *project;         /* that the request names, which may use the volumes of another; or NULL */
     const struct caller *caller; /* NULL in an operation: the caller was admitted with the request */
     bool targeted;               /* the caller chose the member */
-    bool external;               /* the files come from a backup or from another server */
+    bool external;               /* the files come from a backup, another server or another project */
+    bool source_unmapped;        /* the files come from an unmapped volume of another project */
     bool from_backup;            /* an administrator may import what earlier versions accepted */
 };
 
 /* Inside a transaction, before the volume's rows are written. Checks, in this order: sizes and counts, validity, the
  * project's restrictions, protected keys, quotas. Values that the request does not change are not checked. */
 int volume_admit(struct sql *sql, const struct volume_admission *admission, struct error *err);
+
+/* Fails while a member has a lower API level. */
+int volume_require_level(struct sql *sql, int64_t level, struct error *err);
 
 /* The first step of volume_admit(), for handlers to call before they convert a request or start a transaction. */
 int volume_admit_counts(size_t config_keys, size_t snapshots, struct error *err);

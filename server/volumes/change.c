@@ -3,6 +3,7 @@
 
 #include "server/base/etag.h"
 #include "server/base/mask.h"
+#include "server/base/names.h"
 #include "server/base/project.h"
 #include "server/cluster/members.h"
 #include <string.h>
@@ -140,7 +141,7 @@ static int update_planned(struct rpc_call *call, struct change *in, struct error
     return status;
 }
 
-static int update(struct rpc_call *call, struct change *in, struct error *err)
+static int update_locked(struct rpc_call *call, struct change *in, struct error *err)
 {
     if (daemon_read(the_daemon, DB_LINEARIZABLE, plan, in, NULL, ERROR_IGNORED) != STATUS_OK) {
         /* The transaction refuses the request, unless an earlier try of it has succeeded. */
@@ -155,6 +156,22 @@ static int update(struct rpc_call *call, struct change *in, struct error *err)
     if (in->held) {
         volume_release(in->prepared);
     }
+    return status;
+}
+
+/* Updates of one volume take turns, because a disk that has grown for a refused update cannot shrink again. */
+static int update(struct rpc_call *call, struct change *in, struct error *err)
+{
+    static const char what[] = "Storage volume";
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, plan, in, NULL, ERROR_IGNORED) != STATUS_OK) {
+        return update_locked(call, in, err); /* refused there, with the reason */
+    }
+    const char *id = arena_printf(in->arena, "%lld", (long long)in->volume->id);
+    if (name_lock(what, id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = update_locked(call, in, err);
+    name_unlock(what, id);
     return status;
 }
 

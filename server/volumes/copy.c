@@ -86,6 +86,8 @@ static int admit(struct sql *sql, const struct copying *in, const struct volume 
                                          .project = project_or_default(in->request->project),
                                          .caller = in->caller,
                                          .targeted = in->member != 0 && in->member != source->member};
+    admission.external = source->project_id != in->task.project;
+    admission.source_unmapped = admission.external && volume_flag(inherited, VOLUME_UNMAPPED);
     if (in->task.snapshot == 0 && !in->task.volume_only && in->task.refreshed == 0 &&
         volume_snapshots_load(sql, &all, in->arena, &snapshots, &admission.snapshot_count, err) != STATUS_OK) {
         return (int)err->code;

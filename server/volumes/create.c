@@ -41,7 +41,7 @@ int volume_store_config(struct sql *sql, int64_t id, const struct settings *conf
 
 /* ---- creation ---- */
 
-static bool default_applies(const struct volume *volume, const char *key, const char *driver)
+static bool default_applies(struct sql *sql, const struct volume *volume, const char *key, const char *driver)
 {
     if (settings_get(&volume->config, key) != NULL || str_prefix(key, "user.") || !volume_key_supported(key, driver)) {
         return false;
@@ -50,7 +50,8 @@ static bool default_applies(const struct volume *volume, const char *key, const 
         return true;
     }
     return !volume->block && !volume_flag(&volume->config, VOLUME_SHIFTED) &&
-           !volume_flag(&volume->config, VOLUME_UNMAPPED);
+           !volume_flag(&volume->config, VOLUME_UNMAPPED) &&
+           volume_require_level(sql, COVEY_API_SHARING, ERROR_IGNORED) == STATUS_OK;
 }
 
 int volume_add_defaults(struct sql *sql, struct volume *volume, const char *driver, struct arena *arena,
@@ -63,7 +64,7 @@ int volume_add_defaults(struct sql *sql, struct volume *volume, const char *driv
     for (size_t i = 0; i < shared.count; i++) {
         const struct setting *item = &shared.items[i];
         const char *key = str_prefix(item->key, "volume.") ? item->key + strlen("volume.") : NULL;
-        if (key != NULL && default_applies(volume, key, driver)) {
+        if (key != NULL && default_applies(sql, volume, key, driver)) {
             settings_set(&volume->config, key, item->value, arena);
             settings_set(defaults, key, item->value, arena);
         }

@@ -2,6 +2,7 @@
  * storage.backups_volume). The member moves the files (server/config/own_volumes.c); here a key of the volume's
  * configuration says that it is taken, so that whoever changes volumes sees it in his transaction. */
 #include "serving.h"
+#include "admission.h"
 
 #include "covey/internal/v1/control.pb-c.h"
 #include "server/base/project.h"
@@ -92,17 +93,6 @@ static struct volume *find(struct sql *sql, const struct using *in, const char *
     return volume_find(sql, &filter, in->arena, &volume, err) == STATUS_OK ? volume : NULL;
 }
 
-/* Others would attach or delete the volume. */
-static int check_members(struct sql *sql, struct error *err)
-{
-    int64_t older = 0;
-    int status = sql_get_int(sql, &older, err, "SELECT count(*) FROM nodes WHERE state <> ?1 AND api_extensions < ?2",
-                             "ii", (int64_t)MEMBER_PENDING, (int64_t)COVEY_API_SERVING);
-    return status == STATUS_OK && older > 0
-               ? error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions")
-               : status;
-}
-
 /* One of the two uses: `path` is the volume's from now on, "" = none. */
 static int take(struct sql *sql, struct using *in, size_t use, const char *path, struct error *err)
 {
@@ -113,8 +103,8 @@ static int take(struct sql *sql, struct using *in, size_t use, const char *path,
          sql_get_int(sql, &marked, err,
                      "SELECT count(*) FROM storage_volumes_config WHERE storage_volume_id = ?1 AND key = ?2", "is",
                      volume->id, keys[use]) != STATUS_OK ||
-         (marked == 0 &&
-          (check_members(sql, err) != STATUS_OK || check_free(sql, volume, in->arena, err) != STATUS_OK)) ||
+         (marked == 0 && (volume_require_level(sql, COVEY_API_SERVING, err) != STATUS_OK ||
+                          check_free(sql, volume, in->arena, err) != STATUS_OK)) ||
          volume_spec(sql, volume, in->arena, &in->specs[use], err) != STATUS_OK)) {
         return (int)err->code;
     }

@@ -76,7 +76,8 @@ static int admit_snapshots(struct sql *sql, const struct volume_transfer *transf
                                                .snapshots = snapshots,
                                                .snapshot_count = count,
                                                .project = op_project(transfer->op),
-                                               .external = transfer->source == NULL};
+                                               .external = transfer->source == NULL ||
+                                                           transfer->source->project_id != transfer->task->project};
     return volume_task_admit(sql, transfer->task, transfer->block, admission, arena, err);
 }
 
@@ -223,6 +224,7 @@ int volume_transfer_run(const struct volume_transfer *transfer, struct error *er
 struct told {
     const struct volume_transfer *transfer;
     struct volume *volume;
+    Covey__Internal__V1__VolumeSpec *spec;
 };
 
 static int read_told(struct sql *sql, void *ud, struct error *err)
@@ -241,11 +243,33 @@ int volume_transfer_tell(struct sql *sql, const struct volume_transfer *transfer
     return STATUS_OK;
 }
 
+static int read_closed(struct sql *sql, void *ud, struct error *err)
+{
+    struct told *in = ud;
+    if (read_told(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_spec(sql, in->volume, op_arena(in->transfer->op), &in->spec, err);
+}
+
+/* The files came with the UID/GID map of their source. An unmapped volume has none, or its next backup or move would
+ * turn the container's root into the host's. */
+static void forget_id_map(const struct told *in)
+{
+    struct error err = ERROR_INIT;
+    ProtobufCMessage *answer = NULL;
+    if (in->spec->unmapped && agent_call(the_daemon, in->volume->member, "ResizeVolume", &in->spec->base, &answer,
+                                         op_arena(in->transfer->op), 0, &err) != STATUS_OK) {
+        log_warn("volume.copy", "volume=%s error=\"%s\"", in->volume->name, err.text);
+    }
+}
+
 void volume_transfer_close(const struct volume_transfer *transfer)
 {
     struct told in = {.transfer = transfer};
     struct error err = ERROR_INIT;
-    if (transfer->row != 0 && daemon_read(the_daemon, DB_LINEARIZABLE, read_told, &in, NULL, &err) == STATUS_OK) {
+    if (transfer->row != 0 && daemon_read(the_daemon, DB_LINEARIZABLE, read_closed, &in, NULL, &err) == STATUS_OK) {
+        forget_id_map(&in);
         volume_describe(volume_url(in.volume, "custom", op_arena(transfer->op)), in.volume->project);
         volume_name_follow(in.volume);
     }

@@ -1,7 +1,9 @@
 """security.shifted and security.unmapped: containers with different UID/GID maps use one custom volume."""
+import concurrent.futures
+import contextlib
 import os
 
-from harness import Cluster, execute, main, needs_covey, refused, test
+from harness import Cluster, RestError, execute, main, needs_covey, refused, test
 
 VOLUMES = "/1.0/storage-pools/default/volumes/custom"
 CONTAINERS = {"first": "security.idmap.isolated", "second": "security.idmap.isolated", "root": "security.privileged"}
@@ -66,6 +68,43 @@ def unmapped(member):
     assert [os.stat(on_host(member, "imported", name)).st_uid for name in CONTAINERS] == owners
 
 
+def becomes_unmapped(member):
+    """Files that come from a mapped volume or snapshot keep their owners in the next backup."""
+    member.rest.post(VOLUMES, {"name": "mapped", "config": {"security.shifted": "false"}})
+    attach(member, "first", "mapped")
+    run(member, "first", "touch /mapped/file")
+    member.lxc("config", "device", "remove", "first", "mapped")
+    owner = os.stat(on_host(member, "mapped", "file")).st_uid
+    raw = {"security.unmapped": "true"}
+    member.rest.post(VOLUMES, {"name": "twin", "config": raw, "source": {"type": "copy", "name": "mapped"}})
+    member.rest.post(f"{VOLUMES}/mapped/snapshots", {"name": "s"})
+    member.rest.patch(f"{VOLUMES}/mapped", {"config": raw})
+    member.rest.put(f"{VOLUMES}/mapped", {"restore": "s"})
+    for name in ("twin", "mapped"):
+        archive = f"{member.dir}-{name}.tar.gz"
+        member.lxc("storage", "volume", "export", "default", name, archive, "--volume-only")
+        member.lxc("storage", "volume", "import", "default", archive, f"{name}2")
+        assert os.stat(on_host(member, f"{name}2", "file")).st_uid == owner != 0, name
+
+
+def copy_into_restricted_project(member):
+    member.rest.post("/1.0/projects", {"name": "t", "config": {"restricted": "true"}})
+    source = {"type": "copy", "pool": "default", "project": "default", "name": "raw", "volume_only": True}
+    for config in ({}, {"security.unmapped": "false"}):
+        refused((400, 403), "security.unmapped", member.rest.post, f"{VOLUMES}?project=t",
+                {"name": "b", "config": config, "source": source})
+
+
+def concurrent_resizes(member):
+    def resize(mebibytes):
+        with contextlib.suppress(RestError):  # a disk does not shrink
+            member.rest.patch(f"{VOLUMES}/disk", {"config": {"size": f"{mebibytes}MiB"}})
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        for first in range(2, 50, 4):
+            list(pool.map(resize, range(first, first + 4)))
+            assert member.rest.get(f"{VOLUMES}/disk")["config"]["size"] == f"{first + 3}MiB"
+
+
 @test(180)
 def volume_sharing():
     needs_covey("LXD cannot mount shifted volumes on every host")
@@ -75,6 +114,9 @@ def volume_sharing():
         cluster[1].lxc("launch", "busybox", name, "-c", f"{key}=true")
     shifted(cluster[1])
     unmapped(cluster[1])
+    becomes_unmapped(cluster[1])
+    copy_into_restricted_project(cluster[1])
+    concurrent_resizes(cluster[1])
 
 
 main()
