@@ -34,6 +34,18 @@ static struct {
 #define POOLS "/1.0/storage-pools/"
 #define CUSTOM "/volumes/custom/"
 
+/* The URL of the instance or custom volume that `source` is or belongs to, so that all its snapshots share one entry. */
+static char *object_url(const char *source)
+{
+    const char *prefix = str_prefix(source, INSTANCES) ? INSTANCES : CUSTOM;
+    const char *found = strstr(source, prefix);
+    if (found == NULL) {
+        return xstrdup(source);
+    }
+    const char *name = found + strlen(prefix);
+    return xasprintf("%.*s", (int)(name + strcspn(name, "/?") - source), source);
+}
+
 static void note(const char *source, const char *project)
 {
     const bool instance = str_prefix(source, INSTANCES), pool = str_prefix(source, POOLS);
@@ -41,16 +53,18 @@ static void note(const char *source, const char *project)
     if (!instance && !pool) {
         return;
     }
+    char *object = object_url(source);
     pthread_mutex_lock(&noted.lock);
     for (size_t i = 0; i < noted.count && !known; i++) {
-        known = str_eq(noted.items[i].source, source) && str_eq(noted.items[i].project, project);
+        known = str_eq(noted.items[i].source, object) && str_eq(noted.items[i].project, project);
     }
     if (!known && (noted.count == NOTED_MAX || (pool && strstr(source, CUSTOM) == NULL))) {
         noted.all = true;
     } else if (!known) {
-        noted.items[noted.count++] = (struct noted){xstrdup(source), xstrdup(project)};
+        noted.items[noted.count++] = (struct noted){xstrdup(object), xstrdup(project)};
     }
     pthread_mutex_unlock(&noted.lock);
+    free(object);
 }
 
 /* ---- what is told ---- */
