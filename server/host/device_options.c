@@ -48,7 +48,7 @@ static bool is_interface(const char *value)
     return true;
 }
 
-static bool is_mac(const char *value)
+bool device_is_mac(const char *value)
 {
     if (strlen(value) != MAC_TEXT_LEN)
         return false;
@@ -278,7 +278,7 @@ static const struct value_rule wishes[] = {
     {is_mtu, "a number of 68 to 65535"},
     {is_size, "a size like 10GiB"},
     {is_interface, "a name of at most 15 letters, without blanks, \"/\" and \":\""},
-    {is_mac, "an address like 00:16:3e:12:34:56"},
+    {device_is_mac, "an address like 00:16:3e:12:34:56"},
     {is_ipv4, "an IPv4 address"},
     {is_ipv6, "an IPv6 address"},
     {is_path, "a path without \"..\""},
@@ -334,7 +334,7 @@ static const struct option_rule nic_options[] = {
     {"nictype", is_nictype, true},
     {"parent", is_interface, true},
     {"name", is_interface, true},
-    {"hwaddr", is_mac, true},
+    {"hwaddr", device_is_mac, true},
     {"host_name", is_interface, true},
     {"mtu", is_mtu, true},
     {"boot.priority", is_number, true},

@@ -21,6 +21,7 @@ struct type_rule {
 
 const struct type_rule *device_type_find(const char *name); /* NULL: there is none */
 const struct option_rule *device_option_find(const struct type_rule *type, const char *key);
+bool device_is_mac(const char *value); /* six pairs of hexadecimal digits with colons */
 bool device_option_is_off(const struct option_rule *rule, const char *value); /* a switch, and off */
 const char *device_value_wanted(const struct option_rule *rule); /* "it must be …", for a value that it refuses */
 

@@ -1,4 +1,5 @@
 /* From a device of type nic, or infiniband, to its parts: where it attaches, what it is called, what it has inside. */
+#include "device_options.h"
 #include "device_rules.h"
 #include "devices.h"
 #include "network_private.h"
@@ -320,7 +321,8 @@ int nics__describe(struct device_view *view, const struct device *device, struct
         devices__decide(view, device->name, "hwaddr", NULL);
     } else if (!own) {
         hwaddr = chosen(view, device, "hwaddr");
-        hwaddr = hwaddr != NULL ? hwaddr : nics__random_address(view->arena, "00:16:3e");
+        /* Earlier versions stored any text, and the value goes into scripts and dnsmasq's files. */
+        hwaddr = hwaddr != NULL && device_is_mac(hwaddr) ? hwaddr : nics__random_address(view->arena, "00:16:3e");
         devices__decide(view, device->name, "hwaddr", hwaddr);
     }
     if (pair && host_name == NULL) {

@@ -1,5 +1,6 @@
 /* See nics.h. Runs on the leader. */
 #include "nics.h"
+#include "rules.h"
 #include "server/cluster/members.h"
 #include "server/host/network_rules.h"
 #include "server/networks/devices.h"
@@ -99,18 +100,20 @@ static int refuse(const struct claim *claim, struct error *err)
 static int find_candidates(const struct search *search, const struct claim *claim, int64_t **ids, size_t *count,
                            struct error *err)
 {
+    /* A range, so that the indexes apply: one value, or all values for IPv6 addresses, which have many spellings. */
+    const bool any = str_eq(claim->key, "ipv6.address");
     struct sql_stmt *rows =
         sql_query(search->sql,
                   "SELECT d.instance_id, c.value FROM instances_devices_config AS c"
-                  " JOIN instances_devices AS d ON d.id = c.instance_device_id"
-                  " WHERE c.key = ?1 AND (?1 = 'ipv6.address' OR c.value = ?2 COLLATE NOCASE)"
+                  " CROSS JOIN instances_devices AS d ON d.id = c.instance_device_id"
+                  " WHERE c.key = ?1 AND c.value COLLATE NOCASE BETWEEN ?2 AND ?3"
                   " UNION SELECT p.instance_id, c.value FROM profiles_devices_config AS c"
-                  " JOIN profiles_devices AS d ON d.id = c.profile_device_id"
+                  " CROSS JOIN profiles_devices AS d ON d.id = c.profile_device_id"
                   " JOIN instances_profiles AS p ON p.profile_id = d.profile_id"
-                  " WHERE c.key = ?1 AND (?1 = 'ipv6.address' OR c.value = ?2 COLLATE NOCASE)"
+                  " WHERE c.key = ?1 AND c.value COLLATE NOCASE BETWEEN ?2 AND ?3"
                   " UNION SELECT instance_id, value FROM instances_config"
                   " WHERE ?1 = 'hwaddr' AND value = ?2 COLLATE NOCASE AND key LIKE 'volatile.%.hwaddr'",
-                  "ss", claim->key, claim->value);
+                  "sss", claim->key, any ? "" : claim->value, any ? "~" : claim->value);
     while (sql_next(rows)) {
         if (sql_int(rows, 0) != search->who->id && same_value(claim, sql_text(rows, 1))) {
             *ids = arena_grow(search->arena, *ids, *count, sizeof **ids);
@@ -225,14 +228,46 @@ int instance_check_new_addresses(struct sql *sql, const struct instance *who, co
     return STATUS_OK;
 }
 
+int instances_check_shared_addresses(const struct instance *before, const struct instance *after, size_t count,
+                                     struct arena *arena, struct error *err)
+{
+    struct settings seen = {0};
+    for (size_t i = 0; i < count; i++) {
+        const struct claims had = present_claims(&before[i], arena);
+        const struct claims has = present_claims(&after[i], arena);
+        for (size_t k = 0; k < has.count; k++) {
+            const struct claim *claim = &has.items[k];
+            if (has_claim(&had, claim, true)) {
+                continue;
+            }
+            const char *key = arena_printf(arena, "%s %s %s %llu", claim->network, claim->vlan ? claim->vlan : "",
+                                           claim->value, claim->cluster_wide ? 0ULL : after[i].member);
+            if (settings_get(&seen, key) != NULL) {
+                return refuse(claim, err);
+            }
+            settings_set(&seen, key, "seen", arena);
+        }
+    }
+    return STATUS_OK;
+}
+
+bool instance_mac_taken(struct sql *sql, const char *address)
+{
+    int64_t count = 1;
+    const int status = sql_get_int(sql, &count, ERROR_IGNORED,
+                                   "SELECT count(*) FROM instances_config WHERE value = ?1 COLLATE NOCASE"
+                                   " AND key LIKE 'volatile.%.hwaddr'",
+                                   "s", address);
+    return status != STATUS_OK || count > 0;
+}
+
 int instance_keep_own_macs(struct sql *sql, int64_t instance, const struct settings *old, struct settings *next,
                            struct arena *arena, struct error *err)
 {
     for (size_t i = next->count; i > 0; i--) { /* backwards, because keys are removed */
         const struct setting one = next->items[i - 1];
         int64_t others = 0;
-        if (!str_prefix(one.key, "volatile.") || !str_eq(strrchr(one.key, '.'), ".hwaddr") ||
-            str_eq(settings_get(old, one.key), one.value)) {
+        if (!config_is_mac_key(one.key) || str_eq(settings_get(old, one.key), one.value)) {
             continue;
         }
         if (sql_get_int(sql, &others, err,
@@ -265,17 +300,20 @@ int instance_check_member_addresses(struct sql *sql, const struct instance *who,
 
 /* ---- when an instance starts ---- */
 
-/* An instance that has never run yields to older ones and to those that have run. One that has run before yields only
- * to a running one, and only for IP addresses that are unique in the cluster: earlier versions stored all other kinds
- * of duplicates, and those instances must keep starting. */
+/* Earlier versions stored all kinds of duplicates except IP addresses that are unique in the cluster, and those
+ * instances must keep starting. An instance that has never run yields to older ones and to those that have run for
+ * such an address or to another project, and otherwise only to a running one. One that has run before yields only to a
+ * running one, and only for such an address. */
 static bool counts_at_start(const struct instance *who, const struct claim *claim, const struct instance *other,
                             const struct claim *theirs)
 {
+    const bool unique = !is_mac(claim) && claim->cluster_wide && theirs->cluster_wide;
+    const bool never_ran = who->used_ns <= 0;
     int64_t pid = 0;
-    if (who->used_ns <= 0) {
+    if (never_ran && (unique || other->project_id != who->project_id)) {
         return other->id < who->id || other->used_ns > 0;
     }
-    return !is_mac(claim) && claim->cluster_wide && theirs->cluster_wide &&
+    return (unique || never_ran) &&
            code_alive(instance_status(the_daemon, other->member, other->project, other->name, &pid));
 }
 

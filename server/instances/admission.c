@@ -3,6 +3,7 @@
 #include "admission.h"
 
 #include "admission_audit.h"
+#include "nics.h"
 #include "restricted.h"
 #include "server/base/quota.h"
 #include "server/networks/devices.h"
@@ -105,7 +106,7 @@ static int check_validity(struct sql *sql, const struct check *check, struct err
     if (admission->is_copy || (admission->now != NULL && spec_same(check->expanded, &next->expanded))) {
         return STATUS_OK;
     }
-    return instance_check_nics(sql, next, &check->accepted->devices, &next->expanded.devices, check->arena, err);
+    return instance_check_nics(sql, next, &check->expanded->devices, &next->expanded.devices, check->arena, err);
 }
 
 /* ---- restrictions ---- */
@@ -301,7 +302,8 @@ static int check_profile_users(struct sql *sql, const struct profile_admission *
     struct instance *before = NULL, *after = NULL;
     size_t count = 0;
     if (instances_load(sql, &stored, true, arena, &before, &count, err) != STATUS_OK ||
-        instances_load(sql, &changed, true, arena, &after, &count, err) != STATUS_OK) {
+        instances_load(sql, &changed, true, arena, &after, &count, err) != STATUS_OK ||
+        instances_check_shared_addresses(before, after, count, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {

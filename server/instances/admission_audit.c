@@ -2,6 +2,7 @@
  * so an idle cluster stays without writes. */
 #include "admission_audit.h"
 
+#include "nics.h"
 #include "restricted.h"
 #include "server/base/keys.h"
 #include "server/base/quota.h"
@@ -106,7 +107,10 @@ static int audit_instances(struct sql *sql, struct audit *audit, struct error *e
     }
     for (size_t i = 0; i < count; i++) {
         struct error refusal = ERROR_INIT;
-        if (list[i].phase != PHASE_DELETING && check_instance(sql, &list[i], &audit->arena, &refusal) != STATUS_OK) {
+        if (list[i].phase != PHASE_DELETING &&
+            (check_instance(sql, &list[i], &audit->arena, &refusal) != STATUS_OK ||
+             instance_check_new_addresses(sql, &list[i], NULL, &list[i].expanded.devices, &audit->arena, &refusal) !=
+                 STATUS_OK)) {
             add_finding(audit, instance_url(&audit->arena, "instances", list[i].project, list[i].name), list[i].project,
                         &refusal);
         }

@@ -3,8 +3,11 @@
 #include "backup_source.h"
 
 #include "guest_changes.h"
+#include "nics.h"
+#include "rules.h"
 #include "server/base/timestamp.h"
 #include "server/cluster/members.h"
+#include "server/host/device_options.h"
 #include "server/volumes/backup_rows.h"
 #include "server/volumes/volumes.h"
 #include <string.h>
@@ -42,23 +45,13 @@ void backup_source_root(const struct backup_source *from, struct spec *own, stru
     set_pool(&expanded->devices, name, &options, from->pool, arena);
 }
 
-static bool taken(struct sql *sql, const char *address)
-{
-    int64_t count = 1;
-    int status = sql_get_int(sql, &count, ERROR_IGNORED,
-                             "SELECT count(*) FROM instances_config WHERE value = ?1 AND key LIKE 'volatile.%.hwaddr'",
-                             "s", address);
-    return status != STATUS_OK || count > 0;
-}
-
 void backup_source_volatile(struct sql *sql, const struct backup_source *from, struct spec *own, struct arena *arena)
 {
     const char *guest = settings_get(&from->was, GUEST_ID_KEY);
     for (size_t i = 0; i < from->was.count; i++) {
         const struct setting *one = &from->was.items[i];
-        size_t len = strlen(one->key);
-        if (str_prefix(one->key, "volatile.") && len > 7 && strcmp(one->key + len - 7, ".hwaddr") == 0 &&
-            !taken(sql, one->value)) { /* else the original is still there */
+        if (config_is_mac_key(one->key) && device_is_mac(one->value) &&
+            !instance_mac_taken(sql, one->value)) { /* else the original is still there */
             settings_set(&own->config, one->key, one->value, arena);
         }
     }

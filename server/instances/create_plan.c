@@ -122,15 +122,6 @@ static int resolve(struct sql *sql, struct creation *work, struct error *err)
     return profiles_resolve(sql, work->project_id, names, work->profile_count, work->profile_ids, err);
 }
 
-static bool hwaddr_taken(struct sql *sql, const char *address)
-{
-    int64_t count = 1;
-    int status = sql_get_int(sql, &count, ERROR_IGNORED,
-                             "SELECT count(*) FROM instances_config WHERE value = ?1 AND key LIKE 'volatile.%.hwaddr'",
-                             "s", address);
-    return status != STATUS_OK || count > 0;
-}
-
 int instance_fill_volatile(struct sql *sql, struct spec *own, const struct device_set *expanded, struct arena *arena,
                            struct error *err)
 {
@@ -146,7 +137,7 @@ int instance_fill_volatile(struct sql *sql, struct spec *own, const struct devic
             uint8_t random[3];
             random_bytes(random, sizeof random);
             snprintf(address, sizeof address, "00:16:3e:%02x:%02x:%02x", random[0], random[1], random[2]);
-        } while (hwaddr_taken(sql, address) && ++tries < NAME_TRIES_MAX);
+        } while (instance_mac_taken(sql, address) && ++tries < NAME_TRIES_MAX);
         if (tries == NAME_TRIES_MAX) {
             return error_set(err, STATUS_INTERNAL, "No free MAC address was found in %d tries", NAME_TRIES_MAX);
         }

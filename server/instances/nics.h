@@ -13,6 +13,13 @@
 int instance_check_new_addresses(struct sql *sql, const struct instance *who, const struct device_set *before,
                                  const struct device_set *devices, struct arena *arena, struct error *err);
 
+/* Refuses a change, such as that of a profile, that gives one new address to several instances. */
+int instances_check_shared_addresses(const struct instance *before, const struct instance *after, size_t count,
+                                     struct arena *arena, struct error *err);
+
+/* Whether any instance has this generated MAC address; also true if the query fails. */
+bool instance_mac_taken(struct sql *sql, const char *address);
+
 /* `lxc copy --refresh` sends the volatile keys of the source, also within one cluster. Each generated MAC address in
  * `next` that another instance has is replaced by the one in `old`, or removed so that a new one is generated.
  * `instance` is 0 and `old` empty for a new instance. In a transaction. */

@@ -2,6 +2,7 @@
 #include "rules.h"
 #include "snapshots.h"
 
+#include "server/host/device_options.h"
 #include "server/host/device_rules.h"
 #include "server/host/key_rules.h"
 #include "server/base/keys.h"
@@ -79,8 +80,19 @@ static int pattern_check(const char *pattern, struct error *err)
     return STATUS_OK;
 }
 
+bool config_is_mac_key(const char *key)
+{
+    return str_prefix(key, "volatile.") && str_eq(strrchr(key, '.'), ".hwaddr");
+}
+
 int config_check_new(const struct settings *before, const struct settings *config, struct error *err)
 {
+    for (size_t i = 0; i < config->count; i++) {
+        const struct setting *one = &config->items[i];
+        if (config_is_mac_key(one->key) && !device_is_mac(one->value) && !str_eq(one->value, settings_get(before, one->key))) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid config: %s: must be a MAC address such as 00:16:3e:00:00:01", one->key);
+        }
+    }
     const char *pattern = settings_get(config, "snapshots.pattern");
     if (pattern != NULL && !str_eq(pattern, settings_get(before, "snapshots.pattern")) &&
         pattern_check(pattern, err) != STATUS_OK) {

@@ -17,4 +17,6 @@ struct autostart_facts {               /* of a stopped instance, when its member
 };
 bool autostart_wanted(const struct autostart_facts *facts);
 
+bool config_is_mac_key(const char *key); /* volatile.NAME.hwaddr */
+
 #endif

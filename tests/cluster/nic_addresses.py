@@ -51,6 +51,9 @@ def check_macs(member):
                    {"devices": {"eth0": {"type": "nic", "nictype": "bridged", "parent": "br0", "hwaddr": mac}}}):
         refused(400, f'"eth0": MAC address "{mac}" {TAKEN}', member.rest.patch, "/1.0/instances/t?project=p", change)
     refused(400, TAKEN, create, member, "new", {"eth0": NIC | {"ipv6.address": "FD99:0::0010"}})
+    for spelling in (mac[1:], mac.replace(":", ""), mac + " ", mac + "\nEND"):
+        refused(400, "must be a MAC address", create, member, "new", {"eth0": NIC},
+                config={"volatile.eth0.hwaddr": spelling})
 
     # Earlier versions stored such pairs: an instance that has run with one goes on doing so.
     member.lxc("stop", "-f", "c2")
@@ -72,6 +75,29 @@ def check_refresh(member):
     macs = {member.rest.get(f"/1.0/instances/{name}")["config"]["volatile.eth0.hwaddr"]
             for name in ("source", "plain", "fresh")}
     assert len(macs) == 3, macs
+
+
+def check_indirect_changes(member):
+    """Duplicates that come from a profile or a snapshot are refused; stored ones work and raise a warning."""
+    member.rest.post("/1.0/profiles", {"name": "shared", "devices": {"eth0": NIC}})
+    for name in ("x", "y"):
+        create(member, name, {}, profiles=["default", "shared"])
+    refused(400, TAKEN, member.rest.patch, "/1.0/profiles/shared",
+            {"devices": {"eth0": NIC | {"hwaddr": "00:16:3e:00:00:01"}}})
+
+    member.rest.patch("/1.0/instances/x", {"devices": {"eth0": NIC | {"ipv4.address": "10.99.0.20"}}})
+    member.lxc("snapshot", "x", "before")
+    for name, address in (("x", "10.99.0.21"), ("y", "10.99.0.20")):
+        member.rest.patch(f"/1.0/instances/{name}", {"devices": {"eth0": NIC | {"ipv4.address": address}}})
+    refused(400, TAKEN, member.rest.put, "/1.0/instances/x", {"restore": "before"})
+
+    old, new = (member.rest.get(f"/1.0/instances/{name}")["config"]["volatile.eth0.hwaddr"] for name in ("x", "y"))
+    member.admin("sql", "global", f"UPDATE instances_config SET value = '{old}' WHERE value = '{new}'")
+    member.restart()
+    wait_until(lambda: any(TAKEN in one["last_message"] and one["entity_url"] == "/1.0/instances/y"
+                           for one in member.rest.get("/1.0/warnings?recursion=1")), 60, "a warning")
+    start(member, "y")
+    member.lxc("delete", "-f", "x", "y")
 
 
 def check_lists(member):
@@ -156,6 +182,7 @@ def nic_addresses():
     check_copies(member)
     check_macs(member)
     check_refresh(member)
+    check_indirect_changes(member)
     check_lists(member)
     check_handover(member)
 
