@@ -120,7 +120,7 @@ def copies_that_run(cluster, name):
             continue
         if words[:2] == ["[lxc", "monitor]"] and words[-1].endswith(name):
             found += [member.name for member in cluster if words[2].startswith(f"{member.dir}/")]
-    return found
+    return sorted(set(found))  # a child of the monitor has the same command line until it executes its program
 
 
 def what_a_dead_member_had_goes_on_elsewhere(cluster):
@@ -137,7 +137,8 @@ def what_a_dead_member_had_goes_on_elsewhere(cluster):
     assert copies_that_run(cluster, "goes") == ["node2"]
 
     def went():
-        assert len(copies_that_run(cluster, "goes")) < 2
+        members = copies_that_run(cluster, "goes")
+        assert len(members) < 2, members
         return where(first, "goes") != "node2" and first.rest.get("/1.0/instances/goes")["status"] == "Running"
 
     wait_until(went, 120, "the instance runs elsewhere", every=0.5)
@@ -157,11 +158,24 @@ def what_a_dead_member_had_goes_on_elsewhere(cluster):
     assert run(first, "goes", "cat /root/file /data/file") == "later\nvolume\n"
 
 
+def output_lines(*command):
+    return subprocess.run(command, check=True, capture_output=True, text=True, timeout=60).stdout.splitlines()
+
+
 def switch_off(member):
     """The whole host."""
     member.kill()
     for pid in leftovers.processes(member.dir):
         os.kill(pid, signal.SIGKILL)
+    # Its mounts and devices go with it. tests/vm/rbd keeps those of a member in a directory that is named after it.
+    own = (f"{member.dir}/", f"/run/covey-rbd/{member.dir.replace('/', '_')}/")
+    for line in output_lines("losetup", "--noheadings", "--raw", "--output", "NAME,BACK-FILE"):
+        device, _, path = line.partition(" ")
+        if path.startswith(own):
+            subprocess.run(["losetup", "--detach", device], check=True, timeout=60)
+    for target in reversed(output_lines("findmnt", "--list", "--noheadings", "--output", "TARGET")):
+        if target.startswith(own):
+            subprocess.run(["umount", "--lazy", "--no-canonicalize", target], check=True, timeout=60)
 
 
 def what_a_removed_member_had_stays(cluster, osd):
