@@ -268,7 +268,8 @@ def check_raw(member):
 
 def check_untrusted(member, certificate):
     client = member.tls(certificate)
-    for body in ({"type": "client", "password": "x" * 100000}, {"type": "client", "password": "bm90IGEgdG9rZW4="},
+    assert client.request("POST", "/1.0/certificates", {"type": "client", "password": "x" * 100000}).code == 413
+    for body in ({"type": "client", "password": "x" * 60000}, {"type": "client", "password": "bm90IGEgdG9rZW4="},
                  {"type": "client", "password": json.dumps({"a": 1})}, {"type": "server", "name": "node9", "password": ""}):
         try:
             client.post("/1.0/certificates", body)
