@@ -41,6 +41,8 @@ def blocks(name):
         text = file.read()
     for found in BLOCK.finditer(text):
         mark, language, block = found.groups("")
+        if language == "mermaid":  # a diagram
+            continue
         line = text.count("\n", 0, found.start(3)) + 1
         assert not mark or KNOWN.fullmatch(mark), f"{name}:{line}: what does <!-- {mark} --> mean?"
         assert mark or language in ("", "sh"), f"{name}:{line}: a block of {language} is a file, or not run"

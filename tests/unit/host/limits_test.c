@@ -19,7 +19,7 @@ static void test_values(void **state)
         const char *key, *value, *v1_file, *v1, *v2_file, *v2;
     } cases[] = {
         {"limits.processes", "500", "pids.max", "500", "pids.max", "500"},
-        {"limits.processes", "-1", "pids.max", "max", "pids.max", "max"},
+        {"limits.processes", "-1", "pids.max", "usual", "pids.max", "usual"},
         {"limits.memory", "256MiB", "memory.limit_in_bytes", "268435456", "memory.max", "268435456"},
         {"limits.memory", "256MiB", "memory.memsw.limit_in_bytes", "268435456", "memory.swap.max", "0"},
         {"limits.memory.swap", "false", "memory.swappiness", "0", "memory.swap.max", "0"},
