@@ -63,7 +63,8 @@ def admission_of_stored_values():
                                      "restricted": True, "projects": ["t"]})
     tenant = first.tls(cert=key)
 
-    found = wait_until(lambda: warnings(first), 60, "warnings about stored values")
+    wait_until(lambda: warnings(first), 60, "warnings about stored values")
+    found = warnings(first)  # they are written together, but read with two requests
     expected = {OLD: "snapshots.pattern", "/1.0/instances/kept?project=t": "snapshots.pattern",
                 "/1.0/profiles/routed?project=t": "restricted.devices.nic.routes",
                 "/1.0/projects/t": 'Custom volume "unlimited"', "/1.0/projects/packed": "backups.compression_algorithm"}
