@@ -315,8 +315,12 @@ int ceph__remove_image(const struct ceph_image *image, struct error *err)
             status = used ? keep_for_clones(&next, err) : RBD(&next, NULL, err, "rm", "--no-progress", next.path);
         if (!status && !used && parent) {
             ceph__name(&next, json_string_value(json_object_get(parent, "image")));
-            status = ceph__release_snapshot(&next, json_string_value(json_object_get(parent, "snapshot")), err);
-            more = str_prefix(next.name, CEPH_FORMER); /* kept for this clone alone, perhaps */
+            /* The clone is gone either way. This fails when another member removes the origin at the same time. */
+            struct error why = ERROR_INIT;
+            if (ceph__release_snapshot(&next, json_string_value(json_object_get(parent, "snapshot")), &why))
+                log_info("ceph.origin", "image=%s text=\"%s\"", next.path, why.text);
+            else
+                more = str_prefix(next.name, CEPH_FORMER); /* kept for this clone alone, perhaps */
         }
         json_decref(info);
     }
