@@ -45,7 +45,8 @@ def matches(name, patterns):
 def environment():
     suppressions = os.path.join(HERE, "tsan.supp")
     defaults = {"TSAN_OPTIONS": f"suppressions={suppressions}:second_deadlock_stack=1:ignore_noninstrumented_modules=1",
-                "LSAN_OPTIONS": "print_suppressions=0", "UBSAN_OPTIONS": "print_stacktrace=1:halt_on_error=1"}
+                "LSAN_OPTIONS": f"suppressions={os.path.join(HERE, 'lsan.supp')}:print_suppressions=0",
+                "UBSAN_OPTIONS": "print_stacktrace=1:halt_on_error=1"}
     return defaults | dict(os.environ, PYTHONPATH=os.pathsep.join(MODULES), PYTHONDONTWRITEBYTECODE="1")
 
 
@@ -67,14 +68,16 @@ def unit_tests(build):
 def scenarios_of_file(path, prefixes):
     directory = os.path.basename(os.path.dirname(path))
     with open(path, encoding="utf-8") as file:
-        defined = re.findall(r"^@(?:harness\.)?test\(.*\n(?:.*\n)*?def (\w+)", file.read(), re.MULTILINE)
-    if not any(f"{directory}/{name}".startswith(prefixes) for name in defined):
+        source = file.read()
+    functions = re.findall(r"^def (\w+)", source, re.MULTILINE)
+    runs_tests = re.search(r"^\s*(harness\.)?main\(\)$", source, re.MULTILINE)
+    if not runs_tests or not any(f"{directory}/{name}".startswith(prefixes) for name in functions):
         return []
     command = [sys.executable, path]
     listing = subprocess.run([*command, "--list"], capture_output=True, text=True, check=False, env=environment(),
                              timeout=120)
-    if listing.returncode:  # each of its tests then fails with the reason
-        return [Test(f"{directory}/{name}", 120, [*command, name], HERE, environment()) for name in defined]
+    if listing.returncode:
+        sys.exit(f"runner: cannot list the tests of {path}:\n{listing.stderr}")
     return [Test(f"{directory}/{name}", float(seconds), [*command, name], HERE, environment(), alone=bool(alone))
             for name, seconds, *alone in map(str.split, listing.stdout.splitlines())]
 

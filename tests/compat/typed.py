@@ -388,7 +388,7 @@ def instance_types(member):
     shown = {key: value for key, value in config.items() if key.startswith("limits.")}
     assert shown == {"limits.cpu": "1", "limits.cpu.allowance": "50%", "limits.memory": "1GiB"}, shown
     body["instance_type"] = "t2.pico"
-    refused(400, "instance type doesn't exist", member.rest.post, "/1.0/instances", body)
+    refused(400, "instance type doesn't exist", member.rest.post, "/1.0/instances", body | {"name": "unsized"})
     member.lxc("config", "set", "instances.types=t2.pico=c3-m0.1")
     result = member.lxc("config", "set", "instances.types=t2.pico=3", check=False)
     assert '"t2.pico=3" is not of the form NAME=cCPUS-mGIB' in result.stderr, result.stderr

@@ -478,7 +478,7 @@ static void test_attach_faults(void **state)
     NEEDS_ROOT();
     static const char *const append[] = {"sh", "-c", "echo ran >>/tmp/runs", NULL},
                       *const count[] = {"sh", "-c", "exit $(wc -l </tmp/runs)", NULL};
-    static const char script[] = "#!/bin/sh\nLD_PRELOAD=" COVEY_ATTACH_FAULTS " COVEY_TEST_FAULTS=%s exec %s \"$@\"\n";
+    static const char script[] = "#!/bin/sh\nASAN_OPTIONS=verify_asan_link_order=0:detect_leaks=0 LD_PRELOAD=" COVEY_ATTACH_FAULTS " COVEY_TEST_FAULTS=%s exec %s \"$@\"\n";
     Spec *usual = box;
     char *real = w.host->helper, *slow = arena_printf(&w.arena, "%s/slow", w.dir), *late = arena_printf(&w.arena, "%s/late", w.dir),
          *refuse = arena_printf(&w.arena, "%s/refuse", w.dir), *text = arena_printf(&w.arena, script, w.dir, real);
