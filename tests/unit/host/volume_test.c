@@ -408,7 +408,7 @@ static void test_size(void **state)
     OK(world_call("DeleteVolume", &one->base, NULL));
 
     Volume *decimal = volume(pool, CUSTOM, "decimal");
-    decimal->size = 100 * 1000 * 1000; /* not a multiple of the sector size */
+    decimal->size = 100LL * 1000 * 1000; /* not a multiple of the sector size */
     OK(world_call("CreateVolume", &decimal->base, NULL));
     OK(world_call("DeleteVolume", &decimal->base, NULL));
 }
