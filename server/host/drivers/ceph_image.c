@@ -290,13 +290,30 @@ static int remove_snapshots(const struct ceph_image *image, bool *used, struct e
     return status;
 }
 
-static int keep_for_clones(const struct ceph_image *image, struct error *err)
+/* The name under which a removed image stays while it has clones. */
+static struct ceph_image kept_image(const struct ceph_image *image)
 {
     struct ceph_image kept = *image;
     char *name = xasprintf(CEPH_FORMER "%.50s", image->name);
     ceph__name(&kept, name);
     free(name);
-    return str_prefix(image->name, CEPH_FORMER) ? STATUS_OK : RBD(image, NULL, err, "rename", image->path, kept.path);
+    return kept;
+}
+
+/* After the removal of a clone: sets *origin to its origin, and returns whether that was kept only for clones. The
+ * origin may have been removed, and so renamed, since `parent` was read. */
+static bool release_origin(struct ceph_image *origin, const json_t *parent)
+{
+    struct error why = ERROR_INIT;
+    ceph__name(origin, json_string_value(json_object_get(parent, "image")));
+    if (ceph__release_snapshot(origin, json_string_value(json_object_get(parent, "snapshot")), &why))
+        log_info("ceph.origin", "image=%s text=\"%s\"", origin->path, why.text);
+    if (!str_prefix(origin->name, CEPH_FORMER))
+        *origin = kept_image(origin);
+    json_t *info = ASK(origin, "rbd", ERROR_IGNORED, "info", origin->path);
+    const bool exists = info != NULL;
+    json_decref(info);
+    return exists;
 }
 
 int ceph__remove_image(const struct ceph_image *image, struct error *err)
@@ -311,16 +328,14 @@ int ceph__remove_image(const struct ceph_image *image, struct error *err)
                  : json_integer_value(json_object_get(info, "snapshot_count")) == 0
                      ? STATUS_OK
                      : remove_snapshots(&next, &used, err);
-        if (!status)
-            status = used ? keep_for_clones(&next, err) : RBD(&next, NULL, err, "rm", "--no-progress", next.path);
-        if (!status && !used && parent) {
-            ceph__name(&next, json_string_value(json_object_get(parent, "image")));
-            /* The clone is gone either way. This fails when another member removes the origin at the same time. */
-            struct error why = ERROR_INIT;
-            if (ceph__release_snapshot(&next, json_string_value(json_object_get(parent, "snapshot")), &why))
-                log_info("ceph.origin", "image=%s text=\"%s\"", next.path, why.text);
-            else
-                more = str_prefix(next.name, CEPH_FORMER); /* kept for this clone alone, perhaps */
+        if (!status && !used) {
+            status = RBD(&next, NULL, err, "rm", "--no-progress", next.path);
+            more = !status && parent && release_origin(&next, parent);
+        } else if (!status && !str_prefix(next.name, CEPH_FORMER)) {
+            const struct ceph_image kept = kept_image(&next);
+            status = RBD(&next, NULL, err, "rename", next.path, kept.path);
+            next = kept;
+            more = true; /* its last clone may have been removed before the rename */
         }
         json_decref(info);
     }
