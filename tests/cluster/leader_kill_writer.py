@@ -8,15 +8,16 @@ from harness import Cluster, RestError, main, peer_is_lxd, test, wait_until
 
 ROUNDS = int(os.environ.get("COVEY_ROUNDS", "2" if peer_is_lxd() else "8"))
 OUTAGE_SECONDS_MAX = 40
+PROFILES, KEYS_PER_PROFILE = 30, 1000  # a profile has at most 1024 keys
 WRITE_SECONDS = 5  # limit of one attempt
 
 
 class Writer(threading.Thread):
-    """Adds key after key to one object by PATCH (repeating it is harmless), through one member after another until it is accepted."""
+    """Adds key after key to its objects by PATCH (repeating it is harmless), through one member after another until it is accepted."""
 
-    def __init__(self, cluster, path, prefix):
+    def __init__(self, cluster, paths, prefix):
         super().__init__(daemon=True)
-        self.cluster, self.path, self.prefix = cluster, path, prefix
+        self.cluster, self.paths, self.prefix = cluster, paths, prefix
         self.acknowledged = 0
         self.outage = 0.0
         self.stopping = threading.Event()
@@ -27,11 +28,12 @@ class Writer(threading.Thread):
         turn = 0
         while not self.stopping.is_set():
             number = self.acknowledged + 1
+            path = self.paths[number // KEYS_PER_PROFILE % len(self.paths)]
             started = time.monotonic()
             while not self.stopping.is_set():
                 turn += 1
                 try:
-                    members[turn % len(members)].rest.patch(self.path, {"config": {f"{self.prefix}{number}": str(number)}},
+                    members[turn % len(members)].rest.patch(path, {"config": {f"{self.prefix}{number}": str(number)}},
                                                            timeout=WRITE_SECONDS)
                     self.acknowledged = number
                     break
@@ -52,8 +54,10 @@ def leader_kill_writer():
     chance = random.Random(seed)
     cluster = Cluster(3)
     wait_until(lambda: list(cluster.roles().values()).count("voter") == 3, 30, "three voters")
-    cluster[1].rest.post("/1.0/profiles", {"name": "w"})
-    writers = [Writer(cluster, "/1.0/profiles/w", "user.p"), Writer(cluster, "/1.0", "user.c")]
+    for number in range(PROFILES):
+        cluster[1].rest.post("/1.0/profiles", {"name": f"w{number}"})
+    profiles = [f"/1.0/profiles/w{number}" for number in range(PROFILES)]
+    writers = [Writer(cluster, profiles, "user.p"), Writer(cluster, ["/1.0"], "user.c")]
     for writer in writers:
         writer.start()
     for number in range(ROUNDS):
@@ -80,14 +84,13 @@ def leader_kill_writer():
         assert not writer.is_alive(), "a writer hangs"
     cluster.wait_online()
     for member in cluster:
-        profile = member.rest.get("/1.0/profiles/w")["config"]
-        server = member.rest.get("/1.0")["config"]
-        for writer, config in zip(writers, (profile, server)):
+        for writer in writers:
+            config = {key: value for path in writer.paths for key, value in member.rest.get(path)["config"].items()}
             lost = [number for number in range(1, writer.acknowledged + 1) if config.get(f"{writer.prefix}{number}") != str(number)]
             assert not lost, f"{member.name} lost {len(lost)} of {writer.acknowledged} acknowledged writes: {lost[:10]}"
     cluster.assert_equal_state()
     for writer in writers:
-        print(f"{writer.path}: {writer.acknowledged} writes, longest gap {writer.outage:.2f} s, refusals {writer.refusals}")
+        print(f"{writer.paths[0]}: {writer.acknowledged} writes, longest gap {writer.outage:.2f} s, refusals {writer.refusals}")
         assert writer.outage < OUTAGE_SECONDS_MAX
 
 
