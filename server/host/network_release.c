@@ -15,7 +15,11 @@ enum {
     FIXED_BYTES = 236,
     SERVER_V4 = 67,
     SERVER_V6 = 547,
+    REWRITE_MS = 500, /* how long the server may take to rewrite its lease file after a release */
+    REREAD_MS = 5,
 };
+
+static _Atomic int64_t last_release_ms;
 
 struct lease {                             /* a line of the server's file */
     const char *hwaddr, *address, *client; /* hwaddr: of IPv6, the number of the client's association */
@@ -53,6 +57,7 @@ static void send_message(const struct network *network, int family, const void *
     if (fd >= 0) {
         close(fd);
     }
+    last_release_ms = time_mono_ms();
 }
 
 static void release_v4(const struct network *network, const struct lease *lease)
@@ -112,11 +117,26 @@ static void release_v6(const struct network *network, const struct lease *lease)
     send_message(network, AF_INET6, message, length, (struct sockaddr *)&servers, sizeof servers);
 }
 
+/* dnsmasq truncates its lease file and writes it again after each release, so a second release can find it incomplete. */
+static bool read_leases(const char *path, struct buf *text)
+{
+    const int64_t until_ms = last_release_ms + REWRITE_MS;
+    while (file_read(path, NETWORK_LEASE_FILE_BYTES_MAX, text, ERROR_IGNORED) == STATUS_OK) {
+        if ((text->len > 0 && text->data[text->len - 1] == '\n') || time_mono_ms() >= until_ms) {
+            return text->data != NULL;
+        }
+        buf_free(text);
+        *text = (struct buf){0};
+        usleep(REREAD_MS * 1000);
+    }
+    return false;
+}
+
 void dns__release(const struct network *network, const char *hwaddr)
 {
     char *path = xasprintf("%s/dnsmasq.leases", network->dir), *save = NULL, server[3 * ID_BYTES + 1] = "";
     struct buf text = {0};
-    bool known = file_read(path, NETWORK_LEASE_FILE_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK && text.data != NULL;
+    bool known = read_leases(path, &text);
     const char *duid = known ? strstr(text.data, "duid ") : NULL;
     if (duid != NULL) {
         sscanf(duid, "duid %390s", server);
