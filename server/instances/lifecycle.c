@@ -242,6 +242,15 @@ static int stop_and_tell(struct op *op, const struct change *change, const struc
     return instance->ephemeral ? instance_remove_ephemeral(op, instance, spec, err) : STATUS_OK;
 }
 
+/* Asks the host, because the leader may not have received the report of a stop that has just ended. */
+static bool host_says_stopped(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena)
+{
+    ProtobufCMessage *state = NULL;
+    struct error err = ERROR_INIT;
+    return agent_call(the_daemon, instance->member, "GetInstanceState", &spec->base, &state, arena, INSTANCE_STATE_WAIT_MS, &err) == STATUS_OK &&
+           ((const Covey__V1__InstanceState *)state)->status_code == CODE_STOPPED;
+}
+
 /* An instance that fails to start again stays stopped, even an ephemeral one. */
 static int restart(struct op *op, const struct change *change, const struct instance *instance,
                    Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, struct error *err)
@@ -251,7 +260,7 @@ static int restart(struct op *op, const struct change *change, const struct inst
         return (int)err->code;
     }
     const int status = instance_start(op, instance, spec, arena, err);
-    if (status != STATUS_OK && !err->not_leader && instance_live_status(instance, spec, arena) == CODE_STOPPED &&
+    if (status != STATUS_OK && !err->not_leader && host_says_stopped(instance, spec, arena) &&
         instance_record_stop(op, instance, false, &recorded) != STATUS_OK) {
         log_warn("instance.restart", "instance=%s project=%s error=\"%s\"", instance->name, instance->project, recorded.text);
     }
