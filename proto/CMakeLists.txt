@@ -18,6 +18,10 @@ foreach(file ${COVEY_PROTO_FILES} ${system_protos})
   list(APPEND gen_sources "${gen}/${base}.c")
   list(APPEND gen_headers "${gen}/${base}.h")
 endforeach()
+set(own_protos ${COVEY_PROTO_FILES})
+list(FILTER own_protos INCLUDE REGEX "^covey/")
+list(TRANSFORM own_protos REPLACE "(.+)\\.proto$" "${gen}/\\1.rpc.h" OUTPUT_VARIABLE handler_headers)
+list(APPEND gen_headers ${handler_headers})
 list(TRANSFORM system_protos PREPEND "--system=" OUTPUT_VARIABLE system_args)
 set(proto_paths ${COVEY_PROTO_FILES})
 list(TRANSFORM proto_paths PREPEND "${CMAKE_CURRENT_SOURCE_DIR}/")
@@ -25,7 +29,8 @@ add_custom_command(
   OUTPUT ${gen_sources} ${gen_headers} "${gen}/contract.desc"
   COMMAND Python3::Interpreter "${CMAKE_CURRENT_SOURCE_DIR}/tools/generate.py" --protoc "${PROTOC}" --plugin "${PROTOC_GEN_C}"
     --root "${CMAKE_CURRENT_SOURCE_DIR}" --include "${PROTOBUF_PROTO_DIR}" --out "${gen}" ${system_args} ${COVEY_PROTO_FILES}
-  DEPENDS ${proto_paths} "${CMAKE_CURRENT_SOURCE_DIR}/tools/generate.py"
+  COMMAND Python3::Interpreter "${CMAKE_CURRENT_SOURCE_DIR}/tools/handler_types.py" "${gen}" ${own_protos}
+  DEPENDS ${proto_paths} "${CMAKE_CURRENT_SOURCE_DIR}/tools/generate.py" "${CMAKE_CURRENT_SOURCE_DIR}/tools/handler_types.py"
   COMMENT "Generating C from the contract"
   VERBATIM)
 add_library(covey_proto_gen STATIC ${gen_sources} ${gen_headers})

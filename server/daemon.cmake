@@ -1,11 +1,9 @@
-# The daemon: everything below server/ but host/ and instance-helper/.
+# coveyd: everything above the agent. A new source file in one of these directories needs no entry here.
 set(covey_server_sources "")
-foreach(folder backups base listener daemon cluster auth config evacuation guest operations events placement profiles projects instances images metrics phased pools volumes networks replicas warnings)
-  file(GLOB sources CONFIGURE_DEPENDS "${CMAKE_CURRENT_LIST_DIR}/${folder}/*.c")
+foreach(directory daemon ha services cluster core)
+  file(GLOB_RECURSE sources CONFIGURE_DEPENDS "${CMAKE_CURRENT_LIST_DIR}/${directory}/*.c")
   list(APPEND covey_server_sources ${sources})
 endforeach()
-file(GLOB sources CONFIGURE_DEPENDS "${CMAKE_CURRENT_LIST_DIR}/recovery/*.c")
-list(APPEND covey_server_sources ${sources})
 list(REMOVE_ITEM covey_server_sources "${CMAKE_CURRENT_LIST_DIR}/daemon/main.c" "${CMAKE_CURRENT_LIST_DIR}/daemon/authorities.c")
 add_library(covey_server STATIC ${covey_server_sources})
 target_link_libraries(covey_server PUBLIC covey_flags covey_host covey_scriptlet_runner covey_storage covey_storage_raft_transport covey_rpc PkgConfig::JANSSON PkgConfig::PCRE2)

@@ -257,7 +257,7 @@ int request_ids_now(struct request_ids *ids, uint64_t term, int64_t *now_ns, str
 {
     int64_t now_ms = time_mono_ms(), newest = 0;
     if (term != ids->clock_term) {
-        /* Marks of patch files (server/recovery/patch.c) lie years ahead and tell no time. */
+        /* Marks of patch files (server/ha/recovery/patch.c) lie years ahead and tell no time. */
         int status = sql_get_int(
             ids->sql, &newest, err,
             ids->batches ? "SELECT coalesce((SELECT done_at FROM request_batches ORDER BY id DESC LIMIT 1), 0)"

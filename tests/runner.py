@@ -18,7 +18,7 @@ import tempfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(HERE)
-MODULES = [os.path.join(HERE, "lib"), os.path.join(HERE, "cluster")]
+MODULES = [os.path.join(HERE, "lib")]
 sys.path[:0] = MODULES
 sys.dont_write_bytecode = True
 from scheduler import Scheduler, Test  # noqa: E402
@@ -66,7 +66,7 @@ def unit_tests(build):
 
 
 def scenarios_of_file(path, prefixes):
-    directory = os.path.basename(os.path.dirname(path))
+    directory = os.path.relpath(path, HERE).split(os.sep)[0]
     with open(path, encoding="utf-8") as file:
         source = file.read()
     functions = re.findall(r"^def (\w+)", source, re.MULTILINE)
@@ -84,14 +84,14 @@ def scenarios_of_file(path, prefixes):
 
 def scenario_tests(prefixes):
     paths = [path for directory in ("cluster", "compat", "vm")
-             for path in sorted(glob.glob(os.path.join(HERE, directory, "*.py")))]
+             for path in sorted(glob.glob(os.path.join(HERE, directory, "**", "*.py"), recursive=True))]
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
         return [test for tests in pool.map(lambda path: scenarios_of_file(path, prefixes), paths) for test in tests]
 
 
 def lint_tests(build):
     return [Test(f"lint/{part}", LINT_SECONDS, [os.path.join(HERE, "lint"), part, build], HERE, environment())
-            for part in ("format", "tidy", "python", "errors", "house", "docs")]
+            for part in ("format", "tidy", "python", "errors", "style", "layers", "docs")]
 
 
 def sanitized_tests(build, scenarios):

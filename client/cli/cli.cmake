@@ -1,6 +1,6 @@
 # The program `covey` and its drop-in links; included by client/CMakeLists.txt.
 # The files of deploy/completion are texts of the program, too: `covey completion SHELL` prints them.
-set(completion_scripts "#include \"client/cli/cli.h\"\n\nconst struct completion_script completion_scripts[] = {\n")
+set(completion_scripts "#include \"client/cli/core/cli.h\"\n\nconst struct completion_script completion_scripts[] = {\n")
 foreach(shell bash fish zsh)
   set(script "${PROJECT_SOURCE_DIR}/deploy/completion/covey.${shell}")
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS "${script}")
@@ -15,7 +15,7 @@ file(GENERATE OUTPUT "${CMAKE_CURRENT_BINARY_DIR}/completion_scripts.c" CONTENT 
 
 # Configuration keys for completion: the sections of the page that is written from the server's tables; those whose value is yes or no, from the tables.
 set(keys_page "${PROJECT_SOURCE_DIR}/docs/guide/configuration.md")
-set(key_tables "${PROJECT_SOURCE_DIR}/server/base/keys.c" "${PROJECT_SOURCE_DIR}/server/host/key_rules.c")
+set(key_tables "${PROJECT_SOURCE_DIR}/server/core/base/keys.c" "${PROJECT_SOURCE_DIR}/server/model/key_rules.c")
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS "${keys_page}" ${key_tables})
 set(switches "")
 foreach(table ${key_tables})
@@ -25,7 +25,7 @@ foreach(table ${key_tables})
     list(APPEND switches "${CMAKE_MATCH_1}")
   endforeach()
 endforeach()
-set(key_lines "#include \"client/cli/cli.h\"\n\nconst struct config_key config_keys[] = {\n")
+set(key_lines "#include \"client/cli/core/cli.h\"\n\nconst struct config_key config_keys[] = {\n")
 set(key_section "")
 file(STRINGS "${keys_page}" rows REGEX "^(## |[|] `)")
 foreach(row ${rows})
@@ -43,7 +43,7 @@ endforeach()
 string(APPEND key_lines "};\nconst size_t config_key_total = sizeof(config_keys) / sizeof(*config_keys);\n")
 file(GENERATE OUTPUT "${CMAKE_CURRENT_BINARY_DIR}/config_keys.c" CONTENT "${key_lines}")
 
-file(GLOB cli_sources CONFIGURE_DEPENDS cli/*.c)
+file(GLOB_RECURSE cli_sources CONFIGURE_DEPENDS cli/*.c)
 list(FILTER cli_sources EXCLUDE REGEX "/main\\.c$")
 add_library(covey_cli STATIC ${cli_sources} "${CMAKE_CURRENT_BINARY_DIR}/completion_scripts.c" "${CMAKE_CURRENT_BINARY_DIR}/config_keys.c")
 target_link_libraries(covey_cli PUBLIC covey_client covey_downloader PkgConfig::YAML PkgConfig::SMARTCOLS PkgConfig::SQLITE PkgConfig::CURL)

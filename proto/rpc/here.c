@@ -8,7 +8,7 @@ int rpc_here(const char *service, const char *name, const ProtobufCMessage *requ
     covey_assert(method != NULL && !method->write && !method->client_streaming && !method->server_streaming);
     const struct binding *binding = rpc__binding(method);
     *response = NULL;
-    if (binding->handler == NULL) {
+    if (binding->handler == NULL && binding->adapter == NULL) {
         return error_set(err, STATUS_UNIMPLEMENTED, "not implemented");
     }
     struct rpc_call *call = call__new(true, method);
@@ -19,7 +19,8 @@ int rpc_here(const char *service, const char *name, const ProtobufCMessage *requ
     /* What the handler makes is the caller's. */
     call->arena.blocks = arena->blocks;
     call->arena.bytes = arena->bytes;
-    int status = binding->handler(call, request, response, err, binding->ud);
+    int status = binding->adapter ? binding->adapter(binding->typed, call, request, response, err, binding->ud)
+                          : binding->handler(call, request, response, err, binding->ud);
     arena->blocks = call->arena.blocks;
     arena->bytes = call->arena.bytes;
     call->arena.blocks = NULL;

@@ -160,6 +160,8 @@ void rpc_bind(const char *service, const struct rpc_binding *bindings, size_t co
         if (method == NULL)
             core_panic(__FILE__, __LINE__, "no method %s/%s in the contract", service, bindings[i].method);
         rt.bindings[method->index].handler = bindings[i].handler;
+        rt.bindings[method->index].adapter = bindings[i].adapter;
+        rt.bindings[method->index].typed = bindings[i].typed;
         rt.bindings[method->index].ud = ud;
         rt.bindings[method->index].brief = bindings[i].brief;
         covey_assert(!bindings[i].brief || (!method->client_streaming && !method->server_streaming));

@@ -33,7 +33,7 @@ void rpc_shutdown(void); /* all servers and channels must be destroyed before; j
 
 /* ---- callers ---- */
 
-enum caller_class { /* how the call came in; the daemon decides rights from it (server/auth) */
+enum caller_class { /* how the call came in; the daemon decides rights from it (server/services/auth) */
     CALLER_NONE,        /* TLS, certificate absent or not trusted */
     CALLER_LOCAL_ADMIN, /* local socket, root or the socket's group */
     CALLER_CLIENT,      /* trusted certificate of type client */
@@ -106,6 +106,11 @@ void rpc_finish(struct rpc_call *call, const ProtobufCMessage *response, int sta
 enum { RPC_LATER = -1 };
 typedef int (*rpc_handler)(struct rpc_call *call, const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err, void *ud);
 
+/* A generated adapter calls a typed handler, which it receives as rpc_typed_handler. */
+typedef void (*rpc_typed_handler)(void);
+typedef int (*rpc_adapter)(rpc_typed_handler handler, struct rpc_call *call, const ProtobufCMessage *request,
+                           ProtobufCMessage **response, struct error *err, void *ud);
+
 /* For a handler that finds out by itself where its call runs (ROUTE_LOCAL methods with a special rule): passes the call on as the dispatcher does,
  * streams too. Return its result: RPC_LATER, or an error. The channel stays the caller's. Before the first rpc_recv/rpc_send only. Not repeated. */
 int rpc_forward(struct rpc_call *call, struct rpc_channel *channel, struct error *err);
@@ -128,7 +133,13 @@ void rpc_settle(struct rpc_call *call, const ProtobufCMessage *response, int sta
 bool rpc_may_block(void);
 
 /* method = bare name, e.g. "GetProfile"; brief: the handler (of a unary method) neither blocks nor takes long, whatever it is asked. */
-struct rpc_binding { const char *method; rpc_handler handler; bool brief; };
+struct rpc_binding { const char *method; rpc_handler handler; bool brief; rpc_adapter adapter; rpc_typed_handler typed; };
+/* Binds a handler whose signature is generated from the API definition: "covey/v1/profile.rpc.h" declares the function
+ * type Api_Profiles_GetProfile (Internal_… for covey.internal.v1). A handler of another type does not compile.
+ *   static const struct rpc_binding bindings[] = {RPC_METHOD(Api_Profiles, GetProfile, get_profile, .brief = true)}; */
+#define RPC_METHOD(service, name, function, ...) \
+    {.method = #name, .adapter = service##_##name##__adapter, \
+     .typed = (rpc_typed_handler)_Generic(function, service##_##name *: function), __VA_ARGS__}
 /* Handlers are process-wide: every server serves every bound service. A method of a bound service without a binding answers UNIMPLEMENTED
  * `not implemented`. The array must be static. Asserts that the names exist. */
 void rpc_bind(const char *service, const struct rpc_binding *bindings, size_t count, void *ud);

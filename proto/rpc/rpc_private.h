@@ -168,7 +168,7 @@ extern _Thread_local bool rpc__on_queue_thread;
 unsigned rpc__queue_count(void);
 grpc_completion_queue *rpc__queue(unsigned index); /* modulo the count */
 grpc_completion_queue *rpc__next_queue(void);      /* round robin */
-struct binding { rpc_handler handler; void *ud; bool brief; bool bound; /* the service is */ };
+struct binding { rpc_handler handler; rpc_adapter adapter; rpc_typed_handler typed; void *ud; bool brief; bool bound; /* the service is */ };
 const struct binding *rpc__binding(const struct method *method);
 bool rpc__is_grpc_service(const struct method *method);
 bool rpc__method_long(const struct method *method);

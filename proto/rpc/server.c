@@ -62,12 +62,13 @@ void server__run_local(struct rpc_call *call)
             return;
         }
     }
-    if (binding->handler == NULL) {
+    if (binding->handler == NULL && binding->adapter == NULL) {
         error_set(&err, STATUS_UNIMPLEMENTED, "not implemented");
         server__fail(call, err.code, &err);
         return;
     }
-    rc = binding->handler(call, call->request, &response, &err, binding->ud);
+    rc = binding->adapter ? binding->adapter(binding->typed, call, call->request, &response, &err, binding->ud)
+                          : binding->handler(call, call->request, &response, &err, binding->ud);
     rpc_settle(call, response, rc, &err);
 }
 

@@ -3,7 +3,7 @@
  * hear the member's Raft stream use the address at once (member_located), because there may be no leader without it. Thread: any; one mutex. */
 #include "cluster.h"
 
-#include "server/base/state.h"
+#include "server/core/base/state.h"
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdlib.h>

@@ -6,10 +6,10 @@
  * member has one full threshold of grace. */
 #include "attach_peers.h"
 
-#include "server/base/keys.h"
-#include "server/base/phase.h"
-#include "server/base/state.h"
-#include "server/events/events.h"
+#include "server/core/base/keys.h"
+#include "server/core/base/phase.h"
+#include "server/core/base/state.h"
+#include "server/core/events/events.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>

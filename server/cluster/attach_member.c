@@ -2,10 +2,10 @@
  * do, its clock when asked); downwards come views and events, on completion-queue threads. The leader's side is attach.c. */
 #include "attach.h"
 
-#include "server/base/keys.h"
-#include "server/base/phase.h"
-#include "server/base/state.h"
-#include "server/events/events.h"
+#include "server/core/base/keys.h"
+#include "server/core/base/phase.h"
+#include "server/core/base/state.h"
+#include "server/core/events/events.h"
 #include "noun.h"
 #include "upgrade.h"
 #include <pthread.h>

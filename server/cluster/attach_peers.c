@@ -1,8 +1,8 @@
 /* What the leader knows of each member, by its reports, and who asks for it: liveness, clocks, levels, addresses, and what containers do. */
 #include "attach_peers.h"
 
-#include "server/base/keys.h"
-#include "server/base/phase.h"
+#include "server/core/base/keys.h"
+#include "server/core/base/phase.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>

@@ -3,7 +3,7 @@
 #define COVEY_SERVER_CLUSTER_ATTACH_PEERS_H
 
 #include "attach.h"
-#include "server/warnings/warnings.h"
+#include "server/core/warnings/warnings.h"
 #include "upgrade.h"
 #include <stdatomic.h>
 #include <uthash.h>

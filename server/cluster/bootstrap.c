@@ -2,12 +2,12 @@
  * cluster an identity; then the member presents the cluster certificate. An operation that may start again at any step. */
 #include "cluster.h"
 
-#include "server/base/keys.h"
-#include "server/base/identity.h"
-#include "server/listener/listener.h"
-#include "server/base/state.h"
-#include "server/events/events.h"
-#include "server/operations/operations.h"
+#include "server/core/base/keys.h"
+#include "server/core/base/identity.h"
+#include "server/core/listener/listener.h"
+#include "server/core/base/state.h"
+#include "server/core/events/events.h"
+#include "server/core/operations/operations.h"
 #include <inttypes.h>
 #include <stdatomic.h>
 #include <stdlib.h>

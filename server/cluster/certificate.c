@@ -6,11 +6,11 @@
  * does not know: they prove by their server keys, which it does know, that it is the cluster's, with a generation, so that it never takes an older one. */
 #include "cluster.h"
 
-#include "server/base/change.h"
-#include "server/base/state.h"
+#include "server/core/base/change.h"
+#include "server/core/base/state.h"
 
-#include "server/base/identity.h"
-#include "server/events/events.h"
+#include "server/core/base/identity.h"
+#include "server/core/events/events.h"
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>

@@ -7,9 +7,9 @@
 #include "covey/v1/cluster.pb-c.h"
 #include "covey/v1/operation.pb-c.h"
 #include "members.h"
-#include "server/base/channels.h"
-#include "server/base/view.h"
-#include "server/warnings/warnings.h"
+#include "server/core/base/channels.h"
+#include "server/core/base/view.h"
+#include "server/core/warnings/warnings.h"
 
 enum {
     REPORT_PARTS = 10,               /* members report this often in cluster.offline_threshold, */

@@ -4,8 +4,8 @@
  * Threads: the handler's worker; removal_round on the controller's thread starts a short-lived one for farewells that are still owed. */
 #include "remove.h"
 
-#include "server/base/identity.h"
-#include "server/base/state.h"
+#include "server/core/base/identity.h"
+#include "server/core/base/state.h"
 #include <inttypes.h>
 #include <stdatomic.h>
 #include <stdlib.h>

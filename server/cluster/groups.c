@@ -3,10 +3,10 @@
 #include "cluster.h"
 
 #include "covey/v1/cluster_group.pb-c.h"
-#include "server/base/change.h"
-#include "server/base/etag.h"
-#include "server/base/mask.h"
-#include "server/events/events.h"
+#include "server/core/base/change.h"
+#include "server/core/base/etag.h"
+#include "server/core/base/mask.h"
+#include "server/core/events/events.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -4,7 +4,7 @@
  * Also the leader's side: Membership.HandOver. */
 #include "cluster.h"
 
-#include "server/base/state.h"
+#include "server/core/base/state.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <unistd.h>

@@ -2,10 +2,10 @@
  * a join left. Both may be repeated. Handlers run on agent worker threads. */
 #include "cluster.h"
 
-#include "server/operations/tokens.h"
-#include "server/base/keys.h"
-#include "server/base/state.h"
-#include "server/operations/operations.h"
+#include "server/core/operations/tokens.h"
+#include "server/core/base/keys.h"
+#include "server/core/base/state.h"
+#include "server/core/operations/operations.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>

@@ -10,13 +10,13 @@
 
 #include "upgrade.h"
 
-#include "server/operations/tokens.h"
-#include "server/base/keys.h"
-#include "server/base/identity.h"
-#include "server/listener/listener.h"
-#include "server/base/state.h"
-#include "server/events/events.h"
-#include "server/operations/operations.h"
+#include "server/core/operations/tokens.h"
+#include "server/core/base/keys.h"
+#include "server/core/base/identity.h"
+#include "server/core/listener/listener.h"
+#include "server/core/base/state.h"
+#include "server/core/events/events.h"
+#include "server/core/operations/operations.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <pthread.h>

@@ -2,8 +2,8 @@
  * database. The phases of the state are told in join.c. Everything here may be repeated. Thread: whoever has forming_begin, or the start of the daemon. */
 #include "join.h"
 
-#include "server/base/identity.h"
-#include "server/base/state.h"
+#include "server/core/base/identity.h"
+#include "server/core/base/state.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

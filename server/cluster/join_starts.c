@@ -2,7 +2,7 @@
  * that ran across it would be unknown to the cluster. Thread: any. */
 #include "join.h"
 
-#include "server/base/state.h"
+#include "server/core/base/state.h"
 #include <stdatomic.h>
 #include <unistd.h>
 

@@ -7,15 +7,15 @@
  *
  * The answer to a request that made this member leave (its own removal, most of all) goes out first: such requests are counted, the restart waits for them.
  *
- * Here is also the state of a member that was removed by force: once it hears of it (server/recovery/epoch.c), it has no database any more, also after further starts, and
+ * Here is also the state of a member that was removed by force: once it hears of it (server/ha/recovery/epoch.c), it has no database any more, also after further starts, and
  * says so. */
 #include "cluster.h"
 
 #include "covey/internal/v1/departure.pb-c.h"
-#include "server/base/identity.h"
-#include "server/base/phase.h"
-#include "server/base/state.h"
-#include "server/events/events.h"
+#include "server/core/base/identity.h"
+#include "server/core/base/phase.h"
+#include "server/core/base/state.h"
+#include "server/core/events/events.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <pthread.h>

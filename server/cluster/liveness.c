@@ -2,7 +2,7 @@
  * transaction. Judged by the monotonic clock; wall clocks are shown and compared, never acted by. Controller thread. */
 #include "cluster.h"
 
-#include "server/warnings/warnings.h"
+#include "server/core/warnings/warnings.h"
 #include <inttypes.h>
 #include <stdlib.h>
 

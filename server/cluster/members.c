@@ -3,7 +3,7 @@
 
 #include "cluster.h"
 #include "proto/rpc/codec.h"
-#include "server/base/state.h"
+#include "server/core/base/state.h"
 #include <inttypes.h>
 #include <pthread.h>
 #include <string.h>

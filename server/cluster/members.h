@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_CLUSTER_MEMBERS_H
 #define COVEY_SERVER_CLUSTER_MEMBERS_H
 
-#include "server/base/daemon.h"
+#include "server/core/base/daemon.h"
 
 enum {
     AGENT_TIMEOUT_MS = 30000,

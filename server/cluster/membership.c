@@ -5,10 +5,10 @@
 
 #include "join.h"
 #include "upgrade.h"
-#include "server/base/keys.h"
-#include "server/base/identity.h"
-#include "server/base/state.h"
-#include "server/events/events.h"
+#include "server/core/base/keys.h"
+#include "server/core/base/identity.h"
+#include "server/core/base/state.h"
+#include "server/core/events/events.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>

@@ -3,7 +3,7 @@
 #ifndef COVEY_SERVER_CLUSTER_NOUN_H
 #define COVEY_SERVER_CLUSTER_NOUN_H
 
-#include "server/base/daemon.h"
+#include "server/core/base/daemon.h"
 
 struct joining;
 

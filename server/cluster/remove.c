@@ -10,13 +10,13 @@
  * Thread: the handler's worker. */
 #include "remove.h"
 
-#include "server/base/identity.h"
-#include "server/base/phase.h"
-#include "server/base/state.h"
-#include "server/events/events.h"
+#include "server/core/base/identity.h"
+#include "server/core/base/phase.h"
+#include "server/core/base/state.h"
+#include "server/core/events/events.h"
 #include "noun.h"
-#include "server/operations/operations.h"
-#include "server/operations/tokens.h"
+#include "server/core/operations/operations.h"
+#include "server/core/operations/tokens.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>

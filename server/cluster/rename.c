@@ -2,8 +2,8 @@
  * with it. Members learn names from the view, the renamed one too (view_install); one that is away learns it when it is back. */
 #include "cluster.h"
 
-#include "server/base/change.h"
-#include "server/events/events.h"
+#include "server/core/base/change.h"
+#include "server/core/events/events.h"
 #include <jansson.h>
 #include <stdlib.h>
 #include <string.h>

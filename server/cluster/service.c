@@ -2,15 +2,15 @@
  * that was asked. Methods without a binding answer "not implemented". */
 #include "cluster.h"
 
-#include "server/base/levels.h"
-#include "server/operations/tokens.h"
-#include "server/base/keys.h"
-#include "server/base/etag.h"
-#include "server/base/filter.h"
-#include "server/base/identity.h"
-#include "server/base/state.h"
-#include "server/events/events.h"
-#include "server/operations/operations.h"
+#include "server/core/base/levels.h"
+#include "server/core/operations/tokens.h"
+#include "server/core/base/keys.h"
+#include "server/core/base/etag.h"
+#include "server/core/base/filter.h"
+#include "server/core/base/identity.h"
+#include "server/core/base/state.h"
+#include "server/core/events/events.h"
+#include "server/core/operations/operations.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>

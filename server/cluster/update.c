@@ -1,10 +1,10 @@
 /* UpdateMember: the user's part of a member's record (spec/cluster.md 9.2). One transaction on the leader. PATCH is a true merge: absent fields stay. */
 #include "cluster.h"
 
-#include "server/base/change.h"
-#include "server/base/etag.h"
-#include "server/base/mask.h"
-#include "server/events/events.h"
+#include "server/core/base/change.h"
+#include "server/core/base/etag.h"
+#include "server/core/base/mask.h"
+#include "server/core/events/events.h"
 #include <stdlib.h>
 #include <string.h>
 

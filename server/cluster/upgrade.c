@@ -2,7 +2,7 @@
  * serves only after its own level stands in the database. */
 #include "upgrade.h"
 
-#include "server/base/state.h"
+#include "server/core/base/state.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <pthread.h>

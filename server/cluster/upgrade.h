@@ -3,7 +3,7 @@
 #define COVEY_SERVER_CLUSTER_UPGRADE_H
 
 #include "cluster.h"
-#include "server/base/levels.h"
+#include "server/core/base/levels.h"
 
 /* What this process announces. COVEY_TEST_API_LEVEL_BUMP=<n> or LXD_ARTIFICIALLY_BUMP_API_EXTENSIONS=<n> in the environment raise the API level by n
  * incompatible steps. */

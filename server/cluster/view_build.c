@@ -1,8 +1,8 @@
 /* The leader makes the view from the database. On the controller thread, inside a read. */
 #include "cluster.h"
 
-#include "server/base/keys.h"
-#include "server/base/state.h"
+#include "server/core/base/keys.h"
+#include "server/core/base/state.h"
 #include <string.h>
 
 #define APPEND(arena, array, count, capacity, value)                                                        \

@@ -2,8 +2,8 @@
 #include "route.h"
 
 #include "server/cluster/cluster.h"
-#include "server/instances/instance.h"
-#include "server/base/state.h"
+#include "server/services/instances/instance.h"
+#include "server/core/base/state.h"
 #include "pragmas.h"
 #include "stopping.h"
 #include "covey/internal/v1/admin.pb-c.h"

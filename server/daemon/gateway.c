@@ -1,7 +1,7 @@
 /* Supervises covey-gateway: starts it, starts it again when it ends (after a short pause), ends it with the daemon. Its stdin is a pipe whose other end
  * only this process holds, so that it ends however the daemon dies. The number of changes is memory that both share: a look at it tells the gateway whether
  * what it was answered still holds. One thread. */
-#include "server/listener/listener.h"
+#include "server/core/listener/listener.h"
 #include "route.h"
 
 #include <errno.h>

@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_DAEMON_NOUNS_H
 #define COVEY_SERVER_DAEMON_NOUNS_H
 
-#include "server/base/daemon.h"
+#include "server/core/base/daemon.h"
 
 void nouns_bind(struct daemon *daemon);  /* at start, before any server listens */
 void nouns_ready(struct daemon *daemon); /* this member serves from now on */

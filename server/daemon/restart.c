@@ -2,7 +2,7 @@
  * follows from a full disk waits for room. Thread: main; daemon_start_anew: any. */
 #include "restart.h"
 
-#include "server/listener/listener.h"
+#include "server/core/listener/listener.h"
 #include "route.h"
 #include <errno.h>
 #include <jansson.h>

@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_DAEMON_RESTART_H
 #define COVEY_SERVER_DAEMON_RESTART_H
 
-#include "server/base/daemon.h"
+#include "server/core/base/daemon.h"
 
 enum { RESTART_SOCKETS_MAX = 4 };
 

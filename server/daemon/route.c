@@ -4,10 +4,10 @@
 
 #include "proto/rpc/bytes.h"
 #include "server/cluster/cluster.h"
-#include "server/listener/gateway_socket.h"
-#include "server/operations/operations.h"
-#include "server/base/ask.h"
-#include "server/base/state.h"
+#include "server/core/listener/gateway_socket.h"
+#include "server/core/operations/operations.h"
+#include "server/core/base/ask.h"
+#include "server/core/base/state.h"
 #include "stopping.h"
 #include <fcntl.h>
 #include <inttypes.h>

@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_DAEMON_ROUTE_H
 #define COVEY_SERVER_DAEMON_ROUTE_H
 
-#include "server/base/phase.h"
+#include "server/core/base/phase.h"
 
 /* rpc_policy.route, .route_now, .here_now, .confirm and .admit */
 int route_call(void *ud, struct rpc_call *call, const ProtobufCMessage *request, unsigned attempt, const struct error *last, struct rpc_channel **channel,

@@ -2,8 +2,8 @@
  * this member's workers, which a leader without a successor could not hand over. */
 #include "stopping.h"
 
-#include "server/base/keys.h"
-#include "server/operations/operations.h"
+#include "server/core/base/keys.h"
+#include "server/core/operations/operations.h"
 #include "route.h"
 #include <signal.h>
 #include <stdatomic.h>

@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_DAEMON_STOPPING_H
 #define COVEY_SERVER_DAEMON_STOPPING_H
 
-#include "server/base/daemon.h"
+#include "server/core/base/daemon.h"
 
 struct stop_manner {
     bool wait;      /* for work under way, at most core.shutdown_timeout minutes */

@@ -1,6 +1,6 @@
 -- additive: until it is applied, instances are neither moved nor renamed and volumes are called like their instances
 -- Every copy of a root volume has an id of its own. Of the copies in the table no instance knows: they are being made, or are to be removed from their
--- members (server/instances/copies.c).
+-- members (server/services/instances/copies.c).
 
 ALTER TABLE instances ADD COLUMN volume TEXT NOT NULL DEFAULT '';  -- '' = the id is volatile.uuid
 CREATE TABLE volume_copies (

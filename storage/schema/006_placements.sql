@@ -1,5 +1,5 @@
 -- additive: until it is applied, no decision about a place is kept
--- Why instances are where they are, and where the operation that moves one takes it (server/placement/record.c).
+-- Why instances are where they are, and where the operation that moves one takes it (server/services/placement/record.c).
 
 CREATE TABLE instances_placements (
   id INTEGER PRIMARY KEY AUTOINCREMENT,

@@ -5,11 +5,11 @@
  */
 #include "proto/rpc/registry.h"
 #include "server/cluster/cluster.h"
-#include "server/placement/balance.h"
-#include "server/placement/candidates.h"
-#include "server/placement/records.h"
-#include "server/scriptlet/runner.h"
-#include "server/scriptlet/values.h"
+#include "server/services/placement/balance.h"
+#include "server/services/placement/candidates.h"
+#include "server/services/placement/records.h"
+#include "server/helpers/scriptlet/runner.h"
+#include "server/helpers/scriptlet/values.h"
 #include "storage/db_private.h"
 
 #include <stdlib.h>

@@ -4,7 +4,7 @@ import subprocess
 
 import harness
 from harness import ROOT, main, refused, test, wait_until
-from networks import HostCluster
+from host_cluster import HostCluster
 
 NETWORK = ("ipv4.address=10.9.0.1/24", "ipv4.nat=false", "ipv6.address=none")
 USER_DATA = """#cloud-config

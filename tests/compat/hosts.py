@@ -8,7 +8,7 @@ import subprocess
 
 import harness
 from harness import ROOT, wait_until
-from networks import HostCluster
+from host_cluster import HostCluster
 
 NETWORK = "192.0.2"  # that of the guide's examples
 MIRROR = "/srv/mirror"

@@ -3,7 +3,7 @@ import csv
 import time
 
 from harness import busybox_image, main, test, wait_until
-from networks import HostCluster
+from host_cluster import HostCluster
 
 
 def table(text):

@@ -1,6 +1,6 @@
 /* The first bytes of a connection, before TLS. */
 #include "fuzz.h"
-#include "server/listener/client_hello.h"
+#include "server/core/listener/client_hello.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {

@@ -1,6 +1,6 @@
 /* Commands of an exec's control stream. */
 #include "fuzz.h"
-#include "server/host/exec_private.h"
+#include "server/agent/instance/exec_private.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {

@@ -1,6 +1,6 @@
 /* Filters of lists: the expression up to the first line break, the object to match behind it. */
 #include "fuzz.h"
-#include "server/base/filter.h"
+#include "server/core/base/filter.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {

@@ -1,6 +1,6 @@
 /* metadata.yaml of an image that somebody uploads: what was read can be written and reads back the same. */
 #include "fuzz.h"
-#include "server/templates/metadata.h"
+#include "server/lib/templates/metadata.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {

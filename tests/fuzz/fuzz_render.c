@@ -1,6 +1,6 @@
 /* Templates of an image that somebody uploads: they end, within their limits, and a refusal says why. */
 #include "fuzz.h"
-#include "server/templates/render.h"
+#include "server/lib/templates/render.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {

@@ -1,6 +1,6 @@
 /* Programs that somebody writes: they end within their limits, twice in the same way, and an error says why. */
 #include "fuzz.h"
-#include "server/starlark/starlark.h"
+#include "server/lib/starlark/starlark.h"
 
 static const struct starlark_host host = {
     .limits = {.steps = 100000, .memory_bytes = 16 << 20, .stack_bytes = 256 << 10, .time_ms = 10000}};

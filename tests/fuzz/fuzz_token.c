@@ -1,6 +1,6 @@
 /* Token texts as clients and joining members present them to the daemon. */
 #include "fuzz.h"
-#include "server/operations/tokens.h"
+#include "server/core/operations/tokens.h"
 
 struct daemon *the_daemon; /* main.c is not linked */
 

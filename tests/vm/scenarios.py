@@ -60,8 +60,8 @@ def with_rbd_fuse(*command):
 
 
 def driver_suite(start, machine, driver):
-    """Runs the driver's cases of unit/host/volume. None may be skipped."""
-    output = start(machine, os.path.join(BUILD, "tests", "unit", "test_host_volume"), f"*{driver}*")
+    """Runs the driver's cases of unit/agent/volume. None may be skipped."""
+    output = start(machine, os.path.join(BUILD, "tests", "unit", "test_agent_volume"), f"*{driver}*")
     assert "[  SKIPPED ]" not in output, f"cases of {driver} were skipped"
     assert re.search(r"\[  PASSED  \] [1-9]", output), f"no case of {driver} ran"
 
@@ -120,7 +120,8 @@ def ceph_xfs():
 
 @scenario(HOUR)
 def ceph_cluster():
-    with_rbd_fuse("env", "COVEY_TEST_HOST=real", sys.executable, os.path.join(ROOT, "tests", "cluster", "ceph.py"))
+    scenarios = os.path.join(ROOT, "tests", "cluster", "storage", "ceph.py")
+    with_rbd_fuse("env", "COVEY_TEST_HOST=real", sys.executable, scenarios)
 
 
 @scenario(2 * HOUR)

@@ -1,5 +1,5 @@
 /* The command table: sound in itself, parsed as written, completed. */
-#include "client/cli/cli.h"
+#include "client/cli/core/cli.h"
 #include <setjmp.h>
 #include <stdlib.h>
 #include <string.h>

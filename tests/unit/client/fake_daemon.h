@@ -4,7 +4,7 @@
 #ifndef COVEY_TESTS_FAKE_DAEMON_H
 #define COVEY_TESTS_FAKE_DAEMON_H
 
-#include "client/cli/cli.h"
+#include "client/cli/core/cli.h"
 #include "covey/v1/operation.pb-c.h"
 #include "covey/v1/image.pb-c.h"
 #include <pthread.h>

@@ -1,5 +1,5 @@
 /* Renderings against the texts that users know. */
-#include "client/cli/cli.h"
+#include "client/cli/core/cli.h"
 #include <setjmp.h>
 #include <locale.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
 /* What people read on a terminal: tables that fit, progress, and aliases. */
-#include "client/cli/cli.h"
+#include "client/cli/core/cli.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

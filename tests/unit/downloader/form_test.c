@@ -1,5 +1,5 @@
 /* A form with two files, in whatever pieces it comes. */
-#include "server/downloader/download.h"
+#include "server/helpers/download/download.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* Which image a name means among the products of a public image server. */
-#include "server/downloader/download.h"
+#include "server/helpers/download/download.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

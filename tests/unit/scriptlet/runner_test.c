@@ -1,6 +1,6 @@
 /* The daemon's side of a scriptlet's process, with real ones and with some that misbehave. */
-#include "server/scriptlet/runner.h"
-#include "server/scriptlet/values.h"
+#include "server/helpers/scriptlet/runner.h"
+#include "server/helpers/scriptlet/values.h"
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 #include <unistd.h>
 
-#include "server/base/daemon.h"
+#include "server/core/base/daemon.h"
 #include "server/cluster/attach_peers.h"
 
 enum { REVISION = 7, PATIENCE_MS = 60000, STEP_US = 50000 };

@@ -1,6 +1,6 @@
 /* Plans of a rebalance, held against what every single move would bring. */
-#include "server/base/daemon.h"
-#include "server/placement/balance.h"
+#include "server/core/base/daemon.h"
+#include "server/services/placement/balance.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

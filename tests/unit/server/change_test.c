@@ -1,10 +1,10 @@
 /* Changes from the call to the answer, over gRPC on a local socket and a database of one voter: refusals at each step, order, repeated request ids, callers
  * that have gone, and a leader that is lost while a write is on its way (raft_node_propose is wrapped, server/daemon.cmake: it loses the entry). */
-#include "server/base/change.h"
-#include "server/base/state.h"
-#include "server/networks/networks.h"
-#include "server/operations/operations.h"
-#include "server/pools/pools.h"
+#include "server/core/base/change.h"
+#include "server/core/base/state.h"
+#include "server/services/networks/networks.h"
+#include "server/core/operations/operations.h"
+#include "server/services/pools/pools.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* ClientHellos as openssl 3.0, curl 7.88 and gRPC 1.51 sent them on Debian 12, whole, cut off at every byte, and altered. */
-#include "server/listener/client_hello.h"
+#include "server/core/listener/client_hello.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

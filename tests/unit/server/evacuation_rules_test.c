@@ -1,5 +1,5 @@
 /* How instances leave a member, and when a member counts as dead (spec/placement.md 7 and 9). */
-#include "server/evacuation/rules.h"
+#include "server/ha/evacuation/rules.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* Who gets which event. */
-#include "server/events/events_private.h"
+#include "server/core/events/events_private.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* Log lines as events: what stands behind the name becomes the context. */
-#include "server/events/events_private.h"
+#include "server/core/events/events_private.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,6 +1,6 @@
 /* A cluster of rings: a log of changes with events, members that apply it at their own pace, leaders that come and go. What
  * the watchers of a member are told is each event of the log once and in order, or they are ended. */
-#include "server/events/ring.h"
+#include "server/core/events/ring.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,8 +1,8 @@
 /* The filter grammar of spec/api.md 1.7. */
-#include "server/base/daemon.h"
+#include "server/core/base/daemon.h"
 #include "covey/v1/profile.pb-c.h"
 #include "proto/rpc/registry.h"
-#include "server/base/filter.h"
+#include "server/core/base/filter.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -4,8 +4,8 @@
 #include <stddef.h>
 #include <stdint.h>
 /* cmocka wants the four above first */
-#include "server/guest/guest.h"
-#include "server/instances/guest_changes.h"
+#include "server/services/guest/guest.h"
+#include "server/services/instances/guest_changes.h"
 #include <cmocka.h>
 
 static void root_inside(void **state)

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 #include <string.h>
 
-#include "server/base/daemon.h"
+#include "server/core/base/daemon.h"
 #include "server/cluster/attach_peers.h"
 #include "server/cluster/members.h"
 

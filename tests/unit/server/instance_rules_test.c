@@ -1,7 +1,7 @@
 /* Names, configuration keys and devices: the texts of spec/api.md 7.3, 7.13, 7.14. */
-#include "server/base/daemon.h"
-#include "server/instances/rules.h"
-#include "server/base/settings.h"
+#include "server/core/base/daemon.h"
+#include "server/services/instances/rules.h"
+#include "server/core/base/settings.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,6 +1,6 @@
 /* Configuration keys, addresses, expiry expressions, and what a request of PUT /1.0 asks for. */
-#include "server/base/keys.h"
-#include "server/config/server.h"
+#include "server/core/base/keys.h"
+#include "server/services/config/server.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* Levels of members: who serves, waits, is behind or inconsistent, and how each is shown (spec/cluster.md 13). */
-#include "server/base/levels.h"
+#include "server/core/base/levels.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

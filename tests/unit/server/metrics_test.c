@@ -1,5 +1,5 @@
 /* The text form of metrics: families once each, labels escaped, sets of several projects together. */
-#include "server/metrics/metrics.h"
+#include "server/services/metrics/metrics.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

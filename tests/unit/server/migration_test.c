@@ -1,8 +1,8 @@
 /* The migration protocol between two ends of one process: what one says is what the other hears. */
 #include "proto/rpc/registry.h"
-#include "server/migration/index.h"
-#include "server/migration/offer.h"
-#include "server/migration/watch.h"
+#include "server/lib/migration/index.h"
+#include "server/lib/migration/offer.h"
+#include "server/lib/migration/watch.h"
 
 #include <pthread.h>
 #include <setjmp.h>

@@ -7,8 +7,8 @@
 #include <cmocka.h>
 
 #include "server/cluster/members.h"
-#include "server/instances/destination.h"
-#include "server/volumes/snapshot_schedule.h"
+#include "server/services/instances/destination.h"
+#include "server/services/volumes/snapshot_schedule.h"
 
 enum { POOL = 5, OTHER_POOL = 6 };
 

@@ -1,7 +1,7 @@
 /* Rules of networks: names, types, keys, subnets, and every refusal of phase 2 with its text (spec/api.md 10). */
-#include "server/host/network_rules.h"
+#include "server/model/network_rules.h"
 #include "proto/core/core.h"
-#include "server/base/daemon.h"
+#include "server/core/base/daemon.h"
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

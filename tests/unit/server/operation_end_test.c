@@ -7,8 +7,8 @@
 /* cmocka wants the four above first */
 #include <cmocka.h>
 
-#include "server/events/events.h"
-#include "server/operations/operations_private.h"
+#include "server/core/events/events.h"
+#include "server/core/operations/operations_private.h"
 #include <unistd.h>
 
 enum { DISK_FULL_MS = 10 * 60 * 1000 };
@@ -43,7 +43,7 @@ static void note_answer(const struct error *err)
 #define op__emit(op) ((void)(op))
 #define op__render_locked(op, arena) ((void)(op), NULL)
 #define op__timer_wake_locked(due_ms) ((void)0)
-#include "server/operations/worker.c" /* NOLINT(bugprone-suspicious-include) */
+#include "server/core/operations/worker.c" /* NOLINT(bugprone-suspicious-include) */
 
 static int succeed(struct op *op, struct error *err)
 {

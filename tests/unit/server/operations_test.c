@@ -1,5 +1,5 @@
 /* Rules of operations that need no database: timeouts, who sees what, secrets, the form for clients. */
-#include "server/operations/operations_private.h"
+#include "server/core/operations/operations_private.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -13,8 +13,8 @@
 
 #include "covey/internal/v1/control.pb-c.h"
 #include "server/cluster/members.h"
-#include "server/config/server.h"
-#include "server/host/host.h"
+#include "server/services/config/server.h"
+#include "server/agent/host.h"
 
 enum { ASKED_MAX = 8 };
 

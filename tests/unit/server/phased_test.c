@@ -1,7 +1,7 @@
 /* Refusals of the second phase with their texts, in the order of spec/api.md 9.3 and 10.3, for both kinds of objects.
  * */
-#include "server/networks/networks.h"
-#include "server/pools/pools.h"
+#include "server/services/networks/networks.h"
+#include "server/services/pools/pools.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

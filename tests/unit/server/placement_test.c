@@ -1,6 +1,6 @@
 /* Candidates, choice of a member, and rules between instances (spec/placement.md 4, docs/guide/placement.md). */
-#include "server/base/daemon.h"
-#include "server/placement/placement.h"
+#include "server/core/base/daemon.h"
+#include "server/services/placement/placement.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

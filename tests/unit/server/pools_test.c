@@ -1,5 +1,5 @@
 /* Rules of storage pools: names, drivers, keys by driver and by level. */
-#include "server/pools/rules.h"
+#include "server/services/pools/rules.h"
 #include "proto/core/core.h"
 #include <setjmp.h>
 #include <stdarg.h>

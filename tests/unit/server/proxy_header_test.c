@@ -1,5 +1,5 @@
 /* What proxies say of their clients, whole, cut off at every byte, and altered. */
-#include "server/listener/proxy_header.h"
+#include "server/core/listener/proxy_header.h"
 
 #include <arpa/inet.h>
 #include <netinet/in.h>

@@ -1,5 +1,5 @@
 /* Rules of `cluster edit` in their order, and what a survey of survivors means. */
-#include "server/recovery/recovery.h"
+#include "server/ha/recovery/recovery.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

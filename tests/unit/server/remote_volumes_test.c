@@ -6,9 +6,9 @@
 /* cmocka wants the four above first */
 #include <cmocka.h>
 
-#include "server/base/daemon.h"
-#include "server/operations/busy.h"
-#include "server/volumes/remote.h"
+#include "server/core/base/daemon.h"
+#include "server/core/operations/busy.h"
+#include "server/services/volumes/remote.h"
 #include "storage/sql.h"
 
 enum { VOLUME = 7 };

@@ -1,5 +1,5 @@
-/* Leases and choices of replicas (server/replicas/rules.h), with a model of what members and leaders do. */
-#include "server/replicas/rules.h"
+/* Leases and choices of replicas (server/ha/replicas/rules.h), with a model of what members and leaders do. */
+#include "server/ha/replicas/rules.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,6 +1,6 @@
 /* Settings in memory: sorted sets, expansion by profiles, removal by empty values. */
-#include "server/base/daemon.h"
-#include "server/base/settings.h"
+#include "server/core/base/daemon.h"
+#include "server/core/base/settings.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

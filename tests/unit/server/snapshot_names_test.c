@@ -1,5 +1,5 @@
 /* Names that snapshots get by themselves, and their ends. */
-#include "server/volumes/snapshot_names.h"
+#include "server/services/volumes/snapshot_names.h"
 
 #include "proto/rpc/registry.h"
 

@@ -1,5 +1,5 @@
 /* When snapshots and backups are due, and who is asked again. */
-#include "server/volumes/snapshot_schedule.h"
+#include "server/services/volumes/snapshot_schedule.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -2,7 +2,7 @@
  * again then, because nothing else changes any more. And a closed database leaves no leader behind, whatever its loop said last.
  *
  * db_open and db_close are wrapped (server/daemon.cmake): the one returns only when leadership is known and all is quiet, the other brings a late word. */
-#include "server/base/state.h"
+#include "server/core/base/state.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* Tokens in a database of the real schema, and their text. */
-#include "server/operations/tokens.h"
+#include "server/core/operations/tokens.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* What an instance asks of its host, as placement scriptlets are told. */
-#include "server/placement/wanted.h"
+#include "server/services/placement/wanted.h"
 #include <setjmp.h>
 #include <stdarg.h>
 

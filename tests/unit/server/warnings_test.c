@@ -1,5 +1,5 @@
 /* The comparison of clocks, and the names of warnings. */
-#include "server/warnings/warnings.h"
+#include "server/core/warnings/warnings.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

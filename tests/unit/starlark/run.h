@@ -2,7 +2,7 @@
 #ifndef COVEY_TESTS_UNIT_STARLARK_RUN_H
 #define COVEY_TESTS_UNIT_STARLARK_RUN_H
 
-#include "server/starlark/starlark.h"
+#include "server/lib/starlark/starlark.h"
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>

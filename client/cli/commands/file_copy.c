@@ -1,0 +1,641 @@
+/* file push, pull, edit and delete: between files of this machine and files of an instance. What an instance says is not trusted: a pulled tree
+ * stays below its folder, whatever its names and links are. */
+#include "client/cli/core/cli.h"
+
+#include "covey/v1/image.pb-c.h"
+#include "covey/v1/instance.pb-c.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <fts.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum {
+    LINKS_MAX = 40,     /* as many as the kernel follows */
+    FOLDER_MODE = 0750, /* of folders that are made in an instance */
+    LOCAL_MODE = 0755,  /* and here */
+    PERMISSIONS = 07777,
+    PLAIN = 0777, /* what a file here gets: an instance's setuid programs are none here */
+    OCTAL = 8,
+    PART_BYTES = 256 << 10, /* of a text, in one message */
+};
+
+/* A file of an instance: [<remote>:]<instance>/<path>. */
+struct place {
+    struct covey_client *client;
+    char *instance, *path; /* the caller's */
+    bool folder;           /* written with a slash at its end */
+};
+
+static void place_clear(struct place *place)
+{
+    free(place->instance);
+    free(place->path);
+}
+
+/* "/a/./b//../c" -> "/a/c", joined of two parts. The caller's. */
+static char *clean_path(const char *folder, const char *name)
+{
+    char *text = xasprintf("/%s/%s", folder, name), *out = xstrdup("");
+    char *rest = text;
+    for (const char *part; (part = strsep(&rest, "/")) != NULL;) {
+        char *longer = NULL;
+        if (strcmp(part, "..") == 0) {
+            char *slash = strrchr(out, '/');
+            if (slash != NULL) {
+                *slash = '\0';
+            }
+        } else if (part[0] != '\0' && strcmp(part, ".") != 0) {
+            longer = xasprintf("%s/%s", out, part);
+        }
+        if (longer != NULL) {
+            free(out);
+            out = longer;
+        }
+    }
+    free(text);
+    if (out[0] == '\0') {
+        free(out);
+        return xstrdup("/");
+    }
+    return out;
+}
+
+static int place_read(struct cli *cli, const char *arg, struct place *place, struct error *err)
+{
+    const char *slash = strchr(arg, '/');
+    *place = (struct place){.path = xstrdup(slash != NULL ? slash : "/")};
+    if (slash == NULL || slash == arg) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid path %s: expected [<remote>:]<instance>/<path>", arg);
+    }
+    char *instance = xasprintf("%.*s", (int)(slash - arg), arg);
+    int status = cli_resolve(cli, instance, &place->client, &place->instance, err);
+    free(instance);
+    if (status == STATUS_OK && place->instance[0] == '\0') {
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "Missing instance name");
+    }
+    free(place->path);
+    place->path = clean_path(slash, "");
+    place->folder = slash[strlen(slash) - 1] == '/' || strcmp(place->path, "/") == 0;
+    return status;
+}
+
+static json_t *file_request(struct cli *cli, const struct place *place, const char *path)
+{
+    return json_pack("{s:s, s:s, s:s}", "name", place->instance, "project", cli_project(cli, place->client), "path",
+                     path);
+}
+
+/* ---- push ---- */
+
+/* Makes or replaces one. fd -1: `data` is all (of a link, its target). */
+static int push_one(struct cli *cli, const struct place *place, const char *path, json_t *attributes, int fd,
+                    const char *source, const char *data, struct error *err)
+{
+    struct covey_stream *stream;
+    struct error sending = ERROR_INIT;
+    Covey__V1__WriteInstanceFileRequest part = COVEY__V1__WRITE_INSTANCE_FILE_REQUEST__INIT;
+    json_t *first = file_request(cli, place, path);
+    json_object_set_new(first, "file", attributes);
+    int status = client_stream_open(place->client, "Instances/WriteInstanceFile", NULL, -1, &stream, err);
+    if (status != STATUS_OK) {
+        json_decref(first);
+        return status;
+    }
+    status = client_stream_send(stream, first, &sending);
+    if (status == STATUS_OK && fd >= 0) {
+        char *what = xasprintf("Pushing %s", source);
+        status = cli_send_file(cli, stream, &part.base, &part.data, fd, source, what, &sending);
+        free(what);
+    }
+    for (size_t left = fd < 0 ? strlen(data) : 0; left > 0 && status == STATUS_OK; left -= part.data.len) {
+        part.data = (ProtobufCBinaryData){left < PART_BYTES ? left : PART_BYTES, (uint8_t *)(uintptr_t)data};
+        data += part.data.len;
+        status = rpc_send(stream->call, &part.base, &sending);
+    }
+    return cli_upload_end(stream, status, &sending, NULL, err);
+}
+
+static json_t *attributes_of(const char *type, const struct stat *info)
+{
+    return json_pack("{s:s, s:I, s:I, s:I}", "type", type, "uid", (json_int_t)info->st_uid, "gid",
+                     (json_int_t)info->st_gid, "mode", (json_int_t)(info->st_mode & PERMISSIONS));
+}
+
+static int number_flag(const struct cli *cli, const char *id, int base, json_t *attributes, struct error *err)
+{
+    const char *text = cli_flag(cli, id);
+    char *end = NULL;
+    if (text == NULL) {
+        return STATUS_OK;
+    }
+    errno = 0;
+    const long long number = strtoll(text, &end, base);
+    const long long max = base == OCTAL ? PERMISSIONS : UINT32_MAX - 1;
+    if (errno != 0 || end == text || *end != '\0' || number < 0 || number > max) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid %s: %s", flag_find(id)->name, text);
+    }
+    json_object_set_new(attributes, flag_find(id)->name, json_integer(number));
+    return STATUS_OK;
+}
+
+static int given_attributes(const struct cli *cli, json_t *attributes, struct error *err)
+{
+    int status = number_flag(cli, "file-uid", 10, attributes, err);
+    status = status == STATUS_OK ? number_flag(cli, "file-gid", 10, attributes, err) : status;
+    return status == STATUS_OK ? number_flag(cli, "file-mode", OCTAL, attributes, err) : status;
+}
+
+/* Whether it is there; links count as what they lead to. */
+static int exists(struct cli *cli, const struct place *place, const char *path, bool *is, struct error *err)
+{
+    struct covey_stream *stream;
+    struct error missing = ERROR_INIT;
+    ProtobufCMessage *message;
+    *is = false;
+    int status = client_stream_open(place->client, "Instances/GetInstanceFile", file_request(cli, place, path), -1,
+                                    &stream, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    status = client_stream_receive(stream, &message, &missing);
+    *is = status == STATUS_OK;
+    status = status == STATUS_OUT_OF_RANGE ? rpc_status(stream->call, &missing) : status;
+    covey_stream_free(stream);
+    if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
+        *err = missing;
+        return status;
+    }
+    return STATUS_OK;
+}
+
+/* The folders above `path` that are missing; `like`: whose owner they get. */
+static int make_folders(struct cli *cli, const struct place *place, const char *path, const json_t *like,
+                        struct error *err)
+{
+    char *folder = xstrdup(path), *slash = strrchr(folder, '/');
+    bool there = slash == folder;
+    int status = STATUS_OK;
+    if (!there) {
+        *slash = '\0';
+        status = exists(cli, place, folder, &there, err);
+    }
+    if (status == STATUS_OK && !there) {
+        status = make_folders(cli, place, folder, like, err);
+    }
+    if (status == STATUS_OK && !there) {
+        json_t *attributes =
+            json_pack("{s:s, s:O?, s:O?, s:i}", "type", "directory", "uid", json_object_get(like, "uid"), "gid",
+                      json_object_get(like, "gid"), "mode", FOLDER_MODE);
+        status = push_one(cli, place, folder, attributes, -1, "", "", err);
+    }
+    free(folder);
+    return status;
+}
+
+static int push_entry(struct cli *cli, const struct place *place, const FTSENT *entry, const char *path,
+                      struct error *err)
+{
+    char link[PATH_MAX];
+    switch (entry->fts_info) {
+    case FTS_D:
+        return push_one(cli, place, path, attributes_of("directory", entry->fts_statp), -1, "", "", err);
+    case FTS_DP:
+        return STATUS_OK;
+    case FTS_SL:
+    case FTS_SLNONE: {
+        const ssize_t len = readlink(entry->fts_accpath, link, sizeof(link) - 1);
+        if (len < 0) {
+            return error_errno(err, errno, "%s", entry->fts_path);
+        }
+        link[len] = '\0';
+        return push_one(cli, place, path, attributes_of("symlink", entry->fts_statp), -1, "", link, err);
+    }
+    case FTS_F: {
+        const int fd = open(entry->fts_accpath, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+        if (fd < 0) {
+            return error_errno(err, errno, "%s", entry->fts_path);
+        }
+        const int status =
+            push_one(cli, place, path, attributes_of("file", entry->fts_statp), fd, entry->fts_path, "", err);
+        close(fd);
+        return status;
+    }
+    case FTS_DNR:
+    case FTS_ERR:
+    case FTS_NS:
+        return error_errno(err, entry->fts_errno, "%s", entry->fts_path);
+    default:
+        return error_set(err, STATUS_INVALID_ARGUMENT, "'%s' isn't a supported file type", entry->fts_path);
+    }
+}
+
+/* A tree with its owners and permissions. Its top keeps its name, unless it is "." */
+static int push_tree(struct cli *cli, const struct place *place, char *source, struct error *err)
+{
+    char *const sources[] = {source, NULL};
+    for (size_t len = strlen(source); len > 1 && source[len - 1] == '/'; len--) {
+        source[len - 1] = '\0';
+    }
+    const char *slash = strrchr(source, '/');
+    const size_t above = slash != NULL ? (size_t)(slash - source) + 1 : 0;
+    FTS *tree = fts_open(sources, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
+    if (tree == NULL) {
+        return error_errno(err, errno, "%s", source);
+    }
+    int status = STATUS_OK;
+    errno = 0;
+    for (const FTSENT *entry; status == STATUS_OK && (entry = fts_read(tree)) != NULL; errno = 0) {
+        char *path = clean_path(place->path, entry->fts_path + above);
+        status = push_entry(cli, place, entry, path, err);
+        free(path);
+    }
+    if (status == STATUS_OK && errno != 0) {
+        status = error_errno(err, errno, "%s", source);
+    }
+    fts_close(tree);
+    return status;
+}
+
+static int push_file(struct cli *cli, const struct place *place, const char *source, struct error *err)
+{
+    const bool input = strcmp(source, "-") == 0;
+    const int fd = input ? dup(STDIN_FILENO) : open(source, O_RDONLY | O_CLOEXEC);
+    struct stat info;
+    if (fd < 0 || fstat(fd, &info) < 0) {
+        const int failed = error_errno(err, errno, "%s", source);
+        if (fd >= 0) {
+            close(fd);
+        }
+        return failed;
+    }
+    const char *slash = strrchr(source, '/');
+    char *path = place->folder ? clean_path(place->path, slash != NULL ? slash + 1 : source) : xstrdup(place->path);
+    json_t *attributes = attributes_of("file", &info);
+    int status = S_ISDIR(info.st_mode)
+                     ? error_set(err, STATUS_INVALID_ARGUMENT, "%s is a folder: add --recursive", source)
+                     : given_attributes(cli, attributes, err);
+    if (status == STATUS_OK && cli_switch(cli, "create-dirs")) {
+        status = make_folders(cli, place, path, attributes, err);
+    }
+    if (status == STATUS_OK) {
+        status = push_one(cli, place, path, json_incref(attributes), fd, source, "", err);
+    }
+    json_decref(attributes);
+    free(path);
+    close(fd);
+    return status;
+}
+
+int run_file_push(struct cli *cli, struct error *err)
+{
+    const int sources = cli->argc - 1;
+    const bool recursive = cli_switch(cli, "recursive");
+    struct place place;
+    int status = place_read(cli, cli->argv[sources], &place, err);
+    if (status == STATUS_OK && recursive &&
+        (cli_flag(cli, "file-uid") != NULL || cli_flag(cli, "file-gid") != NULL ||
+         cli_flag(cli, "file-mode") != NULL)) {
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "Can't supply uid/gid/mode in recursive mode");
+    }
+    if (status == STATUS_OK && sources > 1 && !recursive && !place.folder) {
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "Missing target directory: end it with a slash");
+    }
+    if (status == STATUS_OK && recursive && cli_switch(cli, "create-dirs")) {
+        char *inside = clean_path(place.path, "x");
+        status = make_folders(cli, &place, inside, NULL, err);
+        free(inside);
+    }
+    for (int i = 0; i < sources && status == STATUS_OK; i++) {
+        status = recursive ? push_tree(cli, &place, cli->argv[i], err) : push_file(cli, &place, cli->argv[i], err);
+    }
+    place_clear(&place);
+    return status;
+}
+
+/* ---- pull ---- */
+
+/* A file of the instance as it begins: what it is, and the stream of its bytes. */
+struct incoming {
+    struct covey_stream *stream;
+    char type[16];
+    mode_t mode;
+    int64_t size;
+};
+
+static int incoming_open(struct cli *cli, const struct place *place, const char *path, struct incoming *in,
+                         struct error *err)
+{
+    ProtobufCMessage *message;
+    *in = (struct incoming){0};
+    int status = client_stream_open(place->client, "Instances/GetInstanceFile", file_request(cli, place, path), -1,
+                                    &in->stream, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    status = client_stream_receive(in->stream, &message, err);
+    status = status == STATUS_OUT_OF_RANGE ? rpc_status(in->stream->call, err) : status;
+    const Covey__V1__ExportImageResponse *first = (const Covey__V1__ExportImageResponse *)message;
+    const bool known = first != NULL && first->n_files > 0 && first->files[0]->attributes != NULL;
+    if (status == STATUS_OK && !known) {
+        status = error_set(err, STATUS_INTERNAL, "the server does not say what %s is", path);
+    }
+    if (status != STATUS_OK || !known) {
+        covey_stream_free(in->stream);
+        in->stream = NULL;
+        return status;
+    }
+    snprintf(in->type, sizeof(in->type), "%s", first->files[0]->attributes->type);
+    in->mode = first->files[0]->attributes->_mode_case ? (mode_t)first->files[0]->attributes->mode : PLAIN;
+    in->size = first->files[0]->size;
+    return STATUS_OK;
+}
+
+/* Its bytes into `fd`, or into `out` when that is given. Ends the stream. */
+static int incoming_take(struct cli *cli, struct incoming *in, const char *path, int fd, struct buf *out,
+                         struct error *err)
+{
+    struct progress progress = {0};
+    ProtobufCMessage *message;
+    int64_t done = 0;
+    int status = STATUS_OK;
+    covey_assert(in->stream != NULL);
+    char *what = xasprintf("Pulling %s", path);
+    while (status == STATUS_OK && (status = client_stream_receive(in->stream, &message, err)) == STATUS_OK) {
+        const ProtobufCBinaryData data = ((const Covey__V1__ExportImageResponse *)message)->data;
+        done += (int64_t)data.len;
+        if (out == NULL) {
+            status = cli_write_all(fd, data.data, data.len, path, err);
+        } else if (out->len + data.len > CLI_INPUT_BYTES_MAX) {
+            status = error_set(err, STATUS_INVALID_ARGUMENT, "%s is larger than %d bytes", path, CLI_INPUT_BYTES_MAX);
+        } else if (data.len > 0) {
+            buf_add(out, data.data, data.len);
+        }
+        cli_progress(cli, &progress, what, done, in->size);
+    }
+    cli_progress_end(&progress);
+    free(what);
+    status = status == STATUS_OUT_OF_RANGE ? rpc_status(in->stream->call, err) : status;
+    covey_stream_free(in->stream);
+    in->stream = NULL;
+    if (out != NULL && out->data == NULL) {
+        buf_puts(out, "");
+    }
+    return status;
+}
+
+/* Whatever stands at that name, unless it is a folder: a link there must not lead what is written elsewhere. */
+static int clear_name(int folder, const char *name, struct error *err)
+{
+    return unlinkat(folder, name, 0) == 0 || errno == ENOENT ? STATUS_OK
+                                                             : error_errno(err, errno, "cannot replace %s", name);
+}
+
+static int pull_tree(struct cli *cli, const struct place *place, const char *path, int folder, const char *name,
+                     struct error *err);
+
+static int pull_folder(struct cli *cli, const struct place *place, const char *path, const struct buf *names,
+                       mode_t mode, int folder, const char *name, struct error *err)
+{
+    if (mkdirat(folder, name, S_IRWXU) < 0 && errno != EEXIST) {
+        return error_errno(err, errno, "cannot make %s", name);
+    }
+    const int fd = openat(folder, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    if (fd < 0) {
+        return error_errno(err, errno, "cannot open %s", name);
+    }
+    int status = STATUS_OK;
+    for (size_t at = 0; at < names->len && status == STATUS_OK; at += strlen(names->data + at) + 1) {
+        const char *entry = names->data + at;
+        if (entry[0] == '\0' || strchr(entry, '/') != NULL || strcmp(entry, ".") == 0 || strcmp(entry, "..") == 0) {
+            status = error_set(err, STATUS_INTERNAL, "the server sent a file name that is no name");
+            continue;
+        }
+        char *inside = clean_path(path, entry);
+        status = pull_tree(cli, place, inside, fd, entry, err);
+        free(inside);
+    }
+    if (status == STATUS_OK && fchmod(fd, mode & PLAIN) < 0) {
+        status = error_errno(err, errno, "%s", name);
+    }
+    close(fd);
+    return status;
+}
+
+/* Into what was opened by that name, which may be a device or a pipe; fd < 0: errno says why it was not. */
+static int pull_into(struct cli *cli, struct incoming *in, const char *path, int folder, const char *name, int fd,
+                     struct error *err)
+{
+    struct stat info;
+    if (fd < 0) {
+        covey_stream_free(in->stream);
+        return error_errno(err, errno, "cannot write %s", name);
+    }
+    signals_partial_begin(0, folder, name);
+    int status = incoming_take(cli, in, path, fd, NULL, err);
+    if (status == STATUS_OK && fstat(fd, &info) == 0 && S_ISREG(info.st_mode) && fchmod(fd, in->mode & PLAIN) < 0) {
+        status = error_errno(err, errno, "%s", name);
+    }
+    if (close(fd) < 0 && status == STATUS_OK) {
+        status = error_errno(err, errno, "cannot write %s", name);
+    }
+    signals_partial_end(0, status == STATUS_OK);
+    return status;
+}
+
+static int pull_file(struct cli *cli, struct incoming *in, const char *path, int folder, const char *name,
+                     struct error *err)
+{
+    const int status = clear_name(folder, name, err);
+    if (status != STATUS_OK) {
+        covey_stream_free(in->stream);
+        return status;
+    }
+    const int fd = openat(folder, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, S_IRUSR | S_IWUSR);
+    return pull_into(cli, in, path, folder, name, fd, err);
+}
+
+/* `path` of the instance as `name` in `folder`. */
+static int pull_tree(struct cli *cli, const struct place *place, const char *path, int folder, const char *name,
+                     struct error *err)
+{
+    struct incoming in;
+    struct buf content = {0};
+    int status = incoming_open(cli, place, path, &in, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (strcmp(in.type, "file") == 0) {
+        return pull_file(cli, &in, path, folder, name, err);
+    }
+    status = incoming_take(cli, &in, path, -1, &content, err);
+    if (status == STATUS_OK && strcmp(in.type, "directory") == 0) {
+        status = pull_folder(cli, place, path, &content, in.mode, folder, name, err);
+    } else if (status == STATUS_OK && strcmp(in.type, "symlink") == 0) {
+        status = clear_name(folder, name, err);
+        if (status == STATUS_OK && symlinkat(content.data, folder, name) < 0) {
+            status = error_errno(err, errno, "cannot make the link %s", name);
+        }
+    } else if (status == STATUS_OK) {
+        status = error_set(err, STATUS_UNIMPLEMENTED, "Unknown file type '%s'", in.type);
+    }
+    buf_free(&content);
+    return status;
+}
+
+/* Opens what is not a link in the end. `path` is replaced by where that is. */
+static int follow(struct cli *cli, const struct place *place, char **path, struct incoming *in, struct error *err)
+{
+    for (int links = 0; links < LINKS_MAX; links++) {
+        int status = incoming_open(cli, place, *path, in, err);
+        if (status != STATUS_OK || strcmp(in->type, "symlink") != 0) {
+            return status;
+        }
+        struct buf target = {0};
+        status = incoming_take(cli, in, *path, -1, &target, err);
+        if (status != STATUS_OK) {
+            buf_free(&target);
+            return status;
+        }
+        char *slash = strrchr(*path, '/');
+        *slash = '\0';
+        char *next = clean_path(target.data[0] == '/' ? "" : *path, target.data);
+        free(*path);
+        *path = next;
+        buf_free(&target);
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION, "Too many links");
+}
+
+/* One file, not a tree: to standard output, into a folder, or as `target`. */
+static int pull_one(struct cli *cli, const struct place *place, const char *target, bool into_folder, struct error *err)
+{
+    struct incoming in;
+    char *path = xstrdup(place->path);
+    int status = follow(cli, place, &path, &in, err);
+    if (status == STATUS_OK && strcmp(in.type, "directory") == 0) {
+        covey_stream_free(in.stream);
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "Can't pull a directory without --recursive");
+    } else if (status == STATUS_OK && strcmp(target, "-") == 0) {
+        status = incoming_take(cli, &in, path, STDOUT_FILENO, NULL, err);
+    } else if (status == STATUS_OK && into_folder) {
+        char *name = xasprintf("%s/%s", target, strrchr(place->path, '/') + 1);
+        status = pull_file(cli, &in, path, AT_FDCWD, name, err);
+        free(name);
+    } else if (status == STATUS_OK) { /* the user's own word, which may be /dev/null or a link */
+        const int fd = open(target, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, S_IRUSR | S_IWUSR);
+        status = pull_into(cli, &in, path, AT_FDCWD, target, fd, err);
+    }
+    free(path);
+    return status;
+}
+
+/* A tree, or a file, by its name into the folder `target`. */
+static int pull_whole(struct cli *cli, const struct place *place, const char *target, struct error *err)
+{
+    const int folder = open(target, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (folder < 0) {
+        return error_errno(err, errno, "%s", target);
+    }
+    const char *name = strrchr(place->path, '/') + 1;
+    const int status = pull_tree(cli, place, place->path, folder, name[0] != '\0' ? name : ".", err);
+    close(folder);
+    return status;
+}
+
+/* Whether `target` is a folder; one that is missing is made when it must be one. */
+static int find_target(struct cli *cli, const char *target, bool several, bool *folder, struct error *err)
+{
+    const size_t len = strlen(target);
+    struct stat info;
+    if (stat(target, &info) == 0) {
+        *folder = S_ISDIR(info.st_mode);
+        return *folder || !several ? STATUS_OK
+                                   : error_set(err, STATUS_INVALID_ARGUMENT,
+                                               "More than one file to download, but target is not a directory");
+    }
+    *folder = several || (len > 0 && target[len - 1] == '/');
+    if (*folder) {
+        return dir_make(target, LOCAL_MODE, err);
+    }
+    const char *slash = strrchr(target, '/');
+    if (slash == NULL || slash == target || !cli_switch(cli, "create-dirs")) {
+        return STATUS_OK;
+    }
+    char *parent = xasprintf("%.*s", (int)(slash - target), target);
+    const int status = dir_make(parent, LOCAL_MODE, err);
+    free(parent);
+    return status;
+}
+
+int run_file_pull(struct cli *cli, struct error *err)
+{
+    const int sources = cli->argc - 1;
+    const char *target = cli->argv[sources];
+    const bool output = strcmp(target, "-") == 0, recursive = cli_switch(cli, "recursive");
+    bool folder = false;
+    if (output && (recursive || sources > 1)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Standard output takes one file");
+    }
+    int status = output ? STATUS_OK : find_target(cli, target, sources > 1 || recursive, &folder, err);
+    for (int i = 0; i < sources && status == STATUS_OK; i++) {
+        struct place place;
+        status = place_read(cli, cli->argv[i], &place, err);
+        if (status == STATUS_OK) {
+            status = recursive ? pull_whole(cli, &place, target, err) : pull_one(cli, &place, target, folder, err);
+        }
+        place_clear(&place);
+    }
+    return status;
+}
+
+/* ---- edit, delete ---- */
+
+int run_file_edit(struct cli *cli, struct error *err)
+{
+    struct place place;
+    struct incoming in;
+    struct buf text = {0}, edited = {0};
+    int status = place_read(cli, cli->argv[0], &place, err);
+    if (status == STATUS_OK && !cli_stdin_is_terminal(cli)) {
+        status = push_one(cli, &place, place.path, json_object(), STDIN_FILENO, "standard input", "", err);
+        place_clear(&place);
+        return status;
+    }
+    status = status == STATUS_OK ? follow(cli, &place, &place.path, &in, err) : status;
+    if (status == STATUS_OK && strcmp(in.type, "file") != 0) {
+        covey_stream_free(in.stream);
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "%s is no file", place.path);
+    } else if (status == STATUS_OK) {
+        status = incoming_take(cli, &in, place.path, -1, &text, err);
+    }
+    if (status == STATUS_OK && text.data != NULL && strlen(text.data) != text.len) {
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "%s is no text", place.path);
+    }
+    status = status == STATUS_OK ? cli_edit(cli, text.data != NULL ? text.data : "", &edited, err) : status;
+    const bool same = edited.data != NULL && text.data != NULL && strcmp(edited.data, text.data) == 0;
+    if (status == STATUS_OK && !same) {
+        status = push_one(cli, &place, place.path, json_object(), -1, "", edited.data != NULL ? edited.data : "", err);
+    }
+    buf_free(&text);
+    buf_free(&edited);
+    place_clear(&place);
+    return status;
+}
+
+int run_file_delete(struct cli *cli, struct error *err)
+{
+    int status = STATUS_OK;
+    for (int i = 0; i < cli->argc && status == STATUS_OK; i++) {
+        struct place place;
+        status = place_read(cli, cli->argv[i], &place, err);
+        if (status == STATUS_OK) {
+            status = cli_call(cli, place.client, "Instances/DeleteInstanceFile", file_request(cli, &place, place.path),
+                              NULL, err);
+        }
+        place_clear(&place);
+    }
+    return status;
+}

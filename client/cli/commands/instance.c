@@ -1,0 +1,311 @@
+/* start, stop, restart, pause, delete, info. */
+#include "client/cli/core/cli.h"
+#include "covey/v1/image.pb-c.h"
+#include <stdlib.h>
+#include <string.h>
+
+/* ---- state ---- */
+
+/* When the work has failed, not the request, the log says more. */
+int cli_change_and_wait(struct cli *cli, struct covey_client *client, const char *name, const char *action, int64_t timeout, bool force, struct error *err)
+{
+    json_t *operation, *request = json_pack("{s:s,s:s,s:I,s:b,s:b}", "name", name, "action", action, "timeout", (json_int_t)timeout, "force", force,
+                                            "stateful", cli_switch(cli, "stateful"));
+    int status = cli_call(cli, client, "Instances/UpdateInstanceState", request, &operation, err);
+    if (status)
+        return status;
+    status = cli_wait(cli, client, operation, NULL, err);
+    json_decref(operation);
+    if (!status || status == STATUS_CANCELLED)
+        return status;
+    struct error said = *err;
+    return error_set(err, said.code, "%s\nTry `%s info --show-log %s` for more info", said.text, cli->program, name);
+}
+
+static int timeout_of(struct cli *cli, int64_t *timeout, struct error *err)
+{
+    const char *text = cli_flag(cli, "timeout");
+    *timeout = -1;
+    if (text && parse_i64(text, -1, INT32_MAX, timeout))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "invalid argument \"%s\" for \"--timeout\"", text);
+    return STATUS_OK;
+}
+
+static int change_one(struct cli *cli, const char *arg, const char *action, int64_t timeout, struct error *err)
+{
+    struct covey_client *client;
+    char *name;
+    int status = cli_resolve(cli, arg, &client, &name, err);
+    if (!status && !*name)
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "Must supply instance name for: \"%s\"", arg);
+    json_t *instance = NULL;
+    if (!status && strcmp(action, "start") == 0) { /* a frozen one is woken up, as lxc does */
+        status = cli_call(cli, client, "Instances/GetInstance", json_pack("{s:s}", "name", name), &instance, err);
+        if (!status && json_integer_value(json_object_get(instance, "status_code")) == 110)
+            action = "unfreeze";
+        json_decref(instance);
+    }
+    if (!status)
+        status = cli_change_and_wait(cli, client, name, action, timeout, cli_switch(cli, "force"), err);
+    if (!status && cli_switch(cli, "console"))
+        status = cli_console(cli, client, name, err);
+    free(name);
+    return status;
+}
+
+static int change_all(struct cli *cli, const char *action, int64_t timeout, struct error *err)
+{
+    struct covey_client *client;
+    for (int i = 0; i < cli->argc; i++) {
+        const size_t len = strlen(cli->argv[i]);
+        if (len && cli->argv[i][len - 1] != ':')
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Both --all and instance name given");
+    }
+    for (int i = 0; i == 0 || i < cli->argc; i++) { /* each remote that is named, or the default one */
+        if (cli_resolve(cli, cli->argc ? cli->argv[i] : NULL, &client, NULL, err) ||
+            cli_call_wait(cli, client, "Instances/UpdateInstancesState",
+                          json_pack("{s:{s:s,s:I,s:b,s:b}}", "state", "action", action, "timeout", (json_int_t)timeout, "force", cli_switch(cli, "force"),
+                                    "stateful", cli_switch(cli, "stateful")), NULL, err))
+            return (int)err->code;
+    }
+    return STATUS_OK;
+}
+
+static int change_state(struct cli *cli, const char *action, struct error *err)
+{
+    int64_t timeout;
+    int status = timeout_of(cli, &timeout, err);
+    if (status)
+        return status;
+    if (cli_switch(cli, "all"))
+        return change_all(cli, action, timeout, err);
+    if (!cli->argc)
+        return error_because(err, CAUSE_TOO_FEW_ARGUMENTS, STATUS_INVALID_ARGUMENT, "Missing required arguments");
+    if (cli_switch(cli, "console") && cli->argc != 1)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--console only works with a single instance");
+    int first = STATUS_OK;
+    for (int i = 0; i < cli->argc; i++) { /* the others are tried even if one fails */
+        struct error e = ERROR_INIT;
+        if (!change_one(cli, cli->argv[i], action, timeout, &e))
+            continue;
+        if (cli->argc > 1)
+            fprintf(stderr, "Error: %s: %s\n", cli->argv[i], e.text);
+        if (!first) {
+            first = (int)e.code;
+            *err = e;
+        }
+    }
+    if (first && cli->argc > 1)
+        error_set(err, first, "Some instances failed to %s", action);
+    return first;
+}
+
+int run_start(struct cli *cli, struct error *err) { return change_state(cli, "start", err); }
+int run_stop(struct cli *cli, struct error *err) { return change_state(cli, "stop", err); }
+int run_restart(struct cli *cli, struct error *err) { return change_state(cli, "restart", err); }
+int run_pause(struct cli *cli, struct error *err) { return change_state(cli, "freeze", err); }
+
+/* ---- delete ---- */
+
+static int confirm_deletion(struct cli *cli, const char *arg, struct error *err)
+{
+    char *question = xasprintf("Remove %s (yes/no): ", arg), *answer = NULL;
+    int status = cli_ask(cli, question, NULL, &answer, err);
+    if (status || (strcasecmp(answer, "yes") != 0 && strcasecmp(answer, "y") != 0))
+        status = error_set(err, STATUS_CANCELLED, "User aborted delete operation");
+    free(question);
+    free(answer);
+    return status;
+}
+
+int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct error *err)
+{
+    if (cli_switch(cli, "interactive") && confirm_deletion(cli, arg, err))
+        return (int)err->code;
+    struct covey_client *client;
+    char *name;
+    json_t *instance = NULL;
+    int status = cli_resolve(cli, arg, &client, &name, err);
+    bool snapshot = false;
+    if (!status && ((status = cli_delete_snapshot(cli, client, name, &snapshot, err)) || snapshot)) {
+        free(name);
+        return status;
+    }
+    if (!status && (status = cli_call(cli, client, "Instances/GetInstance", json_pack("{s:s}", "name", name), &instance, err))) {
+        error_prefix(err, "Failed checking instance exists \"%s:%s\"", cli_remote_name(cli, arg), name);
+        free(name);
+        return status;
+    }
+    int64_t code = json_integer_value(json_object_get(instance, "status_code"));
+    bool running = code != 0 && code != 102 && code != 112;
+    if (!status && running && !force)
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "The instance is currently running, stop it first or pass --force");
+    if (!status && running)
+        status = cli_change_and_wait(cli, client, name, "stop", -1, true, err);
+    if (!status && running && json_is_true(json_object_get(instance, "ephemeral"))) {
+        json_decref(instance); /* gone by being stopped */
+        free(name);
+        return STATUS_OK;
+    }
+    if (!status)
+        status = cli_call_wait(cli, client, "Instances/DeleteInstance", json_pack("{s:s}", "name", name), NULL, err);
+    if (status)
+        error_prefix(err, "Failed deleting instance \"%s\"", name ? name : arg);
+    json_decref(instance);
+    free(name);
+    return status;
+}
+
+int run_delete(struct cli *cli, struct error *err)
+{
+    int status = STATUS_OK;
+    for (int i = 0; i < cli->argc && !status; i++)
+        status = cli_delete_instance(cli, cli->argv[i], cli_switch(cli, "force"), err);
+    return status;
+}
+
+/* ---- info ---- */
+
+static void print_bytes(const char *label, const json_t *value)
+{
+    if (json_number_value(value) <= 0)
+        return;
+    char *text = cli_bytes(json_number_value(value));
+    printf("    %s: %s\n", label, text);
+    free(text);
+}
+
+static void print_network(const json_t *network)
+{
+    const char *name;
+    json_t *nic, *address;
+    size_t index;
+    printf("  Network usage:\n");
+    json_object_foreach((json_t *)network, name, nic)
+    {
+        const json_t *counters = json_object_get(nic, "counters");
+        char *state = text_upper(json_text(nic, "state")), received[CLI_DECIMAL_SIZE], sent[CLI_DECIMAL_SIZE];
+        printf("    %s:\n      Type: %s\n      State: %s\n", name, json_text(nic, "type"), state);
+        free(state);
+        if (*json_text(nic, "host_name"))
+            printf("      Host interface: %s\n", json_text(nic, "host_name"));
+        printf("      MAC address: %s\n      MTU: %lld\n", json_text(nic, "hwaddr"), (long long)json_integer_value(json_object_get(nic, "mtu")));
+        printf("      Bytes received: %s\n      Bytes sent: %s\n", cli_decimal_size(json_integer_value(json_object_get(counters, "bytes_received")), received),
+               cli_decimal_size(json_integer_value(json_object_get(counters, "bytes_sent")), sent));
+        printf("      Packets received: %lld\n      Packets sent: %lld\n", (long long)json_integer_value(json_object_get(counters, "packets_received")),
+               (long long)json_integer_value(json_object_get(counters, "packets_sent")));
+        printf("      IP addresses:\n");
+        json_array_foreach(json_object_get(nic, "addresses"), index, address)
+            printf("        %s:%s %s/%s (%s)\n", json_text(address, "family"), strcmp(json_text(address, "family"), "inet") == 0 ? " " : "", json_text(address, "address"),
+                   json_text(address, "netmask"), json_text(address, "scope"));
+    }
+}
+
+static void print_instance(const json_t *instance, const json_t *state)
+{
+    char *status = xstrdup(json_text(instance, "status"));
+    for (char *c = status; *c; c++)
+        *c = (char)(*c >= 'a' && *c <= 'z' ? *c - 32 : *c);
+    printf("Name: %s\nStatus: %s\nType: %s%s\nArchitecture: %s\n", json_text(instance, "name"), status, json_text(instance, "type"),
+           json_is_true(json_object_get(instance, "ephemeral")) ? " (ephemeral)" : "", json_text(instance, "architecture"));
+    free(status);
+    if (*json_text(instance, "location") && strcmp(json_text(instance, "location"), "none") != 0)
+        printf("Location: %s\n", json_text(instance, "location"));
+    if (json_integer_value(json_object_get(state, "pid")) > 0)
+        printf("PID: %lld\n", (long long)json_integer_value(json_object_get(state, "pid")));
+    char at[CLI_SHORT_TIME_SIZE];
+    cli_local_time(json_text(instance, "created_at"), at);
+    printf("Created: %s\n", at);
+    cli_local_time(json_text(instance, "last_used_at"), at);
+    if (*at)
+        printf("Last Used: %s\n", at);
+    if (json_integer_value(json_object_get(state, "pid")) <= 0)
+        return;
+    const json_t *memory = json_object_get(state, "memory");
+    printf("\nResources:\n  Processes: %lld\n", (long long)json_integer_value(json_object_get(state, "processes")));
+    printf("  CPU usage:\n    CPU usage (in seconds): %lld\n", (long long)(json_integer_value(json_object_get(json_object_get(state, "cpu"), "usage")) / 1000000000));
+    printf("  Memory usage:\n");
+    print_bytes("Memory (current)", json_object_get(memory, "usage"));
+    print_bytes("Memory (peak)", json_object_get(memory, "usage_peak"));
+    if (json_object_size(json_object_get(state, "network")))
+        print_network(json_object_get(state, "network"));
+}
+
+int cli_read_file(struct cli *cli, struct covey_client *client, const char *method, json_t *request, struct buf *out, struct error *err)
+{
+    struct covey_stream *stream;
+    ProtobufCMessage *message;
+    json_object_set_new(request, "project", json_string(cli_project(cli, client)));
+    int status = client_stream_open(client, method, request, -1, &stream, err);
+    if (status)
+        return status;
+    while (!(status = client_stream_receive(stream, &message, err))) {
+        const Covey__V1__ExportImageResponse *part = (const Covey__V1__ExportImageResponse *)message;
+        buf_add(out, part->data.len ? (const void *)part->data.data : "", part->data.len);
+    }
+    if (status == STATUS_OUT_OF_RANGE)
+        status = rpc_status(stream->call, err);
+    covey_stream_free(stream);
+    return status;
+}
+
+static int print_log(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
+{
+    struct buf text = {0};
+    int status = cli_read_file(cli, client, "Instances/GetInstanceLog", json_pack("{s:s,s:s}", "name", name, "file", "lxc.log"), &text, err);
+    if (!status) {
+        printf("\nLog:\n\n");
+        fwrite(text.data ? text.data : "", 1, text.len, stdout);
+    }
+    buf_free(&text);
+    return status;
+}
+
+/* `lxc info` writes the fields of a storage driver small, other than the API. */
+static void small_driver_keys(json_t *server)
+{
+    json_t *drivers = json_object_get(json_object_get(server, "environment"), "storage_supported_drivers"), *driver;
+    size_t index;
+    json_array_foreach(drivers, index, driver)
+        json_array_set_new(drivers, index, json_pack("{s:O,s:O,s:O}", "name", json_object_get(driver, "Name"), "version", json_object_get(driver, "Version"), "remote",
+                                                     json_object_get(driver, "Remote")));
+}
+
+int run_info(struct cli *cli, struct error *err)
+{
+    struct covey_client *client;
+    char *name;
+    json_t *instance = NULL, *state = NULL, *snapshots = NULL;
+    int status = cli_resolve(cli, cli->argc ? cli->argv[0] : NULL, &client, &name, err);
+    if (status)
+        return status;
+    if (!*name && cli_switch(cli, "placement")) {
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "Missing instance name");
+    } else if (!*name) {
+        status = cli_call(cli, client, cli_switch(cli, "resources") ? "Server/GetResources" : "Server/GetServer", NULL, &instance, err);
+        if (!status) {
+            small_driver_keys(instance);
+            status = cli_print_yaml(instance);
+        }
+    } else if (cli_switch(cli, "placement")) {
+        status = placement_info(cli, client, name, err);
+    } else {
+        status = cli_call(cli, client, "Instances/GetInstance", json_pack("{s:s}", "name", name), &instance, err);
+        if (!status)
+            status = cli_call(cli, client, "Instances/GetInstanceState", json_pack("{s:s}", "name", name), &state, err);
+        if (!status)
+            status = cli_call(cli, client, "Instances/ListInstanceSnapshots", json_pack("{s:s,s:i}", "instance", name, "recursion", 1), &snapshots, err);
+        if (!status) {
+            print_instance(instance, state);
+            cli_print_snapshots(json_object_get(snapshots, "snapshots"));
+            cli_show_replicas(cli, client, name);
+        }
+        if (!status && cli_switch(cli, "show-log"))
+            status = print_log(cli, client, name, err);
+    }
+    json_decref(instance);
+    json_decref(state);
+    json_decref(snapshots);
+    free(name);
+    return status;
+}

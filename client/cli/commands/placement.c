@@ -1,0 +1,154 @@
+/* Which member an instance goes to, and why: dry runs and kept decisions. */
+#include "client/cli/core/cli.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+static int print_members(struct cli *cli, const json_t *placement, struct error *err)
+{
+    static const char *const headers[] = {"MEMBER", "SUITABLE", "INSTANCES", "WHY"};
+    struct table table;
+    size_t index;
+    const json_t *member;
+    table_init(&table, headers, sizeof headers / sizeof *headers);
+    json_array_foreach(json_object_get(placement, "members"), index, member)
+    {
+        char *instances = xasprintf("%lld", (long long)json_number_value(json_object_get(member, "instances")));
+        table_add(&table, json_text(member, "member"), json_is_true(json_object_get(member, "suitable")) ? "YES" : "NO",
+                  instances, json_text(member, "why"));
+        free(instances);
+    }
+    int status = cli_print(cli, &table, placement, err);
+    table_free(&table);
+    return status;
+}
+
+int placement_dry_run(struct cli *cli, struct covey_client *client, const char *name, json_t *request,
+                      struct error *err)
+{
+    json_t *operation = NULL;
+    json_object_set_new(request, "dry-run", json_true());
+    int status = cli_call(cli, client, "Instances/CreateInstance", request, &operation, err);
+    if (status) {
+        return status;
+    }
+    const json_t *placement = json_object_get(operation, "metadata");
+    const char *member = json_text(placement, "member");
+    const char *what = *name ? name : "The instance";
+    size_t index;
+    const json_t *line;
+    json_array_foreach(json_object_get(placement, "scriptlet_lines"), index, line)
+    {
+        cli_say(cli, "%s\n", json_string_value(line));
+    }
+    if (*member) {
+        cli_say(cli, "%s would go to %s\n", what, member);
+    } else {
+        cli_say(cli, "%s would find no member\n", what);
+    }
+    status = print_members(cli, placement, err);
+    json_decref(operation);
+    return status;
+}
+
+int placement_info(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
+{
+    json_t *placement = NULL;
+    char when[CLI_SHORT_TIME_SIZE];
+    int status =
+        cli_call(cli, client, "Instances/GetInstancePlacement", json_pack("{s:s}", "name", name), &placement, err);
+    if (status) {
+        return status;
+    }
+    cli_minute_time(json_text(placement, "decided_at"), when);
+    cli_say(cli, "%s is on %s (%s, decided by %s, %s)\n", name, json_text(placement, "member"),
+            json_text(placement, "reason"), json_text(placement, "decided_by"), when);
+    status = print_members(cli, placement, err);
+    json_decref(placement);
+    return status;
+}
+
+/* ---- cluster rebalance ---- */
+
+static char *change_text(const json_t *member, const char *before, const char *after, const char *unit)
+{
+    return xasprintf("%.0f%s -> %.0f%s", json_number_value(json_object_get(member, before)), unit,
+                     json_number_value(json_object_get(member, after)), unit);
+}
+
+static void print_balance(const json_t *members)
+{
+    static const char *const headers[] = {"MEMBER", "INSTANCES", "MEMORY", "CPU"};
+    struct table table;
+    struct buf text = {0};
+    size_t index;
+    const json_t *member;
+    table_init(&table, headers, sizeof headers / sizeof *headers);
+    json_array_foreach(members, index, member)
+    {
+        char *instances = change_text(member, "instances", "instances_after", "");
+        char *memory = change_text(member, "memory", "memory_after", "%");
+        char *cpu = change_text(member, "cpu", "cpu_after", "%");
+        table_add(&table, json_text(member, "member"), instances, memory, cpu);
+        free(instances);
+        free(memory);
+        free(cpu);
+    }
+    table_render(&table, &text);
+    fputs(text.data, stdout);
+    buf_free(&text);
+    table_free(&table);
+}
+
+static int print_plan(struct cli *cli, struct covey_client *client, struct error *err)
+{
+    static const char *const headers[] = {"INSTANCE", "PROJECT", "FROM", "TO", "FOR"};
+    json_t *plan = NULL;
+    struct table table;
+    size_t index;
+    const json_t *move;
+    int status = cli_call(cli, client, "Cluster/GetRebalancePlan", NULL, &plan, err);
+    if (status) {
+        return status;
+    }
+    table_init(&table, headers, sizeof headers / sizeof *headers);
+    json_array_foreach(json_object_get(plan, "moves"), index, move)
+    {
+        table_add(&table, json_text(move, "instance"), json_text(move, "project"), json_text(move, "from"),
+                  json_text(move, "to"), json_text(move, "why"));
+    }
+    const char *format = cli_flag(cli, "format");
+    bool people = format == NULL || strcmp(format, "table") == 0;
+    if (people && index == 0) {
+        cli_say(cli, "The members are even; nothing would be moved\n");
+    } else {
+        status = cli_print(cli, &table, plan, err);
+    }
+    if (people && !status) {
+        print_balance(json_object_get(plan, "members"));
+    }
+    if (people && json_is_true(json_object_get(plan, "more"))) {
+        cli_say(cli, "More moves would follow\n");
+    }
+    table_free(&table);
+    json_decref(plan);
+    return status;
+}
+
+int run_cluster_rebalance(struct cli *cli, struct error *err)
+{
+    struct covey_client *client;
+    int status = cli_check_format(cli, err);
+    if (status || (status = cli_resolve(cli, cli->argc ? cli->argv[0] : NULL, &client, NULL, err)) ||
+        (status = cluster_needed(cli, client, err))) {
+        return status;
+    }
+    if (cli_switch(cli, "dry-run")) {
+        return print_plan(cli, client, err);
+    }
+    status = cli_call_wait(cli, client, "Cluster/RebalanceCluster", json_object(), NULL, err);
+    if (!status) {
+        cli_say(cli, "Cluster rebalanced\n");
+    }
+    return status;
+}

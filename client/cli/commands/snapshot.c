@@ -1,0 +1,168 @@
+/* snapshot and restore, and what config, delete, info and rename do with snapshots ("c1/snap0"). */
+#include "client/cli/core/noun.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+/* "c1/snap0" in two; false: it names no snapshot. The caller frees what it gave. */
+static const char *split(char *name)
+{
+    char *slash = strchr(name, '/');
+    if (slash == NULL) {
+        return NULL;
+    }
+    *slash = '\0';
+    return slash + 1;
+}
+
+int run_snapshot(struct cli *cli, struct error *err)
+{
+    struct covey_client *client = NULL;
+    char *name = NULL;
+    if (cli_resolve(cli, cli->argv[0], &client, &name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *snapshot = cli->argc > 1 ? cli->argv[1] : split(name);
+    json_t *request = json_pack("{s:s, s:s, s:b}", "instance", name, "name", snapshot != NULL ? snapshot : "",
+                                "stateful", cli_switch(cli, "stateful"));
+    int status = STATUS_OK;
+    if (cli_switch(cli, "no-expiry")) {
+        json_object_set_new(request, "expires_at", json_string("0001-01-01T00:00:00Z"));
+    }
+    if (cli_switch(cli, "reuse") && snapshot != NULL) { /* the one of that name goes, if there is one */
+        status = cli_call_wait(cli, client, "Instances/DeleteInstanceSnapshot",
+                               json_pack("{s:s, s:s}", "instance", name, "name", snapshot), NULL, err);
+        status = status == STATUS_NOT_FOUND ? STATUS_OK : status;
+    }
+    status = status == STATUS_OK
+                 ? cli_call_wait(cli, client, "Instances/CreateInstanceSnapshot", json_incref(request), NULL, err)
+                 : status;
+    json_decref(request);
+    free(name);
+    return status;
+}
+
+int run_restore(struct cli *cli, struct error *err)
+{
+    struct covey_client *client = NULL;
+    char *name = NULL;
+    json_t *answer = NULL;
+    if (cli_resolve(cli, cli->argv[0], &client, &name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *request =
+        json_pack("{s:s, s:s, s:b}", "name", name, "restore", cli->argv[1], "stateful", cli_switch(cli, "stateful"));
+    int status = cli_call(cli, client, "Instances/UpdateInstance", request, &answer, err);
+    free(name);
+    if (status == STATUS_OK) {
+        status = cli_wait(cli, client, json_object_get(answer, "operation"), NULL, err);
+    }
+    json_decref(answer);
+    return status;
+}
+
+int cli_delete_snapshot(struct cli *cli, struct covey_client *client, char *name, bool *is_one, struct error *err)
+{
+    const char *snapshot = split(name);
+    *is_one = snapshot != NULL;
+    return snapshot == NULL ? STATUS_OK
+                            : cli_call_wait(cli, client, "Instances/DeleteInstanceSnapshot",
+                                            json_pack("{s:s, s:s}", "instance", name, "name", snapshot), NULL, err);
+}
+
+/* A request that names the snapshot "c1/snap0" by `instance` and by the field `key`. */
+static json_t *snapshot_request(const char *name, const char *key)
+{
+    const size_t length = strcspn(name, "/");
+    return json_pack("{s:s%, s:s}", "instance", name, length, key, name + length + 1);
+}
+
+int cli_get_snapshot(struct cli *cli, struct covey_client *client, const char *name, json_t **snapshot, char **etag,
+                     struct error *err)
+{
+    return cli_call_etag(cli, client, "Instances/GetInstanceSnapshot", snapshot_request(name, "name"), snapshot, etag,
+                         err);
+}
+
+int cli_show_snapshot(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
+{
+    static const char *const fields[] = {
+        "expires_at",       "architecture", "config", "created_at", "devices",  "ephemeral", "expanded_config",
+        "expanded_devices", "last_used_at", "name",   "profiles",   "stateful", "size",      NULL};
+    json_t *snapshot = NULL;
+    if (cli_get_snapshot(cli, client, name, &snapshot, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *shown = record_only(snapshot, fields);
+    if (cli_switch(cli, "expanded")) {
+        json_object_set(shown, "config", json_object_get(snapshot, "expanded_config"));
+        json_object_set(shown, "devices", json_object_get(snapshot, "expanded_devices"));
+    }
+    const int status = cli_print_yaml(shown);
+    json_decref(shown);
+    json_decref(snapshot);
+    return status;
+}
+
+int cli_edit_snapshot(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
+{
+    static const char *const writable[] = {"expires_at", NULL};
+    json_t *snapshot = NULL, *changed = NULL;
+    char *etag = NULL;
+    if (cli_get_snapshot(cli, client, name, &snapshot, &etag, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *shown = record_only(snapshot, writable);
+    int status = record_edit(cli, "Instances/GetInstanceSnapshot", shown, &etag, &changed, err);
+    if (status == STATUS_OK) {
+        json_t *request = snapshot_request(name, "name");
+        json_object_update_new(
+            request, json_pack("{s:O*, s:s*}", "expires_at", json_object_get(changed, "expires_at"), "if_match", etag));
+        status = cli_call_wait(cli, client, "Instances/UpdateInstanceSnapshot", request, NULL, err);
+    }
+    json_decref(changed);
+    json_decref(shown);
+    json_decref(snapshot);
+    free(etag);
+    return status;
+}
+
+int cli_rename_snapshot(struct cli *cli, struct covey_client *client, const char *name, const char *new_name,
+                        struct error *err)
+{
+    const size_t parent = strcspn(name, "/");
+    if (strcspn(new_name, "/") != parent || strncmp(name, new_name, parent) != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid new snapshot name, parent must be the same as source");
+    }
+    if (new_name[parent] == '\0') {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid new snapshot name");
+    }
+    json_t *request = snapshot_request(name, "old_name");
+    json_object_set_new(request, "name", json_string(new_name + parent + 1));
+    return cli_call_wait(cli, client, "Instances/RenameInstanceSnapshot", request, NULL, err);
+}
+
+void cli_print_snapshots(const json_t *snapshots)
+{
+    static const char *const headers[] = {"NAME", "TAKEN AT", "EXPIRES AT", "STATEFUL"};
+    struct table table;
+    struct buf text = {0};
+    json_t *one = NULL;
+    size_t index = 0;
+    if (json_array_size(snapshots) == 0) {
+        return;
+    }
+    table_init(&table, headers, sizeof headers / sizeof *headers);
+    json_array_foreach(snapshots, index, one)
+    {
+        char taken[CLI_SHORT_TIME_SIZE], expires[CLI_SHORT_TIME_SIZE];
+        cli_local_time(json_text(one, "created_at"), taken);
+        cli_local_time(json_text(one, "expires_at"), expires);
+        table_add(&table, json_text(one, "name"), taken, expires,
+                  json_is_true(json_object_get(one, "stateful")) ? "YES" : "NO");
+    }
+    table_render(&table, &text);
+    printf("\nSnapshots:\n%s", text.data);
+    buf_free(&text);
+    table_free(&table);
+}

@@ -1,0 +1,190 @@
+/* storage … and project …. */
+#include "client/cli/core/noun.h"
+#include <curl/curl.h>
+#include <stdlib.h>
+#include <string.h>
+
+int run_storage_list(struct cli *cli, struct error *err)
+{
+    struct covey_client *client;
+    json_t *reply;
+    bool clustered;
+    int status = cli_list_begin(cli, &client, err);
+    if (!status)
+        status = cli_clustered(cli, client, &clustered, err);
+    if (!status)
+        status = cli_call(cli, client, "StoragePools/ListStoragePools", json_pack("{s:i}", "recursion", 1), &reply, err);
+    if (status)
+        return status;
+    static const char *const alone[] = {"NAME", "DRIVER", "SOURCE", "DESCRIPTION", "USED BY", "STATE"};
+    static const char *const together[] = {"NAME", "DRIVER", "DESCRIPTION", "USED BY", "STATE"};
+    struct table table;
+    table_init(&table, clustered ? together : alone, clustered ? 5 : 6);
+    const json_t *pools = json_object_get(reply, "pools"), *pool;
+    size_t index;
+    json_array_foreach(pools, index, pool)
+    {
+        char *used = xasprintf("%zu", json_array_size(json_object_get(pool, "used_by")));
+        char *state = text_upper(json_text(pool, "status"));
+        const char *name = json_text(pool, "name"), *driver = json_text(pool, "driver"), *description = json_text(pool, "description");
+        if (clustered)
+            table_add(&table, name, driver, description, used, state);
+        else
+            table_add(&table, name, driver, json_text(json_object_get(pool, "config"), "source"), description, used, state);
+        free(state);
+        free(used);
+    }
+    status = cli_list_end(cli, &table, pools, err);
+    json_decref(reply);
+    return status;
+}
+
+int run_storage_create(struct cli *cli, struct error *err)
+{
+    struct covey_client *client;
+    char *name;
+    const char *description = cli_flag(cli, "description");
+    json_t *config = cli_pairs(cli->argv + 2, cli->argc - 2, err);
+    if (!config)
+        return (int)err->code;
+    int status = cli_resolve(cli, cli->argv[0], &client, &name, err);
+    if (status) {
+        json_decref(config);
+        return status;
+    }
+    status = cli_call(cli, client, "StoragePools/CreateStoragePool",
+                      json_pack("{s:s,s:s,s:s,s:o}", "name", name, "driver", cli->argv[1], "description", description ? description : "", "config", config),
+                      NULL, err);
+    if (!status && cli_flag(cli, "target"))
+        cli_say(cli, "Storage pool %s pending on member %s\n", name, cli_flag(cli, "target"));
+    else if (!status)
+        cli_say(cli, "Storage pool %s created\n", name);
+    free(name);
+    return status;
+}
+
+int run_storage_show(struct cli *cli, struct error *err)
+{
+    struct covey_client *client;
+    char *name;
+    json_t *resources = NULL;
+    if (!cli_switch(cli, "resources"))
+        return run_noun_show(cli, err);
+    int status = noun_resolve(cli, &noun_pools, &client, &name, err);
+    if (!status)
+        status = cli_call(cli, client, "StoragePools/GetStoragePoolResources", json_pack("{s:s}", "name", name), &resources, err);
+    if (!status)
+        status = cli_print_yaml(resources);
+    json_decref(resources);
+    free(name);
+    return status;
+}
+
+/* "12.34GiB"; plain bytes with --bytes. */
+static json_t *size_text(struct cli *cli, const json_t *value)
+{
+    static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"};
+    double number = json_number_value(value);
+    char text[48];
+    size_t unit = 0;
+    while (!cli_switch(cli, "bytes") && number >= 1024 && unit < 6) {
+        number /= 1024;
+        unit++;
+    }
+    snprintf(text, sizeof(text), unit ? "%.2f%s" : "%.0f%s", number, cli_switch(cli, "bytes") ? "" : units[unit]);
+    return json_string(text);
+}
+
+/* The first `len` letters of a part of an address. The caller's. */
+static char *decoded(const char *part, size_t len)
+{
+    char *plain = curl_easy_unescape(NULL, part, (int)len, NULL), *copy = xstrdup(plain != NULL ? plain : "");
+    curl_free(plain);
+    return copy;
+}
+
+/* The value of `key` in an address, or NULL. The caller's. */
+static char *parameter(const char *url, const char *key)
+{
+    const char *at = strchr(url, '?');
+    for (size_t len = strlen(key); at != NULL; at = strchr(at + 1, '&')) {
+        if (strncmp(at + 1, key, len) == 0 && at[len + 1] == '=') {
+            return decoded(at + len + 2, strcspn(at + len + 2, "&"));
+        }
+    }
+    return NULL;
+}
+
+/* "/1.0/instances/c1?project=dev" is `c1 (project "dev")` in the list `instances`. */
+static void add_user(json_t *users, const char *url)
+{
+    static const char start[] = "/1.0/", volumes[] = "storage-pools/";
+    static const char *const keys[] = {"project", "target"};
+    if (strncmp(url, start, sizeof start - 1) != 0) {
+        return;
+    }
+    const char *from = url + sizeof start - 1;
+    const bool volume = strncmp(from, volumes, sizeof volumes - 1) == 0;
+    char *kind = volume ? xstrdup("volumes") : decoded(from, strcspn(from, "/?"));
+    for (int skipped = 0; from != NULL && skipped < (volume ? 4 : 1); skipped++) { /* <pool>/volumes/<type>/ */
+        from = strchr(from, '/');
+        from = from != NULL ? from + 1 : NULL;
+    }
+    if (from != NULL) {
+        struct buf text = {0};
+        char *name = decoded(from, strcspn(from, "/?"));
+        const char *before = " (";
+        buf_puts(&text, name);
+        for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+            char *value = parameter(url, keys[i]);
+            if (value != NULL) {
+                buf_printf(&text, "%s%s \"%s\"", before, keys[i], value);
+                before = ", ";
+            }
+            free(value);
+        }
+        buf_puts(&text, before[0] == ',' ? ")" : "");
+        if (json_object_get(users, kind) == NULL) {
+            json_object_set_new(users, kind, json_array());
+        }
+        json_array_append_new(json_object_get(users, kind), json_string(text.data));
+        buf_free(&text);
+        free(name);
+    }
+    free(kind);
+}
+
+static json_t *users_of(const json_t *pool)
+{
+    json_t *users = json_object(), *url = NULL;
+    size_t index = 0;
+    json_array_foreach(json_object_get(pool, "used_by"), index, url)
+    {
+        add_user(users, json_string_value(url));
+    }
+    return users;
+}
+
+int run_storage_info(struct cli *cli, struct error *err)
+{
+    struct covey_client *client;
+    char *name;
+    json_t *pool = NULL, *resources = NULL;
+    int status = cli_resolve(cli, cli->argv[0], &client, &name, err);
+    if (!status)
+        status = cli_call(cli, client, "StoragePools/GetStoragePool", json_pack("{s:s}", "name", name), &pool, err);
+    if (!status)
+        status = cli_call(cli, client, "StoragePools/GetStoragePoolResources", json_pack("{s:s}", "name", name), &resources, err);
+    if (!status) {
+        const json_t *space = json_object_get(resources, "space");
+        json_t *shown = json_pack("{s:{s:s,s:s,s:s,s:o,s:o},s:o}", "info", "description", json_text(pool, "description"), "driver", json_text(pool, "driver"),
+                                  "name", json_text(pool, "name"), "space used", size_text(cli, json_object_get(space, "used")), "total space",
+                                  size_text(cli, json_object_get(space, "total")), "used by", users_of(pool));
+        status = cli_print_yaml(shown);
+        json_decref(shown);
+    }
+    json_decref(resources);
+    json_decref(pool);
+    free(name);
+    return status;
+}

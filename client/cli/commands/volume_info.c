@@ -1,0 +1,119 @@
+/* storage volume info: a volume, what it takes, its snapshots and backups. */
+#include "client/cli/core/noun.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+static void print_size(const char *what, const json_t *usage, const char *key, bool also_none)
+{
+    int64_t bytes = json_integer_value(json_object_get(usage, key));
+    if (json_is_object(usage) && (bytes > 0 || also_none)) {
+        char *text = cli_bytes((double)bytes);
+        printf("%s: %s\n", what, text);
+        free(text);
+    }
+}
+
+static void print_volume(const json_t *volume, const json_t *usage)
+{
+    const char *description = json_text(volume, "description"), *location = json_text(volume, "location");
+    printf("Name: %s\n", json_text(volume, "name"));
+    if (description[0] != '\0') {
+        printf("Description: %s\n", description);
+    }
+    printf("Type: %s\nContent type: %s\n", json_text(volume, "type"), json_text(volume, "content_type"));
+    if (location[0] != '\0' && strcmp(location, "none") != 0) {
+        printf("Location: %s\n", location);
+    }
+    print_size("Usage", usage, "used", true);
+    print_size("Total", usage, "total", false);
+}
+
+static void print_table(const char *title, struct table *table)
+{
+    struct buf text = {0};
+    table_sort(table);
+    table_render(table, &text);
+    printf("\n%s:\n%s", title, text.data);
+    buf_free(&text);
+    table_free(table);
+}
+
+static void print_snapshots(const json_t *snapshots)
+{
+    static const char *const headers[] = {"NAME", "DESCRIPTION", "EXPIRES AT"};
+    struct table table;
+    json_t *one = NULL;
+    size_t index = 0;
+    table_init(&table, headers, sizeof headers / sizeof *headers);
+    json_array_foreach(snapshots, index, one)
+    {
+        char expires[CLI_SHORT_TIME_SIZE];
+        const char *name = json_text(one, "name"), *slash = strchr(name, '/');
+        cli_local_time(json_text(one, "expires_at"), expires);
+        table_add(&table, slash != NULL ? slash + 1 : name, json_text(one, "description"), expires);
+    }
+    print_table("Snapshots", &table);
+}
+
+static void print_backups(const json_t *backups)
+{
+    static const char *const headers[] = {"NAME", "TAKEN AT", "EXPIRES AT", "VOLUME ONLY", "OPTIMIZED STORAGE"};
+    struct table table;
+    json_t *one = NULL;
+    size_t index = 0;
+    table_init(&table, headers, sizeof headers / sizeof *headers);
+    json_array_foreach(backups, index, one)
+    {
+        char taken[CLI_SHORT_TIME_SIZE], expires[CLI_SHORT_TIME_SIZE];
+        cli_local_time(json_text(one, "created_at"), taken);
+        cli_local_time(json_text(one, "expires_at"), expires);
+        table_add(&table, json_text(one, "name"), taken, expires,
+                  json_is_true(json_object_get(one, "volume_only")) ? "YES" : "NO",
+                  json_is_true(json_object_get(one, "optimized_storage")) ? "YES" : "NO");
+    }
+    print_table("Backups", &table);
+}
+
+int volume_info(struct cli *cli, struct error *err)
+{
+    struct covey_client *client = NULL;
+    char *name = NULL;
+    json_t *volume = NULL, *state = NULL, *snapshots = NULL, *backups = NULL;
+    if (cli->volume != NULL || (cli->type != NULL && strcmp(cli->type, "image") == 0)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Only instance or custom volumes are supported");
+    }
+    if (noun_resolve(cli, cli->command->noun, &client, &name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status =
+        cli_call(cli, client, "StorageVolumes/GetStorageVolume", json_pack("{s:s}", "name", name), &volume, err);
+    if (status == STATUS_OK) {
+        status = cli_call(cli, client, "StorageVolumes/GetStorageVolumeState", json_pack("{s:s}", "name", name), &state,
+                          err);
+    }
+    cli->volume = name;
+    if (status == STATUS_OK) {
+        status = cli_call(cli, client, "StorageVolumes/ListStorageVolumeSnapshots", json_pack("{s:i}", "recursion", 1),
+                          &snapshots, err);
+    }
+    if (status == STATUS_OK && cli->type == NULL) {
+        status = cli_call(cli, client, "Backups/ListVolumeBackups", json_pack("{s:i}", "recursion", 1), &backups, err);
+    }
+    if (status == STATUS_OK) {
+        print_volume(volume, json_object_get(state, "usage"));
+        if (json_array_size(json_object_get(snapshots, "snapshots")) > 0) {
+            print_snapshots(json_object_get(snapshots, "snapshots"));
+        }
+        if (json_array_size(json_object_get(backups, "backups")) > 0) {
+            print_backups(json_object_get(backups, "backups"));
+        }
+    }
+    json_decref(volume);
+    json_decref(state);
+    json_decref(snapshots);
+    json_decref(backups);
+    cli->volume = NULL;
+    free(name);
+    return status;
+}

@@ -1,0 +1,254 @@
+/* See device_parts.h: which parts a container is to have by its devices, at its start and, when these change or hardware comes and
+ * goes, while it runs. */
+#include "device_parts.h"
+#include "server/model/device_rules.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+static const struct {
+    const char *type;
+    int (*describe)(struct device_view *view, const struct device *device, struct error *err);
+} types[] = {
+    {"disk", disks__describe},      {"nic", nics__describe},         {"proxy", proxies__describe},
+    {"unix-char", nodes__describe}, {"unix-block", nodes__describe}, {"unix-hotplug", hardware__describe},
+    {"usb", hardware__describe},    {"gpu", hardware__describe},     {"tpm", tpms__describe},
+    {"infiniband", nics__describe},
+};
+
+bool devices__flag(const struct device *device, const char *key, bool otherwise)
+{
+    const char *text = device_get(device, key);
+    bool value = otherwise;
+    return text != NULL && parse_bool(text, &value) == 0 ? value : otherwise;
+}
+
+void devices__decide(struct device_view *view, const char *device, const char *key, const char *value)
+{
+    char *name = xasprintf("volatile.%s.%s", device, key);
+    if (str_eq(config__get(view->spec, name), value)) { /* it is so already */
+        free(name);
+        return;
+    }
+    view->keys = xrealloc(view->keys, (view->key_count + 1) * sizeof *view->keys);
+    view->keys[view->key_count++] = (struct volatile_key){name, xstrdup(value != NULL ? value : "")};
+}
+
+const json_t *devices__now(const struct device_view *view, const char *device, const char *kind)
+{
+    const json_t *part = NULL;
+    size_t i = 0;
+    json_array_foreach(view->now, i, part)
+    {
+        if (str_eq(part_text(part, "device"), device) && str_eq(part_text(part, "kind"), kind)) {
+            return part;
+        }
+    }
+    return NULL;
+}
+
+static int describe(struct device_view *view, const struct device *device, struct error *err)
+{
+    for (size_t i = 0; i < sizeof types / sizeof *types; i++) {
+        if (str_eq(types[i].type, device_get(device, "type"))) {
+            return types[i].describe(view, device, err);
+        }
+    }
+    return STATUS_OK;
+}
+
+int devices__describe(struct device_view *view, struct error *err)
+{
+    for (size_t i = 0; i < view->count; i++) {
+        if (device_supported(&view->devices[i], err) != STATUS_OK ||
+            describe(view, &view->devices[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return disk_limits__describe(view, err);
+}
+
+/* ---- changes of a container that runs ---- */
+
+static void free_keys(struct device_view *view)
+{
+    for (size_t i = 0; i < view->key_count; i++) {
+        free(view->keys[i].key);
+        free(view->keys[i].value);
+    }
+    free(view->keys);
+}
+
+static void answer(const struct device_view *view, Covey__Internal__V1__InstanceKeys **out)
+{
+    *out = arena_alloc(view->arena, sizeof **out);
+    covey__internal__v1__instance_keys__init(*out);
+    (*out)->volatile_ = arena_alloc(view->arena, (view->key_count + 1) * sizeof(void *));
+    for (size_t i = 0; i < view->key_count; i++) {
+        Covey__Internal__V1__InstanceKeys__VolatileEntry *entry = arena_alloc(view->arena, sizeof *entry);
+        covey__internal__v1__instance_keys__volatile_entry__init(entry);
+        entry->key = arena_strdup(view->arena, view->keys[i].key);
+        entry->value = arena_strdup(view->arena, view->keys[i].value);
+        (*out)->volatile_[(*out)->n_volatile_++] = entry;
+    }
+}
+
+/* Describes what the container is to have, and with `owner` gives it that. */
+static int follow(struct device_view *view, const struct part_owner *owner, json_t *record, struct error *err)
+{
+    struct id_ranges ids = {0};
+    view->devices = view->devices != NULL ? view->devices : config__devices(view->spec, view->arena, &view->count);
+    view->ids = &ids;
+    view->now = json_object_get(record, "now");
+    view->parts = view->parts != NULL ? view->parts : json_array();
+    int status = id_ranges_read(json_object_get(record, "ids"), &ids, err);
+    if (status == STATUS_OK) {
+        status = devices__describe(view, err);
+    }
+    if (status == STATUS_OK && owner != NULL) {
+        status = mount_places__choose(view, arena_printf(view->arena, "/proc/%lld/root", (long long)owner->pid), err);
+    }
+    if (status == STATUS_OK && owner != NULL) {
+        status = parts__change(owner, record, view->parts, err);
+        /* What the container has is told in any case. */
+        int written = device_record__write(view->host, view->key, record, status == STATUS_OK ? err : ERROR_IGNORED);
+        status = status == STATUS_OK ? written : status;
+        hairpin__apply(view->host, view->key);
+    }
+    json_decref(view->parts);
+    view->parts = NULL;
+    view->now = NULL;
+    view->ids = NULL;
+    id_ranges_free(&ids);
+    return status;
+}
+
+/* Interfaces that the container is to lose: their names go too, not the hardware address, which has leases. */
+static void undecide(struct device_view *view, const json_t *now)
+{
+    static const char *const keys[] = {"name", "host_name"};
+    const json_t *part = NULL;
+    size_t i = 0;
+    json_array_foreach(now, i, part)
+    {
+        bool stays = !str_eq(part_text(part, "kind"), nic_part.name);
+        for (size_t k = 0; k < view->count && !stays; k++) {
+            stays = str_eq(view->devices[k].name, part_text(part, "device"));
+        }
+        for (size_t k = 0; k < sizeof keys / sizeof *keys && !stays; k++) {
+            devices__decide(view, part_text(part, "device"), keys[k], NULL);
+        }
+    }
+}
+
+int devices__follow(struct host *host, const InstanceSpec *spec, struct arena *arena,
+                    Covey__Internal__V1__InstanceKeys **out, struct error *err)
+{
+    struct instance *one = NULL;
+    int64_t pid = 0;
+    if (instances__check_spec(spec, err) != STATUS_OK ||
+        (instances__alive(instances__status(host, spec, NULL)) && host->config.before_start != NULL &&
+         host->config.before_start(host->config.ud, spec, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (instances__enter(host, spec, false, &one, err) != STATUS_OK) {
+        return err->code == STATUS_NOT_FOUND ? STATUS_OK : (int)err->code;
+    }
+    json_t *record = instances__alive(instances__look(host, one, &pid)) ? device_record__read(host, one->key) : NULL;
+    struct device_view view = {.host = host, .spec = spec, .key = one->key, .arena = arena};
+    int status = STATUS_OK;
+    if (record != NULL) {
+        const struct part_owner owner = {host, one->key, pid};
+        view.devices = config__devices(spec, arena, &view.count);
+        json_object_set_new(record, "waiting", device_record__waiting(&view));
+        undecide(&view, json_object_get(record, "now"));
+        status = follow(&view, &owner, record, err);
+        if (status == STATUS_OK) {
+            tpms__tidy(&view);
+            device_record__watch(host, one->key, record);
+            answer(&view, out);
+        }
+        free_keys(&view);
+        json_decref(record);
+    }
+    instances__leave(host, one);
+    return status;
+}
+
+int devices__judge(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    struct arena arena;
+    if (spec->n_devices == 0 || !instances__alive(instances__status(host, spec, NULL))) {
+        return STATUS_OK; /* the start judges */
+    }
+    char *key = instances__key(spec->project, spec->name);
+    json_t *record = device_record__read(host, key);
+    int status = STATUS_OK;
+    if (record == NULL) {
+        status =
+            error_set(err, STATUS_FAILED_PRECONDITION,
+                      "An older version has started the instance: its devices can be changed after its next start");
+    } else {
+        arena_init(&arena);
+        struct device_view view = {.host = host, .spec = spec, .key = key, .arena = &arena, .judges = true};
+        status = follow(&view, NULL, record, err);
+        free_keys(&view);
+        arena_clear(&arena);
+    }
+    json_decref(record);
+    free(key);
+    return status;
+}
+
+/* ---- hardware that comes and goes ---- */
+
+static struct device device_of(const char *name, const json_t *options, struct arena *arena)
+{
+    struct device_option *list = arena_alloc(arena, (json_object_size(options) + 1) * sizeof *list);
+    struct device device = {name, list, 0};
+    const char *key = NULL;
+    json_t *value = NULL;
+    json_object_foreach((json_t *)options, key, value)
+    {
+        list[device.option_count++] = (struct device_option){key, json_string_value(value)};
+    }
+    return device;
+}
+
+void devices__look_again(struct host *host, const char *key)
+{
+    struct arena arena;
+    struct error err = ERROR_INIT;
+    struct instance *one = NULL;
+    int64_t pid = 0;
+    if (instances__enter_key(host, key, &one, &err) != STATUS_OK) {
+        return;
+    }
+    arena_init(&arena);
+    json_t *record = instances__alive(instances__look(host, one, &pid)) ? device_record__read(host, key) : NULL;
+    json_t *waiting = json_object_get(record, "waiting"), *options = NULL, *part = NULL, *parts = json_array();
+    const char *name = NULL;
+    size_t i = 0;
+    struct device *devices = arena_alloc(&arena, (json_object_size(waiting) + 1) * sizeof *devices);
+    struct device_view view = {.host = host, .key = key, .arena = &arena, .devices = devices, .parts = parts};
+    json_object_foreach(waiting, name, options)
+    {
+        devices[view.count++] = device_of(name, options, &arena);
+    }
+    json_array_foreach(json_object_get(record, "now"), i, part)
+    {
+        if (json_object_get(waiting, part_text(part, "device")) == NULL) {
+            json_array_append(parts, part);
+        }
+    }
+    const struct part_owner owner = {host, key, pid};
+    if (record == NULL) {
+        json_decref(parts);
+    } else if (follow(&view, &owner, record, &err) != STATUS_OK) {
+        log_warn("host.devices", "instance=%s text=\"%s\"", key, err.text);
+    }
+    free_keys(&view);
+    json_decref(record);
+    arena_clear(&arena);
+    instances__leave(host, one);
+}

@@ -1,0 +1,341 @@
+/* Disks of containers beside their roots: files and folders of the host, and custom volumes. Also how anything of the host is mounted in a container. */
+#include "server/model/device_rules.h"
+#include "devices.h"
+#include "server/agent/storage/links.h"
+#include "server/agent/network/network_private.h"
+#include "server/agent/storage/volume_ids.h"
+#include <errno.h>
+#include <limits.h>
+#include <linux/mount.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+/* ---- custom volumes ---- */
+
+struct found {
+    const struct device_view *view;
+    const Covey__Internal__V1__VolumeSpec *volume;
+    char *folder;
+    json_t *ids; /* of an idmapped mount; NULL: it needs none */
+};
+
+/* Another running container that has this source; NULL: none. */
+static const char *user_of(const struct device_view *view, const char *source)
+{
+    InstanceStatus **list = NULL;
+    size_t count = 0;
+    const char *user = NULL;
+    host_instances(view->host, view->arena, &list, &count);
+    for (size_t i = 0; i < count && user == NULL; i++) {
+        char *key = instances__key(list[i]->project, list[i]->name);
+        bool other = instances__alive((int)list[i]->status_code) && !str_eq(key, view->key);
+        json_t *parts = other ? devices__recorded(view->host, key, "now") : NULL, *part = NULL;
+        size_t k = 0;
+        json_array_foreach(parts, k, part)
+        {
+            user = str_eq(part_text(part, "source"), source) ? list[i]->name : user;
+        }
+        json_decref(parts);
+        free(key);
+    }
+    return user;
+}
+
+const char *disks__user(struct host *host, const char *volume, struct arena *arena)
+{
+    const struct device_view view = {.host = host, .key = "", .arena = arena};
+    return user_of(&view, arena_printf(arena, "%s/rootfs", volume));
+}
+
+/* The files get the ids of the container's users, if nobody else works with them. */
+static int give_owners(const struct found *found, const char *path, struct error *err)
+{
+    const struct device_view *view = found->view;
+    const char *user = user_of(view, found->folder);
+    if (user != NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "it is in use by instance \"%s\", whose users have other ids on this host", user);
+    }
+    if (view->judges) {
+        return STATUS_OK;
+    }
+    json_t *in = json_pack("{s:s, s:o, s:I}", "volume", path, "to", id_ranges_json(view->ids), "size",
+                           (json_int_t)view->host->map.size);
+    int status = host__helper(view->host, "shift", in, HELPER_SHIFT_MS_MAX, NULL, err);
+    links__follow_owner(path);
+    return status;
+}
+
+static int take_folder(void *ud, const char *path, struct error *err)
+{
+    struct found *found = ud;
+    found->folder = arena_printf(found->view->arena, "%s/rootfs", path);
+    if (volume_ids__need_change(found->view->host, found->volume, path, found->view->ids) &&
+        give_owners(found, path, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_ids__for_mount(found->view->host, found->volume, path, found->view->ids, &found->ids, err);
+}
+
+/* Where the custom volume of a disk is on this host. The caller releases *ids, the map of a shifted one. */
+static int find_volume(const struct device_view *view, const struct device *device, const char **out, json_t **ids,
+                       struct error *err)
+{
+    const InstanceSpec *spec = view->spec;
+    struct found found = {.view = view};
+    const char *name = device_get(device, "source");
+    for (size_t i = 0; i < spec->n_volumes; i++) {
+        if (!str_eq(spec->volumes[i]->device, device->name)) {
+            continue;
+        }
+        if (!str_empty(spec->volumes[i]->busy)) {
+            return error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start device \"%s\": %s", device->name,
+                             spec->volumes[i]->busy);
+        }
+        if (view->judges && volumes__is_elsewhere(view->host, spec->volumes[i]->volume)) {
+            *out = NULL; /* it comes when the device does */
+            return STATUS_OK;
+        }
+        found.volume = spec->volumes[i]->volume;
+        if (volumes__read(view->host, spec->volumes[i]->volume, take_folder, &found, err) != STATUS_OK) {
+            return error_prefix(err, "Failed to start device \"%s\": Storage volume \"%s\"", device->name, name);
+        }
+        *out = found.folder;
+        *ids = found.ids;
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION,
+                     "Failed to start device \"%s\": Storage volume \"%s\" is not on this cluster member", device->name,
+                     name);
+}
+
+/* ---- what a disk is ---- */
+
+static int check_source(const struct device *device, const char *source, struct stat *st, bool *there,
+                        struct error *err)
+{
+    *there = stat(source, st) == 0;
+    bool required = devices__flag(device, "required", true) && !devices__flag(device, "optional", false);
+    return *there || (!required && errno == ENOENT)
+               ? STATUS_OK
+               : error_set(err, STATUS_FAILED_PRECONDITION, "Missing source path \"%.200s\" for disk \"%s\"", source,
+                           device->name);
+}
+
+int disks__judge(const struct device *device, struct error *err)
+{
+    struct stat st;
+    bool there = false;
+    const char *source = device_get(device, "source");
+    return str_eq(device_get(device, "type"), "disk") && source != NULL && device_get(device, "pool") == NULL &&
+                   !str_eq(source, DEVICE_TMPFS)
+               ? check_source(device, source, &st, &there, err)
+               : STATUS_OK;
+}
+
+/* Options of mount() that a folder of the host can have in the container, too: everything else is of file systems. */
+static const struct {
+    const char *name;
+    json_int_t set, clear;
+} bind_options[] = {
+    {"defaults", 0, 0},
+    {"bind", 0, 0},
+    {"ro", MOUNT_ATTR_RDONLY, 0},
+    {"rw", 0, MOUNT_ATTR_RDONLY},
+    {"nosuid", MOUNT_ATTR_NOSUID, 0},
+    {"suid", 0, MOUNT_ATTR_NOSUID},
+    {"nodev", MOUNT_ATTR_NODEV, 0},
+    {"dev", 0, MOUNT_ATTR_NODEV},
+    {"noexec", MOUNT_ATTR_NOEXEC, 0},
+    {"exec", 0, MOUNT_ATTR_NOEXEC},
+    {"nodiratime", MOUNT_ATTR_NODIRATIME, 0},
+    {"diratime", 0, MOUNT_ATTR_NODIRATIME},
+    {"nosymfollow", MOUNT_ATTR_NOSYMFOLLOW, 0},
+    {"noatime", MOUNT_ATTR_NOATIME, MOUNT_ATTR__ATIME},
+    {"relatime", MOUNT_ATTR_RELATIME, MOUNT_ATTR__ATIME},
+    {"strictatime", MOUNT_ATTR_STRICTATIME, MOUNT_ATTR__ATIME},
+};
+
+static int add_bind_option(json_int_t *set, json_int_t *clear, const char *option)
+{
+    for (size_t i = 0; i < sizeof bind_options / sizeof *bind_options; i++) {
+        if (str_eq(bind_options[i].name, option)) {
+            *set = (*set & ~bind_options[i].clear) | bind_options[i].set;
+            *clear |= bind_options[i].clear;
+            return 0;
+        }
+    }
+    return -1;
+}
+
+/* raw.mount.options: a file system gets them as they are. */
+static int add_options(json_t *part, const struct device *device, struct error *err)
+{
+    const char *options = device_get(device, "raw.mount.options");
+    json_int_t set = 0, clear = 0;
+    char option[64];
+    if (options == NULL) {
+        return STATUS_OK;
+    }
+    if (json_is_true(json_object_get(part, "filesystem"))) {
+        json_object_set_new(part, "options", json_string(options));
+        return STATUS_OK;
+    }
+    for (const char *at = options; network__item(&at, option, sizeof option);) {
+        if (add_bind_option(&set, &clear, option) < 0) {
+            return error_set(
+                err, STATUS_INVALID_ARGUMENT,
+                "Failed to start device \"%s\": option \"%s\" of raw.mount.options needs a block device as "
+                "the source",
+                device->name, option);
+        }
+    }
+    json_object_set_new(part, "set", json_integer(set));
+    json_object_set_new(part, "clear", json_integer(clear));
+    return STATUS_OK;
+}
+
+/* Memory as a file system, whose root is the container's. */
+static json_t *memory_part(const struct device_view *view, const struct device *device, const char *path)
+{
+    const char *size = device_get(device, "size"), *more = device_get(device, "raw.mount.options");
+    int64_t bytes = 0, uid = id_ranges_outside(view->ids, false, 0), gid = id_ranges_outside(view->ids, true, 0);
+    struct buf options = {0};
+    buf_printf(&options, "mode=0755,uid=%lld,gid=%lld", (long long)(uid > 0 ? uid : 0), (long long)(gid > 0 ? gid : 0));
+    if (size != NULL && size_parse(size, &bytes) == 0) {
+        buf_printf(&options, ",size=%lld", (long long)bytes);
+    }
+    if (more != NULL) {
+        buf_printf(&options, ",%s", more);
+    }
+    json_t *part =
+        json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:b, s:b, s:b, s:b}", "device", device->name, "kind", "mount",
+                  "source", "tmpfs", "type", "tmpfs", "options", options.data, "path", path, "filesystem", true,
+                  "folder", true, "recursive", false, "readonly", devices__flag(device, "readonly", false));
+    buf_free(&options);
+    return part;
+}
+
+/* In a project that shares some folders only: the helper opens the source from there, so that no link leads out of it. */
+static int confine(const struct device_view *view, const struct device *device, json_t *part, struct error *err)
+{
+    const char *source = part_text(part, "source"), *at = view->spec != NULL ? view->spec->disk_paths : "";
+    char folder[PATH_MAX];
+    if (str_empty(at) || device_get(device, "pool") != NULL) {
+        return STATUS_OK;
+    }
+    if (devices__flag(device, "shift", false) || json_is_true(json_object_get(part, "filesystem"))) {
+        /* Else its root could leave programs there that run as the host's. */
+        return error_set(err, STATUS_PERMISSION_DENIED,
+                         "Failed to start device \"%s\": Disks of this project may not shift ids, nor mount devices",
+                         device->name);
+    }
+    while (network__item(&at, folder, sizeof folder)) {
+        size_t length = strlen(folder);
+        while (length > 1 && folder[length - 1] == '/') {
+            folder[--length] = '\0';
+        }
+        if (strncmp(source, folder, length) == 0 &&
+            (length == 1 || source[length] == '/' || source[length] == '\0')) { /* 1: "/" */
+            json_object_set_new(part, "beneath", json_string(folder));
+            return STATUS_OK;
+        }
+    }
+    return error_set(err, STATUS_PERMISSION_DENIED, "Failed to start device \"%s\": Disk source path not allowed",
+                     device->name);
+}
+
+/* `ids`: the map of a shifted volume, else NULL. */
+static int add_source(struct device_view *view, const struct device *device, const char *source, const char *path,
+                      json_t *ids, struct error *err)
+{
+    const char *propagation = device_get(device, "propagation");
+    struct stat st;
+    bool there = false;
+    if (check_source(device, source, &st, &there, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!there) {
+        return STATUS_OK;
+    }
+    const bool device_file = S_ISBLK(st.st_mode); /* then its file system is meant */
+    json_t *part =
+        json_pack("{s:s, s:s, s:s, s:s, s:b, s:b, s:b, s:b}", "device", device->name, "kind", "mount", "source", source,
+                  "path", path, "filesystem", device_file, "folder", device_file || S_ISDIR(st.st_mode), "recursive",
+                  devices__flag(device, "recursive", false), "readonly", devices__flag(device, "readonly", false));
+    if (part == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Source path of disk \"%s\" is not UTF-8", device->name);
+    }
+    if (propagation != NULL) {
+        json_object_set_new(part, "propagation", json_string(propagation));
+    }
+    if (ids != NULL) {
+        json_object_set(part, "ids", ids);
+    } else if (devices__flag(device, "shift", false) && view->ids->count > 0) {
+        json_object_set_new(part, "ids", id_ranges_json(view->ids));
+    }
+    json_array_append_new(view->parts, part);
+    return confine(view, device, part, err) == STATUS_OK ? add_options(part, device, err) : (int)err->code;
+}
+
+int disks__describe(struct device_view *view, const struct device *device, struct error *err)
+{
+    const char *source = device_get(device, "source");
+    const char *path = device_get(device, "path");
+    json_t *ids = NULL;
+    if (source == NULL) {
+        return STATUS_OK; /* the root */
+    }
+    path += strspn(path, "/");
+    if (device_get(device, "pool") == NULL && str_eq(source, DEVICE_TMPFS)) {
+        json_array_append_new(view->parts, memory_part(view, device, path));
+        return STATUS_OK;
+    }
+    if (device_get(device, "pool") != NULL &&
+        (find_volume(view, device, &source, &ids, err) != STATUS_OK || source == NULL)) {
+        return (int)err->code;
+    }
+    const int status = add_source(view, device, source, path, ids, err);
+    json_decref(ids);
+    return status;
+}
+
+/* ---- mounts ---- */
+
+json_t *mounts__binds(const json_t *parts)
+{
+    json_t *binds = json_array(), *part = NULL;
+    size_t i = 0;
+    json_array_foreach(parts, i, part)
+    {
+        if (json_object_get(part, "path") == NULL || json_is_true(json_object_get(part, "hidden"))) {
+            continue;
+        }
+        json_t *bind = json_copy(part);
+        json_object_set_new(bind, "number", json_integer((json_int_t)json_array_size(binds)));
+        json_array_append_new(binds, bind);
+    }
+    return binds;
+}
+
+int mounts__ask_helper(const struct part_owner *owner, const json_t *part, bool attach, struct error *err)
+{
+    json_t *in = instances__container_args(owner->host, owner->key);
+    json_object_set_new(in, "disk", json_copy((json_t *)part));
+    json_object_set_new(in, "attach", json_boolean(attach));
+    return host__helper(owner->host, "disk", in, HELPER_QUICK_MS_MAX, NULL, err);
+}
+
+static int attach(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    return mounts__ask_helper(owner, part, true, err);
+}
+
+static int detach(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    return mounts__ask_helper(owner, part, false, err);
+}
+
+const struct part_kind mount_part = {.name = "mount", .by_start = true, .attach = attach, .detach = detach};

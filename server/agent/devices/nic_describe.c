@@ -1,0 +1,366 @@
+/* From a device of type nic, or infiniband, to its parts: where it attaches, what it is called, what it has inside. */
+#include "server/model/device_options.h"
+#include "server/model/device_rules.h"
+#include "devices.h"
+#include "server/agent/network/network_private.h"
+#include "nic_script.h"
+#include "server/agent/system/sysfs.h"
+#include <net/if.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+/* Ports of a bridge can be in VLANs only when that looks at them. */
+static int check_vlans(const struct device_view *view, const struct device *device, const char *bridge,
+                       struct error *err)
+{
+    struct buf text = {0};
+    if (device_get(device, "vlan") == NULL && device_get(device, "vlan.tagged") == NULL) {
+        return STATUS_OK;
+    }
+    const char *path = arena_printf(view->arena, "/sys/class/net/%s/bridge/vlan_filtering", bridge);
+    bool on = file_read(path, 16, &text, ERROR_IGNORED) == STATUS_OK && text.data != NULL && text.data[0] == '1';
+    buf_free(&text);
+    return on ? STATUS_OK
+              : error_set(err, STATUS_FAILED_PRECONDITION,
+                          "Failed to start device \"%s\": VLAN filtering is not enabled in parent bridge \"%s\"",
+                          device->name, bridge);
+}
+
+/* Where a NIC attaches: by its own options, or as the managed network that it names says. */
+static int find_parent(const struct device_view *view, const struct device *device, struct network_nic *out,
+                       struct error *err)
+{
+    const char *network = device_get(device, "network"), *nictype = device_get(device, "nictype"),
+               *parent = device_get(device, "parent"), *mtu = device_get(device, "mtu");
+    if (network != NULL && networks__nic(view->host, network, out, err) != STATUS_OK) {
+        return error_prefix(err, "Failed to start device \"%s\"", device->name);
+    }
+    if (network == NULL) {
+        *out = (struct network_nic){.kind = nictype};
+        snprintf(out->parent, sizeof out->parent, "%s", parent != NULL && !str_eq(nictype, "p2p") ? parent : "");
+        snprintf(out->mtu, sizeof out->mtu, "%s", mtu != NULL ? mtu : "");
+    }
+    const char *vlan = device_get(device, "vlan");
+    if (vlan != NULL && !str_eq(out->kind, "bridged")) { /* there it is a matter of the port */
+        snprintf(out->vlan, sizeof out->vlan, "%s", vlan);
+        out->gvrp = devices__flag(device, "gvrp", false);
+    }
+    if (out->parent[0] == '\0') {
+        return STATUS_OK;
+    }
+    /* A physical one that the container has is not on the host. */
+    const json_t *now = devices__now(view, device->name, nic_part.name);
+    bool taken = now != NULL && str_eq(out->kind, "physical") && str_eq(part_text(now, "parent"), out->parent);
+    if (!taken && !tool__interface(out->parent)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Failed to start device \"%s\": Parent device \"%.32s\" doesn't exist", device->name,
+                         out->parent);
+    }
+    if (str_eq(out->kind, "bridged") &&
+        access(arena_printf(view->arena, "/sys/class/net/%s/bridge", out->parent), F_OK) < 0) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Failed to start device \"%s\": Parent device \"%s\" is not a bridge", device->name,
+                         out->parent);
+    }
+    return str_eq(out->kind, "bridged") ? check_vlans(view, device, out->parent, err) : STATUS_OK;
+}
+
+/* A veth pair has 1500 unless it is told otherwise, and a bridge follows its smallest port; the kernel lets the other
+ * kinds inherit. A NIC that exists keeps what it has inherited, or an unrelated change would replace it. */
+static bool inherit_mtu(const struct device_view *view, const struct device *device, struct network_nic *at)
+{
+    if (!nic_is_pair(at->kind) || at->parent[0] == '\0' || at->mtu[0] != '\0') {
+        return false;
+    }
+    const char *parent = at->vlan[0] != '\0' ? arena_printf(view->arena, "%s.%s", at->parent, at->vlan) : at->parent;
+    const json_t *now = devices__now(view, device->name, nic_part.name);
+    if (str_eq(part_text(now, "parent"), parent) &&
+        (json_object_get(now, "mtu_inherited") != NULL || *part_text(now, "mtu") == '\0')) {
+        snprintf(at->mtu, sizeof at->mtu, "%s", part_text(now, "mtu"));
+        return at->mtu[0] != '\0';
+    }
+    char *mtu = sysfs_text("", "/sys/class/net/%s/mtu", tool__interface(parent) ? parent : at->parent);
+    snprintf(at->mtu, sizeof at->mtu, "%s", mtu);
+    free(mtu);
+    return true;
+}
+
+/* liblxc deletes the host's end of a pair by name, when the container stops or reboots. A host_name that the user has
+ * chosen may belong to another container by then, so liblxc is told a name that nobody else gets. */
+static void add_first_name(const struct device_view *view, const struct device *device, json_t *part)
+{
+    char digest[65];
+    if (device_get(device, "host_name") == NULL || !nic_name_plain(part_text(part, "host_name"))) {
+        return;
+    }
+    const char *id = arena_printf(view->arena, "%s/%s/%s", view->host->state_dir, view->key, device->name);
+    sha256_hex(id, strlen(id), digest);
+    json_object_set_new(part, "first_name", json_sprintf("veth%.11s", digest));
+}
+
+/* Attaches to a VLAN of the parent: a part of its own, before the interface. */
+static int add_vlan(struct device_view *view, const struct device *device, struct network_nic *at, struct error *err)
+{
+    const bool forwards = str_eq(at->kind, "routed") || str_eq(at->kind, "ipvlan");
+    const char *name = arena_printf(view->arena, "%s.%s", at->parent, at->vlan);
+    if (at->vlan[0] == '\0' || at->parent[0] == '\0') {
+        return STATUS_OK;
+    }
+    if (strlen(name) >= IF_NAMESIZE) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Failed to start device \"%s\": \"%s\" is too long for an interface", device->name, name);
+    }
+    json_array_append_new(view->parts, json_pack("{s:s, s:s, s:s, s:s, s:s, s:b, s:b}", "device", device->name, "kind",
+                                                 vlan_part.name, "parent", at->parent, "name", name, "id", at->vlan,
+                                                 "gvrp", at->gvrp, "forwards", forwards));
+    snprintf(at->parent, sizeof at->parent, "%s", name);
+    return STATUS_OK;
+}
+
+/* What the device says, or a choice that was made before: for an earlier start, or for what runs now. */
+static const char *chosen(const struct device_view *view, const struct device *device, const char *key)
+{
+    const char *value = device_get(device, key);
+    const json_t *now = devices__now(view, device->name, nic_part.name);
+    if (value == NULL && !str_eq(key, "host_name")) { /* that one is new at each start */
+        value = config__get(view->spec, arena_printf(view->arena, "volatile.%s.%s", device->name, key));
+    }
+    return value == NULL && *part_text(now, key) != '\0' ? part_text(now, key) : value;
+}
+
+static bool is_name_used(const struct device_view *view, const char *name)
+{
+    const json_t *part = NULL;
+    size_t i = 0;
+    json_array_foreach(view->parts, i, part)
+    {
+        if (str_eq(part_text(part, "name"), name)) {
+            return true;
+        }
+    }
+    for (i = 0; i < view->count; i++) {
+        if (str_eq(device_get(&view->devices[i], "type"), "nic") &&
+            str_eq(chosen(view, &view->devices[i], "name"), name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static const char *free_name(const struct device_view *view)
+{
+    for (unsigned i = 0;; i++) {
+        const char *name = arena_printf(view->arena, "eth%u", i);
+        if (!is_name_used(view, name)) {
+            return name;
+        }
+    }
+}
+
+/* What the interface has inside from the start: only where no DHCP server may answer. */
+static void add_inside(json_t *part, const struct device *device, const char *type)
+{
+    static const struct {
+        const char *addresses, *gateway, *host, *length, *length_l2, *way, *device;
+    } families[] = {{"ipv4.address", "ipv4.gateway", "ipv4.host_address", "32", "24", "169.254.0.1", "0.0.0.0"},
+                    {"ipv6.address", "ipv6.gateway", "ipv6.host_address", "128", "64", "fe80::1", "::"}};
+    json_t *inside = json_array(), *gateways = json_array();
+    const bool l2 = str_eq(device_get(device, "mode"), "l2");
+    for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
+        const char *addresses = device_get(device, families[i].addresses);
+        char item[64];
+        if (addresses == NULL || str_eq(addresses, "none")) {
+            continue;
+        }
+        for (const char *at = addresses; network__item(&at, item, sizeof item);) {
+            const char *length = l2 ? families[i].length_l2 : families[i].length;
+            json_array_append_new(inside,
+                                  strchr(item, '/') != NULL ? json_string(item) : json_sprintf("%s/%s", item, length));
+        }
+        const char *gateway = device_get(device, families[i].gateway), *host = device_get(device, families[i].host);
+        if (l2 && gateway != NULL && strpbrk(gateway, ".:") != NULL) {
+            json_array_append_new(gateways, json_string(gateway));
+        } else if (!l2 && !str_eq(gateway, "none")) {
+            const char *way = host != NULL ? host : families[i].way;
+            json_array_append_new(gateways, json_string(str_eq(type, "ipvlan") ? families[i].device : way));
+        }
+    }
+    if (l2) {
+        json_object_set_new(part, "mode", json_string("l2"));
+    }
+    json_object_set_new(part, "inside", inside);
+    json_object_set_new(part, "gateways", gateways);
+}
+
+/* Addresses that nobody else on the parent's network may have. */
+static json_t *list_probed(const struct device *device, const char *type)
+{
+    static const char *const families[][2] = {{"ipv4.address", "ipv4.neighbor_probe"},
+                                              {"ipv6.address", "ipv6.neighbor_probe"}};
+    json_t *list = json_array();
+    for (size_t i = 0; i < 2 && str_eq(type, "routed"); i++) {
+        char item[64];
+        const char *at = device_get(device, families[i][0]);
+        while (at != NULL && !str_eq(at, "none") && devices__flag(device, families[i][1], true) &&
+               network__item(&at, item, sizeof item)) {
+            json_array_append_new(list, json_string(item));
+        }
+    }
+    return list;
+}
+
+/* Packets for others pass the host only when it forwards there. */
+static int check_forwarding(const struct device *device, const char *parent, struct error *err)
+{
+    static const struct {
+        const char *option, *path;
+    } switches[] = {{"ipv4.address", "ipv4/conf/%s/forwarding"},
+                    {"ipv6.address", "ipv6/conf/%s/forwarding"},
+                    {"ipv6.address", "ipv6/conf/%s/proxy_ndp"}};
+    for (size_t i = 0; *parent != '\0' && i < sizeof switches / sizeof *switches; i++) {
+        char path[96], name[128];
+        struct buf text = {0};
+        const char *addresses = device_get(device, switches[i].option);
+        if (addresses == NULL || str_eq(addresses, "none")) {
+            continue;
+        }
+        snprintf(path, sizeof path, switches[i].path, parent); /* one of the texts above */
+        snprintf(name, sizeof name, "/proc/sys/net/%s", path);
+        bool on = file_read(name, 16, &text, ERROR_IGNORED) == STATUS_OK && text.data != NULL && text.data[0] == '1';
+        buf_free(&text);
+        if (!on) {
+            return error_set(err, STATUS_FAILED_PRECONDITION,
+                             "Failed to start device \"%s\": Routed mode requires sysctl net/%s=1", device->name, path);
+        }
+    }
+    return STATUS_OK;
+}
+
+static int add_script(const struct device_view *view, const struct device *device, json_t *part, struct error *err)
+{
+    const char *priority = view->spec != NULL ? config__get(view->spec, "limits.network.priority") : NULL;
+    struct nic_setup setup = {.device = device,
+                              .type = part_text(part, "type"),
+                              .interface = part_text(part, "host_name"),
+                              .parent = part_text(part, "parent"),
+                              .hwaddr = part_text(part, "hwaddr"),
+                              .priority = str_eq(priority, "0") ? NULL : priority};
+    struct buf up = {0}, down = {0};
+    nic_script(&setup, &up, &down);
+    int status = STATUS_OK;
+    if (up.len > 0 && (!nic_name_plain(setup.interface) || !nic_name_plain(setup.parent))) {
+        status =
+            error_set(err, STATUS_INVALID_ARGUMENT,
+                      "Failed to start device \"%s\": its options need interfaces whose names have letters, digits, "
+                      "\"_\", \".\" and \"-\" only",
+                      device->name);
+    }
+    json_object_set_new(part, "up", json_string(up.len > 0 ? up.data : ""));
+    json_object_set_new(part, "down", json_string(down.len > 0 ? down.data : ""));
+    buf_free(&up);
+    buf_free(&down);
+    return status;
+}
+
+/* Filters need to know the addresses of the interface: those that the device does not say are its network's to give. NULL: an error. */
+static const struct device *with_addresses(const struct device_view *view, const struct device *device,
+                                           const char *network, const char *hwaddr, struct error *err)
+{
+    static const char *const families[][2] = {{"security.ipv4_filtering", "ipv4.address"},
+                                              {"security.ipv6_filtering", "ipv6.address"}};
+    const struct nic_wish wish = {.key = view->key,
+                                  .device = device->name,
+                                  .network = network,
+                                  .hwaddr = hwaddr,
+                                  .keep = !view->judges,
+                                  .named = view->spec->named_addresses,
+                                  .named_count = view->spec->n_named_addresses};
+    struct device_option *options = arena_alloc(view->arena, (device->option_count + 2) * sizeof *options);
+    struct device *whole = arena_alloc(view->arena, sizeof *whole);
+    *whole = (struct device){device->name, options, 0};
+    for (size_t i = 0; i < 2; i++) {
+        char *address = NULL;
+        if (!devices__flag(device, families[i][0], false) || device_get(device, families[i][1]) != NULL) {
+            continue;
+        }
+        if (networks__find_address(view->host, &wish, i == 1, view->arena, &address, err) != STATUS_OK) {
+            error_prefix(err, "Failed to start device \"%s\"", device->name);
+            return NULL;
+        }
+        options[whole->option_count++] = (struct device_option){families[i][1], address};
+    }
+    memcpy(options + whole->option_count, device->options, device->option_count * sizeof *options);
+    whole->option_count += device->option_count;
+    return whole;
+}
+
+int nics__describe(struct device_view *view, const struct device *device, struct error *err)
+{
+    struct network_nic at;
+    if (find_parent(view, device, &at, err) != STATUS_OK ||
+        (str_eq(at.kind, "sriov") && sriov__choose(view, device, &at, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    const bool mtu_inherited = inherit_mtu(view, device, &at);
+    if (add_vlan(view, device, &at, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool pair = nic_is_pair(at.kind);
+    const bool own = str_eq(at.kind, "physical") || str_eq(at.kind, "ipvlan"); /* it has a hardware address already */
+    const char *name = chosen(view, device, "name"), *hwaddr = device_get(device, "hwaddr"),
+               *host_name = chosen(view, device, "host_name");
+    if (device_get(device, "name") == NULL) {
+        name = name != NULL ? name : free_name(view);
+        devices__decide(view, device->name, "name", name);
+    } else {
+        devices__decide(view, device->name, "name", NULL); /* of a time when it was not said */
+    }
+    if (hwaddr != NULL) {
+        devices__decide(view, device->name, "hwaddr", NULL);
+    } else if (!own) {
+        hwaddr = chosen(view, device, "hwaddr");
+        /* Earlier versions stored any text, and the value goes into scripts and dnsmasq's files. */
+        hwaddr = hwaddr != NULL && device_is_mac(hwaddr) ? hwaddr : nics__random_address(view->arena, "00:16:3e");
+        devices__decide(view, device->name, "hwaddr", hwaddr);
+    }
+    if (pair && host_name == NULL) {
+        char hex[9];
+        random_hex(hex, 4);
+        host_name = arena_printf(view->arena, "veth%s", hex);
+    }
+    devices__decide(view, device->name, "host_name", pair ? host_name : at.parent);
+    const bool bridged = str_eq(at.kind, "bridged"); /* clients also name a managed bridge as a parent */
+    if (bridged && (device = with_addresses(view, device, at.parent, hwaddr, err)) == NULL) {
+        return (int)err->code;
+    }
+    const char *ipv4 = device_get(device, "ipv4.address"), *ipv6 = device_get(device, "ipv6.address");
+    json_t *part = json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s}", "device", device->name,
+                             "kind", nic_part.name, "type", at.kind, "parent", at.parent, "name", name, "hwaddr",
+                             hwaddr != NULL ? hwaddr : "", "host_name", pair ? host_name : "", "mtu", at.mtu, "network",
+                             bridged ? at.parent : "", "instance", view->spec->name, "ipv4",
+                             bridged && ipv4 != NULL && !str_eq(ipv4, "none") ? ipv4 : "", "ipv6",
+                             bridged && ipv6 != NULL && !str_eq(ipv6, "none") ? ipv6 : "");
+    if (json_array_append_new(view->parts, part) < 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "A name of device \"%s\" is not UTF-8", device->name);
+    }
+    if (mtu_inherited) {
+        json_object_set_new(part, "mtu_inherited", json_true());
+    }
+    if (pair) {
+        add_first_name(view, device, part);
+    }
+    if (str_eq(at.kind, "routed") || str_eq(at.kind, "ipvlan")) {
+        add_inside(part, device, at.kind);
+        json_object_set_new(part, "probed", list_probed(device, at.kind));
+        if (at.vlan[0] == '\0' && !str_eq(device_get(device, "mode"), "l2") &&
+            check_forwarding(device, at.parent, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (str_eq(device_get(device, "type"), "infiniband")) {
+        return nodes__add_infiniband(view, device, at.parent, err);
+    }
+    return pair ? add_script(view, device, part, err) : STATUS_OK;
+}

@@ -1,0 +1,571 @@
+/* Network interfaces of containers. At a start liblxc makes them, and runs a script of ours (nic_script.h) on the host's end; those that come while the container
+ * runs are made here, with the same script. */
+#include "server/model/device_rules.h"
+#include "devices.h"
+#include "server/agent/network/network_private.h"
+#include "nic_script.h"
+#include "server/agent/system/sysfs.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <net/if.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mount.h>
+#include <unistd.h>
+
+enum {
+    LATE_METRIC = 2048,   /* of the way out by an interface that comes later: those that are there go first */
+    RETURN_MS_MAX = 3000, /* of a physical interface, when its container has ended */
+    PROBE_MS_MAX = 500,   /* for somebody who has an address to say so */
+    LOOK_MS = 20,
+    LINK_BYTES_MAX = 256,
+};
+
+bool nic_is_pair(const char *type)
+{
+    return str_eq(type, "bridged") || str_eq(type, "p2p") || str_eq(type, "routed");
+}
+
+static bool is_physical(const json_t *nic)
+{
+    return str_eq(part_text(nic, "type"), "physical");
+}
+
+const char *nics__random_address(struct arena *arena, const char *head)
+{
+    uint8_t tail[3];
+    random_bytes(tail, sizeof tail);
+    return arena_printf(arena, "%s:%02x:%02x:%02x", head, tail[0], tail[1], tail[2]);
+}
+
+/* ---- addresses that somebody may have already ---- */
+
+/* Whether the kernel finds out who has it, by ARP or neighbour discovery. */
+static bool has_neighbor(const char *interface, const char *address)
+{
+    bool found = false;
+    TOOL(ERROR_IGNORED, "ip", "neigh", "del", address, "dev",
+         interface); /* who had it before: it may have moved here */
+    if (TOOL(ERROR_IGNORED, "ip", "neigh", "replace", address, "dev", interface, "use") != STATUS_OK) {
+        return false;
+    }
+    for (int64_t until = time_mono_ms() + PROBE_MS_MAX; !found && time_mono_ms() < until; poll(NULL, 0, LOOK_MS)) {
+        json_t *entries = tool__json(
+            (const char *const[]){"ip", "-j", "neigh", "show", address, "dev", interface, NULL}, ERROR_IGNORED);
+        found = json_object_get(json_array_get(entries, 0), "lladdr") != NULL;
+        json_decref(entries);
+    }
+    return found;
+}
+
+static int check_free(const json_t *nic, struct error *err)
+{
+    const char *parent = part_text(nic, "parent"), *host_name = part_text(nic, "host_name");
+    const json_t *address = NULL;
+    size_t i = 0;
+    if (nic_is_pair(part_text(nic, "type")) && tool__interface(host_name)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "The host has an interface \"%s\" already: \"host_name\" must be another one", host_name);
+    }
+    json_array_foreach(json_object_get(nic, "probed"), i, address)
+    {
+        if (*parent != '\0' && has_neighbor(parent, json_string_value(address))) {
+            return error_set(err, STATUS_FAILED_PRECONDITION, "IP address \"%s\" in use on parent network \"%s\"",
+                             json_string_value(address), parent);
+        }
+    }
+    return STATUS_OK;
+}
+
+/* ---- scripts ---- */
+
+const char *nics__first_name(const json_t *nic)
+{
+    return part_text(nic, json_object_get(nic, "first_name") != NULL ? "first_name" : "host_name");
+}
+
+bool nics__has_script(const json_t *nic)
+{
+    return *part_text(nic, "up") != '\0' || json_object_get(nic, "first_name") != NULL;
+}
+
+char *nics__script_path(const struct host *host, const char *key, const json_t *nic)
+{
+    return xasprintf("%s/containers/%s/nic.%s", host->state_dir, key, nics__first_name(nic));
+}
+
+/* Writes what liblxc runs. That reports only that a script has failed: the reason goes to a file for nics__explain(). */
+static int write_script(const struct part_owner *owner, const json_t *nic, struct error *err)
+{
+    const char *first = nics__first_name(nic);
+    const char *name = part_text(nic, "host_name");
+    char *path = nics__script_path(owner->host, owner->key, nic);
+    struct buf text = {0};
+    buf_puts(&text, "exec 2>\"$0.log\"\nset -e\n");
+    if (!str_eq(first, name)) {
+        buf_printf(&text,
+                   "ip link del dev '%s' 2>/dev/null || true\n" /* the pair from before a reboot may linger */
+                   "ip link set dev '%s' down\nip link set dev '%s' name '%s' up\n",
+                   name, first, first, name);
+    }
+    buf_puts(&text, part_text(nic, "up"));
+    const int status = file_write_atomic(path, text.data, text.len, 0600, err);
+    buf_free(&text);
+    free(path);
+    return status;
+}
+
+static int run_script(const char *text, struct error *err)
+{
+    char *script = xasprintf("set -e\n%s", text);
+    int status = *text != '\0' ? tool__run((const char *const[]){"sh", "-s", NULL}, script, NULL, err) : STATUS_OK;
+    free(script);
+    return status;
+}
+
+/* Of what is gone already: each line may fail. */
+static void run_down(const json_t *nic)
+{
+    struct error err = ERROR_INIT;
+    char *script = xasprintf("exec 2>/dev/null\n%s", part_text(nic, "down"));
+    if (*part_text(nic, "down") != '\0' &&
+        tool__run((const char *const[]){"sh", "-s", NULL}, script, NULL, &err) != STATUS_OK) {
+        log_warn("host.nics", "interface=%s text=\"%s\"", part_text(nic, "host_name"), err.text);
+    }
+    free(script);
+}
+
+void nics__explain(const struct host *host, const char *key, const json_t *parts, struct error *err)
+{
+    const json_t *part = NULL;
+    size_t i = 0;
+    json_array_foreach(parts, i, part)
+    {
+        char *path = nics__script_path(host, key, part), *log = xasprintf("%s.log", path);
+        struct buf text = {0};
+        if (nics__has_script(part) && file_read(log, 4096, &text, ERROR_IGNORED) == STATUS_OK && text.len > 0) {
+            error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start device \"%s\": %.*s", part_text(part, "device"),
+                      (int)strcspn(text.data, "\n"), text.data);
+        }
+        buf_free(&text);
+        free(log);
+        free(path);
+    }
+}
+
+/* ---- interfaces that come and go while the container runs ---- */
+
+/* The container's network, as a path that names no other when its init has ended; close *fd. */
+static int open_network(const struct part_owner *owner, int *fd, char path[64], struct error *err)
+{
+    snprintf(path, 64, "/proc/%lld/ns/net", (long long)owner->pid);
+    *fd = open(path, O_RDONLY | O_CLOEXEC);
+    snprintf(path, 64, "/proc/%d/fd/%d", (int)getpid(), *fd);
+    return *fd >= 0 ? STATUS_OK : error_errno(err, errno, "Failed to enter the instance's network");
+}
+
+/* Commands of ip, one a line. network NULL: the host's own. */
+static int run_ip(const char *network, const char *lines, struct error *err)
+{
+    char option[80];
+    snprintf(option, sizeof option, "--net=%s", network != NULL ? network : "");
+    return network != NULL
+               ? tool__run((const char *const[]){"nsenter", option, "ip", "-batch", "-", NULL}, lines, NULL, err)
+               : tool__run((const char *const[]){"ip", "-batch", "-", NULL}, lines, NULL, err);
+}
+
+static int make_pair(const json_t *nic, const char *network, struct error *err)
+{
+    const char *host_name = part_text(nic, "host_name"), *mtu = part_text(nic, "mtu");
+    struct arena arena;
+    arena_init(&arena);
+    const char *size = *mtu != '\0' ? arena_printf(&arena, " mtu %s", mtu) : "";
+    const char *make = arena_printf(
+        &arena, "link add dev %s%s address %s type veth peer name %s%s address %s netns %s\n", host_name, size,
+        nics__random_address(&arena, "fe:16:3e"), part_text(nic, "name"), size, part_text(nic, "hwaddr"), network);
+    const char *join = str_eq(part_text(nic, "type"), "bridged")
+                           ? arena_printf(&arena, "link set dev %s master %s\n", host_name, part_text(nic, "parent"))
+                           : "";
+    int status = run_ip(NULL, make, err); /* a line of its own: what follows undoes it when it fails */
+    if (status == STATUS_OK) {
+        status = run_ip(NULL, arena_printf(&arena, "%slink set dev %s up\n", join, host_name), err);
+        if (status == STATUS_OK) {
+            status = run_script(part_text(nic, "up"), err);
+        }
+        if (status != STATUS_OK) {
+            run_down(nic);
+            run_ip(NULL, arena_printf(&arena, "link del dev %s\n", host_name), ERROR_IGNORED);
+        }
+    }
+    arena_clear(&arena);
+    return status;
+}
+
+/* ipvlan, but in mode l2: the host answers for the container's addresses at the parent, and takes packets for them. */
+static int proxy_addresses(const json_t *nic, bool on, struct error *err)
+{
+    const json_t *item = NULL;
+    size_t i = 0;
+    int status = STATUS_OK;
+    json_array_foreach(json_object_get(nic, "inside"), i, item)
+    {
+        const char *address = json_string_value(item), *verb = on ? "replace" : "del";
+        char *lines = xasprintf("route %s %s dev lo\nneigh %s proxy %.*s dev %s\n", verb, address, verb,
+                                (int)strcspn(address, "/"), address, part_text(nic, "parent"));
+        status = status == STATUS_OK || !on ? run_ip(NULL, lines, err) : status;
+        free(lines);
+    }
+    return status;
+}
+
+static bool is_proxied(const json_t *nic)
+{
+    return str_eq(part_text(nic, "type"), "ipvlan") && !str_eq(part_text(nic, "mode"), "l2") &&
+           json_object_get(nic, "released") == NULL;
+}
+
+static int make_link(const json_t *nic, const char *network, struct error *err)
+{
+    const char *name = part_text(nic, "name"), *parent = part_text(nic, "parent"), *mtu = part_text(nic, "mtu"),
+               *type = part_text(nic, "type"), *size = *mtu != '\0' ? " mtu " : "";
+    if (nic_is_pair(type)) {
+        return make_pair(nic, network, err);
+    }
+    char *line = NULL;
+    if (str_eq(type, "physical")) {
+        line = xasprintf("link set dev %s netns %s name %s\n", parent, network, name);
+    } else if (str_eq(type, "ipvlan")) {
+        line = xasprintf("link add link %s name %s%s%s netns %s type ipvlan mode %s bridge\n", parent, name, size, mtu,
+                         network, is_proxied(nic) ? "l3s" : "l2");
+    } else {
+        line = xasprintf("link add link %s name %s%s%s address %s netns %s type macvlan mode bridge\n", parent, name,
+                         size, mtu, part_text(nic, "hwaddr"), network);
+    }
+    int status = run_ip(NULL, line, err);
+    free(line);
+    return status == STATUS_OK && is_proxied(nic) ? proxy_addresses(nic, true, err) : status;
+}
+
+/* What the interface is called inside by now; "" when it is gone. */
+static int find_inside(const json_t *nic, const char *network, char out[IF_NAMESIZE], struct error *err)
+{
+    char option[80];
+    const json_t *link = NULL;
+    size_t i = 0;
+    snprintf(option, sizeof option, "--net=%s", network);
+    json_t *links = tool__json((const char *const[]){"nsenter", option, "ip", "-j", "link", "show", NULL}, err);
+    out[0] = '\0';
+    json_array_foreach(links, i, link)
+    {
+        const char *name = part_text(link, "ifname"), *hwaddr = part_text(nic, "hwaddr");
+        const bool named = str_eq(name, part_text(nic, "name"));
+        if (*hwaddr != '\0' ? str_eq(part_text(link, "address"), hwaddr) || (named && is_physical(nic)) : named) {
+            snprintf(out, IF_NAMESIZE, "%s", name);
+        }
+    }
+    json_decref(links);
+    return (int)err->code;
+}
+
+static int take_link(const json_t *nic, const char *network, struct error *err)
+{
+    char name[IF_NAMESIZE], *line = NULL;
+    const char *host_name = part_text(nic, "host_name");
+    int status = STATUS_OK;
+    if (nic_is_pair(part_text(nic, "type"))) {
+        run_down(nic);
+        line = tool__interface(host_name) ? xasprintf("link del dev %s\n", host_name) : NULL;
+        status = line != NULL ? run_ip(NULL, line, err) : STATUS_OK;
+        free(line);
+        return status;
+    }
+    if (is_proxied(nic)) {
+        proxy_addresses(nic, false, ERROR_IGNORED);
+    }
+    if (find_inside(nic, network, name, err) != STATUS_OK || name[0] == '\0') {
+        return (int)err->code;
+    }
+    line = str_eq(part_text(nic, "type"), "physical")
+               ? xasprintf("link set dev %s down\nlink set dev %s netns /proc/%d/ns/net name %s\n", name, name,
+                           (int)getpid(), part_text(nic, "parent"))
+               : xasprintf("link del dev %s\n", name);
+    status = run_ip(network, line, err);
+    free(line);
+    return status;
+}
+
+/* ---- physical interfaces: they come back to the host as they were ---- */
+
+static char *own_file(const struct part_owner *owner, const json_t *nic, const char *kind)
+{
+    char *device = device_file_name(part_text(nic, "device"), ""),
+         *path = xasprintf("%s/containers/%s/%s.%s", owner->host->state_dir, owner->key, kind, device);
+    free(device);
+    return path;
+}
+
+/* What a container may change of it, as words for `ip link set`. */
+static int remember_link(const struct part_owner *owner, const json_t *nic, struct error *err)
+{
+    const char *parent = part_text(nic, "parent");
+    if (!is_physical(nic) || !tool__interface(parent)) {
+        return STATUS_OK;
+    }
+    char *path = own_file(owner, nic, "link"), *mtu = sysfs_text("", "/sys/class/net/%s/mtu", parent),
+         *address = sysfs_text("", "/sys/class/net/%s/address", parent);
+    char *text = xasprintf("mtu %s address %s", mtu, address);
+    int status = file_write_atomic(path, text, strlen(text), 0600, err);
+    free(path);
+    free(mtu);
+    free(address);
+    free(text);
+    return status;
+}
+
+static void restore_link(const struct part_owner *owner, const json_t *nic)
+{
+    struct buf words = {0};
+    char *path = own_file(owner, nic, "link");
+    if (is_physical(nic) && file_read(path, LINK_BYTES_MAX, &words, ERROR_IGNORED) == STATUS_OK && words.data != NULL) {
+        char *line = xasprintf("link set dev %s %s\n", part_text(nic, "parent"), words.data);
+        run_ip(NULL, line, ERROR_IGNORED);
+        free(line);
+        unlink(path);
+    }
+    buf_free(&words);
+    free(path);
+}
+
+/* Nobody else brings back those that came while the container ran: its network stays as a mount until that is done. */
+static int keep_network(const struct part_owner *owner, const json_t *nic, const char *network, struct error *err)
+{
+    char *path = own_file(owner, nic, "network");
+    int status = is_physical(nic) ? file_write_atomic(path, "", 0, 0600, err) : STATUS_OK;
+    if (status == STATUS_OK && is_physical(nic) && mount(network, path, NULL, MS_BIND, NULL) < 0) {
+        status = error_errno(err, errno, "Failed to keep the instance's network");
+        unlink(path);
+    }
+    free(path);
+    return status;
+}
+
+static void drop_network(const struct part_owner *owner, const json_t *nic)
+{
+    char *path = own_file(owner, nic, "network");
+    if (umount2(path, MNT_DETACH) < 0 && errno != EINVAL && errno != ENOENT) {
+        log_warn("host.nics", "path=%s errno=%d", path, errno);
+    }
+    unlink(path);
+    free(path);
+}
+
+/* The container has ended. What liblxc gave it, that brings back, some time after the end. */
+static void bring_back(const struct part_owner *owner, const json_t *nic)
+{
+    struct error err = ERROR_INIT;
+    const char *parent = part_text(nic, "parent");
+    char *path = own_file(owner, nic, "network");
+    if (access(path, F_OK) == 0 && take_link(nic, path, &err) != STATUS_OK) {
+        log_warn("host.nics", "interface=%s text=\"%s\"", parent, err.text);
+    }
+    for (int64_t until = time_mono_ms() + RETURN_MS_MAX; !tool__interface(parent) && time_mono_ms() < until;) {
+        poll(NULL, 0, LOOK_MS);
+    }
+    restore_link(owner, nic);
+    drop_network(owner, nic);
+    free(path);
+}
+
+/* It is there; now it works. */
+static int set_up_inside(const json_t *nic, const char *network, struct error *err)
+{
+    struct buf lines = {0};
+    const char *name = part_text(nic, "name"), *mtu = part_text(nic, "mtu");
+    const json_t *item = NULL;
+    size_t i = 0;
+    if (is_physical(nic) && *mtu != '\0') {
+        buf_printf(&lines, "link set dev %s mtu %s\n", name, mtu);
+    }
+    if (is_physical(nic) && *part_text(nic, "hwaddr") != '\0') {
+        buf_printf(&lines, "link set dev %s address %s\n", name, part_text(nic, "hwaddr"));
+    }
+    buf_printf(&lines, "link set dev %s up\n", name);
+    json_array_foreach(json_object_get(nic, "inside"), i, item)
+    {
+        buf_printf(&lines, "addr add %s dev %s\n", json_string_value(item), name);
+    }
+    json_array_foreach(json_object_get(nic, "gateways"), i, item)
+    {
+        const char *way = json_string_value(item);
+        if (str_eq(way, "0.0.0.0") || str_eq(way, "::")) { /* no address: the interface itself */
+            buf_printf(&lines, "route append %s/0 dev %s metric %d\n", way, name, (int)LATE_METRIC);
+            continue;
+        }
+        buf_printf(&lines, "route replace %s dev %s\nroute append default via %s dev %s metric %d\n", way, name, way,
+                   name, (int)LATE_METRIC);
+    }
+    int status = run_ip(network, lines.data, err);
+    buf_free(&lines);
+    return status;
+}
+
+static int check_live(const json_t *nic, struct error *err)
+{
+    const char *const names[] = {part_text(nic, "name"), part_text(nic, "host_name"), part_text(nic, "parent")};
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        if (!nic_name_plain(names[i])) {
+            return error_set(err, STATUS_FAILED_PRECONDITION,
+                             "Interface \"%s\" can be changed only while the instance is stopped, because of its name",
+                             names[i]);
+        }
+    }
+    return STATUS_OK;
+}
+
+static int prepare(const struct part_owner *owner, const json_t *nic, struct error *err)
+{
+    if (remember_link(owner, nic, err) != STATUS_OK ||
+        networks__remember_nic(owner->host, owner->key, nic, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (is_proxied(nic)) { /* not by liblxc's l2proxy, which removes the addresses at the end whoever has them then */
+        return proxy_addresses(nic, true, err);
+    }
+    return nics__has_script(nic) ? write_script(owner, nic, err) : STATUS_OK;
+}
+
+static int attach(const struct part_owner *owner, const json_t *nic, struct error *err)
+{
+    char network[64];
+    int fd = -1;
+    if (check_live(nic, err) != STATUS_OK || check_free(nic, err) != STATUS_OK ||
+        open_network(owner, &fd, network, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = networks__remember_nic(owner->host, owner->key, nic, err);
+    if (status == STATUS_OK) {
+        status = remember_link(owner, nic, err);
+    }
+    if (status == STATUS_OK) {
+        status = keep_network(owner, nic, network, err);
+    }
+    if (status == STATUS_OK) {
+        status = make_link(nic, network, err);
+    }
+    if (status == STATUS_OK) {
+        status = set_up_inside(nic, network, err);
+        if (status != STATUS_OK) {
+            take_link(nic, network, ERROR_IGNORED);
+        }
+    }
+    if (status != STATUS_OK) {
+        restore_link(owner, nic);
+        drop_network(owner, nic);
+        networks__forget_nic(owner->host, owner->key, part_text(nic, "device"));
+    }
+    close(fd);
+    return status;
+}
+
+static int detach(const struct part_owner *owner, const json_t *nic, struct error *err)
+{
+    char network[64];
+    int fd = -1;
+    if (check_live(nic, err) != STATUS_OK || open_network(owner, &fd, network, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = take_link(nic, network, err);
+    if (status == STATUS_OK) {
+        restore_link(owner, nic);
+        drop_network(owner, nic);
+        networks__forget_nic(owner->host, owner->key, part_text(nic, "device"));
+    }
+    close(fd);
+    return status;
+}
+
+/* Limits, filters and routes of the host's end are changed in place; connections go on. */
+static int change(const struct part_owner *owner, const json_t *from, const json_t *to, bool *done, struct error *err)
+{
+    static const char *const free_keys[] = {"up",     "down",          "ipv4",       "ipv6",
+                                            "probed", "mtu_inherited", "first_name", "released"};
+    json_t *old = json_copy((json_t *)from), *new = json_copy((json_t *)to);
+    for (size_t i = 0; i < sizeof free_keys / sizeof *free_keys; i++) {
+        json_object_del(old, free_keys[i]);
+        json_object_del(new, free_keys[i]);
+    }
+    *done = json_equal(old, new) != 0;
+    json_decref(old);
+    json_decref(new);
+    if (!*done) {
+        return STATUS_OK;
+    }
+    run_down(from);
+    int status = run_script(part_text(to, "up"), err);
+    if (status == STATUS_OK) {
+        status = networks__remember_nic(owner->host, owner->key, to, err);
+    }
+    if (status != STATUS_OK) {
+        run_down(to);
+        run_script(part_text(from, "up"), ERROR_IGNORED);
+        networks__remember_nic(owner->host, owner->key, from, ERROR_IGNORED);
+    }
+    return status;
+}
+
+static void ended(const struct part_owner *owner, const json_t *nic)
+{
+    char *path = nics__script_path(owner->host, owner->key, nic), *log = xasprintf("%s.log", path);
+    /* Whatever keeps the container's network alive, a connection perhaps, must not keep the name. */
+    if (nic_is_pair(part_text(nic, "type")) && tool__interface(part_text(nic, "host_name"))) {
+        TOOL(ERROR_IGNORED, "ip", "link", "del", "dev", part_text(nic, "host_name"));
+    }
+    run_down(nic);
+    if (is_physical(nic) && json_object_get(nic, "released") == NULL) {
+        bring_back(owner, nic);
+    }
+    if (is_proxied(nic)) {
+        proxy_addresses(nic, false, ERROR_IGNORED);
+    }
+    if (owner->pid == 0 && nics__has_script(nic)) { /* else it has rebooted, and may do so again */
+        unlink(path);
+        unlink(log);
+    }
+    free(log);
+    free(path);
+}
+
+/* After a change in place a reboot runs the new script. A pair that was removed or replaced comes back under liblxc's
+ * own name and stays down, until devices__restore() deletes it. */
+static void release(const struct part_owner *owner, json_t *started, const json_t *successor)
+{
+    struct error err = ERROR_INIT;
+    if (!nics__has_script(started)) {
+        return;
+    }
+    json_object_set_new(started, "first_name", json_string(nics__first_name(started)));
+    if (successor != NULL && json_object_get(started, "removed") == NULL) {
+        json_object_set(started, "up", json_object_get(successor, "up"));
+        json_object_set(started, "down", json_object_get(successor, "down"));
+    } else {
+        json_object_set_new(started, "removed", json_true());
+        json_object_set(started, "host_name", json_object_get(started, "first_name"));
+        json_object_set_new(started, "up", json_sprintf("ip link set dev '%s' down\n", nics__first_name(started)));
+        json_object_set_new(started, "down", json_string(""));
+    }
+    if (write_script(owner, started, &err) != STATUS_OK) {
+        log_warn("host.nics", "instance=%s text=\"%s\"", owner->key, err.text);
+    }
+}
+
+const struct part_kind nic_part = {.name = "nic",
+                                   .by_start = true,
+                                   .attach = attach,
+                                   .detach = detach,
+                                   .change = change,
+                                   .ended = ended,
+                                   .check = check_free,
+                                   .prepare = prepare,
+                                   .release = release};

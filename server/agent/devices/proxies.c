@@ -1,0 +1,207 @@
+/* Devices of type proxy. Without NAT a process forwards connections (instance-helper/proxy.c): it ends with the container's init and outlives the daemon, which
+ * knows it by the lock that it holds on a file beside the container's configuration. With NAT the kernel forwards, by a table of nftables, unless the
+ * listener is on loopback: to route that, the kernel would let containers reach the host's own loopback services. There the process forwards. */
+#include "device_process.h"
+#include "server/model/device_rules.h"
+#include "devices.h"
+#include "server/agent/network/nat_rules.h"
+#include "server/agent/network/network_private.h"
+#include "server/model/proxy_rules.h"
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+/* ---- NAT ---- */
+
+/* The NIC with the fixed address that `connect` means, which is written to `out`; NULL: there is none. */
+static const struct device *find_target(const struct device_view *view, const struct proxy_address *connect,
+                                        char out[SUBNET_TEXT_MAX])
+{
+    for (size_t i = 0; i < view->count; i++) {
+        const struct device *nic = &view->devices[i];
+        const char *at = device_get(nic, connect->v6 ? "ipv6.address" : "ipv4.address");
+        struct subnet address;
+        while (str_eq(device_get(nic, "type"), "nic") && network__item(&at, out, SUBNET_TEXT_MAX) &&
+               address_parse(out, &address) == 0) {
+            subnet_text(&address, false, out);
+            if (proxy_address_any(connect) || str_eq(out, connect->host)) {
+                return nic;
+            }
+        }
+    }
+    return NULL;
+}
+
+static int describe_process(struct device_view *view, const struct device *device, const char *connect,
+                            struct error *err);
+
+static int describe_nat(struct device_view *view, const struct device *device, struct error *err)
+{
+    struct proxy_address listen;
+    struct proxy_address connect;
+    char target[SUBNET_TEXT_MAX];
+    char digest[65];
+    if (view->judges) {
+        return STATUS_OK; /* its interface is not among the devices that are asked about */
+    }
+    if (proxy_address_parse(device_get(device, "listen"), &listen, err) != STATUS_OK ||
+        proxy_address_parse(device_get(device, "connect"), &connect, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct device *nic = find_target(view, &connect, target);
+    const char *protocol = connect.protocol == PROXY_TCP ? "tcp" : "udp";
+    if (nic == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Failed to start device \"%s\": Connect IP \"%s\" must be one of the instance's static IPs",
+                         device->name, connect.host);
+    }
+    if (proxy_address_loopback(&listen)) {
+        return describe_process(
+            view, device,
+            arena_printf(view->arena, connect.v6 ? "%s:[%s]:%s" : "%s:%s:%s", protocol, target, connect.ports), err);
+    }
+    const char *id = arena_printf(view->arena, "%s/%s", view->key, device->name);
+    sha256_hex(id, strlen(id), digest);
+    json_array_append_new(view->parts,
+                          json_pack("{s:s, s:s, s:s+, s:s, s:s, s:s, s:s, s:s, s:s}", "device", device->name, "kind",
+                                    nat_part.name, "table", "covey_nat_", digest, "nic", nic->name, "protocol",
+                                    protocol, "listen", listen.host, "listen_ports", listen.ports, "target", target,
+                                    "target_ports", connect.ports));
+    return STATUS_OK;
+}
+
+/* add and delete: one that is there already is replaced, one that is gone is no error. */
+static int write_table(const json_t *part, const char *rules, struct error *err)
+{
+    char *text = xasprintf("add table inet %.26s\ndelete table inet %.26s\n%s", part_text(part, "table"),
+                           part_text(part, "table"), rules);
+    int status = tool__run((const char *const[]){"nft", "-f", "-", NULL}, text, NULL, err);
+    free(text);
+    return status;
+}
+
+static int attach_nat(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    (void)owner;
+    if (json_object_get(part, "rules") != NULL) { /* recorded by an earlier version */
+        return write_table(part, part_text(part, "rules"), err);
+    }
+    struct nat_rules rules = {0};
+    struct buf table = {0};
+    nat_rules_add(&rules, &(struct nat_mapping){.listen = part_text(part, "listen"),
+                                                .target = part_text(part, "target"),
+                                                .protocol = part_text(part, "protocol"),
+                                                .listen_ports = part_text(part, "listen_ports"),
+                                                .target_ports = part_text(part, "target_ports")});
+    buf_printf(&table, "table inet %.26s {\n", part_text(part, "table"));
+    nat_rules_finish(&rules, &table);
+    buf_puts(&table, "}\n");
+    const int status = write_table(part, table.data, err);
+    buf_free(&table);
+    return status;
+}
+
+static int detach_nat(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    (void)owner;
+    return write_table(part, "", err);
+}
+
+static void nat_ended(const struct part_owner *owner, const json_t *part)
+{
+    struct error err = ERROR_INIT;
+    if (write_table(part, "", &err) != STATUS_OK) {
+        log_warn("host.proxies", "instance=%s text=\"%s\"", owner->key, err.text);
+    }
+}
+
+const struct part_kind nat_part = {.name = "nat", .attach = attach_nat, .detach = detach_nat, .ended = nat_ended};
+
+/* ---- a process that forwards ---- */
+
+static json_int_t number(const struct device *device, const char *key, json_int_t otherwise, int base)
+{
+    const char *text = device_get(device, key);
+    return text != NULL ? (json_int_t)strtoll(text, NULL, base) : otherwise;
+}
+
+static int describe_process(struct device_view *view, const struct device *device, const char *connect,
+                            struct error *err)
+{
+    json_t *part = json_pack("{s:s, s:s, s:s, s:s, s:b, s:b, s:I, s:I, s:I, s:I, s:I}", "device", device->name, "kind",
+                             proxy_part.name, "listen", device_get(device, "listen"), "connect", connect, "inside",
+                             proxy_listens_inside(device), "header", devices__flag(device, "proxy_protocol", false),
+                             "uid", number(device, "uid", 0, 10), "gid", number(device, "gid", 0, 10), "mode",
+                             number(device, "mode", 0644, 8), "as_uid", number(device, "security.uid", 0, 10), "as_gid",
+                             number(device, "security.gid", 0, 10));
+    return json_array_append_new(view->parts, part) == 0
+               ? STATUS_OK
+               : error_set(err, STATUS_INVALID_ARGUMENT, "An address of device \"%s\" is not UTF-8", device->name);
+}
+
+int proxies__describe(struct device_view *view, const struct device *device, struct error *err)
+{
+    return devices__flag(device, "nat", false) ? describe_nat(view, device, err)
+                                               : describe_process(view, device, device_get(device, "connect"), err);
+}
+
+static char *lock_path(const struct part_owner *owner, const json_t *part)
+{
+    char *name = device_file_name(part_text(part, "device"), ""),
+         *path = xasprintf("%s/containers/%s/proxy.%s", owner->host->state_dir, owner->key, name);
+    free(name);
+    return path;
+}
+
+/* The file of a socket on the host: the process has no right to remove it. */
+static void remove_socket(const json_t *part)
+{
+    struct proxy_address listen;
+    struct stat st;
+    if (!json_is_true(json_object_get(part, "inside")) &&
+        proxy_address_parse(part_text(part, "listen"), &listen, ERROR_IGNORED) == STATUS_OK && listen.path[0] == '/' &&
+        lstat(listen.path, &st) == 0 && S_ISSOCK(st.st_mode)) {
+        unlink(listen.path);
+    }
+}
+
+static void ended(const struct part_owner *owner, const json_t *part)
+{
+    char *path = lock_path(owner, part);
+    if (access(path, F_OK) == 0) { /* else it never listened, and the socket is somebody else's */
+        device_process_end(path);
+        remove_socket(part);
+    }
+    free(path);
+}
+
+static int detach(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    (void)err;
+    ended(owner, part);
+    return STATUS_OK;
+}
+
+static int attach(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    char *path = lock_path(owner, part), *log = xasprintf("%s.log", path);
+    int process = device_process_find(path), status = STATUS_OK;
+    if (process >= 0) { /* it has outlived a daemon */
+        close(process);
+    } else {
+        json_t *in = instances__container_args(owner->host, owner->key);
+        json_object_update(in, (json_t *)part);
+        json_object_set_new(in, "lock", json_string(path));
+        json_object_set_new(in, "log", json_string(log));
+        status = host__helper(owner->host, "proxy", in, HELPER_QUICK_MS_MAX, NULL, err);
+        if (status != STATUS_OK) { /* its answer may have been late */
+            device_process_end(path);
+        }
+    }
+    free(log);
+    free(path);
+    return status;
+}
+
+const struct part_kind proxy_part = {.name = "proxy", .attach = attach, .detach = detach, .ended = ended};

@@ -1,0 +1,141 @@
+/* Devices of type tpm: a process for each (instance-helper/tpm.c), which ends with the container, and one or two device nodes (nodes.c). What the TPM keeps is
+ * in the folder tpm.<device> of the instance's volume, and so goes where that goes. */
+#include "device_process.h"
+#include "server/model/device_rules.h"
+#include "devices.h"
+#include "server/agent/system/kernel_modules.h"
+#include "server/agent/system/step.h"
+#include "server/agent/storage/volumes.h"
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#define STATE_MARK "tpm." /* of the folders in a volume */
+#define MODULE "tpm_vtpm_proxy"
+
+static int check_host(const struct device *device, struct error *err)
+{
+    if (!host__has_tool("swtpm")) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Failed to start device \"%s\": Required tool \"swtpm\" is missing", device->name);
+    }
+    return access("/dev/vtpmx", F_OK) == 0 || kernel_modules_need(MODULE, false, err) == STATUS_OK
+               ? STATUS_OK
+               : error_prefix(err, "Failed to start device \"%s\"", device->name);
+}
+
+static char *lock_path(const struct host *host, const char *key, const char *device)
+{
+    char *name = device_file_name(device, ""), *path = xasprintf("%s/containers/%s/tpm.%s", host->state_dir, key, name);
+    free(name);
+    return path;
+}
+
+int tpms__describe(struct device_view *view, const struct device *device, struct error *err)
+{
+    char *volume = NULL;
+    if (check_host(device, err) != STATUS_OK || volumes__root(view->host, view->spec, &volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    char *name = device_file_name(device->name, ""), *lock = lock_path(view->host, view->key, device->name);
+    json_array_append_new(view->parts, json_pack("{s:s, s:s, s:s++, s:I, s:I}", "device", device->name, "kind",
+                                                 tpm_part.name, "state", volume, "/" STATE_MARK, name, "uid",
+                                                 (json_int_t)id_ranges_outside(view->ids, false, 0), "gid",
+                                                 (json_int_t)id_ranges_outside(view->ids, true, 0)));
+    const char *path = device_get(device, "path"), *shared = device_get(device, "pathrm");
+    int status = nodes__add_tpm(view, device, path, lock, false, err);
+    if (status == STATUS_OK && shared != NULL) {
+        status = nodes__add_tpm(view, device, shared, lock, true, err);
+    }
+    free(volume);
+    free(name);
+    free(lock);
+    return status;
+}
+
+/* Removes what a TPM has kept; swtpm makes no folders in there. */
+static void forget(int volume, const char *name)
+{
+    int fd = openat(volume, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    DIR *folder = fd >= 0 ? fdopendir(fd) : NULL;
+    for (const struct dirent *entry; folder != NULL && (entry = readdir(folder)) != NULL;) {
+        if (!str_eq(entry->d_name, ".") && !str_eq(entry->d_name, "..")) {
+            unlinkat(fd, entry->d_name, 0);
+        }
+    }
+    if (folder != NULL) {
+        closedir(folder);
+    }
+    if (unlinkat(volume, name, AT_REMOVEDIR) < 0) {
+        log_warn("host.tpms", "folder=%s errno=%d", name, errno);
+    }
+}
+
+static bool is_wanted(const struct device_view *view, const char *folder)
+{
+    bool wanted = false;
+    for (size_t i = 0; i < view->count && !wanted; i++) {
+        char *name = device_file_name(view->devices[i].name, "");
+        wanted = str_eq(device_get(&view->devices[i], "type"), "tpm") && str_eq(folder + strlen(STATE_MARK), name);
+        free(name);
+    }
+    return wanted;
+}
+
+void tpms__tidy(const struct device_view *view)
+{
+    char *path = NULL;
+    DIR *volume = volumes__root(view->host, view->spec, &path, ERROR_IGNORED) == STATUS_OK ? opendir(path) : NULL;
+    for (const struct dirent *entry; volume != NULL && (entry = readdir(volume)) != NULL;) {
+        if (str_prefix(entry->d_name, STATE_MARK) && !is_wanted(view, entry->d_name)) {
+            forget(dirfd(volume), entry->d_name);
+        }
+    }
+    if (volume != NULL) {
+        closedir(volume);
+    }
+    free(path);
+}
+
+static int attach(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    char *lock = lock_path(owner->host, owner->key, part_text(part, "device")), *log = xasprintf("%s.log", lock);
+    int process = device_process_find(lock), status = STATUS_OK;
+    if (process >= 0) { /* it has outlived a daemon */
+        close(process);
+    } else if (access("/dev/vtpmx", F_OK) == 0 || kernel_modules_need(MODULE, true, err) == STATUS_OK) {
+        json_t *in = json_copy((json_t *)part);
+        json_object_set_new(in, "lock", json_string(lock));
+        json_object_set_new(in, "log", json_string(log));
+        json_object_set_new(in, "ms", json_integer((json_int_t)HELPER_QUICK_MS_MAX * host_patience));
+        status = host__helper(owner->host, "tpm", in, HELPER_START_MS_MAX, NULL, err);
+        if (status != STATUS_OK) { /* its answer may have been late */
+            device_process_end(lock);
+        }
+    }
+    free(log);
+    free(lock);
+    return (int)err->code;
+}
+
+static void ended(const struct part_owner *owner, const json_t *part)
+{
+    char *lock = lock_path(owner->host, owner->key, part_text(part, "device")), *log = xasprintf("%s.log", lock);
+    device_process_end(lock);
+    unlink(log);
+    free(log);
+    free(lock);
+}
+
+static int detach(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    (void)err;
+    ended(owner, part);
+    return STATUS_OK;
+}
+
+const struct part_kind tpm_part = {
+    .name = "tpm", .by_start = true, .attach = attach, .detach = detach, .ended = ended, .prepare = attach};

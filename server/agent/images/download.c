@@ -1,0 +1,276 @@
+/* Images of other servers: covey-download (server/helpers/download) asks them and writes what they send to a pipe. Here it is received like an upload: counted,
+ * checked by its fingerprint, stored whole or not at all. Nothing else that a foreign server says comes into this process but a short JSON object that
+ * covey-download has made. Thread: the call's; blocks as long as that takes, or until the call is cancelled. */
+#include "server/agent/host_private.h"
+#include "server/agent/system/worker.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/utsname.h>
+
+enum { RESOLVE_MS_MAX = 5 * 60 * 1000, FRAME_BYTES_MAX = 16 << 20, ENVIRONMENT_MAX = 8 };
+
+typedef Covey__Internal__V1__RemoteServer Server;
+typedef Covey__Internal__V1__RemoteImage Remote;
+typedef Covey__Internal__V1__RemoteFile File;
+typedef Covey__Internal__V1__ImageFacts Facts;
+typedef Covey__Internal__V1__ImageFacts__PropertiesEntry Property;
+
+/* It stands beside covey-instance. Of the daemon's environment it gets what tells how the outside is reached. */
+static int run_downloader(struct host *host, const char *command, json_t *in, int64_t timeout_ms, json_t **out,
+                          struct error *err)
+{
+    static const char *const passed[] = {"SSL_CERT_FILE", "https_proxy", "HTTPS_PROXY", "no_proxy", "NO_PROXY"};
+    char *program = xasprintf("%.*s/covey-download", (int)(strrchr(host->helper, '/') - host->helper), host->helper);
+    char *made[ENVIRONMENT_MAX] = {NULL};
+    const char *env[ENVIRONMENT_MAX] = {HOST_TOOLS_ENV, "LC_ALL=C.UTF-8", NULL}, *argv[] = {program, command, NULL};
+    size_t count = 2;
+    for (size_t i = 0; i < sizeof(passed) / sizeof(*passed); i++) {
+        const char *value = getenv(passed[i]);
+        if (value) {
+            env[count] = made[count] = xasprintf("%s=%s", passed[i], value);
+            count++;
+        }
+    }
+    int status = host__program("covey-download", argv, env, in, timeout_ms, out, err);
+    for (size_t i = 0; i < count; i++)
+        free(made[i]);
+    free(program);
+    return status;
+}
+
+static json_t *request_for(const Server *server)
+{
+    return json_pack("{s:s, s:s, s:s, s:{s:s, s:s}}", "server", server->url, "protocol", server->protocol,
+                     "certificate", server->certificate, "proxies", "https", server->proxy, "ignore",
+                     server->proxy_ignore);
+}
+
+/* ---- what is meant ---- */
+
+static char *text_in(const json_t *object, const char *key, struct arena *arena)
+{
+    const char *text = json_string_value(json_object_get(object, key));
+    return arena_strdup(arena, text ? text : "");
+}
+
+static int64_t number_in(const json_t *object, const char *key)
+{
+    return json_integer_value(json_object_get(object, key));
+}
+
+static Remote *remote_of(const json_t *image, struct arena *arena)
+{
+    Remote *out = arena_alloc(arena, sizeof(*out));
+    Facts *facts = arena_alloc(arena, sizeof(*facts));
+    const json_t *properties = json_object_get(image, "properties"), *files = json_object_get(image, "files");
+    const char *key;
+    json_t *value;
+    covey__internal__v1__remote_image__init(out);
+    covey__internal__v1__image_facts__init(facts);
+    out->facts = facts;
+    facts->fingerprint = text_in(image, "fingerprint", arena);
+    facts->architecture = text_in(image, "architecture", arena);
+    facts->filename = text_in(image, "filename", arena);
+    facts->size = number_in(image, "size");
+    facts->created_at = number_in(image, "created_at");
+    facts->expires_at = number_in(image, "expires_at");
+    facts->properties = arena_alloc(arena, (json_object_size(properties) + 1) * sizeof(void *));
+    json_object_foreach((json_t *)(uintptr_t)properties, key, value)
+    {
+        Property *property = arena_alloc(arena, sizeof(*property));
+        covey__internal__v1__image_facts__properties_entry__init(property);
+        property->key = arena_strdup(arena, key);
+        property->value = text_in(properties, key, arena);
+        facts->properties[facts->n_properties++] = property;
+    }
+    out->files = arena_alloc(arena, (json_array_size(files) + 1) * sizeof(void *));
+    for (size_t i = 0; i < json_array_size(files); i++) {
+        File *file = arena_alloc(arena, sizeof(*file));
+        covey__internal__v1__remote_file__init(file);
+        file->url = text_in(json_array_get(files, i), "url", arena);
+        file->size = number_in(json_array_get(files, i), "size");
+        out->files[out->n_files++] = file;
+    }
+    return out;
+}
+
+/* What containers of this host can be, the wanted one first. */
+static json_t *architectures(const char *wanted)
+{
+    struct utsname host;
+    json_t *list = json_array();
+    uname(&host);
+    const char *own = architecture_name(architecture_id(host.machine));
+    if (*wanted)
+        json_array_append_new(list, json_string(wanted));
+    json_array_append_new(list, json_string(own));
+    if (str_eq(own, "x86_64") || str_eq(own, "aarch64"))
+        json_array_append_new(list, json_string(*own == 'x' ? "i686" : "armv7l"));
+    return list;
+}
+
+int images__resolve(struct host *host, const Covey__Internal__V1__ResolveImageRequest *request, struct arena *arena,
+                    Remote **out, struct error *err)
+{
+    *out = NULL;
+    if (!request->server)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no server");
+    json_t *answer = NULL, *in = request_for(request->server);
+    json_t *more = json_pack("{s:s, s:s, s:s, s:o}", "alias", request->alias, "project", request->project, "secret",
+                             request->secret, "architectures", architectures(request->architecture));
+    json_object_update(in, more);
+    json_decref(more);
+    int status = run_downloader(host, "resolve", in, RESOLVE_MS_MAX, &answer, err);
+    if (status)
+        return status;
+    Remote *found = remote_of(json_object_get(answer, "image"), arena);
+    json_decref(answer);
+    if (!images__fingerprint_ok(found->facts->fingerprint))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The image server tells no fingerprint");
+    *out = found;
+    return STATUS_OK;
+}
+
+/* ---- its bytes ---- */
+
+struct download {
+    struct host *host;
+    struct rpc_call *call;
+    int pipe;
+    struct images_progress progress;
+    struct host_image_upload *upload;
+};
+
+/* Exactly so many bytes; *end: there was none at all. */
+static int read_all(struct download *in, void *data, size_t size, bool *end, struct error *err)
+{
+    *end = false;
+    for (size_t done = 0; done < size;) {
+        ssize_t n = images__read(in->call, in->pipe, (char *)data + done, size - done, &in->progress, err);
+        if (n < 0)
+            return (int)err->code;
+        *end = n == 0 && done == 0;
+        if (n == 0)
+            return *end ? STATUS_OK : error_set(err, STATUS_DATA_LOSS, "The download ended early");
+        done += (size_t)n;
+    }
+    return STATUS_OK;
+}
+
+static int take_frame(struct download *in, const uint32_t head[2], char *data, struct error *err)
+{
+    if (!in->upload)
+        return head[1] == 0 && (head[0] == 1 || head[0] == 2)
+                   ? host_image_begin(in->host, head[0] == 2, &in->upload, err)
+                   : error_set(err, STATUS_INTERNAL, "The download begins without its files");
+    if (head[0] > 1 || head[1] > FRAME_BYTES_MAX)
+        return error_set(err, STATUS_INTERNAL, "The download makes no sense");
+    int status = STATUS_OK;
+    for (size_t left = head[1]; left > 0 && !status;) {
+        size_t part = left < IMAGE_CHUNK_BYTES ? left : IMAGE_CHUNK_BYTES;
+        bool end = false;
+        status = read_all(in, data, part, &end, err);
+        if (!status && end)
+            status = error_set(err, STATUS_DATA_LOSS, "The download ended early");
+        status = status ? status : host_image_write(in->upload, (enum host_image_file)head[0], data, part, err);
+        left -= part;
+    }
+    return status;
+}
+
+static int take_files(struct download *in, struct error *err)
+{
+    char *data = xmalloc(IMAGE_CHUNK_BYTES);
+    int status = STATUS_OK;
+    for (bool end = false; !status && !end;) {
+        uint32_t head[2];
+        status = read_all(in, head, sizeof(head), &end, err);
+        if (!status && !end)
+            status = take_frame(in, head, data, err);
+    }
+    free(data);
+    return status;
+}
+
+static json_t *files_of(const Remote *image)
+{
+    json_t *files = json_array();
+    for (size_t i = 0; i < image->n_files; i++)
+        json_array_append_new(
+            files, json_pack("{s:s, s:I}", "url", image->files[i]->url, "size", (json_int_t)image->files[i]->size));
+    return files;
+}
+
+static int receive(struct download *in, const Covey__Internal__V1__DownloadImageRequest *request, struct error *err)
+{
+    struct worker worker;
+    struct error why = ERROR_INIT;
+    json_t *answer = NULL, *command = request_for(request->server);
+    json_object_set_new(command, "files", files_of(request->image));
+    int status = worker__start_program(&worker, run_downloader, in->host, "fetch", command, true, err);
+    if (status)
+        return status;
+    in->pipe = worker.ours;
+    status = take_files(in, err);
+    int ended = worker__end(&worker, &answer, &why);
+    json_decref(answer);
+    if (ended && !status) { /* what we found first tells more than that nobody listened */
+        *err = why;
+        return ended;
+    }
+    return status || in->upload ? status : error_set(err, STATUS_DATA_LOSS, "The image server sent nothing");
+}
+
+int images__download(struct host *host, const Covey__Internal__V1__DownloadImageRequest *request, struct rpc_call *call,
+                     struct error *err)
+{
+    struct download in = {.host = host, .call = call};
+    struct host_image_info info;
+    if (!request->server || !request->image || !request->image->facts ||
+        !images__fingerprint_ok(request->image->facts->fingerprint))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no server or no image");
+    const char *fingerprint = request->image->facts->fingerprint;
+    int status = STATUS_OK;
+    if (images__claim(host, fingerprint)) {
+        status = host_image_read_info(host, fingerprint, &info, err);
+    } else if ((status = receive(&in, request, err)) == STATUS_OK) {
+        status = host_image_finish(in.upload, fingerprint, &info, err);
+    } else {
+        host_image_abort(in.upload);
+    }
+    if (status)
+        return status;
+    status = images__tell_made(call, &info, err);
+    host_image_info_free(&info);
+    return status;
+}
+
+/* ---- to another server ---- */
+
+int images__push(struct host *host, const Covey__Internal__V1__PushImageRequest *request, struct error *err)
+{
+    char *path[2];
+    struct host_image_info info;
+    if (!request->server)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no server");
+    int status = images__paths(host, request->fingerprint, &path[0], &path[1], err);
+    if (!status && !(status = host_image_read_info(host, request->fingerprint, &info, err))) {
+        json_t *in = request_for(request->server), *files = json_array(), *profiles = json_array();
+        const char *names[2] = {info.filename, info.rootfs_filename};
+        for (int i = 0; i < 2 && *path[i]; i++)
+            json_array_append_new(files, json_pack("{s:s, s:s}", "path", path[i], "name", names[i]));
+        for (size_t i = 0; i < request->n_profiles; i++)
+            json_array_append_new(profiles, json_string(request->profiles[i]));
+        json_t *more =
+            json_pack("{s:s, s:s, s:s, s:s, s:o, s:o}", "fingerprint", request->fingerprint, "secret", request->secret,
+                      "project", request->project, "filename", info.filename, "sends", files, "profiles", profiles);
+        json_object_update(in, more);
+        json_decref(more);
+        status = run_downloader(host, "push", in, HELPER_TRANSFER_MS_MAX, NULL, err);
+        host_image_info_free(&info);
+    }
+    free(path[0]);
+    free(path[1]);
+    return status;
+}

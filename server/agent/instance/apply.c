@@ -1,0 +1,170 @@
+/* What a change of configuration means for a container of this host: whether it can have it, and limits at once. What its control group has is
+ * remembered beside its liblxc configuration (limits.json), so that an unchanged container costs no process, and a reboot from within, for which liblxc
+ * takes the configuration of the start, can be put right. Thread: the call's; may block. */
+#include "server/model/device_rules.h"
+#include "server/agent/devices/devices.h"
+#include "server/agent/system/group_limits.h"
+#include "server/agent/registry/instances_private.h"
+#include "server/agent/system/kernel_modules.h"
+#include "proto/core/passing.h"
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+enum { LIMITS_FILE_BYTES_MAX = 64 << 10 };
+
+/* ---- limits ---- */
+
+static char *record_path(const struct host *host, const char *key)
+{
+    return xasprintf("%s/containers/%s/limits.json", host->state_dir, key);
+}
+
+/* NULL with an error. What raw.lxc sets is its author's. */
+static json_t *values_of(const struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    const struct host_groups groups = {GROUPS_ROOT, host->kernel.cgroup2};
+    const char *raw = config__get(spec, "raw.lxc");
+    struct group_value values[GROUP_VALUES_MAX];
+    struct arena arena;
+    size_t count;
+    arena_init(&arena);
+    json_t *list = group_limits(&groups, spec, &arena, values, &count, err) ? NULL : json_array();
+    for (size_t i = 0; list && i < count; i++)
+        if (!raw || !strstr(raw, values[i].file))
+            json_array_append_new(list, json_pack("{s:s, s:s, s:b}", "file", values[i].file, "value", values[i].value,
+                                                  "usual", values[i].usual));
+    arena_clear(&arena);
+    return list;
+}
+
+static json_t *recorded(const struct host *host, const char *key)
+{
+    char *path = record_path(host, key);
+    struct buf text = {0};
+    json_t *list = file_read(path, LIMITS_FILE_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK && text.data
+                       ? json_loadb(text.data, text.len, 0, NULL)
+                       : NULL;
+    buf_free(&text);
+    free(path);
+    return list;
+}
+
+static int record(const struct host *host, const char *key, const json_t *values, struct error *err)
+{
+    char *path = record_path(host, key), *text = json_dumps(values, 0);
+    if (!text)
+        core_oom();
+    int status = file_write_passing(path, text, strlen(text), 0600, err);
+    free(text);
+    free(path);
+    return status;
+}
+
+int limits__remember(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    json_t *values = values_of(host, spec, err);
+    if (!values)
+        return err->code;
+    char *key = instances__key(spec->project, spec->name);
+    int status = record(host, key, values, err);
+    free(key);
+    json_decref(values);
+    return status;
+}
+
+static int judge_limits(const struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    json_t *values = values_of(host, spec, err);
+    json_decref(values);
+    return err->code;
+}
+
+int host_check_raw_lxc(struct host *host, const char *text, struct error *err)
+{
+    json_t *in = str_empty(text) ? NULL : json_pack("{s:s}", "text", text);
+    if (!in)
+        return str_empty(text) ? STATUS_OK
+                               : error_set(err, STATUS_INVALID_ARGUMENT, "Invalid config: raw.lxc: not UTF-8");
+    return host__helper(host, "check-lines", in, HELPER_QUICK_MS_MAX, NULL, err);
+}
+
+int instances__judge(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    struct arena arena;
+    size_t count;
+    arena_init(&arena);
+    const struct device *devices = config__devices(spec, &arena, &count);
+    int status = judge_limits(host, spec, err);
+    if (!status)
+        status = idmap__judge(host, spec, err);
+    if (!status)
+        status = seccomp__judge(host, spec, err);
+    if (!status)
+        status = apparmor__judge(host, spec, err);
+    if (!status)
+        status = kernel_modules_need(config__get(spec, "linux.kernel_modules"), false, err);
+    if (!status)
+        status = host_check_raw_lxc(host, config__get(spec, "raw.lxc"), err);
+    if (!status)
+        status = devices__judge(host, spec, err);
+    for (size_t i = 0; i < count && !status; i++)
+        status = disks__judge(&devices[i], err);
+    arena_clear(&arena);
+    return status;
+}
+
+static int put_in_force(struct host *host, const char *key, json_t *values, struct error *err)
+{
+    json_t *in = instances__container_args(host, key);
+    json_object_set(in, "values", values);
+    return host__helper(host, "limit", in, HELPER_QUICK_MS_MAX, NULL, err);
+}
+
+void limits__restore(struct host *host, const char *key)
+{
+    struct error err = ERROR_INIT;
+    json_t *values = recorded(host, key);
+    if (values && put_in_force(host, key, values, &err))
+        log_warn("host.limits", "instance=%s text=\"%s\"", key, err.text);
+    json_decref(values);
+}
+
+/* The container runs and is busy with this. */
+static int change(struct host *host, const char *key, const InstanceSpec *spec, struct error *err)
+{
+    json_t *now = values_of(host, spec, err), *before = recorded(host, key);
+    int status = now ? STATUS_OK : (int)err->code;
+    if (!status)
+        status = kernel_modules_need(config__get(spec, "linux.kernel_modules"), true, err);
+    if (!status && !json_equal(now, before)) {
+        status = put_in_force(host, key, now, err);
+        if (!status)
+            status = record(host, key, now, err);
+    }
+    json_decref(now);
+    json_decref(before);
+    return status;
+}
+
+int instances__apply(struct host *host, const InstanceSpec *spec, bool running_only, struct error *err)
+{
+    struct instance *one = NULL;
+    if (instances__check_spec(spec, err))
+        return err->code;
+    bool runs = instances__alive(instances__status(host, spec, NULL));
+    if (!runs && running_only)
+        return STATUS_OK;
+    if (!running_only && (instances__judge(host, spec, err) || volumes__root_limit(host, spec, err)))
+        return err->code;
+    if (!runs)
+        return STATUS_OK;
+    int status = instances__enter(host, spec, false, &one, err);
+    if (status)
+        return status == STATUS_NOT_FOUND ? STATUS_OK : status; /* removed meanwhile */
+    if (instances__alive(instances__look(host, one, NULL)))
+        status = change(host, one->key, spec, err);
+    instances__leave(host, one);
+    return status ? error_prefix(err, "Failed to change limits of running instance \"%s\"", spec->name) : STATUS_OK;
+}

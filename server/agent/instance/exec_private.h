@@ -1,0 +1,95 @@
+/* Exec sessions: what exec.c (sessions, their thread), exec_run.c (their commands), console.c (a container's console in place of a command) and stream.c (the
+ * clients' streams) share.
+ *
+ * One thread per session moves all bytes with poll; the streams' callbacks (gRPC queue threads) only put things into the session under its lock and ring
+ * its event descriptor. */
+#ifndef COVEY_SERVER_EXEC_PRIVATE_H
+#define COVEY_SERVER_EXEC_PRIVATE_H
+
+#include "server/agent/host_private.h"
+#include <stdatomic.h>
+
+enum exec_stream_index { EXEC_STDIN, EXEC_STDOUT, EXEC_STDERR, EXEC_CONTROL, EXEC_STREAMS };
+
+/* One Connect call. References: the list of attempts or the session's stream, on_message until its end, on_done. */
+struct exec_link {
+    struct exec_link *next; /* host->attempts; host->lock */
+    atomic_int refs;
+    struct host *host;
+    struct rpc_call *call;
+    int stream;                           /* valid once session is set */
+    struct exec_session *_Atomic session; /* set once, at the first frame; holds a reference */
+    int64_t since_ms;
+    struct migration_stream *_Atomic carried; /* set once instead of `session`: it is of a migration (migrate.c) */
+    char *operation, *secret; /* of a first frame that came before its session; host->lock while the link is on the list */
+};
+
+struct exec_stream { /* session->lock */
+    char *secret;           /* NULL: no such stream */
+    struct exec_link *link; /* NULL: not connected (any more) */
+    bool used, lost;
+};
+
+struct exec_waiter {
+    struct exec_waiter *next;
+    struct rpc_call *call;
+};
+
+struct exec_session {
+    struct exec_session *next; /* host->sessions; host->lock */
+    atomic_int refs;           /* table, thread, links */
+    struct host *host;
+    char *operation, *logs; /* folder of recorded output */
+    char *line; /* for the helper */
+    bool interactive, wait, record;
+    char *console;        /* the key of the instance whose console it is; NULL: a command */
+    bool force, attached; /* it may take the console from another session; it has it. host->lock */
+    int event_fd;
+    pthread_mutex_t lock; /* everything below */
+    pthread_cond_t changed;
+    struct exec_stream streams[EXEC_STREAMS];
+    struct exec_waiter *waiters;
+    struct buf in;          /* from the client to the command */
+    bool in_end, in_paused;
+    int signals[16];        /* waiting to be delivered; more at a time are dropped */
+    unsigned signal_count;
+    int width, height;      /* of a resize to do; 0: none */
+    bool kill, cancelled;
+    bool finished;
+    int64_t finished_ms;
+    int64_t result;
+    char error[ERROR_TEXT_MAX];
+};
+
+/* A session of this request, or the one that there is for its operation already: the call waits for its end. console NULL: a command. */
+int exec__begin(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, const char *console, bool force,
+                ProtobufCMessage **response, struct error *err);
+/* Before a console's session runs: lets go of who has the console, or refuses. Blocks, bounded. */
+int console__claim(struct exec_session *session, struct error *err);
+
+/* One command of the control stream: a new window size (both > 0) or a signal (> 0). */
+struct exec_control {
+    int width, height;
+    int signal;
+};
+/* False: not a command that we know, or not valid. */
+bool exec__control_parse(const char *text, struct exec_control *out);
+/* Bytes of the first command of several; 0: there is none. */
+size_t exec__control_length(const char *text, size_t len);
+
+/* Runs the command to its end, with s->result and s->error; an error if it could not begin. */
+int exec__run(struct exec_session *s, struct error *err);
+void exec__unref(struct exec_session *session);
+void exec__ring(struct exec_session *session);
+struct exec_session *exec__find(struct host *host, const char *operation); /* with a reference; NULL if none */
+bool stream__same_secret(const char *a, const char *b); /* in constant time */
+/* A frame to a connected stream. STATUS_OK, RESOURCE_EXHAUSTED (try again later) or else: lost. */
+int stream__send(struct exec_session *session, int stream, const void *data, size_t len, bool end);
+/* Ends all streams of a finished session. */
+void stream__finish_all(struct exec_session *session);
+void stream__resume(struct exec_session *session, int stream);
+void stream__tick(struct host *host, bool all);
+/* A session exists now: streams that came before it (a client may be quicker than the leader) are attached. */
+void stream__offer(struct host *host, const char *operation);
+
+#endif

@@ -1,0 +1,295 @@
+/* Single files of containers for their users. The helper does the work (server/helpers/instance/files/files.c); here are the way
+ * to the container's root folder and the pipe. Thread: the call's; blocks on the container's disk. */
+#include "server/agent/registry/instances_private.h"
+#include "server/agent/system/worker.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { HEAD_BYTES_MAX = 4096 };
+
+struct host_file {
+    struct host *host;
+    const InstanceSpec *spec; /* the caller's */
+    char *path;
+    struct worker worker;
+    struct instance *held; /* the stopped container that is written to; NULL */
+    int root;              /* the running one's root folder; -1 */
+    int64_t pid;           /* its init */
+    int aside[2];          /* a pipe to the helper: whether all was sent, or a client's SFTP; -1 */
+};
+
+/* The root folder that the container has now, -1 when it does not run. The init is watched by a descriptor: its number
+ * cannot have become another process's when it still lives after the folder was opened. */
+static int running_root(struct host *host, const InstanceSpec *spec, int64_t *pid)
+{
+    char *key = instances__key(spec->project, spec->name), path[64];
+    pthread_mutex_lock(&host->lock);
+    const struct instance *one = instances__find(host, key);
+    bool runs = one && !instances__is_other(one, spec) && instances__alive(one->status) && one->pidfd >= 0;
+    int init = runs ? fcntl(one->pidfd, F_DUPFD_CLOEXEC, 0) : -1;
+    *pid = runs ? one->pid : 0;
+    pthread_mutex_unlock(&host->lock);
+    free(key);
+    if (init < 0) {
+        return -1;
+    }
+    snprintf(path, sizeof(path), "/proc/%lld/root", (long long)*pid);
+    int root = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    struct pollfd ended = {init, POLLIN, 0};
+    if (root >= 0 && poll(&ended, 1, 0) != 0) {
+        close(root);
+        root = -1;
+    }
+    close(init);
+    return root;
+}
+
+static void release(struct host_file *file)
+{
+    if (file->held) {
+        instances__leave(file->host, file->held);
+    }
+    const int fds[] = {file->root, file->aside[0], file->aside[1]};
+    for (size_t i = 0; i < sizeof(fds) / sizeof(fds[0]); i++) {
+        if (fds[i] >= 0) {
+            close(fds[i]);
+        }
+    }
+    free(file->path);
+    free(file);
+}
+
+/* Where the container's files are, as fields for the helper. */
+static int find_files(struct host_file *file, json_t **args, struct error *err)
+{
+    char *volume = NULL, root[64] = "";
+    if (instances__check_spec(file->spec, err) != STATUS_OK ||
+        volumes__root(file->host, file->spec, &volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    file->root = running_root(file->host, file->spec, &file->pid);
+    if (file->root >= 0) {
+        snprintf(root, sizeof(root), "/proc/%d/fd/%d", (int)getpid(), file->root);
+    }
+    *args = json_pack("{s:s, s:I, s:s, s:s}", "volume", volume, "size", (json_int_t)file->host->map.size, "root", root,
+                      "path", file->path);
+    free(volume);
+    return *args ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8");
+}
+
+static struct host_file *file_new(struct host *host, const InstanceSpec *spec, const char *path)
+{
+    struct host_file *file = xcalloc(1, sizeof(*file));
+    *file = (struct host_file){.host = host, .spec = spec, .path = xstrdup(path), .root = -1, .aside = {-1, -1}};
+    return file;
+}
+
+/* ---- reading ---- */
+
+/* The line before the bytes; false when the helper ended without one. */
+static bool read_head(int fd, struct host_file_info *info)
+{
+    char line[HEAD_BYTES_MAX];
+    size_t len = 0;
+    for (char byte; len < sizeof(line); line[len++] = byte) { /* one by one: what follows is the caller's */
+        ssize_t n = read(fd, &byte, 1);
+        if (n < 0 && errno == EINTR) {
+            continue;
+        }
+        if (n <= 0) {
+            return false;
+        }
+        if (byte == '\n') {
+            break;
+        }
+    }
+    json_t *head = json_loadb(line, len, 0, NULL);
+    const char *type = json_string_value(json_object_get(head, "type"));
+    if (type) {
+        *info = (struct host_file_info){.size = json_integer_value(json_object_get(head, "size")),
+                                        .uid = json_integer_value(json_object_get(head, "uid")),
+                                        .gid = json_integer_value(json_object_get(head, "gid")),
+                                        .mode = json_integer_value(json_object_get(head, "mode")),
+                                        .modified_s = json_integer_value(json_object_get(head, "modified_s")),
+                                        .modified_ns = json_integer_value(json_object_get(head, "modified_ns"))};
+        snprintf(info->type, sizeof(info->type), "%s", type);
+    }
+    json_decref(head);
+    return type != NULL;
+}
+
+int host_file_read(struct host *host, const InstanceSpec *spec, const char *path, struct host_file **out,
+                   struct host_file_info *info, int *fd, struct error *err)
+{
+    struct host_file *file = file_new(host, spec, path);
+    json_t *args = NULL;
+    int status = find_files(file, &args, err);
+    if (status == STATUS_OK) {
+        status = worker__start(&file->worker, host, "file-read", args, true, err);
+    }
+    if (status != STATUS_OK) {
+        release(file);
+        return status;
+    }
+    if (!read_head(file->worker.ours, info)) {
+        status = host_file_end(file, false, err);
+        return status != STATUS_OK ? status : error_set(err, STATUS_INTERNAL, "The file's helper said nothing");
+    }
+    *fd = file->worker.ours;
+    *out = file;
+    return STATUS_OK;
+}
+
+/* ---- writing ---- */
+
+/* For who changes files: nothing moves or starts a stopped container meanwhile. A second pipe goes to the helper. */
+static int hold(struct host_file *file, json_t **args, struct error *err)
+{
+    char path[64];
+    int status = STATUS_OK;
+    if (file->root < 0) {
+        json_decref(*args);
+        *args = NULL;
+        status = instances__visit(file->host, file->spec, &file->held, err);
+        status = status == STATUS_OK ? find_files(file, args, err) : status; /* it may have been started before */
+    }
+    if (status == STATUS_OK && pipe2(file->aside, O_CLOEXEC) < 0) {
+        json_decref(*args);
+        *args = NULL;
+        status = error_errno(err, errno, "Failed to make a pipe");
+    }
+    if (status == STATUS_OK) {
+        snprintf(path, sizeof(path), "/proc/%d/fd/%d", (int)getpid(), file->aside[0]);
+        json_object_set_new(*args, "aside", json_string(path));
+    }
+    return status;
+}
+
+int host_file_write(struct host *host, const InstanceSpec *spec, const struct host_file_change *change,
+                    struct host_file **out, struct error *err)
+{
+    struct host_file *file = file_new(host, spec, change->path);
+    json_t *args = NULL;
+    int status = find_files(file, &args, err);
+    if (status == STATUS_OK) {
+        status = hold(file, &args, err);
+    }
+    if (status == STATUS_OK) {
+        json_t *more =
+            json_pack("{s:s, s:s, s:I, s:I, s:I}", "type", change->type, "write", change->write, "uid",
+                      (json_int_t)change->uid, "gid", (json_int_t)change->gid, "mode", (json_int_t)change->mode);
+        json_object_update(args, more);
+        json_decref(more);
+        status = worker__start(&file->worker, host, "file-write", args, false, err);
+    }
+    if (status != STATUS_OK) {
+        release(file);
+        return status;
+    }
+    *out = file;
+    return STATUS_OK;
+}
+
+bool host_file_pass(int to, const void *data, size_t len)
+{
+    return worker__write(to, data, len) == 0;
+}
+
+bool host_file_put(struct host_file *file, const void *data, size_t len)
+{
+    return host_file_pass(file->worker.ours, data, len);
+}
+
+bool host_file_rests(const struct host_file *file)
+{
+    return file->held != NULL;
+}
+
+int host_file_pipe(const struct host_file *file)
+{
+    return file->worker.ours;
+}
+
+/* ---- SFTP ---- */
+
+int host_sftp_begin(struct host *host, const InstanceSpec *spec, struct host_file **out, int *from, int *to,
+                    struct error *err)
+{
+    struct host_file *file = file_new(host, spec, "");
+    struct host_file_info ready;
+    json_t *args = NULL;
+    int status = find_files(file, &args, err);
+    status = status == STATUS_OK ? hold(file, &args, err) : status;
+    status = status == STATUS_OK ? worker__start(&file->worker, host, "sftp", args, true, err) : status;
+    if (status != STATUS_OK) {
+        release(file);
+        return status;
+    }
+    if (!read_head(file->worker.ours, &ready)) {
+        status = host_file_end(file, false, err);
+        return status != STATUS_OK ? status : error_set(err, STATUS_INTERNAL, "The file's helper said nothing");
+    }
+    close(file->aside[0]); /* so that writing ends when the helper does */
+    file->aside[0] = -1;
+    *from = file->worker.ours;
+    *to = file->aside[1];
+    file->aside[1] = -1;
+    *out = file;
+    return STATUS_OK;
+}
+
+bool host_sftp_lasts(const struct host_file *file)
+{
+    int64_t pid = 0;
+    if (file->held) {
+        return !instances__wanted(file->host, file->held);
+    }
+    return instances__alive(instances__status(file->host, file->spec, &pid)) && pid == file->pid;
+}
+
+/* What was written to a container that was stopped meanwhile may not be part of what was moved or copied then. */
+static int check_running(const struct host_file *file, struct error *err)
+{
+    int64_t pid = 0;
+    int status = file->pid > 0 && !file->held ? instances__status(file->host, file->spec, &pid) : INSTANCE_RUNNING;
+    bool same = file->held || file->pid == 0 || (instances__alive(status) && pid == file->pid);
+    return same ? STATUS_OK
+                : error_set(err, STATUS_UNAVAILABLE,
+                            "The instance was stopped while the file was written: write it again");
+}
+
+int host_file_end(struct host_file *file, bool whole, struct error *err)
+{
+    bool writes = str_eq(file->worker.command, "file-write");
+    json_t *answer = NULL;
+    if (writes && whole && write(file->aside[1], "w", 1) != 1) { /* into an empty pipe */
+        log_warn("file.verdict", "instance=%s errno=%d", file->spec->name, errno);
+    }
+    if (writes) {
+        close(file->aside[1]);
+        file->aside[1] = -1;
+    }
+    int status = worker__end(&file->worker, &answer, err);
+    json_decref(answer);
+    if (status == STATUS_OK && writes && whole) {
+        status = check_running(file, err);
+    }
+    release(file);
+    return status;
+}
+
+int host_file_remove(struct host *host, const InstanceSpec *spec, const char *path, struct error *err)
+{
+    struct host_file *file = file_new(host, spec, path);
+    json_t *args = NULL;
+    int status = find_files(file, &args, err);
+    status = status == STATUS_OK ? host__helper(host, "file-remove", args, HELPER_QUICK_MS_MAX, NULL, err) : status;
+    release(file);
+    return status;
+}

@@ -1,0 +1,585 @@
+/* Operations on a container of this host: create, delete, start, stop, freeze. One at a time works on it (`busy`, instances.c); a clean stop gives that up while
+ * it waits, so that a forced one can come. Thread: the call's; may block. */
+#include "server/agent/devices/devices.h"
+#include "server/agent/storage/drivers/drivers.h"
+#include "server/agent/registry/ends.h"
+#include "server/agent/registry/instances_private.h"
+#include "server/agent/storage/links.h"
+#include "proto/core/passing.h"
+#include "server/agent/system/step.h"
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+/* ---- create, delete ---- */
+
+/* A path below the state folder for this container; caller frees. */
+static char *place(struct host *host, const char *folder, const char *key)
+{
+    return xasprintf("%s/%s/%s", host->state_dir, folder, key);
+}
+
+int instances__hold(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err)
+{
+    *out = NULL;
+    int rc = instances__check_spec(spec, err);
+    rc = rc ? rc : instances__enter(host, spec, true, out, err);
+    if (rc)
+        return rc;
+    int status = instances__look(host, *out, NULL);
+    if (instances__is_other(*out, spec))
+        rc = error_set(err, STATUS_NOT_FOUND, "Instance not found");
+    else if (instances__alive(status))
+        rc = error_set(err, STATUS_FAILED_PRECONDITION, "Instance is running");
+    else if (status == INSTANCE_ERROR) /* its processes may still use the volume */
+        rc = error_set(err, STATUS_FAILED_PRECONDITION, "Instance does not tell whether it runs: stop it by force first");
+    if (rc) {
+        instances__let_go(host, *out, !(*out)->fresh);
+        *out = NULL;
+    }
+    return rc;
+}
+
+void instances__let_go(struct host *host, struct instance *one, bool here)
+{
+    pthread_mutex_lock(&host->lock);
+    instances__release(host, one);
+    if (!here)
+        instances__drop(host, one);
+    pthread_mutex_unlock(&host->lock);
+}
+
+int instances__make(struct host *host, const InstanceSpec *spec, const struct volume_content *content, struct error *err)
+{
+    struct instance *one = NULL;
+    int rc = instances__check_spec(spec, err);
+    if (!rc && !spec->pool)
+        rc = error_because(err, CAUSE_NO_ROOT_DISK, STATUS_INVALID_ARGUMENT, "Failed getting root disk: No root device could be found");
+    if (rc || (rc = instances__enter(host, spec, true, &one, err)))
+        return rc;
+    char *id = instances__id(spec), *run = place(host, "containers", one->key), *logs = place(host, "logs", id);
+    if (instances__alive(instances__look(host, one, NULL)))
+        rc = error_set(err, STATUS_ALREADY_EXISTS, "Instance \"%s\" already exists on this member and is running", spec->name);
+    else
+        rc = volumes__root_make(host, spec, content, err);
+    if (!rc && ((rc = dir_make(run, 0711, err)) || (rc = dir_make(logs, 0700, err))))
+        volumes__root_delete(host, spec, ERROR_IGNORED);
+    if (!rc) {
+        instances__set_volume(one, spec->volume);
+        links__set_root(host, spec);
+    }
+    instances__let_go(host, one, !rc || !one->fresh);
+    free(id);
+    free(run);
+    free(logs);
+    return rc;
+}
+
+struct image_files {
+    struct host *host;
+    const InstanceSpec *spec;
+    const char *fingerprint;
+    char *image, *rootfs;
+};
+
+static int unpack_image(void *ud, const char *folder, struct error *err)
+{
+    const struct image_files *in = ud;
+    json_t *args = json_pack("{s:s, s:s, s:s}", "image", in->image ? in->image : "", "rootfs", in->rootfs ? in->rootfs : "", "target", folder);
+    struct id_ranges ids;
+    if (!args)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", folder);
+    idmap__new(in->host, in->spec, &ids, args);
+    int rc = host__helper(in->host, "unpack", args, HELPER_UNPACK_MS_MAX, NULL, err);
+    rc = rc ? rc : idmap__record(in->host, folder, &ids, err);
+    id_ranges_free(&ids);
+    return rc;
+}
+
+/* The unpacked image in the pool, when the container starts with the host's usual ids: other owners would be made at its first start, file by file. */
+static int image_volume(void *ud, const struct pool *pool, char **path, struct error *err)
+{
+    const struct image_files *in = ud;
+    struct id_ranges ids, usual = {0};
+    json_t *told = json_object();
+    idmap__new(in->host, in->spec, &ids, told);
+    id_ranges_plain(&usual, in->host->map.uid, in->host->map.gid, in->host->map.size);
+    bool same = id_ranges_equal(&ids, &usual);
+    json_decref(told);
+    id_ranges_free(&ids);
+    id_ranges_free(&usual);
+    return same && in->image ? image_volumes__get(pool, in->fingerprint, unpack_image, ud, path, err) : STATUS_OK;
+}
+
+int instances__create(struct host *host, const Covey__Internal__V1__CreateInstanceRequest *request, struct error *err)
+{
+    struct image_files files = {.host = host, .spec = request->spec, .fingerprint = request->image};
+    const struct volume_content content = {image_volume, unpack_image, &files};
+    int rc = instances__check_spec(request->spec, err);
+    if (!rc)
+        rc = instances__judge(host, request->spec, err);
+    if (rc)
+        return rc;
+    if (request->source)
+        return volumes__copy_instance(host, request->source, request->like, request->spec, err);
+    if (!str_empty(request->backup))
+        return backups__restore_instance(host, request->backup, request->spec, err);
+    if (!str_empty(request->image))
+        rc = images__paths(host, request->image, &files.image, &files.rootfs, err);
+    if (!rc)
+        rc = instances__make(host, request->spec, &content, err);
+    free(files.image);
+    free(files.rootfs);
+    return rc;
+}
+
+enum { FORGET_TRIES = 3 };
+
+/* What is kept under the container's name, for its run only: files of liblxc, names for the DHCP servers. */
+static int forget_run(struct host *host, const char *key, struct error *err)
+{
+    char *run = place(host, "containers", key);
+    networks__forget_instance(host, key);
+    int rc = STATUS_INTERNAL;
+    for (int tries = 0; rc && tries < FORGET_TRIES; tries++) { /* a link for people may come in between (links.c) */
+        *err = (struct error)ERROR_INIT;
+        rc = dir_remove_all(run, err);
+    }
+    free(run);
+    return rc;
+}
+
+int instances__delete(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    struct instance *one = NULL;
+    struct error held = ERROR_INIT;
+    int rc = instances__hold(host, spec, &one, &held); /* what is not known may still have left folders */
+    if (rc && rc != STATUS_NOT_FOUND) {
+        *err = held;
+        return rc;
+    }
+    crash_point("delete:begun");
+    rc = spec->pool ? volumes__root_delete(host, spec, err) : STATUS_OK; /* its own, also when the name is another instance's by now */
+    if (!rc && one)
+        rc = forget_run(host, one->key, err);
+    if (!rc && one)
+        logs__adopt(host, spec);
+    char *id = instances__id(spec), *logs = place(host, "logs", id);
+    if (!rc)
+        rc = dir_remove_all(logs, err);
+    if (one)
+        instances__let_go(host, one, rc != STATUS_OK);
+    free(id);
+    free(logs);
+    return rc;
+}
+
+int instances__forget(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    struct instance *one = NULL;
+    char *volume = NULL;
+    int rc = instances__hold(host, spec, &one, err);
+    if (rc)
+        return rc;
+    rc = spec->pool ? volumes__root(host, spec, &volume, err) : STATUS_OK;
+    logs__adopt(host, spec);
+    if (!rc)
+        rc = forget_run(host, one->key, err);
+    instances__let_go(host, one, rc != STATUS_OK);
+    free(volume);
+    return rc;
+}
+
+int instances__give_away(struct host *host, const InstanceSpec *spec, const struct pool *pool, const char *volume, struct error *err)
+{
+    struct instance *one = NULL;
+    int rc = instances__hold(host, spec, &one, err);
+    if (rc)
+        return rc;
+    rc = pool->driver->volume_release(pool, volume, err);
+    rc = rc ? rc : forget_run(host, one->key, err);
+    char *id = instances__id(spec), *logs = place(host, "logs", id);
+    rc = rc ? rc : dir_remove_all(logs, err);
+    instances__let_go(host, one, rc != STATUS_OK);
+    free(id);
+    free(logs);
+    return rc;
+}
+
+/* ---- start ---- */
+
+#define BINDS_FOLDER "binds" /* in a container's run-time folder; filled in the mount namespace of its monitor only */
+
+/* What only counts while the host runs. */
+static int write_file(const char *dir, const char *name, const char *text, struct error *err)
+{
+    char *path = xasprintf("%s/%s", dir, name);
+    int rc = file_write_passing(path, text, strlen(text), 0600, err);
+    free(path);
+    return rc;
+}
+
+/* Scripts of administrators find a container's files where LXD has them, in containers/KEY/rootfs. */
+static int link_root(const char *run, const char *rootfs, struct error *err)
+{
+    char *path = xasprintf("%s/rootfs", run);
+    int rc = (unlink(path) < 0 && errno != ENOENT) || symlink(rootfs, path) < 0 ? error_errno(err, errno, "Failed to link %s", path) : STATUS_OK;
+    free(path);
+    return rc;
+}
+
+/* Writes config, seccomp policy and the record of this start. What its devices are comes into `view`. */
+static int start_files(struct device_view *view, const char *run, const char *logs, const char *syscalls, struct error *err)
+{
+    struct host *host = view->host;
+    const InstanceSpec *spec = view->spec;
+    char *volume = NULL;
+    struct buf text = {0};
+    int rc = volumes__root(host, spec, &volume, err);
+    if (rc)
+        return rc;
+    char *rootfs = xasprintf("%s/rootfs", volume), *seccomp = xasprintf("%s/seccomp", run), *policy = seccomp__policy(host, spec), *old = xasprintf("%s/lxc.log.old", logs),
+         *log = xasprintf("%s/lxc.log", logs);
+    char *folder = xasprintf("%s/" BINDS_FOLDER, run);
+    struct id_ranges ids = {0};
+    int64_t base = 0;
+    struct config_paths paths = {.rootfs = rootfs, .log_dir = logs, .seccomp = seccomp, .syscalls = syscalls, .binds = folder, .ids = &ids};
+    if (access(rootfs, F_OK) < 0)
+        rc = error_errno(err, errno, "Failed to find the root folder of the instance");
+    if (!rc && !(rc = dir_make(run, 0711, err)) && !(rc = dir_make(folder, 0711, err)) && !(rc = dir_make(logs, 0700, err)) &&
+        !(rc = idmap__start(host, spec, view->key, volume, &ids, &base, err))) {
+        chmod(run, ids.count ? 0711 : 0100); /* a privileged container is only root's to see */
+        paths.seccomp = policy ? seccomp : NULL;
+        rc = config__build(view, &paths, &text, err);
+    }
+    if (!rc)
+        rc = devices__begin(host, view->key, &ids, view, err);
+    if (!rc && !(rc = nodes__add_late_rules(view, &text, err)))
+        tpms__tidy(view);
+    if (!rc)
+        idmap__tell(&ids, base, &view->keys, &view->key_count);
+    id_ranges_free(&ids);
+    if (!rc)
+        rc = limits__remember(host, spec, err);
+    if (!rc)
+        rc = templates__apply(host, spec, volume, &view->keys, &view->key_count, err);
+    if (!rc && !(rc = write_file(run, "config", text.data, err)) && !(rc = write_file(logs, "lxc.conf", text.data, err)))
+        rc = policy ? write_file(run, "seccomp", policy, err) : STATUS_OK;
+    if (!rc)
+        rc = link_root(run, rootfs, err);
+    if (!rc && rename(log, old) < 0 && errno != ENOENT)
+        rc = error_errno(err, errno, "Failed to keep the last log");
+    json_t *record = json_pack("{s:s, s:s, s:{}}", "operation", spec->operation, "volume", spec->volume, "volatile");
+    for (size_t i = 0; i < view->key_count; i++)
+        json_object_set_new(json_object_get(record, "volatile"), view->keys[i].key, json_string(view->keys[i].value));
+    char *dump = json_dumps(record, 0);
+    if (!rc)
+        rc = write_file(run, "start.json", dump ? dump : "{}", err);
+    free(dump);
+    json_decref(record);
+    buf_free(&text);
+    free(folder);
+    free(rootfs);
+    free(seccomp);
+    free(policy);
+    free(old);
+    free(log);
+    free(volume);
+    return rc;
+}
+
+static void start_answer(const struct instance *one, struct arena *arena, Covey__Internal__V1__StartInstanceResponse **out)
+{
+    Covey__Internal__V1__StartInstanceResponse *response = arena_alloc(arena, sizeof(*response));
+    covey__internal__v1__start_instance_response__init(response);
+    response->pid = one->pid;
+    response->volatile_ = arena_alloc(arena, (one->started_count + 1) * sizeof(*response->volatile_));
+    for (size_t i = 0; i < one->started_count; i++) {
+        Covey__Internal__V1__StartInstanceResponse__VolatileEntry *entry = arena_alloc(arena, sizeof(*entry));
+        covey__internal__v1__start_instance_response__volatile_entry__init(entry);
+        entry->key = arena_strdup(arena, one->started[i].key);
+        entry->value = arena_strdup(arena, one->started[i].value);
+        response->volatile_[response->n_volatile_++] = entry;
+    }
+    *out = response;
+}
+
+static int start_helper(const struct device_view *view, const char *run, const char *logs, const char *syscalls, int64_t *pid, struct error *err)
+{
+    struct host *host = view->host;
+    const char *key = view->key;
+    json_t *answer = NULL, *in = instances__container_args(host, key);
+    char *log = xasprintf("%s/lxc.log", logs), *folder = xasprintf("%s/" BINDS_FOLDER, run), *pools = xasprintf("%s/storage-pools/", host->state_dir);
+    json_object_set_new(in, "log", json_string(log));
+    json_object_set_new(in, "binds", mounts__binds(view->parts));
+    json_object_set_new(in, "binds_folder", json_string(folder));
+    json_object_set_new(in, "pools", json_string(pools));
+    json_object_set_new(in, "syscalls", json_string(syscalls ? syscalls : ""));
+    json_object_set_new(in, "syscall_rules", seccomp__rules(view->spec));
+    json_object_set_new(in, "deny_compat", json_boolean(seccomp__denies_compat(view->spec)));
+    json_t *groups = monitor_groups__find(key);
+    int rc = host__helper(host, "start", in, HELPER_START_MS_MAX, &answer, err);
+    if (!rc)
+        *pid = json_integer_value(json_object_get(answer, "pid"));
+    if (rc == STATUS_DEADLINE_EXCEEDED) /* its monitor may live on, half way */
+        host__helper(host, "stop", instances__container_args(host, key), HELPER_STOP_MS_MAX, NULL, ERROR_IGNORED);
+    if (rc)
+        monitor_groups__remove(key, groups);
+    json_decref(answer);
+    json_decref(groups);
+    free(log);
+    free(folder);
+    free(pools);
+    return rc;
+}
+
+/* It runs, and gets what liblxc does not give; without that it does not run. */
+static int start_devices(const struct device_view *view, int64_t pid, struct error *err)
+{
+    int rc = devices__started(view->host, view->key, pid, err);
+    if (rc)
+        host__helper(view->host, "stop", instances__container_args(view->host, view->key), HELPER_STOP_MS_MAX, NULL, ERROR_IGNORED);
+    return rc;
+}
+
+static int refuse_unknown_state(struct error *err)
+{
+    return error_set(err, STATUS_UNAVAILABLE, "The instance may still be running, but its monitor does not answer: stop it by force first");
+}
+
+/* A container in state Error may be running: a start would take its devices and change its files. Has its monitor asked again, and waits for the answer. */
+static int await_known_state(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    enum { ANSWER_WAIT_MS = 5000 };
+    const int64_t until = time_mono_ms() + (int64_t)ANSWER_WAIT_MS * host_patience;
+    char *key = instances__key(spec->project, spec->name);
+    pthread_mutex_lock(&host->lock);
+    struct instance *one = instances__find(host, key);
+    if (one && one->status == INSTANCE_ERROR && one->unsettled)
+        instances__unsettle(host, one, 0);
+    while ((one = instances__find(host, key)) && one->status == INSTANCE_ERROR && time_mono_ms() < until && !host->stopping)
+        host__wait(host, HOST_WAIT_SLICE_MS);
+    const bool unknown = one && one->status == INSTANCE_ERROR;
+    pthread_mutex_unlock(&host->lock);
+    free(key);
+    return unknown ? refuse_unknown_state(err) : STATUS_OK;
+}
+
+int instances__start(struct host *host, const InstanceSpec *spec, struct arena *arena, Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
+{
+    struct instance *one = NULL;
+    int rc = instances__check_spec(spec, err);
+    if (!rc && !spec->pool)
+        rc = error_because(err, CAUSE_NO_ROOT_DISK, STATUS_INVALID_ARGUMENT, "Failed getting root disk: No root device could be found");
+    char *progress = NULL;
+    if (!rc)
+        rc = await_known_state(host, spec, err);
+    if (!rc)
+        rc = owners__follow(host, spec, &progress, err);
+    if (progress) {
+        *out = arena_alloc(arena, sizeof(**out));
+        covey__internal__v1__start_instance_response__init(*out);
+        (*out)->progress = arena_strdup(arena, progress);
+        free(progress);
+        return rc;
+    }
+    if (!rc && host->config.before_start)
+        rc = host->config.before_start(host->config.ud, spec, err);
+    if (!rc)
+        rc = instances__enter(host, spec, true, &one, err);
+    if (rc)
+        return rc;
+    int before = instances__look(host, one, NULL);
+    if (before == INSTANCE_ERROR) {
+        instances__leave(host, one);
+        return refuse_unknown_state(err);
+    }
+    if (instances__alive(before)) {
+        pthread_mutex_lock(&host->lock);
+        if (!str_empty(spec->operation) && str_eq(one->operation, spec->operation))
+            start_answer(one, arena, out);
+        else
+            rc = error_set(err, STATUS_FAILED_PRECONDITION, "The instance is already running");
+        instances__release(host, one);
+        pthread_mutex_unlock(&host->lock);
+        return rc;
+    }
+    crash_point("start:begun");
+    logs__adopt(host, spec);
+    struct error sized = ERROR_INIT;
+    if (volumes__root_limit(host, spec, &sized)) /* a profile may have changed it while this member was away; nobody is kept from starting by that */
+        log_warn("volume.size", "instance=%s text=\"%s\"", one->key, sized.text);
+    char *id = instances__id(spec), *run = place(host, "containers", one->key), *logs = place(host, "logs", id);
+    int64_t pid = 0;
+    struct device_view view = {.host = host, .spec = spec, .key = one->key, .arena = arena};
+    instances__change(host, one, INSTANCE_STARTING, 0);
+    char *syscalls = seccomp__socket(host, spec);
+    rc = start_files(&view, run, logs, syscalls, err);
+    bool unclear = false;
+    if (!rc && (rc = start_helper(&view, run, logs, syscalls, &pid, err)))
+        unclear = rc == STATUS_FAILED_PRECONDITION || rc == STATUS_DEADLINE_EXCEEDED; /* runs by a former daemon's start; monitor hangs */
+    else if (!rc)
+        rc = start_devices(&view, pid, err);
+    if (rc && !unclear) {
+        nics__explain(host, one->key, view.parts, err);
+        devices__ended(host, one->key);
+    }
+    json_decref(view.parts);
+    free(syscalls);
+    if (!rc) /* before the watcher can see its init exit */
+        ends__expect_none(host, one->key, NULL);
+    else if (!unclear) /* an earlier run's exit says nothing about this failure */
+        ends__ask(host, one->key);
+    pthread_mutex_lock(&host->lock);
+    one->halted = !rc && pid <= 0;
+    instances__forget_started(one);
+    one->started = view.keys;
+    one->started_count = view.key_count;
+    snprintf(one->operation, sizeof(one->operation), "%s", rc ? "" : spec->operation);
+    if (rc && unclear)
+        instances__unsettle(host, one, 0);
+    else
+        instances__set_status(host, one, rc || pid <= 0 ? INSTANCE_STOPPED : INSTANCE_RUNNING, rc || pid <= 0 ? 0 : pid);
+    if (!rc)
+        start_answer(one, arena, out);
+    instances__set_volume(one, spec->volume);
+    pthread_mutex_unlock(&host->lock);
+    if (!rc)
+        instances__note_run(host, one->key);
+    instances__leave(host, one);
+    free(id);
+    free(run);
+    free(logs);
+    return rc;
+}
+
+/* ---- stop, freeze ---- */
+
+static int stop_by_force(struct host *host, struct instance *one, struct error *err)
+{
+    pthread_mutex_lock(&host->lock);
+    instances__set_status(host, one, INSTANCE_STOPPING, one->pid);
+    pthread_mutex_unlock(&host->lock);
+    int rc = host__helper(host, "stop", instances__container_args(host, one->key), HELPER_STOP_MS_MAX, NULL, err);
+    if (!rc)
+        devices__ended(host, one->key);
+    pthread_mutex_lock(&host->lock);
+    if (!rc)
+        instances__set_status(host, one, INSTANCE_STOPPED, 0);
+    else if (one->status == INSTANCE_STOPPING && one->pid > 0)
+        instances__set_status(host, one, INSTANCE_RUNNING, one->pid);
+    else if (one->status == INSTANCE_STOPPING)
+        instances__unsettle(host, one, 0);
+    instances__release(host, one);
+    pthread_mutex_unlock(&host->lock);
+    return rc;
+}
+
+/* The init `asked` was asked; waits without being busy until it is gone. After a reboot from inside the host may not know it yet, but still the one
+ * before, `known`. */
+static int wait_stopped(struct host *host, const char *key, int64_t known, int64_t asked, int64_t timeout_ms, struct rpc_call *call, struct error *err)
+{
+    int64_t until = timeout_ms < 0 ? INT64_MAX : time_mono_ms() + timeout_ms;
+    int rc = STATUS_OK;
+    pthread_mutex_lock(&host->lock);
+    for (;;) {
+        struct instance *one = instances__find(host, key);
+        if (!one || one->status == INSTANCE_STOPPED)
+            break;
+        if (one->pid > 0 && one->pid != known && one->pid != asked) {
+            rc = error_set(err, STATUS_FAILED_PRECONDITION, "The instance restarted instead of stopping");
+            break;
+        }
+        int64_t left = until - time_mono_ms();
+        bool gone = call && rpc_call_cancelled(call);
+        if (left <= 0 || gone || host->stopping) {
+            if (one->status == INSTANCE_STOPPING)
+                instances__set_status(host, one, INSTANCE_RUNNING, one->pid);
+            rc = gone ? error_set(err, STATUS_CANCELLED, "The stop was cancelled") : host->stopping
+                     ? error_set(err, STATUS_UNAVAILABLE, "This member is shutting down")
+                     : error_set(err, STATUS_DEADLINE_EXCEEDED, "Failed shutting down instance, it is still running after %lld s",
+                                 (long long)((timeout_ms + 999) / 1000));
+            break;
+        }
+        host__wait(host, left < HOST_WAIT_SLICE_MS ? left : HOST_WAIT_SLICE_MS);
+    }
+    pthread_mutex_unlock(&host->lock);
+    return rc;
+}
+
+int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRequest *request, struct rpc_call *call, struct error *err)
+{
+    struct instance *one = NULL;
+    int rc = instances__check_spec(request->spec, err);
+    if (!rc)
+        rc = instances__enter(host, request->spec, false, &one, err);
+    if (rc == STATUS_NOT_FOUND)
+        return STATUS_OK; /* never started here: stopped is what was asked for */
+    if (rc)
+        return rc;
+    int64_t pid = 0;
+    int status = instances__look(host, one, &pid);
+    if (!instances__alive(status) && status != INSTANCE_ERROR) {
+        ends__ask(host, one->key); /* it may have exited just now, after a clean stop that timed out */
+        pthread_mutex_lock(&host->lock);
+        one->halted = false;
+        instances__release(host, one);
+        pthread_mutex_unlock(&host->lock);
+        return STATUS_OK;
+    }
+    const bool force = request->force || request->timeout_ms == 0;
+    if (status == INSTANCE_FROZEN && !force) {
+        instances__leave(host, one);
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is frozen");
+    }
+    ends__ask(host, one->key);
+    if (force)
+        return stop_by_force(host, one, err);
+    char *key = xstrdup(one->key);
+    json_t *answer = NULL;
+    pthread_mutex_lock(&host->lock);
+    if (pid > 0 && one->pid == pid) /* else it is not known what it does, and the watcher goes on asking */
+        instances__set_status(host, one, INSTANCE_STOPPING, pid);
+    pthread_mutex_unlock(&host->lock);
+    rc = host__helper(host, "halt", instances__container_args(host, key), HELPER_QUICK_MS_MAX, &answer, err);
+    pthread_mutex_lock(&host->lock);
+    if (rc && one->status == INSTANCE_STOPPING)
+        instances__set_status(host, one, INSTANCE_RUNNING, one->pid);
+    instances__release(host, one);
+    pthread_mutex_unlock(&host->lock);
+    if (!rc)
+        rc = wait_stopped(host, key, pid, json_integer_value(json_object_get(answer, "pid")), request->timeout_ms, call, err);
+    if (rc)
+        instances__note_run(host, key);
+    json_decref(answer);
+    free(key);
+    return rc;
+}
+
+int instances__freeze(struct host *host, const InstanceSpec *spec, bool unfreeze, struct error *err)
+{
+    struct instance *one = NULL;
+    int rc = instances__check_spec(spec, err);
+    if (!rc)
+        rc = instances__enter(host, spec, false, &one, err);
+    if (rc)
+        return rc;
+    int wanted = unfreeze ? INSTANCE_RUNNING : INSTANCE_FROZEN;
+    int64_t pid = 0;
+    int before = instances__look(host, one, &pid);
+    if (!instances__alive(before)) {
+        rc = error_set(err, STATUS_FAILED_PRECONDITION, "The container isn't running");
+    } else if (before != wanted) {
+        if (!unfreeze)
+            instances__change(host, one, INSTANCE_FREEZING, pid);
+        rc = host__helper(host, unfreeze ? "unfreeze" : "freeze", instances__container_args(host, one->key), HELPER_QUICK_MS_MAX, NULL, err);
+        pthread_mutex_lock(&host->lock);
+        if (one->pid == pid && one->status != INSTANCE_STOPPED)
+            instances__set_status(host, one, rc ? before : wanted, pid);
+        pthread_mutex_unlock(&host->lock);
+    }
+    instances__leave(host, one);
+    return rc;
+}

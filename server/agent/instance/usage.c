@@ -1,0 +1,157 @@
+/* What the host and its running containers use, read from /proc and their control groups. Thread: any; never blocks. */
+#include "server/agent/host_private.h"
+
+#include "server/agent/devices/devices.h"
+#include "server/agent/system/group_limits.h"
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { FILE_MAX = 256 * 1024 };
+
+uint64_t host_number_after(const char *text, const char *word)
+{
+    const char *at = text;
+    while (word && at && !str_prefix(at, word)) {
+        at = strchr(at, '\n');
+        at = at ? at + 1 : NULL;
+    }
+    return at ? strtoull(at + (word ? strlen(word) : 0), NULL, 10) : 0;
+}
+
+static uint64_t number_in(const char *path, const char *word)
+{
+    struct buf text = {0};
+    bool there = file_read(path, FILE_MAX, &text, ERROR_IGNORED) == STATUS_OK && text.data;
+    uint64_t number = there ? host_number_after(text.data, word) : 0;
+    buf_free(&text);
+    return number;
+}
+
+char *host_group_of(int64_t pid, const char *controller, bool *v2)
+{
+    struct buf text = {0};
+    char *file = xasprintf("/proc/%lld/cgroup", (long long)pid), *found = NULL;
+    if (file_read(file, FILE_MAX, &text, ERROR_IGNORED) != STATUS_OK) {
+        free(file);
+        return NULL;
+    }
+    free(file);
+    char *next = NULL;
+    for (char *line = strtok_r(text.data, "\n", &next); line; line = strtok_r(NULL, "\n", &next)) {
+        char *controllers = strchr(line, ':'), *path = controllers ? strchr(controllers + 1, ':') : NULL;
+        if (!path)
+            continue;
+        *path++ = '\0';
+        bool unified = !controllers[1];
+        if ((!unified && !strstr(controllers + 1, controller)) || (unified && found))
+            continue;
+        char *own = strstr(path, "/lxc.payload");
+        if (!own)
+            continue;
+        own[1 + strcspn(own + 1, "/")] = '\0';
+        free(found);
+        *v2 = unified;
+        found = unified ? xasprintf(GROUPS_ROOT "%s", path) : xasprintf(GROUPS_ROOT "/%s%s", controller, path);
+    }
+    buf_free(&text);
+    return found;
+}
+
+static uint64_t number_of(const char *group, const char *file, const char *word)
+{
+    char *path = xasprintf("%s/%s", group, file);
+    uint64_t number = number_in(path, word);
+    free(path);
+    return number;
+}
+
+static uint64_t memory_of(int64_t pid)
+{
+    bool v2 = false;
+    char *group = host_group_of(pid, "memory", &v2);
+    if (!group)
+        return 0;
+    uint64_t all = number_of(group, v2 ? "memory.current" : "memory.usage_in_bytes", NULL);
+    uint64_t cached = number_of(group, "memory.stat", v2 ? "inactive_file " : "total_inactive_file ");
+    free(group);
+    return all > cached ? all - cached : 0;
+}
+
+static uint64_t cpu_of(int64_t pid)
+{
+    enum { NS_PER_US = 1000 };
+    bool v2 = false;
+    char *group = host_group_of(pid, "cpuacct", &v2);
+    if (!group)
+        return 0;
+    uint64_t used =
+        v2 ? number_of(group, "cpu.stat", "usage_usec ") * NS_PER_US : number_of(group, "cpuacct.usage", NULL);
+    free(group);
+    return used;
+}
+
+/* The first line of /proc/stat: time in each state; all but `idle` and `iowait` is work. */
+static uint64_t busy_ns(void)
+{
+    enum { STATES = 8, IDLE = 3, IOWAIT = 4 };
+    struct buf text = {0};
+    uint64_t ticks = 0;
+    if (file_read("/proc/stat", FILE_MAX, &text, ERROR_IGNORED) == STATUS_OK && str_prefix(text.data, "cpu ")) {
+        char *at = text.data + strlen("cpu ");
+        for (int i = 0; i < STATES; i++) {
+            uint64_t spent = strtoull(at, &at, 10);
+            ticks += i == IDLE || i == IOWAIT ? 0 : spent;
+        }
+    }
+    buf_free(&text);
+    return ticks * (1000000000ULL / (uint64_t)sysconf(_SC_CLK_TCK));
+}
+
+void host__usage(struct host *host, struct arena *arena, Covey__Internal__V1__HostUsage *out)
+{
+    enum { KIB = 1024 };
+    Covey__Internal__V1__InstanceStatus **all = NULL;
+    size_t count = 0;
+    covey__internal__v1__host_usage__init(out);
+    host_instances(host, arena, &all, &count);
+    out->instances = arena_alloc(arena, (count + 1) * sizeof(void *));
+    for (size_t i = 0; i < count; i++) {
+        if (all[i]->pid <= 0)
+            continue;
+        Covey__Internal__V1__InstanceUsage *one = arena_alloc(arena, sizeof(*one));
+        covey__internal__v1__instance_usage__init(one);
+        one->project = all[i]->project;
+        one->name = all[i]->name;
+        one->memory = memory_of(all[i]->pid);
+        one->cpu_ns = cpu_of(all[i]->pid);
+        out->instances[out->n_instances++] = one;
+    }
+    uint64_t available = number_in("/proc/meminfo", "MemAvailable:") * KIB;
+    out->memory = number_in("/proc/meminfo", "MemTotal:") * KIB;
+    out->memory_used = out->memory > available ? out->memory - available : 0;
+    out->cpus = (uint32_t)sysconf(_SC_NPROCESSORS_ONLN);
+    out->cpu_ns = busy_ns();
+    out->taken_ns = time_mono_ms() * 1000000;
+}
+
+void host_file_systems(struct host *host, const char *project, const char *name, struct arena *arena,
+                       struct host_file_system **out, size_t *count)
+{
+    char *key = host_container_name(project, name);
+    json_t *parts = devices__recorded(host, key, "now"), *part;
+    size_t i;
+    *out = arena_alloc(arena, (json_array_size(parts) + 1) * sizeof(**out));
+    (*out)[0] = (struct host_file_system){"/", arena_printf(arena, "%s/containers/%s/rootfs", host->state_dir, key)};
+    *count = 1;
+    json_array_foreach(parts, i, part)
+    {
+        const char *path = part_text(part, json_object_get(part, "given_path") != NULL ? "given_path" : "path");
+        /* Bind mounts only: the source of a tmpfs or of a block device says nothing about the mounted files. */
+        if (str_eq(part_text(part, "kind"), "mount") && !json_is_true(json_object_get(part, "filesystem")) && *path)
+            (*out)[(*count)++] = (struct host_file_system){arena_printf(arena, "/%s", path),
+                                                           arena_strdup(arena, part_text(part, "source"))};
+    }
+    json_decref(parts);
+    free(key);
+}

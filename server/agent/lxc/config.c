@@ -1,0 +1,108 @@
+/* The liblxc configuration of a container from its expanded config and devices; what surrounds its processes stands here, limits, keys and devices in files
+ * of their own. Reads the host a little, writes nothing. What this version cannot apply is refused by name, never left out. Values go into a file of lines,
+ * so line breaks are refused. */
+#include "config_build.h"
+#include "server/agent/devices/devices.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+const char *config__get(const InstanceSpec *spec, const char *key)
+{
+    for (size_t i = 0; i < spec->n_config; i++)
+        if (str_eq(spec->config[i]->key, key))
+            return str_empty(spec->config[i]->value) ? NULL : spec->config[i]->value;
+    return NULL;
+}
+
+bool config__bool(const InstanceSpec *spec, const char *key)
+{
+    bool value = false;
+    const char *text = config__get(spec, key);
+    return text && parse_bool(text, &value) == 0 && value;
+}
+
+struct device *config__devices(const InstanceSpec *spec, struct arena *arena, size_t *count)
+{
+    struct device *devices = arena_alloc(arena, (spec->n_devices + 1) * sizeof(*devices));
+    *count = spec->n_devices;
+    for (size_t i = 0; i < spec->n_devices; i++) {
+        const Covey__V1__Device *from = spec->devices[i]->value;
+        struct device_option *options = arena_alloc(arena, (from->n_options + 1) * sizeof(*options));
+        for (size_t k = 0; k < from->n_options; k++)
+            options[k] = (struct device_option){from->options[k]->key, from->options[k]->value};
+        devices[i] = (struct device){spec->devices[i]->key, options, from->n_options};
+    }
+    return devices;
+}
+
+/* Adds one line; `what` names the origin of its value for the error. */
+int config__line(struct config_builder *b, const char *what, struct error *err, const char *fmt, ...)
+{
+    va_list args;
+    char *text = NULL;
+    va_start(args, fmt);
+    int n = vasprintf(&text, fmt, args);
+    va_end(args);
+    if (n < 0)
+        core_oom();
+    bool bad = n > HOST_CONFIG_VALUE_MAX || strpbrk(text, "\r\n");
+    if (!bad)
+        buf_printf(b->out, "%s\n", text);
+    free(text);
+    return bad ? error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value for \"%s\": it is too long or has line breaks", what) : STATUS_OK;
+}
+
+static int basics(struct config_builder *b, struct error *err)
+{
+    CONFIG_LINE("name", "lxc.uts.name = %s", b->spec->name);
+    CONFIG_LINE("pool", "lxc.rootfs.path = dir:%s", b->paths->rootfs);
+    CONFIG_LINE("name", "lxc.log.file = %s/lxc.log", b->paths->log_dir);
+    CONFIG_LINE("name", "lxc.log.level = WARN");
+    CONFIG_LINE("name", "lxc.console.logfile = %s/console.log", b->paths->log_dir);
+    CONFIG_LINE("name", "lxc.console.buffer.size = auto");
+    CONFIG_LINE("name", "lxc.console.size = auto"); /* 128 KiB, and as much in console.log.1 */
+    CONFIG_LINE("name", "lxc.console.rotate = 1");
+    CONFIG_LINE("name", "lxc.tty.max = 0");
+    CONFIG_LINE("name", "lxc.pty.max = 1024");
+    CONFIG_LINE("name", "lxc.autodev = 1");
+    CONFIG_LINE("name", "lxc.init.cmd = /sbin/init");
+    if (b->paths->seccomp)
+        CONFIG_LINE("name", "lxc.seccomp.profile = %s", b->paths->seccomp);
+    if (b->paths->syscalls)
+        CONFIG_LINE("name", "lxc.seccomp.notify.proxy = unix:%s", b->paths->syscalls);
+    if (seccomp__denies_compat(b->spec))
+        CONFIG_LINE("name", "lxc.seccomp.allow_nesting = 1"); /* the start has a filter of its own by then */
+    for (size_t i = 0; i < b->paths->ids->count; i++) {
+        const struct id_range *range = &b->paths->ids->items[i];
+        CONFIG_LINE("raw.idmap", "lxc.idmap = %c %lld %lld %lld", range->group ? 'g' : 'u', (long long)range->inside, (long long)range->host, (long long)range->size);
+    }
+    return STATUS_OK;
+}
+
+int config__build(struct device_view *view, const struct config_paths *paths, struct buf *text, struct error *err)
+{
+    struct error local = ERROR_INIT;
+    const InstanceSpec *spec = view->spec;
+    struct config_builder b = {.host = view->host, .spec = spec, .paths = paths, .out = text, .view = view, .arena = view->arena,
+                        .privileged = config__bool(spec, "security.privileged"), .nesting = config__bool(spec, "security.nesting")};
+    const char *raw = config__get(b.spec, "raw.lxc");
+    int rc = basics(&b, &local);
+    if (!rc)
+        rc = config__confinement(&b, &local);
+    if (!rc)
+        rc = config__system(&b, &local);
+    if (!rc)
+        rc = config__limits(&b, &local);
+    if (!rc)
+        rc = config__keys(&b, &local);
+    if (!rc)
+        rc = config__guest_socket(&b, &local);
+    if (!rc)
+        rc = config__device_lines(&b, &local);
+    if (!rc && raw)
+        rc = config__raw_lines(&b, raw, &local);
+    if (rc)
+        *err = local;
+    return rc;
+}

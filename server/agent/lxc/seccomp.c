@@ -1,0 +1,161 @@
+/* Which system calls a container may make, as a policy of liblxc's second format, and those that are made for it (instance-helper/syscalls.c). */
+#include "server/agent/host_private.h"
+#include "server/agent/network/network_private.h"
+#include <dirent.h>
+#include <linux/seccomp.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+enum { SOCKETS_BYTES_MAX = 64 << 20 };
+
+/* What no container has a use for, and what would let it out of its folder. */
+static const char usual[] = "reject_force_umount\n[all]\nkexec_load errno 38\nkexec_file_load errno 38\n"
+                            "open_by_handle_at errno 38\ninit_module errno 38\nfinit_module errno 38\n"
+                            "delete_module errno 38\n";
+
+/* A key by its present or its former name. */
+static const char *either(const InstanceSpec *spec, const char *now, const char *former)
+{
+    const char *value = config__get(spec, now);
+    return value ? value : config__get(spec, former);
+}
+
+static bool is_on(const char *value)
+{
+    bool on = false;
+    return value && parse_bool(value, &on) == 0 && on;
+}
+
+bool seccomp__denies_compat(const InstanceSpec *spec)
+{
+    return is_on(either(spec, "security.syscalls.deny_compat", "security.syscalls.blacklist_compat"));
+}
+
+/* ---- intercepted calls ---- */
+
+/* Keys, and the calls that they are for: of mknod character devices but 0:0, which everybody may make; of setxattr attributes with a value of one byte. The
+ * process that is asked looks closer. */
+static const struct {
+    const char *key, *calls;
+} interceptions[] = {
+    {"security.syscalls.intercept.mknod", "mknod notify [1,8192,SCMP_CMP_MASKED_EQ,61440][2,0,SCMP_CMP_NE]\n"
+                                          "mknodat notify [2,8192,SCMP_CMP_MASKED_EQ,61440][3,0,SCMP_CMP_NE]\n"},
+    {"security.syscalls.intercept.setxattr", "setxattr notify [3,1,SCMP_CMP_EQ]\n"},
+    /* New mounts only, and by the old call: programs fall back to it. */
+    {"security.syscalls.intercept.mount", "mount notify [3,0,SCMP_CMP_MASKED_EQ,1978400]\nfsopen errno 38\n"},
+    {"security.syscalls.intercept.bpf", "bpf notify [0,5,SCMP_CMP_EQ]\n"   /* BPF_PROG_LOAD */
+                                        "bpf notify [0,8,SCMP_CMP_EQ]\n"   /* BPF_PROG_ATTACH */
+                                        "bpf notify [0,9,SCMP_CMP_EQ]\n"}, /* BPF_PROG_DETACH */
+    {"security.syscalls.intercept.sysinfo", "sysinfo notify\n"},
+    {"security.syscalls.intercept.sched_setscheduler", "sched_setscheduler notify\n"},
+};
+
+/* Privileged containers make these calls themselves; where this daemon runs in a container, its host makes them. */
+static bool may_intercept(const struct host *host, const InstanceSpec *spec)
+{
+    return !config__get(spec, "raw.seccomp") && !config__bool(spec, "security.privileged") &&
+           !host->kernel.user_namespace;
+}
+
+/* Lines of the policy for all of them; the caller frees. "": none. */
+static char *list_intercepted(const struct host *host, const InstanceSpec *spec)
+{
+    struct buf lines = {0};
+    for (size_t i = 0; may_intercept(host, spec) && i < sizeof(interceptions) / sizeof(interceptions[0]); i++)
+        if (config__bool(spec, interceptions[i].key))
+            buf_puts(&lines, interceptions[i].calls);
+    return buf_take(&lines);
+}
+
+static bool intercepts(const struct host *host, const InstanceSpec *spec)
+{
+    char *lines = list_intercepted(host, spec);
+    bool any = *lines;
+    free(lines);
+    return any;
+}
+
+char *seccomp__socket(const struct host *host, const InstanceSpec *spec)
+{
+    char name[17];
+    random_hex(name, 8);
+    return intercepts(host, spec) ? xasprintf("%s/" SYSCALLS_FOLDER "/%s", host->state_dir, name) : NULL;
+}
+
+json_t *seccomp__rules(const InstanceSpec *spec)
+{
+    const bool mounts = config__bool(spec, "security.syscalls.intercept.mount");
+    const char *types = mounts ? config__get(spec, "security.syscalls.intercept.mount.allowed") : NULL,
+               *programs = mounts ? config__get(spec, "security.syscalls.intercept.mount.fuse") : NULL;
+    return json_pack("{s:s, s:s, s:b, s:b}", "mounts", types ? types : "", "fuse", programs ? programs : "", "shift",
+                     config__bool(spec, "security.syscalls.intercept.mount.shift"), "bpf",
+                     config__bool(spec, "security.syscalls.intercept.bpf.devices"));
+}
+
+/* A type is mounted by the kernel or by a program. */
+static int check_types(const InstanceSpec *spec, struct error *err)
+{
+    const char *types = config__get(spec, "security.syscalls.intercept.mount.allowed"),
+               *programs = config__get(spec, "security.syscalls.intercept.mount.fuse");
+    char type[64], mounted[64];
+    for (const char *at = types && programs ? types : ""; network__item(&at, type, sizeof(type));)
+        for (const char *with = programs; network__item(&with, mounted, sizeof(mounted));) {
+            mounted[strcspn(mounted, "=")] = 0;
+            if (str_eq(type, mounted))
+                return error_set(err, STATUS_INVALID_ARGUMENT,
+                                 "Filesystem %s cannot appear in security.syscalls.intercept.mount.allowed and "
+                                 "security.syscalls.intercept.mount.fuse",
+                                 type);
+        }
+    return STATUS_OK;
+}
+
+int seccomp__judge(const struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    unsigned action = SECCOMP_RET_USER_NOTIF;
+    if (check_types(spec, err))
+        return err->code;
+    return !intercepts(host, spec) || syscall(SYS_seccomp, SECCOMP_GET_ACTION_AVAIL, 0, &action) == 0
+               ? STATUS_OK
+               : error_set(err, STATUS_FAILED_PRECONDITION,
+                           "This host's kernel cannot intercept system calls (security.syscalls.intercept.*)");
+}
+
+void seccomp__clean(const struct host *host)
+{
+    char *folder = xasprintf("%s/" SYSCALLS_FOLDER, host->state_dir);
+    struct buf sockets = {0};
+    DIR *dir = opendir(folder);
+    if (dir && file_read("/proc/net/unix", SOCKETS_BYTES_MAX, &sockets, ERROR_IGNORED) == STATUS_OK && sockets.data)
+        for (struct dirent *entry; (entry = readdir(dir));)
+            if (entry->d_name[0] != '.' && !strstr(sockets.data, entry->d_name))
+                unlinkat(dirfd(dir), entry->d_name, 0);
+    if (dir)
+        closedir(dir);
+    buf_free(&sockets);
+    free(folder);
+}
+
+/* ---- the policy ---- */
+
+char *seccomp__policy(const struct host *host, const InstanceSpec *spec)
+{
+    const char *raw = config__get(spec, "raw.seccomp"),
+               *allow = either(spec, "security.syscalls.allow", "security.syscalls.whitelist"),
+               *deny = either(spec, "security.syscalls.deny", "security.syscalls.blacklist"),
+               *with_usual = either(spec, "security.syscalls.deny_default", "security.syscalls.blacklist_default");
+    bool is_usual = !with_usual || is_on(with_usual);
+    if (raw)
+        return xstrdup(raw);
+    char *calls = list_intercepted(host, spec);
+    if (!is_usual && !allow && !deny && !*calls) {
+        free(calls);
+        return NULL;
+    }
+    char *policy = allow ? xasprintf("2\nallowlist\n[all]\n%s%s\n", calls, allow)
+                         : xasprintf("2\ndenylist\n%s%s%s\n", is_usual ? usual : "[all]\n", calls, deny ? deny : "");
+    free(calls);
+    return policy;
+}

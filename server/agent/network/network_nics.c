@@ -1,0 +1,187 @@
+/* What the DHCP servers of managed bridges know of instances: a file for each NIC in <network>/dnsmasq.hosts, written when the instance starts and removed with
+ * it. The servers read them on SIGHUP. Any thread. */
+#include "server/model/device_rules.h"
+#include "server/agent/devices/devices.h"
+#include "network_private.h"
+#include <dirent.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { HOST_LINE_BYTES_MAX = 1024 };
+
+/* The file of a NIC begins with its hardware address. */
+static void release_leases(const struct network *network, const char *hosts, const char *name)
+{
+    char *path = xasprintf("%s/%s", hosts, name);
+    struct buf line = {0};
+    if (file_read(path, HOST_LINE_BYTES_MAX, &line, ERROR_IGNORED) == STATUS_OK && line.data) {
+        line.data[strcspn(line.data, ",\n")] = 0;
+        dns__release(network, line.data);
+    }
+    buf_free(&line);
+    free(path);
+}
+
+/* The fixed addresses in a NIC's file, each between commas: ",10.0.0.2,[fd42::2],"; "," without any. Caller frees. */
+static char *fixed_addresses(const char *hosts, const char *name)
+{
+    char *path = xasprintf("%s/%s", hosts, name), item[SUBNET_TEXT_MAX];
+    struct buf line = {0}, found = {0};
+    struct subnet address;
+    buf_puts(&found, ",");
+    if (file_read(path, HOST_LINE_BYTES_MAX, &line, ERROR_IGNORED) == STATUS_OK && line.data) {
+        line.data[strcspn(line.data, "\n")] = 0;
+        for (const char *at = line.data; network__item(&at, item, sizeof(item));)
+            if (item[0] == '[' || address_parse(item, &address) == 0)
+                buf_printf(&found, "%s,", item);
+    }
+    buf_free(&line);
+    free(path);
+    return buf_take(&found);
+}
+
+/* dnsmasq gives no client an address that is leased to another one, so the lease ends when the NIC loses a fixed
+ * address. `kept`: those that it has from now on, as fixed_addresses() lists them. */
+static void release_fixed(const struct network *network, const char *hosts, const char *name, const char *kept)
+{
+    char *had = fixed_addresses(hosts, name);
+    if (!strstr(kept, had))
+        release_leases(network, hosts, name);
+    free(had);
+}
+
+/* The file of a stopped instance still names the addresses of its last start, and dnsmasq ignores a second file with
+ * one of them. That instance's next start writes its file again. */
+static void evict_stopped(const struct host *host, const struct network *network, const char *hosts, const char *own, const char *wanted)
+{
+    DIR *dir = opendir(hosts);
+    for (struct dirent *entry; dir && (entry = readdir(dir));) {
+        const char *dot = strrchr(entry->d_name, '.');
+        if (!dot || entry->d_name[0] == '.' || str_eq(entry->d_name, own))
+            continue;
+        char *theirs = fixed_addresses(hosts, entry->d_name), item[SUBNET_TEXT_MAX], field[SUBNET_TEXT_MAX + 2];
+        bool shared = false;
+        for (const char *at = wanted; !shared && network__item(&at, item, sizeof(item));) {
+            snprintf(field, sizeof(field), ",%s,", item);
+            shared = strcasestr(theirs, field) != NULL;
+        }
+        char *key = xasprintf("%.*s", (int)(dot - entry->d_name), entry->d_name);
+        json_t *running = shared ? devices__recorded(host, key, "now") : NULL;
+        if (shared && !running) {
+            release_leases(network, hosts, entry->d_name);
+            unlinkat(dirfd(dir), entry->d_name, 0);
+        }
+        json_decref(running);
+        free(key);
+        free(theirs);
+    }
+    if (dir)
+        closedir(dir);
+}
+
+/* Files are <instance key>.<device>; a key may hold dots, the escaped name of a device none. */
+static bool forget_in(const struct network *network, const char *key, const char *device, bool release)
+{
+    char *hosts = xasprintf("%s/dnsmasq.hosts", network->dir), *prefix = xasprintf("%s.", key);
+    char *own = device != NULL ? device_file_name(device, ".") : NULL;
+    bool any = false;
+    DIR *dir = opendir(hosts);
+    for (struct dirent *entry; dir && (entry = readdir(dir));) {
+        const char *rest = str_prefix(entry->d_name, prefix) ? entry->d_name + strlen(prefix) : NULL;
+        if (!rest || strchr(rest, '.') || (device && !str_eq(rest, own)))
+            continue;
+        if (release)
+            release_leases(network, hosts, entry->d_name);
+        else
+            release_fixed(network, hosts, entry->d_name, ",");
+        any = unlinkat(dirfd(dir), entry->d_name, 0) == 0 || any;
+    }
+    if (dir)
+        closedir(dir);
+    free(prefix);
+    free(own);
+    free(hosts);
+    return any;
+}
+
+/* In all networks but `but` (NULL: in all). The lock is held. */
+static void forget_but(struct host *host, const struct network *but, const char *key, const char *device, bool release)
+{
+    struct network *network, *next;
+    HASH_ITER(hh, host->networks->all, network, next)
+        if (network != but && forget_in(network, key, device, release))
+            dns__reload(network);
+}
+
+static void forget(struct host *host, const char *key, const char *device, bool release)
+{
+    pthread_mutex_lock(&host->networks->lock);
+    forget_but(host, NULL, key, device, release);
+    pthread_mutex_unlock(&host->networks->lock);
+}
+
+void networks__forget_nic(struct host *host, const char *key, const char *device)
+{
+    forget(host, key, device, false);
+}
+
+void networks__forget_instance(struct host *host, const char *key)
+{
+    forget(host, key, NULL, true);
+}
+
+char *network__nic_file(const struct network *network, const char *key, const char *device)
+{
+    char *name = device_file_name(device, "."), *path = xasprintf("%s/dnsmasq.hosts/%s.%s", network->dir, key, name);
+    free(name);
+    return path;
+}
+
+/* `nic`: a part (nics.c). */
+static int remember(const struct host *host, const struct network *network, const char *key, const json_t *nic, struct error *err)
+{
+    const char *ipv4 = part_text(nic, "ipv4"), *ipv6 = part_text(nic, "ipv6");
+    char *hosts = xasprintf("%s/dnsmasq.hosts", network->dir), *path = network__nic_file(network, key, part_text(nic, "device"));
+    struct buf line = {0};
+    struct stat st;
+    int rc = STATUS_OK;
+    buf_puts(&line, part_text(nic, "hwaddr"));
+    if (*ipv4)
+        buf_printf(&line, ",%s", ipv4);
+    if (*ipv6)
+        buf_printf(&line, ",[%s]", ipv6);
+    char *fixed = xasprintf("%s,", line.data + strcspn(line.data, ","));
+    release_fixed(network, hosts, strrchr(path, '/') + 1, fixed);
+    if (*ipv4 || *ipv6)
+        evict_stopped(host, network, hosts, strrchr(path, '/') + 1, fixed);
+    free(fixed);
+    if (!str_eq(network__get(network, "dns.mode"), "none"))
+        buf_printf(&line, ",%s", part_text(nic, "instance"));
+    buf_puts(&line, "\n");
+    if (stat(hosts, &st) == 0) { /* else the network has no server */
+        rc = file_write_atomic(path, line.data, line.len, 0644, err);
+        dns__reload(network);
+    }
+    buf_free(&line);
+    free(path);
+    free(hosts);
+    return rc;
+}
+
+int networks__remember_nic(struct host *host, const char *key, const json_t *nic, struct error *err)
+{
+    struct network *network = NULL;
+    int rc = STATUS_OK;
+    if (!*part_text(nic, "network"))
+        return STATUS_OK;
+    pthread_mutex_lock(&host->networks->lock);
+    HASH_FIND_STR(host->networks->all, part_text(nic, "network"), network);
+    forget_but(host, network, key, part_text(nic, "device"), false); /* it may have been in another one */
+    if (network && network->type == NETWORK_BRIDGE)
+        rc = remember(host, network, key, nic, err);
+    pthread_mutex_unlock(&host->networks->lock);
+    return rc;
+}

@@ -1,0 +1,537 @@
+/* Containers of this host: the table of what is known (instance_watcher.c notices what becomes of them). Operations on a container are in lifecycle.c; one at
+ * a time works on it (`busy`). */
+#include "server/agent/devices/devices.h"
+#include "ends.h"
+#include "instances_private.h"
+#include "server/agent/transfer/migrate.h"
+#include "server/agent/transfer/streams.h"
+#include <dirent.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+enum { START_FILE_BYTES_MAX = 1 << 20 };
+
+const char *instance__status_name(int status)
+{
+    switch (status) {
+    case INSTANCE_STOPPED: return "Stopped";
+    case INSTANCE_RUNNING: return "Running";
+    case INSTANCE_STARTING: return "Starting";
+    case INSTANCE_STOPPING: return "Stopping";
+    case INSTANCE_FREEZING: return "Freezing";
+    case INSTANCE_FROZEN: return "Frozen";
+    default: return "Error";
+    }
+}
+
+char *instances__key(const char *project, const char *name)
+{
+    return str_empty(project) || str_eq(project, "default") ? xstrdup(name) : xasprintf("%s_%s", project, name);
+}
+
+char *host_container_name(const char *project, const char *name)
+{
+    return instances__key(project, name);
+}
+
+char *instances__id(const InstanceSpec *spec)
+{
+    return str_empty(spec->volume) ? instances__key(spec->project, spec->name) : xstrdup(spec->volume);
+}
+
+static const char *project_of(const InstanceSpec *spec)
+{
+    return str_empty(spec->project) ? "default" : spec->project;
+}
+
+/* The rules of spec/api.md 7.3; they also make the name safe as a folder's. */
+static int check_name(const char *name, struct error *err)
+{
+    const char *why = NULL;
+    size_t len = name ? strlen(name) : 0;
+    if (name && strchr(name, '/'))
+        why = "The character \"/\" is reserved for snapshots";
+    else if (!len || len > HOST_NAME_BYTES_MAX)
+        why = "Name must be 1-63 characters long";
+    else if (name[0] >= '0' && name[0] <= '9')
+        why = "Name must not start with a number";
+    else if (name[0] == '-')
+        why = "Name must not start with \"-\" character";
+    else if (name[len - 1] == '-')
+        why = "Name must not end with \"-\" character";
+    for (size_t i = 0; !why && i < len; i++)
+        if (!((name[i] >= 'a' && name[i] <= 'z') || (name[i] >= 'A' && name[i] <= 'Z') || (name[i] >= '0' && name[i] <= '9') || name[i] == '-'))
+            why = "Name can only contain alphanumeric and hyphen characters";
+    return why ? error_set(err, STATUS_INVALID_ARGUMENT, "Invalid instance name: %s", why) : STATUS_OK;
+}
+
+int instances__check_spec(const InstanceSpec *spec, struct error *err)
+{
+    if (!spec)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no instance");
+    if (!str_empty(spec->project) && !host__name_ok(spec->project))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid project name");
+    for (size_t i = 0; i < spec->n_devices; i++)
+        if (!spec->devices[i]->value)
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Device \"%s\" has no options", spec->devices[i]->key);
+    if (!str_empty(spec->volume) && !uuid_valid(spec->volume))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid id of a volume");
+    return check_name(spec->name, err);
+}
+
+/* ---- the table; host->lock held ---- */
+
+struct instance *instances__find(struct host *host, const char *key)
+{
+    struct instance *one = NULL;
+    HASH_FIND_STR(host->instances, key, one);
+    return one;
+}
+
+static struct instance *add(struct host *host, const char *key, const char *project, const char *name)
+{
+    struct instance *one = xcalloc(1, sizeof(*one));
+    one->key = xstrdup(key);
+    one->project = xstrdup(project);
+    one->name = xstrdup(name);
+    one->status = INSTANCE_STOPPED;
+    one->pidfd = -1;
+    one->changed_at = time_unix_ns();
+    HASH_ADD_KEYPTR(hh, host->instances, one->key, strlen(one->key), one);
+    return one;
+}
+
+void instances__forget_started(struct instance *one)
+{
+    for (size_t i = 0; i < one->started_count; i++) {
+        free(one->started[i].key);
+        free(one->started[i].value);
+    }
+    free(one->started);
+    one->started = NULL;
+    one->started_count = 0;
+}
+
+void instances__unwatch(struct host *host, struct instance *one)
+{
+    if (one->pidfd < 0)
+        return;
+    epoll_ctl(host->epoll_fd, EPOLL_CTL_DEL, one->pidfd, NULL);
+    close(one->pidfd);
+    one->pidfd = -1;
+}
+
+void instances__drop(struct host *host, struct instance *one)
+{
+    instances__unwatch(host, one);
+    HASH_DEL(host->instances, one);
+    instances__forget_started(one);
+    free(one->owners);
+    json_decref(one->groups);
+    free(one->key);
+    free(one->project);
+    free(one->name);
+    free(one);
+}
+
+static void wake_watcher(struct host *host)
+{
+    uint64_t count = 1;
+    if (write(host->wake_fd, &count, sizeof(count)) < 0 && errno != EAGAIN)
+        log_warn("host.wake", "errno=%d", errno);
+}
+
+void instances__set_status(struct host *host, struct instance *one, int status, int64_t pid)
+{
+    bool same = one->status == status && one->pid == pid;
+    if (pid != one->pid || pid <= 0)
+        instances__unwatch(host, one);
+    if (pid > 0 && pid != one->pid) {
+        json_decref(one->groups);
+        one->groups = own_groups__find(pid);
+    }
+    one->status = status;
+    one->pid = pid;
+    one->generation++;
+    one->unsettled = false;
+    one->halted = one->halted && status == INSTANCE_STOPPED;
+    if (pid > 0 && one->pidfd < 0) {
+        one->pidfd = (int)syscall(SYS_pidfd_open, (pid_t)pid, 0);
+        struct epoll_event event = {.events = EPOLLIN, .data.fd = one->pidfd};
+        if (one->pidfd < 0 || epoll_ctl(host->epoll_fd, EPOLL_CTL_ADD, one->pidfd, &event) < 0) {
+            one->settle_at = 0;
+            one->unsettled = true; /* it ended before we could watch it: the watcher finds out what became of it */
+            log_info("host.watch", "instance=%s pid=%lld errno=%d", one->key, (long long)pid, errno);
+            wake_watcher(host);
+        }
+    }
+    pthread_cond_broadcast(&host->changed);
+    if (same)
+        return;
+    one->changed_at = time_unix_ns();
+    struct status_event *event = xcalloc(1, sizeof(*event));
+    *event = (struct status_event){NULL, xstrdup(one->project), xstrdup(one->name), status, pid, one->changed_at, one->halted};
+    *host->events_tail = event;
+    host->events_tail = &event->next;
+    wake_watcher(host);
+}
+
+void instances__unsettle(struct host *host, struct instance *one, int64_t after_ms)
+{
+    instances__set_status(host, one, INSTANCE_ERROR, 0);
+    one->unsettled = true;
+    one->settle_at = time_mono_ms() + after_ms;
+    wake_watcher(host);
+}
+
+int instances__take(struct host *host, struct instance *one, struct error *err)
+{
+    int64_t until = time_mono_ms() + HOST_BUSY_WAIT_MS;
+    char *key = xstrdup(one->key);
+    while (one && one->busy && time_mono_ms() < until && !host->stopping) {
+        one->wanted = one->visits > 0;
+        host__wait(host, HOST_WAIT_SLICE_MS);
+        one = instances__find(host, key); /* a deletion may have ended meanwhile */
+    }
+    free(key);
+    if (!one)
+        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+    if (one->busy || host->stopping)
+        return error_set(err, STATUS_UNAVAILABLE, "Instance is busy with another operation");
+    one->busy = true;
+    return STATUS_OK;
+}
+
+void instances__release(struct host *host, struct instance *one)
+{
+    if (one->visits > 0 && --one->visits > 0)
+        return;
+    one->wanted = false;
+    one->busy = false;
+    one->fresh = false;
+    pthread_cond_broadcast(&host->changed);
+}
+
+bool instances__is_other(const struct instance *one, const InstanceSpec *spec)
+{
+    return one->volume[0] && !str_empty(spec->volume) && !str_eq(one->volume, spec->volume);
+}
+
+void instances__set_volume(struct instance *one, const char *volume)
+{
+    snprintf(one->volume, sizeof(one->volume), "%s", volume ? volume : "");
+}
+
+/* host->lock held: finds it, or makes it known, and marks it busy. */
+static int take_or_add(struct host *host, const InstanceSpec *spec, const char *key, bool create, struct error *err)
+{
+    struct instance *one = instances__find(host, key);
+    if (!one && !create)
+        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+    if (!one && HASH_COUNT(host->instances) >= HOST_INSTANCES_MAX)
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d instances on this member", HOST_INSTANCES_MAX);
+    if (!one) {
+        one = add(host, key, project_of(spec), spec->name);
+        one->fresh = true;
+    }
+    return instances__take(host, one, err);
+}
+
+int instances__enter(struct host *host, const InstanceSpec *spec, bool create, struct instance **out, struct error *err)
+{
+    char *key = instances__key(spec->project, spec->name);
+    struct error why = ERROR_INIT;
+    pthread_mutex_lock(&host->lock);
+    int rc = take_or_add(host, spec, key, create, &why);
+    while (rc == STATUS_NOT_FOUND && create) /* the operation that it waited for has removed it */
+        rc = take_or_add(host, spec, key, create, &why);
+    if (rc)
+        *err = why;
+    struct instance *one = rc ? NULL : instances__find(host, key);
+    if (!rc && !create && instances__is_other(one, spec)) {
+        instances__release(host, one);
+        rc = error_set(err, STATUS_NOT_FOUND, "Instance not found");
+    }
+    *out = rc ? NULL : one;
+    pthread_mutex_unlock(&host->lock);
+    free(key);
+    return rc;
+}
+
+int instances__enter_key(struct host *host, const char *key, struct instance **out, struct error *err)
+{
+    pthread_mutex_lock(&host->lock);
+    struct instance *one = instances__find(host, key);
+    int status = one ? instances__take(host, one, err) : error_set(err, STATUS_NOT_FOUND, "Instance not found");
+    *out = status ? NULL : instances__find(host, key); /* it may have waited */
+    pthread_mutex_unlock(&host->lock);
+    return status;
+}
+
+/* One that has not run since it was renamed, or came to another pool, is not known yet: its volume is there. */
+static int enter_or_learn(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    char *volume = NULL;
+    int status = instances__enter(host, spec, false, out, &why);
+    if (status == STATUS_NOT_FOUND && volumes__root(host, spec, &volume, ERROR_IGNORED) == STATUS_OK && access(volume, F_OK) == 0) {
+        why = (struct error)ERROR_INIT;
+        status = instances__enter(host, spec, true, out, &why);
+        pthread_mutex_lock(&host->lock);
+        if (!status && instances__is_other(*out, spec)) {
+            instances__release(host, *out);
+            *out = NULL;
+            status = error_set(&why, STATUS_NOT_FOUND, "Instance not found");
+        } else if (!status)
+            instances__set_volume(*out, spec->volume);
+        pthread_mutex_unlock(&host->lock);
+    }
+    free(volume);
+    if (status)
+        *err = why;
+    return status;
+}
+
+int instances__visit(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err)
+{
+    char *key = instances__key(spec->project, spec->name);
+    pthread_mutex_lock(&host->lock);
+    struct instance *one = instances__find(host, key);
+    bool joins = one && one->visits > 0 && !one->wanted && !instances__is_other(one, spec);
+    if (joins)
+        one->visits++;
+    pthread_mutex_unlock(&host->lock);
+    free(key);
+    *out = joins ? one : NULL;
+    if (joins || enter_or_learn(host, spec, out, err))
+        return joins ? STATUS_OK : (int)err->code;
+    if (owners__finish(host, *out, spec, err)) {
+        instances__leave(host, *out);
+        *out = NULL;
+        return err->code;
+    }
+    pthread_mutex_lock(&host->lock);
+    (*out)->visits = 1;
+    pthread_mutex_unlock(&host->lock);
+    return STATUS_OK;
+}
+
+bool instances__wanted(struct host *host, const struct instance *one)
+{
+    pthread_mutex_lock(&host->lock);
+    bool wanted = one->wanted || host->stopping;
+    pthread_mutex_unlock(&host->lock);
+    return wanted;
+}
+
+void instances__leave(struct host *host, struct instance *one)
+{
+    pthread_mutex_lock(&host->lock);
+    instances__release(host, one);
+    pthread_mutex_unlock(&host->lock);
+}
+
+void instances__change(struct host *host, struct instance *one, int status, int64_t pid)
+{
+    pthread_mutex_lock(&host->lock);
+    instances__set_status(host, one, status, pid);
+    pthread_mutex_unlock(&host->lock);
+}
+
+int instances__look(struct host *host, const struct instance *one, int64_t *pid)
+{
+    pthread_mutex_lock(&host->lock);
+    int status = one->status;
+    if (pid)
+        *pid = one->pid;
+    pthread_mutex_unlock(&host->lock);
+    return status;
+}
+
+int instances__status(struct host *host, const InstanceSpec *spec, int64_t *pid)
+{
+    char *key = instances__key(spec->project, spec->name);
+    pthread_mutex_lock(&host->lock);
+    struct instance *one = instances__find(host, key);
+    if (one && instances__is_other(one, spec))
+        one = NULL;
+    int status = one ? one->status : INSTANCE_STOPPED;
+    if (pid)
+        *pid = one ? one->pid : 0;
+    pthread_mutex_unlock(&host->lock);
+    free(key);
+    return status;
+}
+
+bool instances__alive(int status)
+{
+    return status == INSTANCE_RUNNING || status == INSTANCE_FROZEN || status == INSTANCE_STOPPING || status == INSTANCE_FREEZING;
+}
+
+/* ---- questions to liblxc ---- */
+
+json_t *instances__container_args(struct host *host, const char *key)
+{
+    char *path = xasprintf("%s/containers", host->state_dir);
+    json_t *in = json_pack("{s:s, s:s}", "name", key, "lxcpath", path);
+    free(path);
+    return in;
+}
+
+int instances__status_of(const json_t *answer, int64_t *pid)
+{
+    const char *state = json_string_value(json_object_get(answer, "state"));
+    *pid = json_integer_value(json_object_get(answer, "pid"));
+    if (*pid > 0 && str_eq(state, "FROZEN"))
+        return INSTANCE_FROZEN;
+    if (*pid > 0 && state && !str_eq(state, "STOPPED") && !str_eq(state, "ABORTING"))
+        return INSTANCE_RUNNING;
+    *pid = 0;
+    return INSTANCE_STOPPED;
+}
+
+void instances__note_run(struct host *host, const char *key)
+{
+    pthread_mutex_lock(&host->lock);
+    const struct instance *one = instances__find(host, key);
+    const bool runs = one && instances__alive(one->status);
+    json_t *groups = runs ? json_incref(one->groups) : NULL;
+    pthread_mutex_unlock(&host->lock);
+    if (runs)
+        ends__expect_none(host, key, groups);
+    json_decref(groups);
+}
+
+bool instances__stopping(struct host *host)
+{
+    pthread_mutex_lock(&host->lock);
+    bool yes = host->stopping;
+    pthread_mutex_unlock(&host->lock);
+    return yes;
+}
+
+/* ---- start of the daemon ---- */
+
+static bool key_split(const char *key, char *project, char *name, size_t size)
+{
+    const char *line = strrchr(key, '_'); /* names of instances have no "_" */
+    if (strlen(key) >= size)
+        return false;
+    snprintf(project, size, "%.*s", line ? (int)(line - key) : (int)strlen("default"), line ? key : "default");
+    snprintf(name, size, "%s", line ? line + 1 : key);
+    return host__name_ok(project) && check_name(name, ERROR_IGNORED) == STATUS_OK;
+}
+
+static void load_started(struct host *host, struct instance *one)
+{
+    char *path = xasprintf("%s/containers/%s/start.json", host->state_dir, one->key);
+    struct buf text = {0};
+    struct error err = ERROR_INIT;
+    json_t *root = file_read(path, START_FILE_BYTES_MAX, &text, &err) ? NULL : json_loadb(text.data, text.len, 0, NULL);
+    const char *operation = json_string_value(json_object_get(root, "operation")), *key;
+    snprintf(one->operation, sizeof(one->operation), "%s", operation ? operation : "");
+    instances__set_volume(one, json_string_value(json_object_get(root, "volume")));
+    json_t *value;
+    json_object_foreach(json_object_get(root, "volatile"), key, value)
+    {
+        one->started = xrealloc(one->started, (one->started_count + 1) * sizeof(*one->started));
+        one->started[one->started_count++] =
+            (struct volatile_key){xstrdup(key), xstrdup(json_string_value(value) ? json_string_value(value) : "")};
+    }
+    json_decref(root);
+    buf_free(&text);
+    free(path);
+}
+
+int instances__load(struct host *host, struct error *err)
+{
+    char *path = xasprintf("%s/containers", host->state_dir);
+    DIR *dir = opendir(path);
+    if (!dir) {
+        error_errno(err, errno, "Failed to list %s", path);
+        free(path);
+        return err->code;
+    }
+    json_t *names = json_array();
+    pthread_mutex_lock(&host->lock);
+    for (struct dirent *entry; (entry = readdir(dir));) {
+        char project[256], name[256];
+        if (entry->d_name[0] == '.' || !key_split(entry->d_name, project, name, sizeof(name)))
+            continue;
+        load_started(host, add(host, entry->d_name, project, name));
+        json_array_append_new(names, json_string(entry->d_name));
+    }
+    pthread_mutex_unlock(&host->lock);
+    closedir(dir);
+    json_t *answer = NULL, *in = json_pack("{s:s, s:o}", "lxcpath", path, "names", names);
+    int64_t limit = HELPER_LOAD_MS_MAX + (int64_t)json_array_size(names) * 100;
+    struct error why = ERROR_INIT;
+    if (json_array_size(names) && host__helper(host, "list", json_incref(in), limit, &answer, &why))
+        log_warn("host.list", "text=\"%s\"", why.text); /* one monitor that hangs must not keep the member from starting */
+    json_decref(in);
+    free(path);
+    size_t i, running = 0;
+    const json_t *item;
+    pthread_mutex_lock(&host->lock);
+    for (struct instance *one = answer ? NULL : host->instances; one; one = one->hh.next)
+        instances__unsettle(host, one, 0);
+    json_array_foreach(json_object_get(answer, "containers"), i, item)
+    {
+        struct instance *one = instances__find(host, json_string_value(json_object_get(item, "name")));
+        int64_t pid;
+        int status = instances__status_of(item, &pid);
+        if (one && status == INSTANCE_STOPPED && !str_eq(json_string_value(json_object_get(item, "state")), "STOPPED"))
+            instances__unsettle(host, one, 0); /* a start or stop of the daemon before this one is half way */
+        else if (one)
+            instances__set_status(host, one, status, pid);
+        if (one && one->status == INSTANCE_STOPPED)
+            one->halted = ends__was_alone(host, one->key, false);
+        else if (one && pid > 0)
+            ends__expect_none(host, one->key, one->groups);
+        running += status != INSTANCE_STOPPED;
+    }
+    pthread_mutex_unlock(&host->lock);
+    json_decref(answer);
+    log_info("host.start", "instances=%u running=%zu cgroup=%s", HASH_COUNT(host->instances), running, host->kernel.cgroup2 ? "v2" : "v1");
+    return STATUS_OK;
+}
+
+void instances__clear(struct host *host)
+{
+    struct instance *one, *next;
+    HASH_ITER(hh, host->instances, one, next) instances__drop(host, one);
+    while (host->events) {
+        struct status_event *event = host->events;
+        host->events = event->next;
+        free(event->project);
+        free(event->name);
+        free(event);
+    }
+}
+
+void host_instances(struct host *host, struct arena *arena, InstanceStatus ***out, size_t *count)
+{
+    pthread_mutex_lock(&host->lock);
+    *count = 0;
+    *out = arena_alloc(arena, (HASH_COUNT(host->instances) + 1) * sizeof(**out));
+    struct instance *one, *next;
+    HASH_ITER(hh, host->instances, one, next)
+    {
+        InstanceStatus *status = arena_alloc(arena, sizeof(*status));
+        covey__internal__v1__instance_status__init(status);
+        status->project = arena_strdup(arena, one->project);
+        status->name = arena_strdup(arena, one->name);
+        status->status_code = one->status;
+        status->pid = one->pid;
+        status->changed_at = one->changed_at;
+        status->halted = one->halted;
+        status->started = one->operation[0] != '\0';
+        (*out)[(*count)++] = status;
+    }
+    pthread_mutex_unlock(&host->lock);
+}

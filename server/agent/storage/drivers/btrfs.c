@@ -1,0 +1,196 @@
+/* The driver `btrfs`: each volume is a subvolume; snapshots and clones share their bytes and take constant time, subvolumes in them included; limits by quota
+ * groups, which are switched on with the first limit of a pool. Any thread. */
+#include "btrfs.h"
+#include "server/agent/system/kernel_modules.h"
+#include <btrfsutil.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/btrfs.h>
+#include <linux/btrfs_tree.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { VERSION_BYTES_MAX = 4096, FILESYSTEMS_BYTES_MAX = 64 << 10 };
+
+static bool in_kernel(void)
+{
+    struct buf list = {0};
+    bool known = file_read("/proc/filesystems", FILESYSTEMS_BYTES_MAX, &list, ERROR_IGNORED) == STATUS_OK &&
+                 list.data && strstr(list.data, "\tbtrfs\n");
+    buf_free(&list);
+    return known || kernel_modules_need("btrfs", false, ERROR_IGNORED) == STATUS_OK;
+}
+
+static int usable(char **version, struct error *err)
+{
+    static const char *const ask[] = {"btrfs", "--version", NULL};
+    struct buf text = {0};
+    struct error why = ERROR_INIT;
+    if (!in_kernel())
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Storage driver \"btrfs\" is not supported here: the kernel has no btrfs");
+    if (tool__run_for(ask, NULL, &text, HELPER_QUICK_MS_MAX, &why))
+        return error_set(
+            err, STATUS_FAILED_PRECONDITION,
+            "Storage driver \"btrfs\" is not supported here: the program \"btrfs\" (package btrfs-progs) does not run");
+    const char *number = text.data ? strstr(text.data, " v") : NULL;
+    if (version)
+        *version = number ? xasprintf("%.*s", (int)strcspn(number + 2, " \n"), number + 2) : xstrdup("");
+    buf_free(&text);
+    return STATUS_OK;
+}
+
+int btrfs__told(int code, const char *what, struct error *err)
+{
+    return error_errno(err, errno, "Failed to %s: %s", what, btrfs_util_strerror((enum btrfs_util_error)code));
+}
+
+static int make(const struct pool *pool, const char *path, int64_t bytes, struct error *err)
+{
+    enum btrfs_util_error code = btrfs_util_create_subvolume(path, 0, NULL, NULL);
+    if (code)
+        return btrfs__told(code, "make the volume", err);
+    return chmod(path, 0700) < 0 ? error_errno(err, errno, "Failed to set the mode of %s", path) : STATUS_OK;
+}
+
+static int resize(const char *path, int64_t bytes, struct error *err);
+
+static int clone_volume(const struct pool *pool, const char *from, const char *to, struct error *err)
+{
+    bool more = btrfs__has_inner(from);
+    enum btrfs_util_error code =
+        btrfs_util_create_snapshot(from, to, more ? BTRFS_UTIL_CREATE_SNAPSHOT_RECURSIVE : 0, NULL, NULL);
+    if (code)
+        return btrfs__told(code, "clone the volume", err);
+    int status = resize(to, 0, err); /* the kernel has given it the limit of the original */
+    return !status && more ? btrfs__set_like(from, to, true, err) : status;
+}
+
+static int open_clone(const char *from, const char *clone, bool open, struct error *err)
+{
+    return btrfs__has_inner(from) ? btrfs__set_like(from, clone, !open, err) : STATUS_OK;
+}
+
+static int remove_alone(const char *path, struct error *err)
+{
+    enum btrfs_util_error code = btrfs_util_is_subvolume(path);
+    if (code == BTRFS_UTIL_ERROR_NOT_BTRFS || code == BTRFS_UTIL_ERROR_NOT_SUBVOLUME)
+        return error_set(err, STATUS_UNIMPLEMENTED, "%s is no subvolume", path);
+    if (code && errno == ENOENT)
+        return STATUS_OK;
+    if (!code && btrfs__has_inner(path) && btrfs__set_like(path, path, false, err)) /* else those in it would stay */
+        return err->code;
+    if (!code)
+        code = btrfs_util_delete_subvolume(path, BTRFS_UTIL_DELETE_SUBVOLUME_RECURSIVE);
+    return code && errno != ENOENT ? btrfs__told(code, "remove a volume", err) : STATUS_OK;
+}
+
+/* One at a time: who finds that another has just removed a volume in this one would take all of it for gone. */
+static int remove_volume(struct host *host, const char *path, struct error *err)
+{
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+    pthread_mutex_lock(&lock);
+    const int status = remove_alone(path, err);
+    pthread_mutex_unlock(&lock);
+    return status;
+}
+
+/* ---- limits ---- */
+
+static int limit(int fd, uint64_t id, int64_t bytes)
+{
+    struct btrfs_ioctl_qgroup_limit_args args = {
+        .qgroupid = id,
+        .lim = {.flags = BTRFS_QGROUP_LIMIT_MAX_RFER, .max_rfer = bytes ? (uint64_t)bytes : UINT64_MAX}};
+    return ioctl(fd, BTRFS_IOC_QGROUP_LIMIT, &args);
+}
+
+static int switch_on(int fd, struct error *err)
+{
+    struct btrfs_ioctl_quota_ctl_args args = {.cmd = BTRFS_QUOTA_CTL_ENABLE};
+    if (ioctl(fd, BTRFS_IOC_QUOTA_CTL, &args) < 0)
+        return error_errno(err, errno, "Failed to switch on quotas");
+    if (ioctl(fd, BTRFS_IOC_QUOTA_RESCAN_WAIT) < 0) /* what is there already is counted */
+        return error_errno(err, errno, "Failed to count for quotas");
+    return STATUS_OK;
+}
+
+static int resize(const char *path, int64_t bytes, struct error *err)
+{
+    uint64_t id;
+    int status = STATUS_OK, fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return error_errno(err, errno, "Failed to open %s", path);
+    enum btrfs_util_error code = btrfs_util_subvolume_id_fd(fd, &id);
+    if (code)
+        status = btrfs__told(code, "limit a volume", err);
+    else if (limit(fd, id, bytes) < 0 && bytes) { /* without quotas there is no limit to lift */
+        status = switch_on(fd, err);
+        if (!status && limit(fd, id, bytes) < 0)
+            status = error_errno(err, errno, "Failed to limit a volume");
+    }
+    close(fd);
+    return status;
+}
+
+/* From the tree of quotas; it is as old as the last commit of the file system, 30 s at most. */
+static int64_t used(const char *path)
+{
+    struct btrfs_ioctl_search_args args = {0};
+    uint64_t id;
+    int64_t bytes = -1;
+    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return -1;
+    if (btrfs_util_subvolume_id_fd(fd, &id) == BTRFS_UTIL_OK) {
+        args.key = (struct btrfs_ioctl_search_key){
+            .tree_id = BTRFS_QUOTA_TREE_OBJECTID,
+            .min_type = BTRFS_QGROUP_INFO_KEY,
+            .max_type = BTRFS_QGROUP_INFO_KEY,
+            .min_offset = id,
+            .max_offset = id,
+            .max_transid = UINT64_MAX,
+            .nr_items = 1,
+        };
+        struct btrfs_ioctl_search_header header;
+        struct btrfs_qgroup_info_item item;
+        if (ioctl(fd, BTRFS_IOC_TREE_SEARCH, &args) == 0 && args.key.nr_items == 1) {
+            memcpy(&header, args.buf, sizeof(header));
+            if (header.type == BTRFS_QGROUP_INFO_KEY && header.offset == id && header.len >= sizeof(item)) {
+                memcpy(&item, args.buf + sizeof(header), sizeof(item));
+                bytes = (int64_t)le64toh(item.rfer);
+            }
+        }
+    }
+    close(fd);
+    return bytes;
+}
+
+const struct storage_driver driver_btrfs = {
+    .name = "btrfs",
+    .cheap_snapshots = true,
+    .usable = usable,
+    .folder = btrfs__folder,
+    .create = btrfs__create,
+    .mount = btrfs__mount,
+    .remove = btrfs__remove,
+    .update = btrfs__update,
+    .volume_make = make,
+    .volume_clone = clone_volume,
+    .volume_open = open_clone,
+    .volume_needs_rest = btrfs__has_inner,
+    .volume_remove = remove_volume,
+    .volume_resize = resize,
+    .volume_used = used,
+    .stream_still = btrfs__still,
+    .stream_related = btrfs__related,
+    .stream_send = btrfs__send,
+    .stream_receive = btrfs__receive,
+    .inner_list = btrfs__inner_list,
+    .inner_make = btrfs__inner_make,
+    .inner_lock = btrfs__inner_lock,
+};

@@ -1,0 +1,343 @@
+/* Images of Ceph's block devices: their directory, devices, locks and clones; see ceph.h. Any thread; blocks on the network. */
+#include "server/agent/system/kernel_modules.h"
+#include "ceph.h"
+#include <stdlib.h>
+#include <string.h>
+
+enum { ARGUMENTS_MAX = 24, ID_FILE_BYTES_MAX = 64 };
+#define LOCK "covey-"        /* prefix of our locks */
+#define SHUT_OUT_S "2592000" /* longer than a host can have anything left to write */
+
+static int run_for(const struct ceph_image *at, const char *program, struct buf *out, int64_t ms, struct error *err,
+                   const char *const argv[])
+{
+    const char *all[ARGUMENTS_MAX] = {program, "--cluster", at->cluster, "--id", at->user};
+    size_t count = 5;
+    all[count++] = str_eq(program, "rbd") ? "--client_mount_timeout=30" : "--connect-timeout=30";
+    for (size_t i = 0; argv[i] && count < ARGUMENTS_MAX - 1; i++)
+        all[count++] = argv[i];
+    return tool__run_for(all, NULL, out, ms, err);
+}
+
+int ceph__run(const struct ceph_image *at, const char *program, struct buf *out, struct error *err,
+              const char *const argv[])
+{
+    return run_for(at, program, out, DISK_TOOL_MS_MAX, err, argv);
+}
+
+int ceph__flatten(const struct ceph_image *image, struct error *err)
+{
+    const char *const argv[] = {"flatten", "--no-progress", image->path, NULL};
+    return run_for(image, "rbd", NULL, HELPER_TRANSFER_MS_MAX, err, argv);
+}
+
+json_t *ceph__ask(const struct ceph_image *at, const char *program, struct error *err, const char *const argv[])
+{
+    struct buf out = {0};
+    json_t *answer = NULL;
+    if (ceph__run(at, program, &out, err, argv) == STATUS_OK) {
+        answer =
+            out.len ? json_loadb(out.data, out.len, 0, NULL) : json_object(); /* nothing found may be no text at all */
+        if (!answer)
+            error_set(err, STATUS_INTERNAL, "The answer of %s makes no sense", program);
+    }
+    buf_free(&out);
+    return answer;
+}
+
+void ceph__name(struct ceph_image *image, const char *name)
+{
+    snprintf(image->name, sizeof(image->name), "%s", name);
+    snprintf(image->path, sizeof(image->path), "%s/%s", image->pool, image->name);
+}
+
+int ceph__exists(const struct ceph_image *image, bool *exists, struct error *err)
+{
+    json_t *list = ASK(image, "rbd", err, "ls", image->pool), *one;
+    size_t i;
+    *exists = false;
+    json_array_foreach(list, i, one) *exists = *exists || str_eq(json_string_value(one), image->name);
+    json_decref(list);
+    return list ? STATUS_OK : (int)err->code;
+}
+
+/* ---- the directory ---- */
+
+json_t *ceph__directory(const struct ceph_image *at, struct error *err)
+{
+    struct ceph_image directory = *at;
+    ceph__name(&directory, CEPH_DIRECTORY);
+    return ASK(&directory, "rbd", err, "image-meta", "list", directory.path);
+}
+
+int ceph__directory_set(const struct ceph_image *at, const char *key, const char *value, struct error *err)
+{
+    struct ceph_image directory = *at;
+    ceph__name(&directory, CEPH_DIRECTORY);
+    return value ? RBD(&directory, NULL, err, "image-meta", "set", directory.path, key, value)
+                 : RBD(&directory, NULL, err, "image-meta", "remove", directory.path, key);
+}
+
+const char *ceph__volume_of(json_t *entries, const struct ceph_image *image)
+{
+    const size_t len = strlen(image->name);
+    const char *key, *found = NULL;
+    json_t *value;
+    json_object_foreach(entries, key, value)
+    {
+        const char *text = json_string_value(value);
+        if (text && strncmp(text, image->name, len) == 0 && text[len] == ' ')
+            found = key;
+    }
+    return found;
+}
+
+/* ---- locks ---- */
+
+int ceph__host(const struct host *host, char id[CEPH_NAME_BYTES], struct error *err)
+{
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* one makes the file */
+    char *folder = xasprintf("%s/disks", host->state_dir), *path = xasprintf("%s/ceph-host", folder), made[37];
+    struct buf text = {0};
+    pthread_mutex_lock(&lock);
+    int status = file_read(path, ID_FILE_BYTES_MAX, &text, err);
+    if (status == STATUS_NOT_FOUND) {
+        *err = (struct error)ERROR_INIT;
+        uuid_new(made);
+        status = dir_make(folder, 0700, err);
+        status = status ? status : file_write_atomic(path, made, strlen(made), 0600, err);
+    }
+    pthread_mutex_unlock(&lock);
+    if (!status)
+        snprintf(id, CEPH_NAME_BYTES, LOCK "%s", text.data ? text.data : made);
+    buf_free(&text);
+    free(folder);
+    free(path);
+    return status;
+}
+
+int ceph__rename_host(const struct host *host, const char *gone, struct error *err)
+{
+    char *path = xasprintf("%s/disks/ceph-host", host->state_dir), made[37], now[CEPH_NAME_BYTES];
+    int status = ceph__host(host, now, err);
+    if (!status && str_eq(now, gone)) {
+        uuid_new(made);
+        status = file_write_atomic(path, made, strlen(made), 0600, err);
+        log_warn("ceph.host", "former=%s text=\"this member was shut out while it was away\"", gone);
+    }
+    free(path);
+    return status;
+}
+
+/* What a dead member has mapped can write nothing from now on, and its lock goes. */
+static int shut_out(const struct ceph_image *image, const char *holder, const char *locker, struct error *err)
+{
+    json_t *state = ASK(image, "rbd", err, "status", image->path), *one;
+    size_t i;
+    int status = state ? STATUS_OK : (int)err->code;
+    json_array_foreach(json_object_get(state, "watchers"), i, one)
+    {
+        const char *address = json_string_value(json_object_get(one, "address"));
+        if (!status && address)
+            status = CEPH(image, NULL, err, "osd", "blocklist", "add", address, SHUT_OUT_S);
+    }
+    json_decref(state);
+    return status ? status
+                  : RBD(image, NULL, err, "lock", "rm", "--rbd_blocklist_on_break_lock=false", image->path, holder,
+                        locker);
+}
+
+int ceph__break_lock(const struct ceph_image *image, const json_t *lock, bool *broken, struct error *err)
+{
+    const char *holder = json_string_value(json_object_get(lock, "id")),
+               *locker = json_string_value(json_object_get(lock, "locker"));
+    char *gone = xasprintf(CEPH_GONE "%s", holder);
+    json_t *entries = ceph__directory(image, err);
+    int status = entries ? STATUS_OK : (int)err->code;
+    *broken = json_object_get(entries, gone) != NULL;
+    if (*broken)
+        status = shut_out(image, holder, locker, err);
+    json_decref(entries);
+    free(gone);
+    return status;
+}
+
+static int lock_image(const struct host *host, const struct ceph_image *image, bool fresh, struct error *err)
+{
+    char id[CEPH_NAME_BYTES];
+    if (ceph__host(host, id, err))
+        return (int)err->code;
+    if (fresh)
+        return RBD(image, NULL, err, "lock", "add", image->path, id);
+    json_t *locks = ASK(image, "rbd", err, "lock", "ls", image->path), *first = json_array_get(locks, 0);
+    const char *holder = json_string_value(json_object_get(first, "id"));
+    bool broken = false;
+    if (holder && !str_eq(holder, id) && ceph__break_lock(image, first, &broken, err)) {
+        json_decref(locks);
+        return (int)err->code;
+    }
+    holder = broken ? NULL : holder;
+    int status = !locks    ? (int)err->code
+                 : !holder ? RBD(image, NULL, err, "lock", "add", image->path, id)
+                 : str_eq(holder, id)
+                     ? STATUS_OK
+                     : error_set(err, STATUS_FAILED_PRECONDITION,
+                                 "Another member has the volume: image %s is locked by %s from %s", image->path, holder,
+                                 json_string_value(json_object_get(first, "address")));
+    json_decref(locks);
+    return status;
+}
+
+/* owner: what this member was called when it has locked it; "" = as now. */
+static int unlock_image(const struct host *host, const struct ceph_image *image, const char *owner, struct error *err)
+{
+    char id[CEPH_NAME_BYTES];
+    size_t i;
+    json_t *one;
+    if (ceph__host(host, id, err))
+        return (int)err->code;
+    if (*owner)
+        snprintf(id, sizeof(id), "%s", owner);
+    json_t *locks = ASK(image, "rbd", err, "lock", "ls", image->path);
+    int status = locks ? STATUS_OK : (int)err->code;
+    json_array_foreach(locks, i, one)
+    {
+        const char *locker = json_string_value(json_object_get(one, "locker"));
+        if (!status && locker &&
+            str_eq(json_string_value(json_object_get(one, "id")), id)) /* who has set it is at work no more */
+            status =
+                RBD(image, NULL, err, "lock", "rm", "--rbd_blocklist_on_break_lock=false", image->path, id, locker);
+    }
+    json_decref(locks);
+    return status;
+}
+
+/* ---- devices ---- */
+
+static const char *device_type(void)
+{
+    return kernel_modules_need("rbd", true, ERROR_IGNORED) == STATUS_OK ? "krbd" : "nbd";
+}
+
+static int find_device(const struct ceph_image *image, char **device, struct error *err)
+{
+    json_t *list = ASK(image, "rbd", err, "device", "list", "--device-type", device_type()), *one;
+    size_t i;
+    *device = NULL;
+    json_array_foreach(list, i, one)
+    {
+        const char *name = json_string_value(json_object_get(one, "name"));
+        name = name ? name : json_string_value(json_object_get(one, "image")); /* of nbd */
+        if (!*device && str_eq(name, image->name) &&
+            str_eq(json_string_value(json_object_get(one, "pool")), image->pool))
+            *device = xstrdup(json_string_value(json_object_get(one, "device")));
+    }
+    json_decref(list);
+    return list ? STATUS_OK : (int)err->code;
+}
+
+int ceph__map(const struct host *host, const struct ceph_image *image, bool fresh, char **device, struct error *err)
+{
+    const char *type = device_type();
+    struct buf out = {0};
+    *device = NULL;
+    if (lock_image(host, image, fresh, err) || (!fresh && find_device(image, device, err)) || *device)
+        return (int)err->code;
+    /* A connection of its own: who has to shut out this image shuts out no other one. */
+    int status = str_eq(type, "krbd") ? RBD(image, &out, err, "device", "map", "--device-type", type, "--options",
+                                            "noshare", image->path)
+                                      : RBD(image, &out, err, "device", "map", "--device-type", type, image->path);
+    if (!status)
+        *device = xasprintf("%.*s", (int)strcspn(out.data, "\n"), out.data);
+    else
+        unlock_image(host, image, "", ERROR_IGNORED);
+    buf_free(&out);
+    return status;
+}
+
+int ceph__unmap(const struct host *host, const struct ceph_image *image, const char *device, const char *owner,
+                struct error *err)
+{
+    char *found = NULL;
+    int status = device ? STATUS_OK : find_device(image, &found, err);
+    device = device ? device : found;
+    if (!status && device)
+        status = RBD(image, NULL, err, "device", "unmap", "--device-type", device_type(), device);
+    free(found);
+    return status ? status : unlock_image(host, image, owner, err);
+}
+
+/* ---- removal ---- */
+
+/* Snapshots are there for clones only; *used: one still has its clone. */
+static int remove_snapshots(const struct ceph_image *image, bool *used, struct error *err)
+{
+    json_t *list = ASK(image, "rbd", err, "snap", "ls", image->path), *one;
+    size_t i;
+    int status = list ? STATUS_OK : (int)err->code;
+    *used = false;
+    json_array_foreach(list, i, one)
+    {
+        char *snapshot = xasprintf("%s@%s", image->path, json_string_value(json_object_get(one, "name")));
+        bool protected = str_eq(json_string_value(json_object_get(one, "protected")), "true");
+        if (protected && RBD(image, NULL, ERROR_IGNORED, "snap", "unprotect", snapshot))
+            *used = true;
+        else if (!status)
+            status = RBD(image, NULL, err, "snap", "rm", "--no-progress", snapshot);
+        free(snapshot);
+    }
+    json_decref(list);
+    return status;
+}
+
+/* The name under which a removed image stays while it has clones. */
+static struct ceph_image kept_image(const struct ceph_image *image)
+{
+    struct ceph_image kept = *image;
+    char *name = xasprintf(CEPH_FORMER "%.50s", image->name);
+    ceph__name(&kept, name);
+    free(name);
+    return kept;
+}
+
+/* After the removal of a clone: sets *origin to its origin, and returns whether that was kept only for clones. The
+ * origin may have been removed, and so renamed, since `parent` was read. */
+static bool release_origin(struct ceph_image *origin, const json_t *parent)
+{
+    struct error why = ERROR_INIT;
+    ceph__name(origin, json_string_value(json_object_get(parent, "image")));
+    if (ceph__release_snapshot(origin, json_string_value(json_object_get(parent, "snapshot")), &why))
+        log_info("ceph.origin", "image=%s text=\"%s\"", origin->path, why.text);
+    if (!str_prefix(origin->name, CEPH_FORMER))
+        *origin = kept_image(origin);
+    json_t *info = ASK(origin, "rbd", ERROR_IGNORED, "info", origin->path);
+    const bool exists = info != NULL;
+    json_decref(info);
+    return exists;
+}
+
+int ceph__remove_image(const struct ceph_image *image, struct error *err)
+{
+    struct ceph_image next = *image;
+    int status = STATUS_OK;
+    for (bool more = true; more && !status;) {
+        json_t *info = ASK(&next, "rbd", err, "info", next.path), *parent = json_object_get(info, "parent");
+        bool used = false;
+        more = false;
+        status = !info ? (int)err->code
+                 : json_integer_value(json_object_get(info, "snapshot_count")) == 0
+                     ? STATUS_OK
+                     : remove_snapshots(&next, &used, err);
+        if (!status && !used) {
+            status = RBD(&next, NULL, err, "rm", "--no-progress", next.path);
+            more = !status && parent && release_origin(&next, parent);
+        } else if (!status && !str_prefix(next.name, CEPH_FORMER)) {
+            const struct ceph_image kept = kept_image(&next);
+            status = RBD(&next, NULL, err, "rename", next.path, kept.path);
+            next = kept;
+            more = true; /* its last clone may have been removed before the rename */
+        }
+        json_decref(info);
+    }
+    return status;
+}

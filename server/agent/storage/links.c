@@ -1,0 +1,191 @@
+/* Names by which people and their programs look for volumes on a host: links beside the volumes and in the state
+ * directory, as LXD has them. Nothing here follows one; what fails is logged and leaves no link. Any thread.
+ *
+ *   storage-pools/POOL/containers/INSTANCE, containers/INSTANCE/rootfs   the root of an instance
+ *   storage-pools/POOL/custom/PROJECT_VOLUME                             a custom volume; owned by who owns that
+ *   snapshots/INSTANCE/SNAPSHOT                                          a snapshot of an instance
+ *   backups/custom/POOL/PROJECT_VOLUME/BACKUP                            the file of a custom volume's backup */
+#include "links.h"
+#include "server/agent/registry/instances_private.h"
+#include "server/agent/system/link_index.h"
+#include "volumes.h"
+#include <dirent.h>
+#include <errno.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+typedef Covey__Internal__V1__VolumeName VolumeName;
+
+/* Scripts ask for the owner of a custom volume without following the link. */
+static void give_owner(const char *folder, const char *name)
+{
+    char *path = xasprintf("%s/%s", folder, name);
+    struct stat st;
+    if (stat(path, &st) == 0 && lchown(path, st.st_uid, st.st_gid) < 0) {
+        log_warn("host.links", "path=%s errno=%d", path, errno);
+    }
+    free(path);
+}
+
+void links__follow_owner(const char *volume)
+{
+    char *folder = xasprintf("%.*s", (int)(strrchr(volume, '/') - volume), volume);
+    DIR *dir = opendir(folder);
+    for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
+        char *path = xasprintf("%s/%s", folder, entry->d_name);
+        char *id = entry->d_type == DT_LNK ? link_volume_id(path) : NULL;
+        if (str_eq(id, strrchr(volume, '/') + 1)) {
+            give_owner(folder, entry->d_name);
+        }
+        free(id);
+        free(path);
+    }
+    if (dir != NULL) {
+        closedir(dir);
+    }
+    free(folder);
+}
+
+static bool name_ok(const char *name)
+{
+    return *name != '\0' && *name != '.' && strchr(name, '/') == NULL && strlen(name) < NAME_MAX - 16;
+}
+
+/* Of a privileged container only root sees anything: its files may be programs that run as root. */
+static void guard(const char *run, const char *rootfs)
+{
+    struct stat st;
+    if (stat(rootfs, &st) == 0 && chmod(run, st.st_uid == 0 ? 0100 : 0711) < 0) {
+        log_warn("host.links", "path=%s errno=%d", run, errno);
+    }
+}
+
+static void set_root(const struct host *host, const struct pool *pool, const char *id, const char *name)
+{
+    char *folder = xasprintf("%s/containers", pool->folder),
+         *run = xasprintf("%s/containers/%s", host->state_dir, name);
+    char *target = xasprintf("%s/%s/rootfs", folder, id);
+    link_index_set(host->links, &(struct link_scope){folder, false}, id, name_ok(name) ? name : NULL, id);
+    if (name_ok(name) && dir_make(run, 0711, ERROR_IGNORED) == STATUS_OK) {
+        char *path = xasprintf("%s/rootfs", run);
+        link_replace(path, target);
+        guard(run, target);
+        free(path);
+    }
+    free(folder);
+    free(run);
+    free(target);
+}
+
+static void set_custom(const struct pool *pool, const char *id, const char *name)
+{
+    char *folder = xasprintf("%s/custom", pool->folder), *target = xasprintf("%s/rootfs", id);
+    link_index_set(pool->host->links, &(struct link_scope){folder, false}, id, name_ok(name) ? name : NULL, target);
+    if (name_ok(name)) {
+        give_owner(folder, name);
+    }
+    free(folder);
+    free(target);
+}
+
+/* "OBJECT/NAME" in `all`, where each object has a folder. */
+static void set_below(const struct host *host, const char *all, const char *id, const char *name, const char *target)
+{
+    const char *slash = strchr(name, '/');
+    char *object = xasprintf("%.*s", slash != NULL ? (int)(slash - name) : 0, name);
+    const bool valid = slash != NULL && name_ok(object) && name_ok(slash + 1);
+    link_index_set(host->links, &(struct link_scope){all, true}, id, valid ? name : NULL, target);
+    free(object);
+}
+
+static void set_snapshot(const struct host *host, const struct pool *pool, const char *id, const char *name)
+{
+    char *all = xasprintf("%s/snapshots", host->state_dir), *target = xasprintf("%s/snapshots/%s", pool->folder, id);
+    set_below(host, all, id, name, target);
+    free(all);
+    free(target);
+}
+
+static void set_backup(const struct host *host, const struct pool *pool, const char *id, const char *name)
+{
+    char *custom = xasprintf("%s/backups/custom", host->state_dir);
+    char *all = xasprintf("%s/%s", custom, pool->spec->name), *target = xasprintf("%s/backups/%s", host->state_dir, id);
+    if (dir_make(custom, 0700, ERROR_IGNORED) == STATUS_OK) {
+        set_below(host, all, id, name, target);
+    }
+    free(custom);
+    free(all);
+    free(target);
+}
+
+void links__tidy_backups(const struct host *host)
+{
+    char *custom = xasprintf("%s/backups/custom", host->state_dir);
+    DIR *dir = opendir(custom);
+    for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
+        char *all = xasprintf("%s/%s", custom, entry->d_name);
+        if (entry->d_name[0] != '.') {
+            link_index_prune(host->links, &(struct link_scope){all, true});
+            rmdir(all); /* stays while something is in it */
+        }
+        free(all);
+    }
+    if (dir != NULL) {
+        closedir(dir);
+    }
+    rmdir(custom);
+    free(custom);
+}
+
+void links__tidy(const struct host *host, const char *volume)
+{
+    const char *id = strrchr(volume, '/') + 1;
+    char *folder = xasprintf("%.*s", (int)(id - 1 - volume), volume);
+    char *snapshots = xasprintf("%s/snapshots", host->state_dir);
+    const bool is_snapshot = str_eq(strrchr(folder, '/'), "/snapshots");
+    const struct link_scope scope = {is_snapshot ? snapshots : folder, is_snapshot};
+    if (str_eq(id, LINKS_ANY_VOLUME)) {
+        link_index_prune(host->links, &scope);
+    } else {
+        link_index_drop(host->links, &scope, id);
+    }
+    free(snapshots);
+    free(folder);
+}
+
+int links__set(struct host *host, const Covey__Internal__V1__VolumeNames *names_of, struct error *err)
+{
+    struct pool pool;
+    int status = pool__open(host, names_of->pool, &pool, err);
+    for (size_t i = 0; i < names_of->n_names && status == STATUS_OK; i++) {
+        const VolumeName *one = names_of->names[i];
+        if (!host__name_ok(one->id)) {
+            status = error_set(err, STATUS_INVALID_ARGUMENT, "Invalid id of a volume");
+        } else if (one->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_ROOT) {
+            set_root(host, &pool, one->id, one->name);
+        } else if (one->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM) {
+            set_custom(&pool, one->id, one->name);
+        } else if (one->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_BACKUP) {
+            set_backup(host, &pool, one->id, one->name);
+        } else {
+            set_snapshot(host, &pool, one->id, one->name);
+        }
+    }
+    pool__close(&pool);
+    return status;
+}
+
+void links__set_root(struct host *host, const InstanceSpec *spec)
+{
+    char *id = instances__id(spec), *key = instances__key(spec->project, spec->name);
+    struct pool pool;
+    if (pool__open(host, spec->pool, &pool, ERROR_IGNORED) == STATUS_OK) {
+        set_root(host, &pool, id, key);
+    }
+    pool__close(&pool);
+    free(id);
+    free(key);
+}

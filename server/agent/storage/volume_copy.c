@@ -1,0 +1,45 @@
+/* A copy of a volume where the driver has none in constant time: one helper packs the source into a pipe, another unpacks it into the copy. Both are confined
+ * to what the container's root may do (instance-helper/transfer.c). Thread: the call's, and one more. */
+#include "volumes.h"
+#include "server/agent/system/worker.h"
+#include <unistd.h>
+
+static int pass(struct host *host, const char *from, const char *to, const struct id_ranges *ids, bool more,
+                struct error *err)
+{
+    struct worker packer;
+    struct error why = ERROR_INIT;
+    json_t *in = json_pack("{s:s, s:I}", "volume", from, "size", (json_int_t)host->map.size), *packed = NULL,
+           *made = NULL;
+    if (worker__start(&packer, host, "pack", in, true, err))
+        return err->code;
+    json_t *stream =
+        json_sprintf("/proc/%d/fd/%d", (int)getpid(), packer.ours); /* the other helper reads in our place */
+    int status = host__helper(host, "restore",
+                              json_pack("{s:s, s:o, s:o, s:b}", "target", to, "ids", id_ranges_json(ids), "stream",
+                                        stream, "open", (int)more),
+                              HELPER_TRANSFER_MS_MAX, &made, err);
+    int ended = worker__end(&packer, &packed, &why);
+    if (ended && (!status || ended != STATUS_UNAVAILABLE)) { /* that one means: the reader has ended, and knows why */
+        *err = why;
+        status = ended;
+    }
+    if (!status && (!json_equal(json_object_get(made, "entries"), json_object_get(packed, "entries")) ||
+                    !json_equal(json_object_get(made, "bytes"), json_object_get(packed, "bytes"))))
+        status = error_set(err, STATUS_DATA_LOSS, "The copy of the volume is not complete");
+    json_decref(made);
+    json_decref(packed);
+    return status;
+}
+
+int volumes__copy_files(struct host *host, const char *from, const char *to, const struct id_ranges *ids, bool more,
+                        struct error *err)
+{
+    struct id_ranges same = {0};
+    int status = ids ? STATUS_OK : id_ranges_of_volume(from, host->map.size, &same, err);
+    ids = ids ? ids : &same;
+    status = status ? status : pass(host, from, to, ids, more, err);
+    status = status ? status : idmap__record(host, to, ids, err);
+    id_ranges_free(&same);
+    return status;
+}

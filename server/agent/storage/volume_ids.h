@@ -1,0 +1,26 @@
+/* The UID/GID map of a custom volume's files, and how containers with other maps see them (security.shifted,
+ * security.unmapped). Any thread; blocks on the disk. */
+#ifndef COVEY_SERVER_HOST_VOLUME_IDS_H
+#define COVEY_SERVER_HOST_VOLUME_IDS_H
+
+#include "covey/internal/v1/volume.pb-c.h"
+#include "server/model/id_ranges.h"
+
+struct host;
+
+/* The map that the files of a new custom volume or snapshot get. The caller frees `out`, which must be empty. */
+void volume_ids__new(const struct host *host, const Covey__Internal__V1__VolumeSpec *volume, struct id_ranges *out);
+
+/* Whether the owners of the files at `path` must be changed before a container with the map `container` mounts them. */
+bool volume_ids__need_change(const struct host *host, const Covey__Internal__V1__VolumeSpec *volume, const char *path,
+                             const struct id_ranges *container);
+
+/* Records that the files of an unmapped volume have the host's IDs. Does nothing for other volumes. */
+int volume_ids__record_unmapped(const struct host *host, const Covey__Internal__V1__VolumeSpec *volume,
+                                const char *path, struct error *err);
+
+/* *out: the map of the idmapped mount that the container needs, as a new reference; NULL for a plain bind mount. */
+int volume_ids__for_mount(const struct host *host, const Covey__Internal__V1__VolumeSpec *volume, const char *path,
+                          const struct id_ranges *container, json_t **out, struct error *err);
+
+#endif

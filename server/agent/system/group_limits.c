@@ -1,0 +1,275 @@
+/* Limits as values of control groups; see group_limits.h. */
+#include "group_limits.h"
+
+#include "server/model/device_rules.h"
+#include "server/model/key_rules.h"
+#include <glob.h>
+#include <sched.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/sysinfo.h>
+#include <unistd.h>
+
+enum {
+    CPU_SHARES_USUAL = 1024, /* v1 */
+    CPU_WEIGHT_USUAL = 100,  /* v2 */
+    CPU_WEIGHT_MIN = 2,
+    PRIORITY_MAX = 10,
+    SWAPPINESS_USUAL = 60,
+    DISK_WEIGHT_STEP = 100, /* per step of priority */
+    DISK_WEIGHT_MIN = 10,
+    CONTROLLERS_BYTES_MAX = 4096,
+};
+
+struct place { /* of one value, in control groups of one version */
+    const char *file, *usual;
+};
+
+struct building {
+    const struct host_groups *groups;
+    const InstanceSpec *spec;
+    struct arena *arena;
+    struct group_value *out;
+    size_t count;
+};
+
+/* The root group of cgroup v2 has no limit files, so a child group shows whether the kernel accounts for swap. */
+static bool v2_accounts_swap(const struct building *b)
+{
+    glob_t found = {0};
+    bool accounts = access("/proc/swaps", F_OK) == 0;
+    if (accounts && glob(arena_printf(b->arena, "%s/*/memory.max", b->groups->root), 0, NULL, &found) == 0) {
+        globfree(&found);
+        accounts = glob(arena_printf(b->arena, "%s/*/memory.swap.max", b->groups->root), 0, NULL, &found) == 0;
+    }
+    globfree(&found);
+    return accounts;
+}
+
+/* Whether the host's control groups have the file, as far as their root shows. */
+static bool available(const struct building *b, const char *file)
+{
+    const char *root = b->groups->root;
+    int length = (int)strcspn(file, ".");
+    if (!b->groups->v2) {
+        bool optional = str_prefix(file, "blkio.") || str_prefix(file, "hugetlb.") || str_prefix(file, "memory.memsw.");
+        return access(arena_printf(b->arena, "%s/%.*s/%s", root, length, file, optional ? file : ""), F_OK) == 0;
+    }
+    struct buf text = {0};
+    bool found = false;
+    if (file_read(arena_printf(b->arena, "%s/cgroup.controllers", root), CONTROLLERS_BYTES_MAX, &text, ERROR_IGNORED) ==
+            STATUS_OK &&
+        text.data)
+        for (const char *word = text.data; *word && !found; word += strcspn(word, " \n"), word += strspn(word, " \n"))
+            found = (int)strcspn(word, " \n") == length && strncmp(word, file, (size_t)length) == 0;
+    buf_free(&text);
+    return found && (!str_prefix(file, "memory.swap.") || v2_accounts_swap(b));
+}
+
+/* One value; NULL: the usual one. `places`: for v1 and v2. */
+static int add(struct building *b, const char *key, const struct place places[2], const char *value, struct error *err)
+{
+    const struct place *place = &places[b->groups->v2];
+    if (!place->file || !available(b, place->file))
+        return value ? error_set(err, STATUS_FAILED_PRECONDITION,
+                                 "Cannot apply %s: the control groups of this host have no \"%s\"", key,
+                                 place->file ? place->file : places[!b->groups->v2].file)
+                     : STATUS_OK;
+    covey_assert(b->count < GROUP_VALUES_MAX);
+    b->out[b->count++] = (struct group_value){place->file, value ? value : place->usual, !value};
+    return STATUS_OK;
+}
+
+static char *number(const struct building *b, int64_t value)
+{
+    return arena_printf(b->arena, "%lld", (long long)value);
+}
+
+static int invalid(const char *key, const char *value, struct error *err)
+{
+    return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value for %s: %.200s", key, value);
+}
+
+/* cgroup v1 limits the sum of memory and swap, which must never be below the memory limit. The sum's limit is
+ * therefore lifted first and set last. It is left unset if raw.lxc sets the memory limit, which may be higher. */
+static int memory_v1(struct building *b, const char *hard, const char *soft, struct error *err)
+{
+    static const struct place hard_limit[2] = {{"memory.limit_in_bytes", "-1"}},
+                              soft_limit[2] = {{"memory.soft_limit_in_bytes", "-1"}},
+                              with_swap[2] = {{"memory.memsw.limit_in_bytes", "-1"}};
+    const char *raw = config__get(b->spec, "raw.lxc");
+    if (add(b, "limits.memory", with_swap, NULL, err) || add(b, "limits.memory", hard_limit, hard, err) ||
+        add(b, "limits.memory", soft_limit, soft, err))
+        return err->code;
+    if (!hard || !available(b, with_swap->file) || (raw && strstr(raw, hard_limit->file)))
+        return STATUS_OK;
+    return add(b, "limits.memory", with_swap, hard, err);
+}
+
+/* memory.max does not count swap, so a hard limit also turns swap off. A soft limit is memory.low. memory.high, which
+ * throttles even on an idle host, is only reset: earlier versions set it on containers that may still be running. */
+static int memory_v2(struct building *b, const char *hard, const char *soft, bool swapping, struct error *err)
+{
+    static const struct place hard_limit[2] = {[1] = {"memory.max", "max"}},
+                              soft_limit[2] = {[1] = {"memory.low", "0"}}, throttle[2] = {[1] = {"memory.high", "max"}},
+                              swap[2] = {[1] = {"memory.swap.max", "max"}};
+    if (add(b, "limits.memory", hard_limit, hard, err) || add(b, "limits.memory", soft_limit, soft, err) ||
+        add(b, "limits.memory", throttle, NULL, err))
+        return err->code;
+    bool no_swap = (hard && available(b, swap[1].file)) || (!swapping && access("/proc/swaps", F_OK) == 0);
+    return add(b, "limits.memory.swap", swap, no_swap ? "0" : NULL, err);
+}
+
+static int memory(struct building *b, struct error *err)
+{
+    static const struct place swappiness[2] = {{"memory.swappiness", "60"}};
+    const char *limit = config__get(b->spec, "limits.memory"), *may_swap = config__get(b->spec, "limits.memory.swap");
+    const char *priority = config__get(b->spec, "limits.memory.swap.priority"), *value = NULL, *eagerness = NULL;
+    struct sysinfo info;
+    int64_t bytes, level = PRIORITY_MAX;
+    bool swapping = true, is_soft = str_eq(config__get(b->spec, "limits.memory.enforce"), "soft");
+    if (limit && (sysinfo(&info) || memory_limit_parse(limit, (int64_t)info.totalram * info.mem_unit, &bytes)))
+        return invalid("limits.memory", limit, err);
+    if (may_swap && parse_bool(may_swap, &swapping))
+        return invalid("limits.memory.swap", may_swap, err);
+    if (priority && parse_i64(priority, 0, PRIORITY_MAX, &level))
+        return invalid("limits.memory.swap.priority", priority, err);
+    value = limit ? number(b, bytes) : NULL;
+    const char *hard = is_soft ? NULL : value, *soft = is_soft ? value : NULL;
+    if (b->groups->v2) /* cgroup v2 has no swappiness, so the priority has no effect there, as in LXD */
+        return memory_v2(b, hard, soft, swapping, err);
+    if (!swapping)
+        eagerness = "0";
+    else if (level != PRIORITY_MAX) /* the lower the priority, the sooner its memory is swapped out */
+        eagerness = number(b, SWAPPINESS_USUAL + PRIORITY_MAX - level);
+    if (memory_v1(b, hard, soft, err))
+        return err->code;
+    return add(b, swapping ? "limits.memory.swap.priority" : "limits.memory.swap", swappiness, eagerness, err);
+}
+
+/* `count` of the CPUs in `set`, as a list; containers start at different ones by their names. */
+static char *pick_cpus(const struct building *b, const cpu_set_t *set, int64_t count)
+{
+    struct buf text = {0};
+    unsigned start = 0;
+    for (const char *c = b->spec->name; *c; c++)
+        start = start * 31 + (unsigned char)*c;
+    int total = CPU_COUNT(set), first = (int)(start % (unsigned)total);
+    for (int cpu = 0, nth = 0; cpu < CPU_SETSIZE && nth < total; cpu++) {
+        if (!CPU_ISSET(cpu, set))
+            continue;
+        int position = (nth++ - first + total) % total;
+        if (position < count)
+            buf_printf(&text, "%s%d", text.len ? "," : "", cpu);
+    }
+    char *list = arena_strdup(b->arena, text.data);
+    buf_free(&text);
+    return list;
+}
+
+/* Of a list like "0-3,5", which has been checked: the first CPU that the host does not have, -1 for none. */
+static long missing_cpu(const char *list, const cpu_set_t *set)
+{
+    for (char *end; *list; list = *end ? end + 1 : end) {
+        long first = strtol(list, &end, 10), last = *end == '-' ? strtol(end + 1, &end, 10) : first;
+        for (long cpu = first; cpu <= last; cpu++)
+            if (cpu >= CPU_SETSIZE || !CPU_ISSET((size_t)cpu, set))
+                return cpu;
+    }
+    return -1;
+}
+
+static int cpus(struct building *b, struct error *err)
+{
+    const char *limit = config__get(b->spec, "limits.cpu"), *list = limit;
+    cpu_set_t set;
+    int64_t count = 0;
+    if (sched_getaffinity(0, sizeof(set), &set) < 0)
+        return error_set(err, STATUS_INTERNAL, "Failed to read which CPUs there are");
+    if (limit && cpu_limit_parse(limit, &count, err))
+        return err->code;
+    if (limit && count == 0 && missing_cpu(limit, &set) >= 0)
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot apply limits.cpu: this host has no CPU %ld",
+                         missing_cpu(limit, &set));
+    if (count > 0)
+        list = count < CPU_COUNT(&set) ? pick_cpus(b, &set, count) : NULL;
+    const char *all = pick_cpus(b, &set, CPU_COUNT(&set));
+    const struct place places[] = {{"cpuset.cpus", all}, {"cpuset.cpus", all}};
+    return add(b, "limits.cpu", places, list, err);
+}
+
+/* "50%" (a soft share) or "25ms/100ms" (a hard one), and the priority, which only breaks ties between equal shares. */
+static int cpu_time(struct building *b, struct error *err)
+{
+    static const struct place quota[] = {{"cpu.cfs_quota_us", "-1"}, {"cpu.max", "max 100000"}},
+                              period[] = {{"cpu.cfs_period_us", "100000"}, {NULL, NULL}},
+                              weight[] = {{"cpu.shares", "1024"}, {"cpu.weight", "100"}};
+    const char *text = config__get(b->spec, "limits.cpu.allowance"),
+               *priority = config__get(b->spec, "limits.cpu.priority"), *run = NULL, *of = NULL;
+    struct cpu_allowance allowance = {0};
+    int64_t level = PRIORITY_MAX, usual = b->groups->v2 ? CPU_WEIGHT_USUAL : CPU_SHARES_USUAL;
+    if (text && cpu_allowance_parse(text, &allowance))
+        return invalid("limits.cpu.allowance", text, err);
+    if (priority && parse_i64(priority, 0, PRIORITY_MAX, &level))
+        return invalid("limits.cpu.priority", priority, err);
+    if (allowance.run_ms) {
+        run = number(b, allowance.run_ms * 1000);
+        of = number(b, allowance.of_ms * 1000);
+    }
+    if (b->groups->v2 && run)
+        run = arena_printf(b->arena, "%s %s", run, of);
+    int64_t share = usual * (allowance.percent ? allowance.percent : 100) / 100 - (PRIORITY_MAX - level);
+    const char *share_text = share == usual ? NULL : number(b, share < CPU_WEIGHT_MIN ? CPU_WEIGHT_MIN : share);
+    if ((!b->groups->v2 && add(b, "limits.cpu.allowance", period, of, err)) ||
+        add(b, "limits.cpu.allowance", quota, run, err))
+        return err->code;
+    return add(b, text ? "limits.cpu.allowance" : "limits.cpu.priority", weight, share_text, err);
+}
+
+static int disk(struct building *b, struct error *err)
+{
+    static const struct place places[] = {{"blkio.weight", "500"}, {"io.weight", "100"}};
+    const char *priority = config__get(b->spec, "limits.disk.priority");
+    int64_t level = 0;
+    if (priority && parse_i64(priority, 0, PRIORITY_MAX, &level))
+        return invalid("limits.disk.priority", priority, err);
+    return add(b, "limits.disk.priority", places,
+               priority ? number(b, level ? level * DISK_WEIGHT_STEP : DISK_WEIGHT_MIN) : NULL, err);
+}
+
+static int hugepages(struct building *b, struct error *err)
+{
+    static const struct {
+        const char *key;
+        struct place places[2];
+    } sizes[] = {
+        {"limits.hugepages.64KB", {{"hugetlb.64KB.limit_in_bytes", "-1"}, {"hugetlb.64KB.max", "max"}}},
+        {"limits.hugepages.1MB", {{"hugetlb.1MB.limit_in_bytes", "-1"}, {"hugetlb.1MB.max", "max"}}},
+        {"limits.hugepages.2MB", {{"hugetlb.2MB.limit_in_bytes", "-1"}, {"hugetlb.2MB.max", "max"}}},
+        {"limits.hugepages.1GB", {{"hugetlb.1GB.limit_in_bytes", "-1"}, {"hugetlb.1GB.max", "max"}}},
+    };
+    for (size_t i = 0; i < sizeof(sizes) / sizeof(sizes[0]); i++) {
+        const char *limit = config__get(b->spec, sizes[i].key);
+        int64_t bytes;
+        if (limit && size_parse(limit, &bytes))
+            return invalid(sizes[i].key, limit, err);
+        if (add(b, sizes[i].key, sizes[i].places, limit ? number(b, bytes) : NULL, err))
+            return err->code;
+    }
+    return STATUS_OK;
+}
+
+int group_limits(const struct host_groups *groups, const InstanceSpec *spec, struct arena *arena,
+                 struct group_value out[GROUP_VALUES_MAX], size_t *count, struct error *err)
+{
+    static const struct place processes[] = {{"pids.max", "max"}, {"pids.max", "max"}};
+    const char *process_limit = config__get(spec, "limits.processes");
+    struct building b = {.groups = groups, .spec = spec, .arena = arena, .out = out};
+    *count = 0;
+    if (add(&b, "limits.processes", processes, str_eq(process_limit, "-1") ? NULL : process_limit, err) ||
+        memory(&b, err) || cpus(&b, err) || cpu_time(&b, err) || disk(&b, err) || hugepages(&b, err))
+        return err->code;
+    *count = b.count;
+    return STATUS_OK;
+}

@@ -1,0 +1,253 @@
+/* Making a backup takes as long as its volumes are large, so a thread does it and callers ask until it is done. When this daemon ends, the file that was
+ * begun goes and the next question begins anew. Whoever removes the file ends the work. */
+#include "backups.h"
+#include "server/model/compression.h"
+#include "server/agent/storage/volumes.h"
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum {
+    ANSWER_MS = 1000,         /* a question is answered after so long, done or not */
+    VOLUME_STACK_BYTES = 8192 /* each volume is kept by calls within those of the one before (take_volumes) */
+};
+
+typedef Covey__Internal__V1__MakeBackupRequest Request;
+
+struct backup_job { /* protected by host->lock */
+    struct backup_job *next;
+    char id[HOST_NAME_BYTES_MAX + 1];
+    bool running;
+    struct error err; /* of one that has ended */
+};
+
+struct work { /* of the thread */
+    struct host *host;
+    struct arena arena;
+    const Request *request;
+    json_t *volumes; /* found until now */
+    size_t next;
+};
+
+/* ---- the work ---- */
+
+/* All volumes are at hand. */
+static int pack(struct work *in, struct error *err)
+{
+    const Request *request = in->request;
+    struct compression compression;
+    json_error_t why;
+    const bool optimized = str_prefix(request->compression, BACKUP_AS_STREAMS);
+    if (compression_read(request->compression + (optimized ? strlen(BACKUP_AS_STREAMS) : 0), &compression, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *index = json_loads(request->index, 0, &why);
+    struct backup_streams streams = {0};
+    if (optimized && index != NULL &&
+        backup_streams__make(in->host, request, index, in->volumes, &streams, err) != STATUS_OK) {
+        backup_streams__free(&streams);
+        json_decref(index);
+        return (int)err->code;
+    }
+    char *path = backups__path(in->host, request->id, false), *scratch = xasprintf("%s/backups", in->host->state_dir);
+    json_t *args = json_pack("{s:s, s:o, s:o, s:s, s:O, s:I}", "file", path, "compression",
+                             compression_json(&compression, scratch), "index", index, "config",
+                             optimized ? "" : request->config_path, "volumes", in->volumes, "size",
+                             (json_int_t)in->host->map.size);
+    free(scratch);
+    free(path);
+    if (streams.header != NULL) {
+        json_object_set(args, "header", streams.header);
+    }
+    int status = args != NULL
+                     ? host__helper(in->host, "backup", args, HELPER_TRANSFER_MS_MAX, NULL, err)
+                     : error_set(err, STATUS_INVALID_ARGUMENT, "The index of the backup is not JSON: %s", why.text);
+    backup_streams__free(&streams);
+    return status;
+}
+
+static int take_next(void *ud, const char *path, struct error *err);
+
+/* Each volume is kept as it is until all are packed. */
+static int take_volumes(struct work *in, struct error *err)
+{
+    return in->next < in->request->n_volumes
+               ? volumes__still(in->host, in->request->volumes[in->next]->volume, take_next, in, err)
+               : pack(in, err);
+}
+
+static int take_next(void *ud, const char *path, struct error *err)
+{
+    struct work *in = ud;
+    const Covey__Internal__V1__BackupVolume *volume = in->request->volumes[in->next++];
+    json_t *one = json_pack("{s:s, s:s, s:s, s:b}", "volume", path, "prefix", volume->prefix, "folder",
+                            volume->custom ? "rootfs" : "", "disk", volume->volume->block);
+    if (one == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", path);
+    }
+    json_array_append_new(in->volumes, one);
+    return take_volumes(in, err);
+}
+
+static int finish(struct host *host, const char *id, struct error *err)
+{
+    char *from = backups__path(host, id, false), *to = backups__path(host, id, true);
+    int status = rename(from, to) == 0 ? STATUS_OK : error_errno(err, errno, "Failed to put the backup into its place");
+    *strrchr(to, '/') = '\0';
+    status = status == STATUS_OK ? host__sync_dir(to, err) : status;
+    free(from);
+    free(to);
+    return status;
+}
+
+static struct backup_job *find(const struct host *host, const char *id)
+{
+    struct backup_job *job = host->backups;
+    while (job != NULL && !str_eq(job->id, id)) {
+        job = job->next;
+    }
+    return job;
+}
+
+static void run(struct host *host, void *arg)
+{
+    struct work *in = arg;
+    struct error err = ERROR_INIT;
+    int status = take_volumes(in, &err);
+    crash_point("backup:packed");
+    status = status == STATUS_OK ? finish(host, in->request->id, &err) : status;
+    if (status != STATUS_OK) {
+        host_backup_remove(host, in->request->id);
+    }
+    pthread_mutex_lock(&host->lock);
+    struct backup_job *job = find(host, in->request->id);
+    job->running = false;
+    job->err = err;
+    pthread_cond_broadcast(&host->changed);
+    pthread_mutex_unlock(&host->lock);
+    json_decref(in->volumes);
+    arena_clear(&in->arena);
+    free(in);
+}
+
+/* ---- the question ---- */
+
+static void forget(struct host *host, const char *id)
+{
+    for (struct backup_job **at = &host->backups; *at != NULL; at = &(*at)->next) {
+        if (str_eq((*at)->id, id)) {
+            struct backup_job *job = *at;
+            *at = job->next;
+            free(job);
+            return;
+        }
+    }
+}
+
+static int begin(struct host *host, const Request *request, struct error *err)
+{
+    int fd = -1;
+    struct backup_job *job = xcalloc(1, sizeof *job);
+    *job = (struct backup_job){.running = true, .err = ERROR_INIT};
+    snprintf(job->id, sizeof job->id, "%s", request->id);
+    pthread_mutex_lock(&host->lock);
+    bool other = find(host, request->id) != NULL;
+    if (!other) {
+        job->next = host->backups;
+        host->backups = job;
+    }
+    pthread_mutex_unlock(&host->lock);
+    if (other) {
+        free(job);
+        return STATUS_OK;
+    }
+    struct work *work = xcalloc(1, sizeof *work);
+    work->host = host;
+    work->volumes = json_array();
+    arena_init(&work->arena);
+    work->request = (const Request *)codec_copy(&request->base, &work->arena);
+    int status = backups__make_file(host, request->id, &fd, err);
+    if (status == STATUS_OK) {
+        close(fd);
+        status = host__deep_thread(host, request->n_volumes * VOLUME_STACK_BYTES, run, work, err);
+    }
+    if (status != STATUS_OK) {
+        host_backup_remove(host, request->id);
+        pthread_mutex_lock(&host->lock);
+        forget(host, request->id);
+        pthread_mutex_unlock(&host->lock);
+        json_decref(work->volumes);
+        arena_clear(&work->arena);
+        free(work);
+    }
+    return status;
+}
+
+/* True: it has ended, with *err. */
+static bool wait_for_end(struct host *host, const char *id, struct error *err)
+{
+    int64_t until = time_mono_ms() + ANSWER_MS;
+    pthread_mutex_lock(&host->lock);
+    struct backup_job *job;
+    while ((job = find(host, id)) != NULL && job->running && time_mono_ms() < until && !host->stopping) {
+        host__wait(host, HOST_WAIT_SLICE_MS);
+    }
+    bool ended = job == NULL || !job->running;
+    if (job != NULL && ended) {
+        if (job->err.code != STATUS_OK) {
+            *err = job->err;
+        }
+        forget(host, id);
+    }
+    pthread_mutex_unlock(&host->lock);
+    return ended;
+}
+
+static int64_t size_of(const struct host *host, const char *id, bool finished)
+{
+    struct stat st;
+    char *path = backups__path(host, id, finished);
+    int64_t size = stat(path, &st) == 0 ? st.st_size : -1;
+    free(path);
+    return size;
+}
+
+int backups__make(struct host *host, const Request *request, Covey__Internal__V1__MakeBackupResponse *out,
+                  struct error *err)
+{
+    if (!host__name_ok(request->id)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid id of a backup");
+    }
+    if (size_of(host, request->id, true) < 0 &&
+        (begin(host, request, err) != STATUS_OK || (wait_for_end(host, request->id, err) && err->code != STATUS_OK))) {
+        return (int)err->code;
+    }
+    out->size = size_of(host, request->id, true);
+    out->done = out->size >= 0;
+    out->size = out->done ? out->size : size_of(host, request->id, false);
+    return STATUS_OK;
+}
+
+void backups__stop_all(struct host *host)
+{
+    pthread_mutex_lock(&host->lock);
+    for (const struct backup_job *job = host->backups; job != NULL; job = job->next) {
+        char *path = backups__path(host, job->id, false);
+        if (job->running && unlink(path) < 0 && errno != ENOENT) {
+            log_warn("backup.stop", "path=%s errno=%d", path, errno);
+        }
+        free(path);
+    }
+    pthread_mutex_unlock(&host->lock);
+}
+
+void backups__free(struct host *host)
+{
+    while (host->backups != NULL) {
+        forget(host, host->backups->id);
+    }
+}

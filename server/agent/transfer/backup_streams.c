@@ -1,0 +1,532 @@
+/* Backups in the form of a pool's driver (`--optimized-storage`), as LXD has them: each volume is a stream, the later ones as differences to the one before.
+ * A volume there has the shape that LXD gives it: without our marks, a custom one without `rootfs` above its files. So copies are sent, which have been
+ * given that shape, and what is received gets ours. Any thread; blocks on the disk. */
+#include "backups.h"
+#include "received_owners.h"
+#include "server/agent/storage/volumes.h"
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+typedef Covey__Internal__V1__MakeBackupRequest Request;
+
+enum {
+    ATTRIBUTES_BYTES_MAX = 65536,
+    STREAMS_MAX = 10000, /* of a backup: each is an open file until all are packed */
+};
+#define SNAPSHOTS COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT
+#define CONFIG_FILE "backup.yaml"
+#define ROOT_FOLDER "rootfs/"
+#define WHOLE "whole" /* in the folder of what was received: all of it is there */
+
+/* ---- shapes ---- */
+
+/* Moves the entries of one folder into another one of the same volume; `except` (may be NULL) stays. */
+static int move_all(const char *from, const char *to, const char *except, struct error *err)
+{
+    DIR *dir = opendir(from);
+    int status = dir ? STATUS_OK : error_errno(err, errno, "Failed to list %s", from);
+    for (struct dirent *entry; dir && !status && (entry = readdir(dir));) {
+        if (str_eq(entry->d_name, ".") || str_eq(entry->d_name, "..") || (except && str_eq(entry->d_name, except)))
+            continue;
+        char *old = xasprintf("%s/%s", from, entry->d_name), *new = xasprintf("%s/%s", to, entry->d_name);
+        if (rename(old, new) < 0)
+            status = error_errno(err, errno, "Failed to move \"%.200s\" in a copy of the volume", entry->d_name);
+        free(old);
+        free(new);
+    }
+    if (dir)
+        closedir(dir);
+    return status;
+}
+
+/* What is beside the root: marks of the host, and what the volume says of itself. */
+static int remove_marks(const char *volume, struct error *err)
+{
+    DIR *dir = opendir(volume);
+    int status = dir ? STATUS_OK : error_errno(err, errno, "Failed to list %s", volume);
+    for (struct dirent *entry; dir && !status && (entry = readdir(dir));)
+        if ((str_prefix(entry->d_name, VOLUME_MARKS) || str_eq(entry->d_name, CONFIG_FILE)) &&
+            unlinkat(dirfd(dir), entry->d_name, 0) < 0)
+            status = error_errno(err, errno, "Failed to remove %s/%s", volume, entry->d_name);
+    if (dir)
+        closedir(dir);
+    return status;
+}
+
+/* Owner, mode, attributes and times: the one folder takes the other's place. */
+static int copy_nature(const char *from, const char *to, struct error *err)
+{
+    char *names = xmalloc(ATTRIBUTES_BYTES_MAX), *value = xmalloc(ATTRIBUTES_BYTES_MAX);
+    struct stat st;
+    ssize_t length = llistxattr(from, names, ATTRIBUTES_BYTES_MAX);
+    int status = length < 0 || lstat(from, &st) < 0 || lchown(to, st.st_uid, st.st_gid) < 0 || chmod(to, st.st_mode) < 0
+                     ? error_errno(err, errno, "Failed to give a folder the owner of another one")
+                     : STATUS_OK;
+    for (const char *name = names; !status && name < names + length; name += strlen(name) + 1) {
+        ssize_t size = lgetxattr(from, name, value, ATTRIBUTES_BYTES_MAX);
+        if (size >= 0 && lsetxattr(to, name, value, (size_t)size, 0) < 0)
+            status = error_errno(err, errno, "Failed to copy the attribute %.100s", name);
+    }
+    if (!status && utimensat(AT_FDCWD, to, (const struct timespec[]){st.st_atim, st.st_mtim}, 0) < 0)
+        status = error_errno(err, errno, "Failed to set the times of %s", to);
+    free(names);
+    free(value);
+    return status;
+}
+
+/* A name that nothing in the volume has. */
+static char *spare_folder(const char *volume)
+{
+    char hex[17];
+    random_hex(hex, 8);
+    return xasprintf("%s/.covey-%s", volume, hex);
+}
+
+static int shape_out(const char *volume, bool custom, const json_t *config, struct error *err)
+{
+    int status = remove_marks(volume, err);
+    if (!status && custom) {
+        char *root = xasprintf("%s/rootfs", volume), *spare = spare_folder(volume);
+        if (rename(root, spare) < 0) /* there may be another one of that name in it */
+            status = error_errno(err, errno, "Failed to rename %s", root);
+        status = status ? status : move_all(spare, volume, NULL, err);
+        status = status ? status : copy_nature(spare, volume, err);
+        if (!status && rmdir(spare) < 0)
+            status = error_errno(err, errno, "Failed to remove %s", spare);
+        free(root);
+        free(spare);
+    } else if (!status && config) {
+        char *path = xasprintf("%s/" CONFIG_FILE, volume),
+             *text = json_dumps(config, JSON_INDENT(2)); /* is YAML, too */
+        status = text ? file_write_atomic(path, text, strlen(text), 0400, err)
+                      : error_set(err, STATUS_INTERNAL, "Failed to describe what is in the backup");
+        free(path);
+        free(text);
+    }
+    return status;
+}
+
+static int shape_in(const char *volume, bool custom, struct error *err)
+{
+    char *root = xasprintf("%s/rootfs", volume), *spare = spare_folder(volume);
+    int status = STATUS_OK;
+    if (custom) {
+        if (mkdir(spare, 0700) < 0)
+            status = error_errno(err, errno, "Failed to make %s", spare);
+        status = status ? status : move_all(volume, spare, strrchr(spare, '/') + 1, err);
+        status = status ? status : copy_nature(volume, spare, err);
+        if (!status && rename(spare, root) < 0)
+            status = error_errno(err, errno, "Failed to rename %s", spare);
+    } else {
+        status = remove_marks(volume, err); /* the host's are nobody's to bring */
+        if (!status && access(root, F_OK) < 0)
+            status = error_set(err, STATUS_INVALID_ARGUMENT, "The backup's volume has no rootfs");
+    }
+    free(root);
+    free(spare);
+    return status;
+}
+
+/* ---- making ---- */
+
+/* Where the index tells which ids the files of a volume have. `snapshot`: NULL for the volume itself. */
+static void tell_ids(json_t *index, bool custom, const char *snapshot, const struct id_ranges *ids)
+{
+    json_t *config = json_object_get(index, "config"), *one,
+           *found = json_object_get(config, custom ? "volume" : "container");
+    char *text = id_ranges_text(ids);
+    size_t i;
+    json_array_foreach(json_object_get(config, custom ? "volume_snapshots" : "snapshots"), i, one)
+    {
+        if (snapshot && str_eq(json_string_value(json_object_get(one, "name")), snapshot))
+            found = one;
+    }
+    json_object_set_new(json_object_get(found, "config"), custom ? "volatile.idmap.last" : "volatile.last_state.idmap",
+                        json_string(text));
+    free(text);
+}
+
+struct part {     /* a volume, or one that lies in it */
+    char *path;   /* in the volume that is sent; "" is that itself */
+    char *origin; /* whose copy was sent */
+    char *still;
+};
+
+struct sending {
+    struct host *host;
+    const Request *request;
+    json_t *index, *volumes; /* in the end each stream is one of these */
+    struct pool pool;
+    char hex[17];
+    struct part *sent; /* all until now: what comes later may be a difference to one of them */
+    size_t count;
+    struct backup_streams *out;
+};
+
+static char *place_of(const struct sending *in, size_t i, const char *what)
+{
+    return xasprintf("%s/%s/" VOLUME_UNFINISHED "%s-%s-%zu", in->pool.folder, volumes__folder(SNAPSHOTS), what, in->hex,
+                     i);
+}
+
+static int open_file(const struct host *host, int *fd, struct error *err)
+{
+    char *folder = xasprintf("%s/backups", host->state_dir);
+    *fd = open(folder, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+    free(folder);
+    return *fd < 0 ? error_errno(err, errno, "Failed to make a file for a stream") : STATUS_OK;
+}
+
+/* The path of a volume in a volume as part of a file's name: "/" is "-", and "-" is "--". */
+static char *encode(const char *path)
+{
+    char *out = xmalloc(2 * strlen(path) + 1), *to = out;
+    for (const char *at = path; *at; at++) {
+        *to++ = *at == '/' ? '-' : *at;
+        if (*at == '-')
+            *to++ = '-';
+    }
+    *to = '\0';
+    return out;
+}
+
+/* What was sent last from the same place, if it is related; NULL: all of it travels. */
+static const char *sent_before(const struct sending *in, const struct part *part)
+{
+    for (size_t i = in->count; i > 0; i--)
+        if (str_eq(in->sent[i - 1].path, part->path))
+            return in->pool.driver->stream_related(in->sent[i - 1].origin, part->origin) ? in->sent[i - 1].still : NULL;
+    return NULL;
+}
+
+/* Makes a stream of `from`; takes what `part` has. */
+static int send_part(struct sending *in, const char *from, struct part part, json_t *made, struct error *err)
+{
+    const struct storage_driver *driver = in->pool.driver;
+    const char *before = sent_before(in, &part);
+    char stream[64];
+    int fd = -1, status = driver->stream_still(from, part.still, err);
+    in->sent = xrealloc(in->sent, (in->count + 1) * sizeof(part));
+    in->sent[in->count++] = part;
+    status = status ? status : open_file(in->host, &fd, err);
+    if (status)
+        return status;
+    in->out->files = xrealloc(in->out->files, (in->out->count + 1) * sizeof(int));
+    in->out->files[in->out->count++] = fd;
+    snprintf(stream, sizeof(stream), "/proc/%d/fd/%d", (int)getpid(), fd);
+    json_object_set_new(made, "stream", json_string(stream));
+    json_array_append(in->volumes, made);
+    return driver->stream_send(part.still, before, fd, err);
+}
+
+static void tell_part(const struct sending *in, const char *path, const char *snapshot, bool read_only)
+{
+    json_t *list = json_object_get(in->out->header, "subvolumes");
+    json_array_append_new(list, json_pack("{s:o, s:s, s:b, s:s}", "path", json_sprintf("/%s", path), "snapshot",
+                                          snapshot ? snapshot : "", "readonly", (int)read_only, "uuid", ""));
+}
+
+/* The volumes in it go each by itself. A custom volume's lie in its `rootfs`, which the shape of LXD lacks. */
+static int send_inner(struct sending *in, const char *path, const char *shaped, const char *prefix, bool custom,
+                      const char *snapshot, struct error *err)
+{
+    struct inner_volumes inner = {0};
+    const struct storage_driver *driver = in->pool.driver;
+    int status = driver->inner_list ? driver->inner_list(path, &inner, err) : STATUS_OK;
+    if (!status && in->count + inner.count > STREAMS_MAX)
+        status = error_set(
+            err, STATUS_FAILED_PRECONDITION,
+            "The instance and its snapshots have more than %d subvolumes, which an optimized backup cannot hold",
+            STREAMS_MAX);
+    for (size_t i = 0; i < inner.count && !status; i++) {
+        const char *name = inner.items[i].path;
+        name += custom && str_prefix(name, ROOT_FOLDER) ? strlen(ROOT_FOLDER) : 0;
+        char *from = xasprintf("%s/%s", shaped, name), *code = encode(name);
+        const struct part part = {xstrdup(name), xasprintf("%s/%s", path, inner.items[i].path),
+                                  place_of(in, in->count, "sent")};
+        json_t *made = json_pack("{s:o}", "prefix", json_sprintf("%s_%s", prefix, code));
+        tell_part(in, name, snapshot, inner.items[i].read_only);
+        status = send_part(in, from, part, made, err);
+        json_decref(made);
+        free(from);
+        free(code);
+    }
+    inner_volumes_free(&inner);
+    return status;
+}
+
+static int send_one(struct sending *in, size_t i, const json_t *volume, struct error *err)
+{
+    const Covey__Internal__V1__BackupVolume *asked = in->request->volumes[i];
+    const struct storage_driver *driver = in->pool.driver;
+    if (!driver->stream_send)
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Storage driver \"%s\" has no optimized backups",
+                         driver->name);
+    const bool itself = i + 1 == in->request->n_volumes;
+    const char *path = json_string_value(json_object_get(volume, "volume")),
+               *name = itself ? NULL : strrchr(asked->prefix, '/') + 1;
+    char *shaped = place_of(in, i, "shaped");
+    struct id_ranges ids = {0};
+    int status = id_ranges_of_volume(path, in->host->map.size, &ids, err);
+    if (!status)
+        tell_ids(in->index, asked->custom, name, &ids);
+    status = status ? status : driver->volume_clone(&in->pool, path, shaped, err);
+    status = status || !driver->volume_open ? status : driver->volume_open(path, shaped, true, err);
+    status =
+        status ? status : shape_out(shaped, asked->custom, itself ? json_object_get(in->index, "config") : NULL, err);
+    if (!status) {
+        json_t *made = json_pack("{s:s}", "prefix", asked->prefix);
+        tell_part(in, "", name, !itself);
+        status = send_part(in, shaped, (struct part){xstrdup(""), xstrdup(path), place_of(in, in->count, "sent")}, made,
+                           err);
+        json_decref(made);
+    }
+    status = status ? status : send_inner(in, path, shaped, asked->prefix, asked->custom, name, err);
+    free(shaped);
+    id_ranges_free(&ids);
+    return status;
+}
+
+static void drop(struct host *host, const char *path)
+{
+    struct error err = ERROR_INIT;
+    if (volumes__drop(host, path, &err))
+        log_warn("volume.clean", "path=%s text=\"%s\"", path, err.text);
+}
+
+int backup_streams__make(struct host *host, const Request *request, json_t *index, json_t *volumes,
+                         struct backup_streams *out, struct error *err)
+{
+    json_t *found = json_copy(volumes);
+    struct sending in = {.host = host, .request = request, .index = index, .volumes = volumes, .out = out};
+    random_hex(in.hex, 8);
+    json_array_clear(volumes);
+    *out = (struct backup_streams){.header = json_pack("{s:[]}", "subvolumes")};
+    int status = pool__open(host, request->volumes[0]->volume->pool, &in.pool, err);
+    for (size_t i = 0; i < request->n_volumes && !status; i++)
+        status = send_one(&in, i, json_array_get(found, i), err);
+    for (size_t i = 0; i < request->n_volumes && in.pool.folder; i++) {
+        char *shaped = place_of(&in, i, "shaped");
+        drop(host, shaped);
+        free(shaped);
+    }
+    for (size_t i = 0; i < in.count; i++) {
+        drop(host, in.sent[i].still);
+        free(in.sent[i].path);
+        free(in.sent[i].origin);
+        free(in.sent[i].still);
+    }
+    free(in.sent);
+    json_decref(found);
+    pool__close(&in.pool);
+    return status;
+}
+
+void backup_streams__free(struct backup_streams *streams)
+{
+    for (size_t i = 0; i < streams->count; i++)
+        close(streams->files[i]);
+    free(streams->files);
+    json_decref(streams->header);
+    *streams = (struct backup_streams){0};
+}
+
+/* ---- restoring ---- */
+
+static char *received_folder(const char *pool, const char *id)
+{
+    return xasprintf("%s/%s/" VOLUME_UNFINISHED "received-%s", pool, volumes__folder(SNAPSHOTS), id);
+}
+
+/* A received volume in our shape, with a record of its files' ids. */
+static int adopt(const struct pool *pool, const char *from, const char *to, const struct unpacking *in,
+                 const json_t *index, struct error *err)
+{
+    struct id_ranges ids = {0};
+    json_t *owners = backups__owners(index, in);
+    int status = id_ranges_read(owners, &ids, err);
+    received_owners__drop_duplicates(&ids);
+    status = status ? status : pool->driver->volume_clone(pool, from, to, err);
+    status = status ? status : shape_in(to, in->custom, err);
+    status = status ? status : idmap__record(pool->host, to, &ids, err);
+    json_decref(owners);
+    id_ranges_free(&ids);
+    return status;
+}
+
+/* A stream of the backup: a volume (`path` is ""), or one that lies in it. */
+static json_t *stream(const struct unpacking *in, const char *snapshot, const char *path, bool read_only)
+{
+    char *code = encode(path);
+    const char *between = *path ? "_" : "";
+    json_t *name = !*snapshot ? json_sprintf("backup/%s%s%s.bin", in->custom ? "volume" : "container", between, code)
+                              : json_sprintf("backup/%s/%s%s%s.bin", in->custom ? "volume-snapshots" : "snapshots",
+                                             snapshot, between, code);
+    free(code);
+    return json_pack("{s:o, s:s, s:s, s:b}", "name", name, "snapshot", snapshot, "path", path, "read_only",
+                     (int)read_only);
+}
+
+/* Those that the backup's header tells for the volume or its snapshot. It may be anybody's. */
+static int add_inner(const struct unpacking *in, const json_t *index, const char *snapshot, json_t *out,
+                     struct error *err)
+{
+    const json_t *one;
+    size_t i;
+    json_array_foreach(json_object_get(json_object_get(index, "header"), "subvolumes"), i, one)
+    {
+        const char *path = json_string_value(json_object_get(one, "path")),
+                   *of = json_string_value(json_object_get(one, "snapshot")),
+                   *read_only = json_string_value(json_object_get(one, "readonly"));
+        if (!path || *path != '/' || !str_eq(of ? of : "", snapshot))
+            continue;
+        path++;
+        if (*path && !in->custom && !str_prefix(path, ROOT_FOLDER))
+            return error_set(err, STATUS_INVALID_ARGUMENT, "The backup has a volume outside of rootfs: \"%.200s\"",
+                             path);
+        if (*path && json_array_size(out) >= STREAMS_MAX)
+            return error_set(err, STATUS_INVALID_ARGUMENT, "The backup has more than %d subvolumes", STREAMS_MAX);
+        if (*path)
+            json_array_append_new(out, stream(in, snapshot, path, str_eq(read_only, "true")));
+    }
+    return STATUS_OK;
+}
+
+/* In the order in which they were sent; the volume itself is the last one, with what lies in it. */
+static int list_streams(const struct unpacking *in, const json_t *index, json_t *out, struct error *err)
+{
+    const json_t *snapshots = json_object_get(index, "snapshots");
+    int status = STATUS_OK;
+    for (size_t i = 0; i <= json_array_size(snapshots) && !status; i++) {
+        const char *name = json_string_value(json_array_get(snapshots, i));
+        json_array_append_new(out, stream(in, name ? name : "", "", false));
+        status = add_inner(in, index, name ? name : "", out, err);
+    }
+    return status;
+}
+
+/* Puts a received stream where its volume is to be: those in it come behind it. */
+static int place(const struct pool *pool, const struct unpacking *in, const json_t *index, const json_t *about,
+                 const char *from, const char *folder, struct error *err)
+{
+    const char *snapshot = json_string_value(json_object_get(about, "snapshot")),
+               *path = json_string_value(json_object_get(about, "path"));
+    char *to = xasprintf("%s/%s%s", folder, *snapshot ? "s-" : "volume", snapshot),
+         *inner = xasprintf("%s%s", in->custom ? ROOT_FOLDER : "", path);
+    struct unpacking one = *in;
+    one.snapshot = *snapshot ? snapshot : NULL;
+    int status = !*path ? adopt(pool, from, to, &one, index, err)
+                 : pool->driver->inner_make
+                     ? pool->driver->inner_make(to, inner, from, err)
+                     : error_set(err, STATUS_FAILED_PRECONDITION, "Storage driver \"%s\" has no volumes in volumes",
+                                 pool->driver->name);
+    free(to);
+    free(inner);
+    return status;
+}
+
+/* When all are there: nothing can be put into one that may only be read. */
+static int lock_inner(const struct pool *pool, const struct unpacking *in, const json_t *streams, const char *folder,
+                      struct error *err)
+{
+    int status = STATUS_OK;
+    for (size_t i = json_array_size(streams); i > 0 && !status; i--) {
+        const json_t *about = json_array_get(streams, i - 1);
+        const char *snapshot = json_string_value(json_object_get(about, "snapshot"));
+        if (!json_is_true(json_object_get(about, "read_only")))
+            continue;
+        char *volume = xasprintf("%s/%s%s", folder, *snapshot ? "s-" : "volume", snapshot),
+             *path =
+                 xasprintf("%s%s", in->custom ? ROOT_FOLDER : "", json_string_value(json_object_get(about, "path")));
+        status = pool->driver->inner_lock(volume, path, true, err);
+        free(volume);
+        free(path);
+    }
+    return status;
+}
+
+static int receive_streams(const struct pool *pool, const struct unpacking *in, const char *file, const json_t *index,
+                           const json_t *streams, const char *folder, struct error *err)
+{
+    json_t *names = json_array(), *made = NULL, *one;
+    size_t i;
+    json_array_foreach((json_t *)(uintptr_t)streams, i, one)
+    {
+        json_array_append(names, json_object_get(one, "name"));
+    }
+    json_t *args = json_pack("{s:s, s:s, s:o, s:b}", "file", file, "volume", folder, "streams", names, "devices", 0);
+    int status = args ? host__helper(pool->host, "receive", args, HELPER_TRANSFER_MS_MAX, &made, err)
+                      : error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", folder);
+    json_array_foreach(json_object_get(made, "made"), i, one)
+    {
+        char *from = xasprintf("%s/%zu/%s", folder, i, json_string_value(one));
+        status = status ? status : place(pool, in, index, json_array_get(streams, i), from, folder, err);
+        free(from);
+    }
+    json_decref(made);
+    return status ? status : lock_inner(pool, in, streams, folder, err);
+}
+
+static int receive_all(const struct pool *pool, const struct unpacking *in, const char *file, const json_t *index,
+                       const char *folder, struct error *err)
+{
+    json_t *streams = json_array();
+    char *whole = xasprintf("%s/" WHOLE, folder);
+    int status = list_streams(in, index, streams, err);
+    status = status ? status : pool->driver->volume_make(pool, folder, 0, err);
+    status = status ? status : receive_streams(pool, in, file, index, streams, folder, err);
+    status = status ? status : file_write_atomic(whole, "", 0, 0600, err);
+    json_decref(streams);
+    free(whole);
+    return status;
+}
+
+int backup_streams__open(const struct pool *pool, const struct unpacking *in, const char *file, const json_t *index,
+                         char **volume, struct error *err)
+{
+    static pthread_mutex_t lock =
+        PTHREAD_MUTEX_INITIALIZER; /* a new leader may ask while the former one's call still works */
+    char *folder = received_folder(pool->folder, in->id), *whole = xasprintf("%s/" WHOLE, folder);
+    int status = STATUS_OK;
+    *volume = NULL;
+    pthread_mutex_lock(&lock);
+    if (!pool->driver->stream_receive)
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "Storage driver \"%s\" has no optimized backups",
+                           pool->driver->name);
+    else if (access(whole, F_OK) < 0) {
+        drop(pool->host, folder);
+        status = receive_all(pool, in, file, index, folder, err);
+    }
+    pthread_mutex_unlock(&lock);
+    if (!status) {
+        *volume = xasprintf("%s/%s%s", folder, in->snapshot ? "s-" : "volume", in->snapshot ? in->snapshot : "");
+        if (access(*volume, F_OK) < 0)
+            status = error_set(err, STATUS_INVALID_ARGUMENT, "The backup lacks snapshot \"%.64s\"", in->snapshot);
+    }
+    free(folder);
+    free(whole);
+    return status;
+}
+
+void backup_streams__forget(struct host *host, const char *id)
+{
+    char *pools = xasprintf("%s/storage-pools", host->state_dir);
+    DIR *dir = opendir(pools);
+    for (struct dirent *entry; dir && (entry = readdir(dir));) {
+        if (!host__name_ok(entry->d_name))
+            continue;
+        char *pool = xasprintf("%s/%s", pools, entry->d_name), *folder = received_folder(pool, id);
+        drop(host, folder);
+        free(pool);
+        free(folder);
+    }
+    if (dir)
+        closedir(dir);
+    free(pools);
+}

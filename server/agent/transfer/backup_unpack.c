@@ -1,0 +1,230 @@
+/* Makes volumes of an uploaded backup. A compressed archive can only be read from its start, so all snapshots are unpacked
+ * in one pass: one helper decompresses the file into a pipe, and each snapshot's helper takes its span from there.
+ * Any thread; blocks on the disk. */
+#include "backups.h"
+#include "server/agent/storage/volume_ids.h"
+#include "server/agent/storage/volumes.h"
+#include "server/agent/system/worker.h"
+#include <stdlib.h>
+#include <unistd.h>
+
+typedef Covey__Internal__V1__UnpackBackupRequest Request;
+
+struct backup_pass {
+    struct worker decompressor;
+    bool running;
+    int64_t position; /* of the next byte in the pipe */
+};
+
+/* The ids that the files have in the archive: those that they last had on the disk of whoever made it. */
+json_t *backups__owners(const json_t *index, const struct unpacking *in)
+{
+    const json_t *config = json_object_get(index, "config"), *was = json_object_get(config, "container"), *one;
+    size_t i;
+    if (in->custom) {
+        was = json_object_get(config, "volume");
+    }
+    json_array_foreach(json_object_get(config, in->custom ? "volume_snapshots" : "snapshots"), i, one)
+    {
+        if (str_eq(json_string_value(json_object_get(one, "name")), in->snapshot)) {
+            was = one;
+        }
+    }
+    const char *text = json_string_value(json_object_get(
+        json_object_get(was, "config"), in->custom ? "volatile.idmap.last" : "volatile.last_state.idmap"));
+    json_t *owners = json_loads(str_empty(text) ? "[]" : text, 0, NULL);
+    return owners != NULL ? owners : json_array();
+}
+
+/* ---- the pass ---- */
+
+/* Where the volume is in the archive. The caller frees it. */
+static char *archive_path(const struct unpacking *in)
+{
+    const char *end = in->disk ? ".img" : "";
+    return in->snapshot == NULL
+               ? xasprintf("backup/%s%s", in->custom ? "volume" : "container", end)
+               : xasprintf("backup/%s/%s%s", in->custom ? "volume-snapshots" : "snapshots", in->snapshot, end);
+}
+
+struct span {
+    int64_t start, end; /* in the uncompressed archive; both 0: the layout does not have it */
+};
+
+static struct span span_of(const struct unpacking *in)
+{
+    char *path = archive_path(in);
+    const json_t *span = json_object_get(json_object_get(in->index, "layout"), path);
+    free(path);
+    return (struct span){json_integer_value(json_array_get(span, 0)), json_integer_value(json_array_get(span, 1))};
+}
+
+static void end_pass(struct backup_pass *pass)
+{
+    json_t *answer = NULL;
+    if (pass->running) { /* whoever read from it has reported what was missing */
+        worker__end(&pass->decompressor, &answer, ERROR_IGNORED);
+    }
+    json_decref(answer);
+    *pass = (struct backup_pass){0};
+}
+
+/* Points the helper's `request` at the snapshot's span. The pass starts again if the entries of snapshots are mixed. */
+static int read_from_pass(const struct unpacking *in, json_t *request, struct error *err)
+{
+    struct backup_pass *pass = in->pass;
+    const struct span span = span_of(in);
+    if (span.end == 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The backup lacks snapshot \"%.64s\"", in->snapshot);
+    }
+    if (span.start < pass->position) {
+        end_pass(pass);
+    }
+    if (!pass->running && worker__start(&pass->decompressor, in->host, "backup-stream",
+                                        json_pack("{s:s}", "file", in->file), true, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    pass->running = true;
+    json_object_set_new(request, "stream", json_sprintf("/proc/%d/fd/%d", (int)getpid(), pass->decompressor.ours));
+    json_object_set_new(request, "skip", json_integer(span.start - pass->position));
+    json_object_set_new(request, "length", json_integer(span.end - span.start));
+    pass->position = span.end;
+    return STATUS_OK;
+}
+
+/* ---- one volume ---- */
+
+static int unpack(const struct unpacking *in, const char *folder, const struct id_ranges *ids, struct error *err)
+{
+    char *prefix = archive_path(in);
+    const char *inside = in->disk ? VOLUME_DISK : in->custom ? "rootfs" : "";
+    json_t *request =
+        json_pack("{s:s, s:s, s:s, s:s, s:o, s:o}", "stream", in->file, "prefix", prefix, "folder", inside, "target",
+                  folder, "ids", id_ranges_json(ids), "owners", backups__owners(in->index, in));
+    free(prefix);
+    if (request == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", folder);
+    }
+    if (in->pass != NULL && read_from_pass(in, request, err) != STATUS_OK) {
+        json_decref(request);
+        return (int)err->code;
+    }
+    if (host__helper(in->host, "restore", request, HELPER_TRANSFER_MS_MAX, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return idmap__record(in->host, folder, ids, err);
+}
+
+/* An optimized backup is received into the pool as volumes, of which the new one is a clone. */
+static int find_received(void *ud, const struct pool *pool, char **volume, struct error *err)
+{
+    const struct unpacking *in = ud;
+    return str_eq(json_string_value(json_object_get(in->index, "optimized")), "true")
+               ? backup_streams__open(pool, in, in->file, in->index, volume, err)
+               : STATUS_OK;
+}
+
+static int fill_root(void *ud, const char *folder, struct error *err)
+{
+    const struct unpacking *in = ud;
+    json_t *told = json_object();
+    struct id_ranges ids;
+    idmap__new(in->host, in->spec, &ids, told);
+    int status = unpack(in, folder, &ids, err);
+    json_decref(told);
+    id_ranges_free(&ids);
+    return status;
+}
+
+static int fill_volume(void *ud, const char *folder, struct error *err)
+{
+    const struct unpacking *in = ud;
+    struct id_ranges ids = {0};
+    volume_ids__new(in->host, in->volume, &ids);
+    int status = unpack(in, folder, &ids, err);
+    if (status == STATUS_OK && in->disk) {
+        int64_t size = disk__size(folder);
+        status = size >= 0 ? disk__resize(folder, size, err) /* its owner and mode are ours */
+                           : error_set(err, STATUS_INVALID_ARGUMENT, "The backup has no disk of the volume");
+    }
+    id_ranges_free(&ids);
+    return status;
+}
+
+/* ---- requests ---- */
+
+/* The caller frees *file and releases *index, after a failure too. */
+static int open_backup(struct host *host, const char *id, char **file, json_t **index, struct error *err)
+{
+    *file = backups__find(host, id, err);
+    return *file != NULL ? host_backup_index(host, id, index, err) : (int)err->code;
+}
+
+int backups__restore_instance(struct host *host, const char *id, const InstanceSpec *spec, struct error *err)
+{
+    char *file = NULL;
+    json_t *index = NULL;
+    int status = open_backup(host, id, &file, &index, err);
+    if (status == STATUS_OK) {
+        struct unpacking in = {.host = host, .id = id, .spec = spec, .file = file, .index = index};
+        const struct volume_content content = {find_received, fill_root, &in, .is_volume = true};
+        status = instances__make(host, spec, &content, err);
+    }
+    json_decref(index);
+    free(file);
+    return status;
+}
+
+struct target {
+    struct unpacking unpacking;
+    int64_t start;
+};
+
+static int compare_starts(const void *one, const void *other)
+{
+    const struct target *a = one, *b = other;
+    return (a->start > b->start) - (a->start < b->start);
+}
+
+/* The request's own volume and its `others`, in the order of the archive. */
+static int restore_volumes(const struct unpacking *backup, const Request *request, struct error *err)
+{
+    struct backup_pass pass = {0};
+    const bool has_layout = json_is_object(json_object_get(backup->index, "layout"));
+    const size_t count = request->n_others + 1;
+    struct target *targets = xcalloc(count, sizeof *targets);
+    for (size_t i = 0; i < count; i++) {
+        const Request *one = i == 0 ? request : request->others[i - 1];
+        struct unpacking *in = &targets[i].unpacking;
+        *in = *backup;
+        in->volume = one->target;
+        in->disk = one->target != NULL && one->target->block;
+        in->snapshot = str_empty(one->snapshot) ? NULL : one->snapshot;
+        in->pass = has_layout && in->snapshot != NULL ? &pass : NULL;
+        targets[i].start = span_of(in).start;
+    }
+    qsort(targets, count, sizeof *targets, compare_starts);
+    int status = STATUS_OK;
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        const struct volume_content content = {find_received, fill_volume, &targets[i].unpacking, .is_volume = true};
+        status = volumes__receive(backup->host, targets[i].unpacking.volume, &content, err);
+    }
+    end_pass(&pass);
+    free(targets);
+    return status;
+}
+
+int backups__restore_volume(struct host *host, const Request *request, struct error *err)
+{
+    char *file = NULL;
+    json_t *index = NULL;
+    int status = open_backup(host, request->id, &file, &index, err);
+    if (status == STATUS_OK) {
+        const struct unpacking backup = {
+            .host = host, .id = request->id, .custom = request->custom, .file = file, .index = index};
+        status = restore_volumes(&backup, request, err);
+    }
+    json_decref(index);
+    free(file);
+    return status;
+}

@@ -1,0 +1,633 @@
+/* Sessions with other servers; see migrate.h. A session is known by its operation's uuid, from its request until it is
+ * taken or given up. Threads: the calls', and the watcher's for sessions that were left alone. */
+#include "migrate.h"
+
+#include "custom_transfer.h"
+#include "server/agent/instance/exec_private.h"
+#include "server/agent/storage/inner.h"
+#include "received_owners.h"
+#include "rsync.h"
+#include "server/lib/migration/index.h"
+#include "server/lib/migration/offer.h"
+#include "server/lib/migration/watch.h"
+#include "server/agent/storage/volumes.h"
+#include <malloc.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+typedef Covey__Internal__V1__MigrationSession Request;
+typedef Covey__Internal__V1__MigrationSnapshot Snapshot;
+
+enum { CONTROL, FS, STREAMS, LEFT_ALONE_MS = 60000, SESSIONS_MAX = 64 };
+static const char *const names[STREAMS] = {"control", "fs"};
+
+struct migration_session {
+    struct migration_session *next; /* host->migrations; host->lock */
+    char *operation, *secrets[STREAMS];
+    struct migration_stream *streams[STREAMS];
+    bool busy; /* a call works on it; host->lock */
+    int64_t left_ms;
+    struct migration_watch watch;
+    struct arena arena; /* of the offer */
+    struct migration_offer offer;
+};
+
+/* ---- the table ---- */
+
+static void session_free(struct migration_session *session)
+{
+    migration_watch_end(&session->watch, STATUS_ABORTED, ERROR_IGNORED);
+    for (int i = 0; i < STREAMS; i++) {
+        if (session->streams[i] != NULL) {
+            migration_stream_close(session->streams[i]);
+            migration_stream_unref(session->streams[i]);
+        }
+        free(session->secrets[i]);
+    }
+    json_decref(session->offer.ids);
+    arena_clear(&session->arena);
+    free(session->operation);
+    free(session);
+}
+
+static struct migration_session **find_locked(struct host *host, const char *operation)
+{
+    struct migration_session **at = &host->migrations;
+    while (*at != NULL && strcmp((*at)->operation, operation) != 0) {
+        at = &(*at)->next;
+    }
+    return at;
+}
+
+/* Takes it out of the table for good. */
+static void session_end(struct host *host, struct migration_session *session)
+{
+    pthread_mutex_lock(&host->lock);
+    *find_locked(host, session->operation) = session->next;
+    pthread_mutex_unlock(&host->lock);
+    session_free(session);
+    malloc_trim(0); /* gRPC had megabytes on their way, which the allocator would keep */
+}
+
+static int session_add(struct host *host, struct migration_session *session, struct error *err)
+{
+    unsigned count = 0;
+    pthread_mutex_lock(&host->lock);
+    for (const struct migration_session *one = host->migrations; one != NULL; one = one->next) {
+        count += one->streams[CONTROL] != NULL; /* else a mark of migrate__cancel() */
+    }
+    const bool known = *find_locked(host, session->operation) != NULL;
+    const bool room = count < SESSIONS_MAX && !host->stopping;
+    if (room && !known) {
+        session->next = host->migrations;
+        host->migrations = session;
+    }
+    pthread_mutex_unlock(&host->lock);
+    if (known) { /* a leader before this one has begun it; the other server's streams are used up */
+        return error_set(err, STATUS_ABORTED, "The migration broke off: begin it again");
+    }
+    return room ? STATUS_OK
+                : error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d migrations on this member", SESSIONS_MAX);
+}
+
+struct migration_stream *migrate__stream(struct host *host, const char *operation, const char *secret)
+{
+    struct migration_stream *found = NULL;
+    pthread_mutex_lock(&host->lock);
+    const struct migration_session *session = *find_locked(host, operation);
+    for (int i = 0; session != NULL && i < STREAMS; i++) {
+        if (session->secrets[i] != NULL && stream__same_secret(session->secrets[i], secret)) {
+            found = migration_stream_ref(session->streams[i]);
+        }
+    }
+    pthread_mutex_unlock(&host->lock);
+    return found;
+}
+
+bool migrate__has(struct host *host, const char *operation)
+{
+    pthread_mutex_lock(&host->lock);
+    const bool known = *find_locked(host, operation) != NULL;
+    pthread_mutex_unlock(&host->lock);
+    return known;
+}
+
+void migrate__tick(struct host *host, bool all)
+{
+    for (bool more = true; more;) {
+        struct migration_session *left = NULL;
+        const int64_t now = time_mono_ms();
+        pthread_mutex_lock(&host->lock);
+        for (struct migration_session **at = &host->migrations; *at != NULL && left == NULL;) {
+            if ((*at)->busy && all) { /* its call ends it */
+                migration_stream_close((*at)->streams[CONTROL]);
+                migration_stream_close((*at)->streams[FS]);
+            }
+            if ((*at)->busy || (!all && now - (*at)->left_ms < LEFT_ALONE_MS)) {
+                at = &(*at)->next;
+                continue;
+            }
+            left = *at;
+            *at = left->next;
+        }
+        pthread_mutex_unlock(&host->lock);
+        more = left != NULL;
+        if (left != NULL) {
+            session_free(left);
+        }
+    }
+}
+
+/* The session may be on its way here: it finds its name taken. */
+static void refuse_locked(struct host *host, const char *operation)
+{
+    struct migration_session *mark = xcalloc(1, sizeof *mark);
+    arena_init(&mark->arena);
+    mark->operation = xstrdup(operation);
+    mark->left_ms = time_mono_ms();
+    mark->next = host->migrations;
+    host->migrations = mark;
+}
+
+int migrate__cancel(struct host *host, const char *operation, struct error *err)
+{
+    struct migration_stream *streams[STREAMS] = {NULL};
+    pthread_mutex_lock(&host->lock);
+    const struct migration_session *session = *find_locked(host, operation);
+    for (int i = 0; session != NULL && i < STREAMS && session->streams[i] != NULL; i++) {
+        streams[i] = migration_stream_ref(session->streams[i]);
+    }
+    if (session == NULL) {
+        refuse_locked(host, operation);
+    }
+    pthread_mutex_unlock(&host->lock);
+    for (int i = 0; i < STREAMS && streams[i] != NULL; i++) { /* who works on it ends it */
+        migration_stream_close(streams[i]);
+        migration_stream_unref(streams[i]);
+    }
+    return STATUS_OK;
+}
+
+/* ---- connecting ---- */
+
+static int connect_all(struct host *host, struct migration_session *session, const Request *request, struct error *err)
+{
+    const int64_t until = time_mono_ms() + MIGRATION_CONNECT_MS;
+    if (str_empty(request->url)) {
+        stream__offer(host, request->operation); /* a client may be quicker than the leader */
+    }
+    for (int i = 0; i < STREAMS; i++) {
+        int status = str_empty(request->url) ? migration_stream_wait(session->streams[i], until, err)
+                                             : migration_dial(session->streams[i], request->url, session->secrets[i],
+                                                              request->certificate, err);
+        if (status != STATUS_OK) {
+            return status;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int session_open(struct host *host, const Request *request, struct migration_session **out, struct error *err)
+{
+    struct migration_session *session = xcalloc(1, sizeof *session);
+    *out = NULL;
+    arena_init(&session->arena);
+    session->busy = true;
+    session->operation = xstrdup(request->operation);
+    for (int i = 0; i < STREAMS; i++) {
+        session->streams[i] = migration_stream_new();
+        for (size_t k = 0; k < request->n_secrets; k++) {
+            if (strcmp(request->secrets[k]->key, names[i]) == 0 && !str_empty(request->secrets[k]->value)) {
+                session->secrets[i] = xstrdup(request->secrets[k]->value);
+            }
+        }
+    }
+    int status = session->secrets[CONTROL] != NULL && session->secrets[FS] != NULL
+                     ? session_add(host, session, err)
+                     : error_set(err, STATUS_INVALID_ARGUMENT, "Missing secret of a migration's stream");
+    if (status != STATUS_OK) {
+        session_free(session);
+        return status;
+    }
+    status = connect_all(host, session, request, err);
+    if (status != STATUS_OK) {
+        session_end(host, session);
+        return status;
+    }
+    *out = session;
+    return STATUS_OK;
+}
+
+/* Its next call takes it. */
+static void session_leave(struct host *host, struct migration_session *session)
+{
+    pthread_mutex_lock(&host->lock);
+    session->busy = false;
+    session->left_ms = time_mono_ms();
+    pthread_mutex_unlock(&host->lock);
+}
+
+/* One that was opened and is left alone; NULL: none. */
+static struct migration_session *session_take(struct host *host, const char *operation)
+{
+    pthread_mutex_lock(&host->lock);
+    struct migration_session *session = *find_locked(host, operation);
+    if (session != NULL && (session->busy || session->streams[CONTROL] == NULL)) {
+        session = NULL;
+    }
+    if (session != NULL) {
+        session->busy = true;
+    }
+    pthread_mutex_unlock(&host->lock);
+    return session;
+}
+
+/* ---- rsync on the session's second stream ---- */
+
+static int lane_read(void *ud, const uint8_t **data, size_t *len, struct error *err)
+{
+    return migration_stream_read(ud, data, len, err);
+}
+
+static int lane_write(void *ud, const void *data, size_t len, struct error *err)
+{
+    return migration_stream_write(ud, len > 0 ? data : NULL, len, err);
+}
+
+static struct rsync_lane lane_of(const struct migration_session *session)
+{
+    return (struct rsync_lane){lane_read, lane_write, session->streams[FS]};
+}
+
+static struct rsync_options agreed_options(const struct migration_session *session)
+{
+    const struct migration_offer *offer = &session->offer;
+    return (struct rsync_options){
+        .no_xattrs = !offer->xattrs, .no_delete = offer->no_delete, .compress = offer->compress};
+}
+
+static int exchange(struct host *host, const struct migration_session *session, struct rsync_job job, struct error *err)
+{
+    const struct rsync_lane lane = lane_of(session);
+    job.options = agreed_options(session);
+    job.own = session->offer.links;
+    return rsync__exchange(host, &job, &lane, err);
+}
+
+/* ---- sending ---- */
+
+struct sending {
+    struct host *host;
+    struct migration_session *session;
+    json_t *ids;
+    json_t *inner; /* volumes that lie in the volumes: migration_index_send() */
+    const PoolSpec *pool;
+    const char *name; /* of the snapshot that is looked at; "": the volume */
+    bool custom;
+};
+
+static int find_inner(void *ud, const char *path, struct error *err)
+{
+    const struct sending *in = ud;
+    json_t *found = inner__describe(in->host, in->pool, path);
+    if (found != NULL) {
+        json_object_set_new(in->inner, in->name, found);
+    }
+    return STATUS_OK;
+}
+
+static int read_volume(void *ud, const char *path, struct error *err)
+{
+    struct sending *in = ud;
+    struct id_ranges ids;
+    if (find_inner(in, path, err) != STATUS_OK || in->custom) {
+        return (int)err->code;
+    }
+    if (id_ranges_of_volume(path, in->host->map.size, &ids, err) != STATUS_OK) {
+        return err->code;
+    }
+    in->ids = id_ranges_json(&ids);
+    id_ranges_free(&ids);
+    return STATUS_OK;
+}
+
+static int send_folder(void *ud, const char *path, struct error *err)
+{
+    const struct sending *in = ud;
+    if (in->custom) {
+        const struct rsync_lane lane = lane_of(in->session);
+        const struct custom_transfer how = {
+            .disk = in->session->offer.disk, .options = agreed_options(in->session), .own = in->session->offer.links};
+        return custom__send(in->host, &how, path, &lane, err);
+    }
+    return exchange(in->host, in->session, (struct rsync_job){.volume = path}, err);
+}
+
+static bool is_wanted(const struct migration_offer *answer, const char *snapshot)
+{
+    bool named = !answer->refresh;
+    for (size_t i = 0; i < answer->count && !named; i++) {
+        named = strcmp(answer->snapshots[i]->name, snapshot) == 0;
+    }
+    return named;
+}
+
+static int send_all(struct sending *in, const Covey__Internal__V1__SendMigrationRequest *request, struct error *err)
+{
+    struct migration_session *session = in->session;
+    struct migration_stream *control = session->streams[CONTROL];
+    if (volumes__read(in->host, request->volume, read_volume, in, err) != STATUS_OK) {
+        return err->code;
+    }
+    for (size_t i = 0; i < request->n_snapshots; i++) {
+        in->name = request->snapshots[i]->name;
+        if (volumes__read(in->host, request->snapshots[i]->volume, find_inner, in, err) != STATUS_OK) {
+            return err->code;
+        }
+    }
+    const struct migration_offer offer = {.ids = in->ids,
+                                          .snapshots = request->snapshots,
+                                          .count = request->n_snapshots,
+                                          .xattrs = true,
+                                          .links = true,
+                                          .index = true,
+                                          .size = request->volume->block ? request->volume->size : 0};
+    if (migration_offer_send(control, &offer, err) != STATUS_OK ||
+        migration_offer_receive(control, &session->arena, &session->offer, err) != STATUS_OK ||
+        migration_watch_begin(&session->watch, control, session->streams[FS], true, err) != STATUS_OK) {
+        return err->code;
+    }
+    if (session->offer.index && migration_index_send(session->streams[FS], request->settings, request->snapshots,
+                                                     request->n_snapshots, in->inner, err) != STATUS_OK) {
+        return err->code;
+    }
+    for (size_t i = 0; i < request->n_snapshots; i++) {
+        if (is_wanted(&session->offer, request->snapshots[i]->name) &&
+            volumes__read(in->host, request->snapshots[i]->volume, send_folder, in, err) != STATUS_OK) {
+            return err->code;
+        }
+    }
+    /* A root is frozen while it is read. A custom volume is not, so a clone is sent where the driver has clones. */
+    return in->custom ? volumes__still(in->host, request->volume, send_folder, in, err)
+                      : volumes__read(in->host, request->volume, send_folder, in, err);
+}
+
+int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationRequest *request, struct error *err)
+{
+    struct sending in = {.host = host, .name = "", .custom = request->custom};
+    if (request->session == NULL || request->volume == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no session or no volume");
+    }
+    in.pool = request->volume->pool;
+    in.session = request->session->sends ? session_take(host, request->session->operation) : NULL;
+    if (in.session == NULL && session_open(host, request->session, &in.session, err) != STATUS_OK) {
+        return err->code;
+    }
+    in.inner = json_object();
+    int status = send_all(&in, request, err);
+    if (status != STATUS_OK) {
+        migration_outcome_send(in.session->streams[CONTROL], err, ERROR_IGNORED);
+    }
+    status = migration_watch_end(&in.session->watch, status, err);
+    json_decref(in.ids);
+    json_decref(in.inner);
+    session_end(host, in.session);
+    return status;
+}
+
+/* ---- receiving ---- */
+
+int migrate__open(struct host *host, const Request *request, struct arena *arena,
+                  Covey__Internal__V1__MigrationOffer **out, struct error *err)
+{
+    struct migration_session *session = NULL;
+    if (session_open(host, request, &session, err) != STATUS_OK) {
+        return err->code;
+    }
+    if (!request->sends &&
+        migration_offer_receive(session->streams[CONTROL], &session->arena, &session->offer, err) != STATUS_OK) {
+        session_end(host, session);
+        return err->code;
+    }
+    Covey__Internal__V1__MigrationOffer offer = COVEY__INTERNAL__V1__MIGRATION_OFFER__INIT;
+    offer.snapshots = session->offer.snapshots;
+    offer.n_snapshots = session->offer.count;
+    *out = (Covey__Internal__V1__MigrationOffer *)codec_copy(&offer.base, arena);
+    session_leave(host, session);
+    return STATUS_OK;
+}
+
+struct taking {
+    struct host *host;
+    struct migration_session *session;
+    const Covey__Internal__V1__TakeMigrationRequest *request;
+    const char *like; /* folder of the root that is replaced; NULL */
+    struct id_ranges ids;
+    const char *folder; /* what is being made */
+    json_t *inner;      /* volumes that lie in those that come: migration_index_receive() */
+    Covey__Internal__V1__TakenMigration *taken;
+};
+
+static int clone_folder(void *ud, const struct pool *pool, char **path, struct error *err)
+{
+    *path = xstrdup(((const struct taking *)ud)->folder);
+    return STATUS_OK;
+}
+
+static int copy_folder(void *ud, const char *folder, struct error *err)
+{
+    const struct taking *in = ud;
+    return volumes__copy_files(in->host, in->folder, folder, NULL, false, err);
+}
+
+/* The ids of the files that came. LXD leaves those of a snapshot as they were, whatever its instance got later: the
+ * snapshot's configuration tells them. Who owns the container's root folder shows which are meant. */
+static int record_ids(struct taking *in, const char *snapshot, struct error *err)
+{
+    struct id_ranges own = {0};
+    struct stat root = {0};
+    char *path = xasprintf("%s/rootfs", in->folder);
+    const bool seen = stat(path, &root) == 0;
+    const Covey__V1__InstanceSnapshot *was = NULL;
+    free(path);
+    for (size_t i = 0; snapshot != NULL && i < in->session->offer.count; i++) {
+        const Snapshot *one = in->session->offer.snapshots[i];
+        was = strcmp(one->name, snapshot) == 0 ? one->was : was;
+    }
+    for (size_t i = 0; was != NULL && i < was->n_config; i++) {
+        if (strcmp(was->config[i]->key, "volatile.last_state.idmap") == 0) {
+            json_t *list = json_loads(was->config[i]->value, 0, NULL);
+            if (id_ranges_read(list, &own, ERROR_IGNORED) != STATUS_OK) {
+                id_ranges_free(&own);
+            }
+            json_decref(list);
+        }
+    }
+    const bool is_own = was != NULL && seen && id_ranges_outside(&in->ids, false, 0) != (int64_t)root.st_uid &&
+                        id_ranges_outside(&own, false, 0) == (int64_t)root.st_uid;
+    struct id_ranges *ids = is_own ? &own : &in->ids;
+    received_owners__drop_duplicates(ids);
+    int status = received_owners__adopt(in->host, in->folder, ids, err);
+    id_ranges_free(&own);
+    return status;
+}
+
+/* The id map that the files of a custom volume's snapshot have at the sender; NULL if it does not tell. */
+static const char *volume_snapshot_ids(const struct taking *in, const char *snapshot)
+{
+    for (size_t i = 0; snapshot != NULL && i < in->taken->n_snapshots; i++) {
+        const Snapshot *one = in->taken->snapshots[i];
+        for (size_t k = 0; str_eq(one->name, snapshot) && k < one->settings->n_config; k++) {
+            if (str_eq(one->settings->config[k]->key, "volatile.idmap.last")) {
+                return one->settings->config[k]->value;
+            }
+        }
+    }
+    return NULL;
+}
+
+static int receive_one(struct taking *in, const char *former, const char *snapshot, struct error *err)
+{
+    const json_t *inner = json_object_get(in->inner, snapshot != NULL ? snapshot : "");
+    if (in->request->volume != NULL) {
+        const struct rsync_lane lane = lane_of(in->session);
+        const struct custom_transfer how = {.disk = in->session->offer.disk,
+                                            .options = agreed_options(in->session),
+                                            .own = in->session->offer.links,
+                                            .volume = in->request->volume,
+                                            .ids = in->request->ids,
+                                            .snapshot_ids = volume_snapshot_ids(in, snapshot),
+                                            .inner = inner};
+        return custom__receive(in->host, &how, in->folder, former, &lane, err);
+    }
+    const struct rsync_job job = {.volume = in->folder,
+                                  .receives = true,
+                                  .devices = config__bool(in->request->spec, "security.privileged"),
+                                  .former = former};
+    inner__prepare(in->host, in->request->spec->pool, in->folder, inner);
+    int status = exchange(in->host, in->session, job, err);
+    status = status == STATUS_OK ? inner__finish(in->host, in->request->spec->pool, in->folder, inner, err) : status;
+    return status == STATUS_OK ? record_ids(in, snapshot, err) : status;
+}
+
+/* Each snapshot comes into the folder, of which a copy is kept, and then the root as it is. */
+static int fill(void *ud, const char *folder, struct error *err)
+{
+    struct taking *in = ud;
+    const struct volume_content copy = {clone_folder, copy_folder, in, .is_volume = true};
+    in->folder = folder;
+    for (size_t i = 0; i < in->request->n_snapshots; i++) {
+        if (receive_one(in, in->like, in->request->snapshots[i]->name, err) != STATUS_OK ||
+            volumes__receive(in->host, in->request->snapshots[i]->volume, &copy, err) != STATUS_OK) {
+            return err->code;
+        }
+    }
+    return receive_one(in, in->like, NULL, err);
+}
+
+static int clone_like(void *ud, const struct pool *pool, char **path, struct error *err)
+{
+    const struct taking *in = ud;
+    *path = in->like != NULL ? xstrdup(in->like) : NULL;
+    return STATUS_OK;
+}
+
+static int make(struct taking *in, struct error *err)
+{
+    const struct volume_content content = {clone_like, fill, in, .is_volume = true, .fills_clone = true};
+    if (in->request->volume != NULL) {
+        return volumes__receive(in->host, in->request->volume, &content, err);
+    }
+    return in->like != NULL ? instances__make_beside(in->host, in->request->spec, &content, err)
+                            : instances__make(in->host, in->request->spec, &content, err);
+}
+
+static int make_like(void *ud, const char *path, struct error *err)
+{
+    struct taking *in = ud;
+    in->like = path;
+    return make(in, err);
+}
+
+/* The other server learns which snapshots are wanted, then sends them. */
+static int take_all(struct taking *in, struct error *err)
+{
+    const Covey__Internal__V1__TakeMigrationRequest *request = in->request;
+    struct migration_stream *control = in->session->streams[CONTROL];
+    /* Compression is slower than most networks: it is declined unless the sender does not negotiate. */
+    in->session->offer.compress = in->session->offer.compress && in->session->offer.fixed;
+    struct migration_offer answer = {.compress = in->session->offer.compress,
+                                     .no_delete = in->session->offer.no_delete,
+                                     .fixed = in->session->offer.fixed,
+                                     .ids = in->session->offer.ids,
+                                     .refresh = true,
+                                     .xattrs = in->session->offer.xattrs,
+                                     .links = in->session->offer.links,
+                                     .index = in->session->offer.index,
+                                     .disk = in->session->offer.disk};
+    answer.snapshots = arena_alloc(&in->session->arena, (request->n_snapshots + 1) * sizeof(void *));
+    for (size_t i = 0; i < request->n_snapshots; i++) {
+        for (size_t k = 0; k < in->session->offer.count; k++) {
+            if (strcmp(in->session->offer.snapshots[k]->name, request->snapshots[i]->name) == 0) {
+                answer.snapshots[answer.count++] = in->session->offer.snapshots[k];
+                break;
+            }
+        }
+    }
+    if (answer.count != request->n_snapshots) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "A snapshot was not offered");
+    }
+    if (id_ranges_read(in->session->offer.ids, &in->ids, err) != STATUS_OK ||
+        migration_watch_begin(&in->session->watch, control, in->session->streams[FS], false, err) != STATUS_OK ||
+        migration_offer_send(control, &answer, err) != STATUS_OK ||
+        (answer.index && migration_index_receive(in->session->streams[FS], request->like != NULL, &in->session->arena,
+                                                 in->taken, &in->inner, err) != STATUS_OK)) {
+        return err->code;
+    }
+    return request->like != NULL ? volumes__read(in->host, request->like, make_like, in, err) : make(in, err);
+}
+
+int migrate__take(struct host *host, const Covey__Internal__V1__TakeMigrationRequest *request, struct arena *arena,
+                  Covey__Internal__V1__TakenMigration **out, struct error *err)
+{
+    Covey__Internal__V1__TakenMigration taken = COVEY__INTERNAL__V1__TAKEN_MIGRATION__INIT;
+    struct taking in = {.host = host, .request = request, .taken = &taken};
+    if (request->volume == NULL &&
+        (instances__check_spec(request->spec, err) || instances__judge(host, request->spec, err))) {
+        return err->code;
+    }
+    struct migration_session *session = in.session = session_take(host, request->operation);
+    if (session == NULL) {
+        return error_set(err, STATUS_ABORTED, "The migration broke off: begin it again");
+    }
+    int status = take_all(&in, err);
+    const struct error *why = err;
+    const bool waits = status == STATUS_OK && request->waits;
+    if (!waits) {
+        migration_outcome_send(session->streams[CONTROL], status != STATUS_OK ? why : NULL, ERROR_IGNORED);
+        status = migration_watch_end(&session->watch, status, err);
+    }
+    if (status == STATUS_OK && request->volume == NULL) {
+        idmap__next(host, request->spec, &session->arena, &taken.keys);
+    }
+    *out = (Covey__Internal__V1__TakenMigration *)codec_copy(&taken.base, arena);
+    id_ranges_free(&in.ids);
+    json_decref(in.inner);
+    if (waits) {
+        session_leave(host, session);
+    } else {
+        session_end(host, session);
+    }
+    return status;
+}
+
+void migrate__confirm(struct host *host, const char *operation)
+{
+    struct migration_session *session = session_take(host, operation);
+    if (session != NULL) {
+        migration_outcome_send(session->streams[CONTROL], NULL, ERROR_IGNORED);
+        session_end(host, session);
+    }
+}

@@ -1,0 +1,19 @@
+/* Owners of files that have come from another server. Any thread; blocks on the disk. Nobody else may use the volume. */
+#ifndef COVEY_SERVER_HOST_RECEIVED_OWNERS_H
+#define COVEY_SERVER_HOST_RECEIVED_OWNERS_H
+
+#include "server/agent/host_private.h"
+
+/* LXD lists the range of a raw.idmap line "both" twice, and the kernel refuses such a map. */
+void received_owners__drop_duplicates(struct id_ranges *ids);
+
+/* Records that the files of an instance's volume have `ids`, and gives the volume's directory, its metadata and its
+ * templates to the container's root. LXD leaves those to the host's root, whom the confined helpers cannot act as. */
+int received_owners__adopt(const struct host *host, const char *folder, const struct id_ranges *ids, struct error *err);
+
+/* Gives the files of a custom volume the ids `to`. `sender` is the id map that they had there, as JSON ("": none). Owners
+ * below that map are taken as ids of a container: the sender has not shifted such files. */
+int received_owners__shift(struct host *host, const char *folder, const char *sender, const struct id_ranges *to,
+                           struct error *err);
+
+#endif

@@ -1,0 +1,173 @@
+/* The helper's rsync between two pipes, and the pipes between two threads: what comes is written by the caller's, what
+ * the program says is passed on by another, a third one waits for the helper. Whoever breaks off closes its pipe, by
+ * which the program ends. */
+#include "rsync.h"
+
+#include "server/agent/storage/volumes.h"
+#include "server/agent/system/worker.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+struct exchange {
+    struct host *host;
+    const struct rsync_lane *lane;
+    json_t *args;
+    int in[2], out[2]; /* pipes to and from the program: the daemon has in[1] and out[0], the helper opens the others */
+    struct error helper, writing;
+};
+
+static json_t *arguments(const struct rsync_job *job, const char *other)
+{
+    char *files = xasprintf("%s/rootfs", job->volume);
+    json_t *out = json_pack("{s:s, s:b, s:b, s:b, s:b, s:b, s:b, s:s}", "volume",
+                            job->custom != NULL ? files : job->volume, "receives", (int)job->receives, "privileged",
+                            (int)job->devices, "all", (int)job->own, "plain", (int)job->options.no_xattrs, "no_delete",
+                            (int)job->options.no_delete, "compress", (int)job->options.compress, "other", other);
+    if (out != NULL && job->custom != NULL) {
+        json_object_set_new(out, "ids", id_ranges_json(job->custom));
+    }
+    free(files);
+    return out;
+}
+
+/* What did not change is there, with its holes and capabilities, which rsync's own copies of local files lack. */
+static int copy_former(struct host *host, const struct rsync_job *job, struct error *err)
+{
+    char *files = xasprintf("%s/rootfs", job->volume);
+    const bool copies = job->former != NULL && access(files, F_OK) < 0; /* else it is a clone */
+    free(files);
+    return copies ? volumes__copy_files(host, job->former, job->volume, NULL, true, err) : STATUS_OK;
+}
+
+static void *helper_main(void *ud)
+{
+    struct exchange *exchange = ud;
+    if (host__helper(exchange->host, "rsync", exchange->args, HELPER_TRANSFER_MS_MAX, NULL, &exchange->helper)) {
+        log_debug("rsync", "error=\"%s\"", exchange->helper.text);
+    }
+    close(exchange->in[0]);
+    close(exchange->out[1]);
+    return NULL;
+}
+
+static void *out_main(void *ud)
+{
+    struct exchange *exchange = ud;
+    const struct rsync_lane *lane = exchange->lane;
+    uint8_t *data = xmalloc(TRANSFER_CHUNK_BYTES);
+    ssize_t n;
+    do {
+        n = read(exchange->out[0], data, TRANSFER_CHUNK_BYTES);
+        if (n > 0 && lane->write(lane->ud, data, (size_t)n, &exchange->writing) != STATUS_OK) {
+            break;
+        }
+    } while (n > 0 || (n < 0 && errno == EINTR));
+    close(exchange->out[0]);
+    free(data);
+    if (exchange->writing.code == STATUS_OK) {
+        lane->write(lane->ud, NULL, 0, &exchange->writing);
+    }
+    return NULL;
+}
+
+/* Also after the program has ended: what the other end still says belongs to this run. */
+static int pass_in(const struct exchange *exchange, struct error *err)
+{
+    const uint8_t *data = NULL;
+    size_t len = 0;
+    int pipe = exchange->in[1];
+    int status = STATUS_OK;
+    do {
+        status = exchange->lane->read(exchange->lane->ud, &data, &len, err);
+        if (status == STATUS_OK && len > 0 && pipe >= 0 && worker__write(pipe, data, len) < 0) {
+            close(pipe);
+            pipe = -1;
+        }
+    } while (status == STATUS_OK && len > 0);
+    if (pipe >= 0) {
+        close(pipe);
+    }
+    return status;
+}
+
+static int open_pipes(struct exchange *exchange, struct error *err)
+{
+    char from[64], to[64];
+    if (pipe2(exchange->in, O_CLOEXEC) < 0) {
+        return error_errno(err, errno, "Failed to make a pipe");
+    }
+    if (pipe2(exchange->out, O_CLOEXEC) < 0) {
+        close(exchange->in[0]);
+        close(exchange->in[1]);
+        return error_errno(err, errno, "Failed to make a pipe");
+    }
+    if (fcntl(exchange->in[1], F_SETPIPE_SZ, TRANSFER_PIPE_BYTES) < 0 ||
+        fcntl(exchange->out[0], F_SETPIPE_SZ, TRANSFER_PIPE_BYTES) < 0) {
+        log_debug("rsync.pipe", "errno=%d", errno); /* the usual size does as well, slower */
+    }
+    /* Opened anew by the helper, which inherits nothing. */
+    snprintf(from, sizeof from, "/proc/%d/fd/%d", (int)getpid(), exchange->in[0]);
+    snprintf(to, sizeof to, "/proc/%d/fd/%d", (int)getpid(), exchange->out[1]);
+    json_object_set_new(exchange->args, "from", json_string(from));
+    json_object_set_new(exchange->args, "to", json_string(to));
+    return STATUS_OK;
+}
+
+int rsync__exchange(struct host *host, const struct rsync_job *job, const struct rsync_lane *lane, struct error *err)
+{
+    if (copy_former(host, job, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct exchange exchange = {
+        .host = host, .lane = lane, .args = arguments(job, ""), .helper = ERROR_INIT, .writing = ERROR_INIT};
+    struct error reading = ERROR_INIT;
+    pthread_t helper, out;
+    if (exchange.args == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", job->volume);
+    }
+    if (open_pipes(&exchange, err) != STATUS_OK) {
+        json_decref(exchange.args);
+        return err->code;
+    }
+    if (pthread_create(&helper, NULL, helper_main, &exchange) != 0) {
+        json_decref(exchange.args);
+        for (int i = 0; i < 2; i++) {
+            close(exchange.in[i]);
+            close(exchange.out[i]);
+        }
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "Failed to start a thread");
+    }
+    const bool passes = pthread_create(&out, NULL, out_main, &exchange) == 0;
+    if (passes) {
+        pass_in(&exchange, &reading);
+        pthread_join(out, NULL);
+    } else {
+        error_set(&reading, STATUS_RESOURCE_EXHAUSTED, "Failed to start a thread");
+        close(exchange.in[1]);
+        close(exchange.out[0]);
+    }
+    pthread_join(helper, NULL);
+    /* What broke first tells why; but of a full disk the other end's program hears, too, and may hang up before ours has. */
+    const bool full = exchange.helper.code == STATUS_RESOURCE_EXHAUSTED;
+    const struct error *why[] = {full ? &exchange.helper : &reading, &exchange.writing, &exchange.helper};
+    for (size_t i = 0; i < sizeof why / sizeof(void *); i++) {
+        if (why[i]->code != STATUS_OK) {
+            *err = *why[i];
+            return err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+int rsync__copy(struct host *host, const struct rsync_job *job, const char *other, struct error *err)
+{
+    if (copy_former(host, job, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *args = arguments(job, other);
+    return args != NULL ? host__helper(host, "rsync", args, HELPER_TRANSFER_MS_MAX, NULL, err)
+                        : error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", job->volume);
+}

@@ -1,0 +1,382 @@
+/* Each side keeps what travelled for a while: as long as both have it, the next related volume (the next snapshot of the
+ * same instance) is sent as a difference to it. The one who asks tells names, the source chooses. A stream that breaks off
+ * leaves nothing but a folder that is removed; after a start of the daemon that is everything kept. */
+#include "streams.h"
+
+#include "server/agent/storage/volumes.h"
+#include "server/agent/system/worker.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+typedef Covey__Internal__V1__VolumeFrame Frame;
+typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
+
+enum { KEPT_MS = 5 * 60 * 1000, NAME_RANDOM_BYTES = 8 };
+
+struct kept { /* host->lock */
+    struct kept *next;
+    char *name;   /* the same on both sides */
+    char *volume; /* its path */
+    char *path;   /* of what is removed */
+    char *origin; /* what it was sent of; NULL: it was received */
+    int64_t used_ms;
+    unsigned users;
+};
+
+/* ---- what is kept ---- */
+
+static void keep(struct host *host, const char *name, const char *volume, const char *path, const char *origin)
+{
+    struct kept *one = xcalloc(1, sizeof *one);
+    *one = (struct kept){
+        .name = xstrdup(name), .volume = xstrdup(volume), .path = xstrdup(path), .used_ms = time_mono_ms()};
+    one->origin = origin != NULL ? xstrdup(origin) : NULL;
+    pthread_mutex_lock(&host->lock);
+    one->next = host->kept;
+    host->kept = one;
+    pthread_mutex_unlock(&host->lock);
+}
+
+static void kept_free(struct kept *one)
+{
+    free(one->name);
+    free(one->volume);
+    free(one->path);
+    free(one->origin);
+    free(one);
+}
+
+void streams__tick(struct host *host)
+{
+    for (bool more = true; more;) {
+        struct kept *old = NULL;
+        pthread_mutex_lock(&host->lock);
+        for (struct kept **at = &host->kept; *at != NULL && old == NULL;) {
+            if ((*at)->users > 0 || time_mono_ms() - (*at)->used_ms < KEPT_MS) {
+                at = &(*at)->next;
+                continue;
+            }
+            old = *at;
+            *at = old->next;
+        }
+        pthread_mutex_unlock(&host->lock);
+        more = old != NULL;
+        struct error err = ERROR_INIT;
+        if (old != NULL && volumes__drop(host, old->path, &err) != STATUS_OK) {
+            log_warn("stream.clean", "path=%s text=\"%s\"", old->path, err.text);
+        }
+        if (old != NULL) {
+            kept_free(old);
+        }
+    }
+}
+
+static bool has_name(const json_t *names, const char *name)
+{
+    const json_t *one;
+    size_t i;
+    json_array_foreach(names, i, one)
+    {
+        if (str_eq(json_string_value(one), name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The newest that both sides have and that is related to `volume`; NULL: all of it travels. End with let_go(). */
+static struct kept *find_before(struct host *host, const struct pool *pool, const json_t *names, const char *volume)
+{
+    struct kept *found = NULL;
+    pthread_mutex_lock(&host->lock);
+    for (struct kept *one = host->kept; one != NULL && found == NULL; one = one->next) {
+        if (one->origin != NULL && has_name(names, one->name) && str_prefix(one->volume, pool->folder) &&
+            pool->driver->stream_related(one->origin, volume)) {
+            found = one;
+            found->users++;
+        }
+    }
+    pthread_mutex_unlock(&host->lock);
+    return found;
+}
+
+static void let_go(struct host *host, struct kept *one)
+{
+    if (one == NULL) {
+        return;
+    }
+    pthread_mutex_lock(&host->lock);
+    one->users--;
+    one->used_ms = time_mono_ms();
+    pthread_mutex_unlock(&host->lock);
+}
+
+json_t *streams__ask(struct host *host, const PoolSpec *spec)
+{
+    struct pool pool;
+    json_t *names = NULL, *about = NULL;
+    if (pool__open(host, spec, &pool, ERROR_IGNORED) == STATUS_OK && pool.driver->stream_receive != NULL) {
+        names = json_array();
+        pthread_mutex_lock(&host->lock);
+        for (const struct kept *one = host->kept; one != NULL; one = one->next) {
+            if (str_prefix(one->volume, pool.folder)) {
+                json_array_append_new(names, json_string(one->name));
+            }
+        }
+        pthread_mutex_unlock(&host->lock);
+        about = json_pack("{s:s, s:o}", "form", pool.driver->name, "have", names);
+    }
+    pool__close(&pool);
+    return about;
+}
+
+/* ---- pipes between a thread of the driver and the call ---- */
+
+struct end {
+    const struct storage_driver *driver;
+    const char *path, *before;
+    int pipe;
+    struct error err;
+};
+
+static void *send_main(void *ud)
+{
+    struct end *end = ud;
+    end->driver->stream_send(end->path, end->before, end->pipe, &end->err);
+    close(end->pipe);
+    return NULL;
+}
+
+static void *receive_main(void *ud)
+{
+    struct end *end = ud;
+    end->driver->stream_receive(end->path, end->pipe, &end->err);
+    close(end->pipe);
+    return NULL;
+}
+
+static int open_pipe(int ends[2], struct error *err)
+{
+    if (pipe2(ends, O_CLOEXEC) < 0) {
+        return error_errno(err, errno, "Failed to make a pipe");
+    }
+    if (fcntl(ends[0], F_SETPIPE_SZ, TRANSFER_PIPE_BYTES) < 0) {
+        log_debug("stream.pipe", "errno=%d", errno); /* the usual size does as well, slower */
+    }
+    return STATUS_OK;
+}
+
+static int start(pthread_t *thread, void *(*run)(void *end), struct end *end, int ours, struct error *err)
+{
+    if (pthread_create(thread, NULL, run, end) == 0) {
+        return STATUS_OK;
+    }
+    close(ours);
+    close(end->pipe);
+    return error_set(err, STATUS_RESOURCE_EXHAUSTED, "Failed to start a thread");
+}
+
+/* ---- the source ---- */
+
+static int pass_out(int pipe, struct sync_talk *talk, int64_t *bytes, struct error *err)
+{
+    uint8_t *data = xmalloc(TRANSFER_CHUNK_BYTES);
+    int status = STATUS_OK;
+    for (ssize_t n = 1; n != 0 && status == STATUS_OK;) {
+        n = read(pipe, data, TRANSFER_CHUNK_BYTES);
+        if (n > 0) {
+            status = sync__write(talk, data, (size_t)n, err);
+            *bytes += n;
+            crash_point("fetch:half");
+        } else if (n < 0 && errno != EINTR) {
+            status = error_errno(err, errno, "Failed to read a volume's stream");
+        }
+    }
+    free(data);
+    return status;
+}
+
+static int send_still(const struct pool *pool, const char *still, const char *before, struct sync_talk *talk,
+                      struct error *err)
+{
+    int ends[2];
+    pthread_t thread;
+    if (open_pipe(ends, err) != STATUS_OK) {
+        return err->code;
+    }
+    struct end end = {.driver = pool->driver, .path = still, .before = before, .pipe = ends[1], .err = ERROR_INIT};
+    if (start(&thread, send_main, &end, ends[0], err) != STATUS_OK) {
+        return err->code;
+    }
+    int64_t bytes = 0;
+    int status = pass_out(ends[0], talk, &bytes, err);
+    close(ends[0]); /* the thread ends by it */
+    pthread_join(thread, NULL);
+    if (status == STATUS_OK && end.err.code != STATUS_OK) {
+        *err = end.err;
+    }
+    log_info("stream.sent", "bytes=%lld difference=%d", (long long)bytes, before != NULL);
+    return status == STATUS_OK && end.err.code == STATUS_OK ? sync__write(talk, NULL, 0, err) : (int)err->code;
+}
+
+struct freezing {
+    const struct pool *pool;
+    const VolumeSpec *volume;
+    const char *still;
+    bool moves;   /* its instance must not run */
+    char *origin; /* the volume's path, when it was made; caller frees */
+};
+
+static int make_still(void *ud, const char *path, struct error *err)
+{
+    struct freezing *in = ud;
+    InstanceSpec instance = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
+    instance.project = in->volume->project;
+    instance.name = in->volume->instance;
+    instance.volume = in->volume->id;
+    if (in->moves && instances__status(in->pool->host, &instance, NULL) != INSTANCE_STOPPED) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is running");
+    }
+    const struct storage_driver *driver = in->pool->driver;
+    struct inner_volumes inner = {0};
+    int status = driver->inner_list != NULL ? driver->inner_list(path, &inner, err) : STATUS_OK;
+    if (inner.count > 0) {
+        status = error_set(err, STATUS_UNIMPLEMENTED, "A stream does not take the volumes in a volume along");
+    }
+    inner_volumes_free(&inner);
+    status = status == STATUS_OK ? driver->stream_still(path, in->still, err) : status;
+    in->origin = status == STATUS_OK ? xstrdup(path) : NULL;
+    return status;
+}
+
+static int serve(struct host *host, const struct pool *pool, const VolumeSpec *volume, const json_t *asked,
+                 struct sync_talk *talk, struct error *err)
+{
+    char hex[2 * NAME_RANDOM_BYTES + 1];
+    Frame answer = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
+    random_hex(hex, NAME_RANDOM_BYTES);
+    char *name = xasprintf(VOLUME_UNFINISHED "sent-%s", hex),
+         *still = xasprintf("%s/%s/%s", pool->folder,
+                            volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT), name);
+    /* An instance that runs stands still for this only, and not while its bytes travel. */
+    struct freezing freezing = {pool, volume, still, json_is_true(json_object_get(asked, "moves")), NULL};
+    int status = volumes__read(host, volume, make_still, &freezing, err);
+    if (status == STATUS_OK) {
+        struct kept *before = find_before(host, pool, json_object_get(asked, "have"), freezing.origin);
+        json_t *about = json_pack("{s:s}", "name", name);
+        answer.about = json_dumps(about, JSON_COMPACT);
+        json_decref(about);
+        status = rpc_send(talk->call, &answer.base, err);
+        free(answer.about);
+        status =
+            status == STATUS_OK ? send_still(pool, still, before != NULL ? before->volume : NULL, talk, err) : status;
+        let_go(host, before);
+        if (status == STATUS_OK) {
+            keep(host, name, still, still, freezing.origin);
+        } else if (volumes__drop(host, still, ERROR_IGNORED) != STATUS_OK) {
+            log_warn("stream.clean", "path=%s", still); /* the next start removes it */
+        }
+    }
+    free(freezing.origin);
+    free(name);
+    free(still);
+    return status;
+}
+
+int streams__serve(struct host *host, const VolumeSpec *volume, const json_t *asked, struct sync_talk *talk,
+                   struct error *err)
+{
+    struct pool pool;
+    int status = pool__open(host, volume->pool, &pool, err);
+    if (status == STATUS_OK) {
+        status = pool.driver->stream_send != NULL &&
+                         str_eq(json_string_value(json_object_get(asked, "form")), pool.driver->name)
+                     ? serve(host, &pool, volume, asked, talk, err)
+                     : error_set(err, STATUS_UNIMPLEMENTED, "The volume's pool has other streams");
+    }
+    pool__close(&pool);
+    return status;
+}
+
+/* ---- the target ---- */
+
+static int pass_in(int pipe, struct sync_talk *talk, struct error *err)
+{
+    const uint8_t *data = NULL;
+    size_t len = 0;
+    int status = STATUS_OK;
+    do {
+        status = sync__read(talk, &data, &len, err);
+        if (status == STATUS_OK && len > 0 && worker__write(pipe, data, len) < 0) {
+            status = error_errno(err, errno, "Failed to receive a volume");
+        }
+    } while (status == STATUS_OK && len > 0);
+    return status;
+}
+
+static int receive_into(const struct pool *pool, const char *folder, struct sync_talk *talk, struct error *err)
+{
+    int ends[2];
+    pthread_t thread;
+    if (open_pipe(ends, err) != STATUS_OK) {
+        return err->code;
+    }
+    struct end end = {.driver = pool->driver, .path = folder, .pipe = ends[0], .err = ERROR_INIT};
+    if (start(&thread, receive_main, &end, ends[1], err) != STATUS_OK) {
+        return err->code;
+    }
+    int status = pass_in(ends[1], talk, err);
+    close(ends[1]);
+    pthread_join(thread, NULL);
+    if (end.err.code != STATUS_OK) { /* it knows why it takes no more */
+        *err = end.err;
+        return err->code;
+    }
+    return status;
+}
+
+int streams__receive(struct host *host, const PoolSpec *spec, struct rpc_call *stream, char **path, struct error *err)
+{
+    struct sync_talk talk = {.call = stream};
+    struct pool pool;
+    const Frame *first = NULL;
+    char hex[2 * NAME_RANDOM_BYTES + 1], *name = NULL, *folder = NULL;
+    *path = NULL;
+    arena_init(&talk.arena);
+    random_hex(hex, NAME_RANDOM_BYTES);
+    int status = pool__open(host, spec, &pool, err);
+    status = status == STATUS_OK ? sync__read_frame(&talk, &first, err) : status;
+    if (status == STATUS_OK) {
+        json_t *about = json_loads(first->about, 0, NULL);
+        const char *told = json_string_value(json_object_get(about, "name"));
+        name = told != NULL && host__name_ok(told + 1) && strchr(told, '/') == NULL ? xstrdup(told) : NULL;
+        json_decref(about);
+        status = name != NULL ? volumes__make_folders(pool.folder, err)
+                              : error_set(err, STATUS_INVALID_ARGUMENT, "The stream has no name");
+    }
+    if (status == STATUS_OK) {
+        folder = xasprintf("%s/%s/" VOLUME_UNFINISHED "got-%s", pool.folder,
+                           volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT), hex);
+        status = pool.driver->volume_make(&pool, folder, 0, err);
+        status = status == STATUS_OK ? receive_into(&pool, folder, &talk, err) : status;
+        if (status != STATUS_OK) {
+            rpc_cancel(stream); /* its source reads nothing, and would send all the rest */
+        }
+        status = sync__end(&talk, status, err);
+        *path = xasprintf("%s/%s", folder, name);
+        if (status == STATUS_OK) {
+            keep(host, name, *path, folder, NULL);
+        } else if (volumes__drop(host, folder, ERROR_IGNORED) != STATUS_OK) {
+            log_warn("stream.clean", "path=%s", folder); /* the next start removes it */
+        }
+    }
+    free(name);
+    free(folder);
+    arena_clear(&talk.arena);
+    pool__close(&pool);
+    return status;
+}

@@ -1,0 +1,165 @@
+/* Volumes that become like those of another member where this one has much of them already: SyncVolume. The files keep
+ * the ids that they have there, which is noted; the next start gives them others if need be. */
+#include "sync.h"
+
+#include "rsync.h"
+#include "streams.h"
+#include "server/agent/storage/volumes.h"
+#include <malloc.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+typedef Covey__Internal__V1__VolumeFrame Frame;
+typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
+
+static const Frame no_frame = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
+
+/* ---- the stream as a lane ---- */
+
+int sync__read_frame(struct sync_talk *talk, const Frame **out, struct error *err)
+{
+    ProtobufCMessage *message = NULL;
+    arena_clear(&talk->arena);
+    int status = rpc_recv(talk->call, &message, &talk->arena, err);
+    if (status == STATUS_OUT_OF_RANGE && talk->serves) { /* it says there what went wrong */
+        return error_set(err, STATUS_CANCELLED, "The target takes no more");
+    }
+    if (status == STATUS_OUT_OF_RANGE) {
+        status = rpc_status(talk->call, err);
+        return status != STATUS_OK ? status : error_set(err, STATUS_DATA_LOSS, "The transfer ended early");
+    }
+    *out = (const Frame *)message;
+    return status;
+}
+
+int sync__read(struct sync_talk *talk, const uint8_t **data, size_t *len, struct error *err)
+{
+    const Frame *frame = &no_frame;
+    int status = sync__read_frame(talk, &frame, err);
+    if (status == STATUS_OK) {
+        *data = frame->data.data;
+        *len = frame->data.len;
+        crash_point("pull:half");
+    }
+    return status;
+}
+
+int sync__write(struct sync_talk *talk, const void *data, size_t len, struct error *err)
+{
+    Frame frame = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
+    frame.data.data = (uint8_t *)(uintptr_t)data;
+    frame.data.len = len;
+    return rpc_send(talk->call, &frame.base, err);
+}
+
+int sync__end(struct sync_talk *talk, int status, struct error *err)
+{
+    ProtobufCMessage *message = NULL;
+    struct error theirs = ERROR_INIT;
+    int ended = STATUS_OK;
+    if (status != STATUS_OK) {
+        rpc_half_close(talk->call); /* the source hears that we take no more */
+    }
+    while (ended == STATUS_OK) {
+        arena_clear(&talk->arena);
+        ended = rpc_recv(talk->call, &message, &talk->arena, &theirs);
+    }
+    ended = ended == STATUS_OUT_OF_RANGE ? rpc_status(talk->call, &theirs) : ended;
+    if (ended != STATUS_OK && (status == STATUS_OK || ended != STATUS_CANCELLED)) { /* else we were the cause */
+        *err = theirs;
+        return ended;
+    }
+    return status;
+}
+
+static int lane_read(void *ud, const uint8_t **data, size_t *len, struct error *err)
+{
+    return sync__read(ud, data, len, err);
+}
+
+static int lane_write(void *ud, const void *data, size_t len, struct error *err)
+{
+    return sync__write(ud, data, len, err);
+}
+
+/* ---- the source ---- */
+
+struct sending {
+    struct host *host;
+    struct sync_talk *talk;
+};
+
+static int send_folder(void *ud, const char *path, struct error *err)
+{
+    const struct sending *in = ud;
+    struct id_ranges ids;
+    Frame first = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
+    if (id_ranges_of_volume(path, in->host->map.size, &ids, err) != STATUS_OK) {
+        return err->code;
+    }
+    json_t *about = json_pack("{s:o}", "ids", id_ranges_json(&ids));
+    first.about = json_dumps(about, JSON_COMPACT);
+    json_decref(about);
+    id_ranges_free(&ids);
+    int status = rpc_send(in->talk->call, &first.base, err);
+    free(first.about);
+    const struct rsync_job job = {.volume = path, .own = true};
+    const struct rsync_lane lane = {lane_read, lane_write, in->talk};
+    return status == STATUS_OK ? rsync__exchange(in->host, &job, &lane, err) : status;
+}
+
+int sync__serve(struct host *host, struct rpc_call *call, struct error *err)
+{
+    struct sync_talk talk = {.call = call, .serves = true};
+    const Frame *frame = &no_frame;
+    struct arena asked;
+    arena_init(&talk.arena);
+    arena_init(&asked);
+    int status = sync__read_frame(&talk, &frame, err);
+    if (status == STATUS_OK && frame->volume == NULL) {
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "The first message names no volume");
+    }
+    if (status == STATUS_OK) {
+        const VolumeSpec *volume = (const VolumeSpec *)codec_copy(&frame->volume->base, &asked);
+        json_t *about = json_loads(frame->about, 0, NULL); /* none: by rsync */
+        status = about != NULL ? streams__serve(host, volume, about, &talk, err)
+                               : volumes__read(host, volume, send_folder, &(struct sending){host, &talk}, err);
+        json_decref(about);
+    }
+    arena_clear(&asked);
+    arena_clear(&talk.arena);
+    malloc_trim(0); /* gRPC had megabytes on their way, which the allocator would keep */
+    return status;
+}
+
+/* ---- the target ---- */
+
+int sync__receive(struct host *host, struct rpc_call *stream, const char *folder, const char *former, struct error *err)
+{
+    struct sync_talk talk = {.call = stream};
+    const Frame *first = &no_frame;
+    struct id_ranges ids = {0};
+    json_t *told = NULL;
+    arena_init(&talk.arena);
+    int status = sync__read_frame(&talk, &first, err);
+    const bool heard = status == STATUS_OK;
+    if (heard) {
+        told = json_loads(first->about, 0, NULL);
+        status = id_ranges_read(json_object_get(told, "ids"), &ids, err);
+    }
+    if (status == STATUS_OK) {
+        const struct rsync_job job = {
+            .volume = folder, .receives = true, .devices = ids.count == 0, .own = true, .former = former};
+        const struct rsync_lane lane = {lane_read, lane_write, &talk};
+        status = rsync__exchange(host, &job, &lane, err);
+    }
+    if (heard) {
+        status = sync__end(&talk, status, err);
+    }
+    status = status == STATUS_OK ? idmap__record(host, folder, &ids, err) : status;
+    json_decref(told);
+    id_ranges_free(&ids);
+    arena_clear(&talk.arena);
+    return status;
+}

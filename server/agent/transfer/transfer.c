@@ -1,0 +1,521 @@
+/* A stopped container's volume and logs from one member to another. The helper program of the source packs the volume into a pipe, the daemons pass the bytes
+ * on, the helper of the target unpacks them from a pipe; nothing is kept in memory but what is on its way. The new copy counts when the source has told its
+ * totals and all agree: until then it is a folder that the next start removes. Thread: the call's, and one more that waits for the helper. */
+#include "streams.h"
+#include "server/agent/storage/volume_ids.h"
+#include "server/agent/storage/volumes.h"
+#include "server/agent/system/worker.h"
+#include "proto/rpc/bytes.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <malloc.h>
+#include <openssl/evp.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+/* What a target says that needs no digest of the archive, as TLS sees to its bytes: former versions do. */
+#define UNDIGESTED_KEY "covey-undigested"
+
+enum {
+    BREAK_MS_MAX = 10000, /* since the first break: a daemon starts anew meanwhile */
+    BREAK_PAUSE_MS = 500,
+};
+
+typedef Covey__Internal__V1__InstanceChunk Chunk;
+typedef Covey__Internal__V1__InstanceTotals Totals;
+
+/* Waits for the helper. Its error, if it had one; else *out is what it counted, with the digest (may be NULL) of what went through. */
+static int worker_totals(struct worker *worker, EVP_MD_CTX *digest, char sha256[65], Totals *out, struct error *err)
+{
+    uint8_t hash[EVP_MAX_MD_SIZE];
+    unsigned len = 0;
+    json_t *answer = NULL;
+    int rc = worker__end(worker, &answer, err);
+    *sha256 = '\0';
+    if (!rc && digest && (EVP_DigestFinal_ex(digest, hash, &len) != 1 || len != 32))
+        rc = error_set(err, STATUS_INTERNAL, "Failed to compute a digest");
+    if (!rc) {
+        hex_encode(hash, len, sha256);
+        covey__internal__v1__instance_totals__init(out);
+        out->entries = json_integer_value(json_object_get(answer, "entries"));
+        out->bytes = json_integer_value(json_object_get(answer, "bytes"));
+        out->sha256 = sha256;
+    }
+    json_decref(answer);
+    return rc;
+}
+
+/* ---- the source ---- */
+
+static int send_logs(struct host *host, const InstanceSpec *spec, struct rpc_call *call, struct error *err)
+{
+    struct arena names_arena, arena;
+    char **names = NULL;
+    size_t count = 0;
+    arena_init(&names_arena);
+    arena_init(&arena);
+    int rc = logs__list(host, spec, &names_arena, &names, &count, err);
+    for (size_t i = 0; i < count && !rc; i++) {
+        int64_t size = 1;
+        for (int64_t at = 0; at < size && !rc;) {
+            Chunk chunk = COVEY__INTERNAL__V1__INSTANCE_CHUNK__INIT;
+            chunk.log = names[i];
+            rc = logs__read(host, spec, names[i], at, &arena, &chunk.data, &size, err);
+            at = chunk.data.len ? at + (int64_t)chunk.data.len : size;
+            rc = rc ? rc : rpc_send(call, &chunk.base, err);
+            arena_clear(&arena);
+        }
+    }
+    arena_clear(&names_arena);
+    return rc;
+}
+
+/* One message, as rpc_send_from() does it. */
+static int send_digested(struct rpc_call *call, int fd, EVP_MD_CTX *digest, size_t *sent, struct error *err)
+{
+    uint8_t *data = xmalloc(TRANSFER_CHUNK_BYTES);
+    ssize_t n = 1;
+    for (*sent = 0; *sent < TRANSFER_CHUNK_BYTES && n != 0; *sent += n > 0 ? (size_t)n : 0) {
+        n = read(fd, data + *sent, TRANSFER_CHUNK_BYTES - *sent);
+        if (n < 0 && errno != EINTR)
+            break;
+    }
+    Chunk chunk = COVEY__INTERNAL__V1__INSTANCE_CHUNK__INIT;
+    chunk.data = (ProtobufCBinaryData){*sent, data};
+    int rc = n < 0 ? error_errno(err, errno, "Failed to read the volume") : STATUS_OK;
+    if (!rc && *sent > 0) {
+        EVP_DigestUpdate(digest, data, *sent);
+        rc = rpc_send(call, &chunk.base, err);
+    }
+    free(data);
+    return rc;
+}
+
+static int send_volume(struct host *host, const char *volume, struct rpc_call *call, struct error *err)
+{
+    struct worker worker;
+    int rc = worker__start(&worker, host, "pack", json_pack("{s:s, s:I}", "volume", volume, "size", (json_int_t)host->map.size), true, err);
+    if (rc)
+        return rc;
+    const bool digests = !rpc_metadata(call, UNDIGESTED_KEY);
+    EVP_MD_CTX *digest = digests ? EVP_MD_CTX_new() : NULL;
+    if (digests && (!digest || EVP_DigestInit_ex(digest, EVP_sha256(), NULL) != 1))
+        core_oom();
+    Chunk last = COVEY__INTERNAL__V1__INSTANCE_CHUNK__INIT;
+    for (size_t sent = 1; sent > 0 && !rc;) {
+        rc = digests ? send_digested(call, worker.ours, digest, &sent, err) : rpc_send_from(call, worker.ours, TRANSFER_CHUNK_BYTES, &sent, err);
+        if (!rc && sent > 0)
+            crash_point("fetch:half");
+    }
+    char sha256[65];
+    Totals totals;
+    int ended = worker_totals(&worker, digest, sha256, &totals, rc ? ERROR_IGNORED : err); /* what broke first tells why */
+    rc = rc ? rc : ended;
+    last.end = &totals;
+    rc = rc ? rc : rpc_send(call, &last.base, err);
+    EVP_MD_CTX_free(digest);
+    return rc;
+}
+
+int transfer__fetch(struct host *host, const InstanceSpec *spec, struct rpc_call *call, struct error *err)
+{
+    struct instance *one = NULL;
+    char *volume = NULL;
+    int rc = instances__hold(host, spec, &one, err);
+    if (rc)
+        return rc;
+    bool known = !one->fresh;
+    rc = volumes__root(host, spec, &volume, err);
+    if (!rc && access(volume, F_OK) < 0)
+        rc = error_set(err, STATUS_NOT_FOUND, "This member has no volume of instance \"%s\"", spec->name);
+    rc = rc ? rc : owners__finish(host, one, spec, err);
+    logs__adopt(host, spec);
+    rc = rc ? rc : send_logs(host, spec, call, err);
+    rc = rc ? rc : send_volume(host, volume, call, err);
+    instances__let_go(host, one, known);
+    free(volume);
+    malloc_trim(0);
+    return rc;
+}
+
+struct sending {
+    struct host *host;
+    struct rpc_call *call;
+};
+
+static int send_path(void *ud, const char *path, struct error *err)
+{
+    const struct sending *to = ud;
+    return send_volume(to->host, path, to->call, err);
+}
+
+int transfer__fetch_volume(struct host *host, const Covey__Internal__V1__VolumeSpec *spec, struct rpc_call *call, struct error *err)
+{
+    struct sending to = {host, call};
+    int rc = volumes__read(host, spec, send_path, &to, err);
+    malloc_trim(0);
+    return rc;
+}
+
+/* ---- the target ---- */
+
+struct pull {
+    struct host *host;
+    const InstanceSpec *spec;                        /* an instance that is to be, */
+    const Covey__Internal__V1__VolumeSpec *volume;   /* or a volume */
+    struct rpc_call *stream;
+    bool refused;     /* the helper takes no more: it knows why */
+    const char *like; /* folder of a volume that is much like it; NULL: all travels */
+    int (*make)(struct pull *in, struct error *err);
+};
+
+static int write_log(const char *folder, const Chunk *chunk, struct error *err)
+{
+    if (!folder || !logs__known(chunk->log))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Not a log file: \"%.100s\"", chunk->log);
+    char *path = xasprintf("%s/%s", folder, chunk->log);
+    int fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0600);
+    int rc = fd < 0 || worker__write(fd, chunk->data.data, chunk->data.len) < 0 ? error_errno(err, errno, "Failed to write a log file") : STATUS_OK;
+    if (fd >= 0)
+        close(fd);
+    free(path);
+    return rc;
+}
+
+/* What is not simply the volume's next bytes, which have gone into the pipe. */
+static int take_chunk(struct pull *in, const Chunk *chunk, int pipe, const char *logs, struct arena *arena, Totals **totals, struct error *err)
+{
+    if (!str_empty(chunk->log))
+        return write_log(logs, chunk, err);
+    if (chunk->end)
+        *totals = (Totals *)codec_copy(&chunk->end->base, arena);
+    else if ((in->refused = worker__write(pipe, chunk->data.data, chunk->data.len) < 0))
+        return error_errno(err, errno, "Failed to unpack the instance");
+    return STATUS_OK;
+}
+
+/* Passes on what comes until the source's totals have come and its call has ended well. */
+static int receive(struct pull *in, int pipe, const char *logs, struct arena *arena, Totals **totals, struct error *err)
+{
+    struct arena one;
+    int rc = STATUS_OK;
+    arena_init(&one);
+    while (!rc) {
+        ProtobufCMessage *message = NULL;
+        ssize_t written = 0;
+        arena_clear(&one);
+        if ((rc = rpc_recv_to(in->stream, pipe, &message, &written, &one, err)))
+            break;
+        if (*totals)
+            rc = error_set(err, STATUS_DATA_LOSS, "The transfer goes on after its end");
+        else if (message)
+            rc = take_chunk(in, (const Chunk *)message, pipe, logs, arena, totals, err);
+        else if ((in->refused = written < 0))
+            rc = error_errno(err, errno, "Failed to unpack the instance");
+        else
+            crash_point("pull:half");
+    }
+    arena_clear(&one);
+    if (rc == STATUS_OUT_OF_RANGE && (rc = rpc_status(in->stream, err)) == STATUS_OK && !*totals)
+        rc = error_set(err, STATUS_DATA_LOSS, "The transfer ended early");
+    return rc;
+}
+
+/* Everything of the stream: files into the folder that `args` names, logs into theirs. Takes `args`. */
+static int take(struct pull *in, json_t *args, const char *logs, struct error *err)
+{
+    struct worker worker;
+    int rc = worker__start(&worker, in->host, "restore", args, false, err);
+    if (rc)
+        return rc;
+    struct arena arena;
+    Totals *totals = NULL, made;
+    char sha256[65];
+    struct error why = ERROR_INIT;
+    arena_init(&arena);
+    rc = receive(in, worker.ours, logs, &arena, &totals, err);
+    int ended = worker_totals(&worker, NULL, sha256, &made, &why);
+    if (ended && (!rc || in->refused)) {
+        rc = ended;
+        *err = why;
+    }
+    if (!rc && (made.entries != totals->entries || made.bytes != totals->bytes))
+        rc = error_set(err, STATUS_DATA_LOSS, "The transfer is not complete: %lld files of %lld, %lld bytes of %lld", (long long)made.entries,
+                       (long long)totals->entries, (long long)made.bytes, (long long)totals->bytes);
+    arena_clear(&arena);
+    return rc;
+}
+
+static int fill(void *ud, const char *folder, struct error *err)
+{
+    struct pull *in = ud;
+    json_t *args = json_pack("{s:s}", "target", folder);
+    struct id_ranges ids;
+    idmap__new(in->host, in->spec, &ids, args);
+    char *id = instances__id(in->spec), *logs = xasprintf("%s/logs/%s", in->host->state_dir, id);
+    int rc = dir_remove_all(logs, err); /* of an earlier try */
+    rc = rc ? rc : dir_make(logs, 0700, err);
+    if (rc)
+        json_decref(args);
+    else
+        rc = take(in, args, logs, err);
+    rc = rc ? rc : idmap__record(in->host, folder, &ids, err);
+    id_ranges_free(&ids);
+    if (rc && dir_remove_all(logs, ERROR_IGNORED))
+        log_warn("transfer.clean", "path=%s", logs);
+    free(id);
+    free(logs);
+    return rc;
+}
+
+/* Its files get the ids of a new volume. */
+static int fill_volume(void *ud, const char *folder, struct error *err)
+{
+    struct pull *in = ud;
+    struct id_ranges ids = {0};
+    volume_ids__new(in->host, in->volume, &ids);
+    int rc = take(in, json_pack("{s:s, s:o}", "target", folder, "ids", id_ranges_json(&ids)), NULL, err);
+    rc = rc ? rc : idmap__record(in->host, folder, &ids, err);
+    id_ranges_free(&ids);
+    return rc;
+}
+
+/* ---- by differences ---- */
+
+static int clone_like(void *ud, const struct pool *pool, char **path, struct error *err)
+{
+    const struct pull *in = ud;
+    if (str_prefix(in->like, pool->folder) && in->like[strlen(pool->folder)] == '/')
+        *path = xstrdup(in->like);
+    return STATUS_OK;
+}
+
+static int fill_like(void *ud, const char *folder, struct error *err)
+{
+    struct pull *in = ud;
+    return sync__receive(in->host, in->stream, folder, in->like, err);
+}
+
+static int make_like(struct pull *in, struct error *err)
+{
+    const struct volume_content content = {clone_like, fill_like, in, .is_volume = true, .fills_clone = true};
+    return in->spec ? instances__make_beside(in->host, in->spec, &content, err)
+                    : volumes__receive(in->host, in->volume, &content, err);
+}
+
+/* ---- by the pools' own streams ---- */
+
+/* A clone of what has come: its files have the ids that they had there, as it says. */
+static int make_streamed(struct pull *in, struct error *err)
+{
+    char *path = NULL;
+    const struct volume_content content = {clone_like, NULL, in, .is_volume = true};
+    int rc = streams__receive(in->host, in->spec ? in->spec->pool : in->volume->pool, in->stream, &path, err);
+    in->like = path;
+    if (!rc)
+        rc = in->spec ? instances__make(in->host, in->spec, &content, err) : volumes__receive(in->host, in->volume, &content, err);
+    free(path);
+    return rc;
+}
+
+/* The one who asked is gone: nobody wants the copy. */
+static void asker_gone(struct rpc_call *call, void *ud)
+{
+    rpc_cancel(ud);
+    rpc_call_unref(ud);
+}
+
+/* Opens the stream and has it made into something by in->make. */
+static int pull_from(struct pull *in, const char *address, const char *method, const ProtobufCMessage *source, struct rpc_call *call, struct error *err)
+{
+    const struct host_config *config = &in->host->config;
+    struct rpc_channel *channel = config->channel ? config->channel(config->ud, address) : NULL;
+    if (!channel)
+        return error_set(err, STATUS_UNAVAILABLE, "Cluster member at %s cannot be reached", address);
+    static const char *const metadata[] = {UNDIGESTED_KEY, "1", NULL};
+    struct rpc_options options = {.timeout_ms = HELPER_TRANSFER_MS_MAX, .metadata = metadata};
+    const bool asks = source->descriptor == &covey__internal__v1__volume_frame__descriptor; /* both sides talk: its first message is the question */
+    in->stream = rpc_open(channel, "covey.internal.v1.Agent", method, asks ? NULL : source, &options, err);
+    int rc = !in->stream ? (int)err->code : asks ? rpc_send(in->stream, source, err) : STATUS_OK;
+    if (!rc) {
+        if (call)
+            rpc_call_on_done(call, asker_gone, rpc_call_ref(in->stream));
+        rc = in->make(in, err);
+    }
+    if (in->stream) {
+        rpc_cancel(in->stream);
+        rpc_call_unref(in->stream);
+    }
+    rpc_channel_unref(channel);
+    malloc_trim(0); /* gRPC had megabytes on their way, which the allocator would keep */
+    return rc;
+}
+
+static int make_instance(struct pull *in, struct error *err)
+{
+    return instances__make(in->host, in->spec, &(const struct volume_content){NULL, fill, in, .is_volume = true}, err);
+}
+
+static int make_volume(struct pull *in, struct error *err)
+{
+    return volumes__receive(in->host, in->volume, &(const struct volume_content){NULL, fill_volume, in, .is_volume = true}, err);
+}
+
+struct pulling {
+    struct pull *in;
+    const char *address;
+    const Covey__Internal__V1__VolumeSpec *source;
+    struct rpc_call *call;
+};
+
+static int pull_like(void *ud, const char *path, struct error *err)
+{
+    const struct pulling *pulling = ud;
+    Covey__Internal__V1__VolumeFrame first = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
+    first.volume = (Covey__Internal__V1__VolumeSpec *)(uintptr_t)pulling->source;
+    pulling->in->like = path;
+    pulling->in->make = make_like;
+    return pull_from(pulling->in, pulling->address, "SyncVolume", &first.base, pulling->call, err);
+}
+
+/* Whether the volume came that way. If not, whatever the reason, its files are sent. */
+static bool pull_stream(const struct pull *how, const char *address, const Covey__Internal__V1__VolumeSpec *source, bool moves, struct rpc_call *call)
+{
+    struct pull in = *how;
+    struct error why = ERROR_INIT;
+    Covey__Internal__V1__VolumeFrame first = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
+    json_t *about = streams__ask(in.host, in.spec ? in.spec->pool : in.volume->pool);
+    if (!about)
+        return false;
+    in.make = make_streamed;
+    first.volume = (Covey__Internal__V1__VolumeSpec *)(uintptr_t)source;
+    json_object_set_new(about, "moves", json_boolean(moves)); /* it must not run there */
+    first.about = json_dumps(about, JSON_COMPACT);
+    json_decref(about);
+    int rc = pull_from(&in, address, "SyncVolume", &first.base, call, &why);
+    free(first.about);
+    if (rc)
+        log_info("transfer.stream", "volume=%s text=\"%s\"", source->id, why.text);
+    return rc == STATUS_OK;
+}
+
+static int pull_log(struct pull *in, struct rpc_channel *channel, const char *folder, const char *name, const InstanceSpec *source, struct error *err)
+{
+    struct arena arena;
+    int64_t size = 1;
+    int rc = STATUS_OK;
+    arena_init(&arena);
+    for (int64_t at = 0; at < size && !rc; arena_clear(&arena)) {
+        Covey__Internal__V1__LogRequest request = COVEY__INTERNAL__V1__LOG_REQUEST__INIT;
+        ProtobufCMessage *answer = NULL;
+        struct rpc_options options = {0};
+        request.spec = (InstanceSpec *)(uintptr_t)source;
+        request.file = (char *)(uintptr_t)name;
+        request.offset = at;
+        rc = rpc_unary(channel, "covey.internal.v1.Agent", "ReadLog", &request.base, &answer, &arena, &options, err);
+        if (rc)
+            break;
+        const Covey__Internal__V1__ReadLogResponse *part = (const void *)answer;
+        Chunk chunk = COVEY__INTERNAL__V1__INSTANCE_CHUNK__INIT;
+        chunk.log = (char *)(uintptr_t)name;
+        chunk.data = part->data;
+        rc = write_log(folder, &chunk, err);
+        size = part->data.len ? part->size : at;
+        at += (int64_t)part->data.len;
+    }
+    arena_clear(&arena);
+    return rc;
+}
+
+/* Log files of a container whose volume came as a stream. */
+static int pull_logs(struct pull *in, const char *address, const InstanceSpec *source, struct error *err)
+{
+    struct rpc_channel *channel = in->host->config.channel ? in->host->config.channel(in->host->config.ud, address) : NULL;
+    if (!channel)
+        return error_set(err, STATUS_UNAVAILABLE, "Cluster member at %s cannot be reached", address);
+    struct arena arena;
+    ProtobufCMessage *answer = NULL;
+    struct rpc_options options = {0};
+    Covey__Internal__V1__LogRequest request = COVEY__INTERNAL__V1__LOG_REQUEST__INIT;
+    char *id = instances__id(in->spec), *folder = xasprintf("%s/logs/%s", in->host->state_dir, id);
+    arena_init(&arena);
+    request.spec = (InstanceSpec *)(uintptr_t)source;
+    int rc = rpc_unary(channel, "covey.internal.v1.Agent", "ListLogs", &request.base, &answer, &arena, &options, err);
+    const Covey__Internal__V1__ListLogsResponse *list = (const void *)answer;
+    for (size_t i = 0; !rc && i < list->n_names; i++)
+        rc = pull_log(in, channel, folder, list->names[i], source, err);
+    arena_clear(&arena);
+    rpc_channel_unref(channel);
+    free(id);
+    free(folder);
+    return rc;
+}
+
+static Covey__Internal__V1__VolumeSpec root_of(const InstanceSpec *spec)
+{
+    Covey__Internal__V1__VolumeSpec out = COVEY__INTERNAL__V1__VOLUME_SPEC__INIT;
+    out.pool = spec->pool;
+    out.id = spec->volume;
+    out.project = spec->project;
+    out.instance = spec->name;
+    out.uuid = spec->uuid;
+    return out;
+}
+
+static int pull_instance(struct host *host, const Covey__Internal__V1__PullInstanceRequest *request, struct rpc_call *call, struct error *err)
+{
+    struct pull in = {.host = host, .spec = request->spec, .make = make_instance};
+    if (instances__check_spec(request->spec, err))
+        return err->code;
+    if (!request->source && !request->volume)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no source");
+    if (request->volume && request->like)
+        return volumes__read(host, request->like, pull_like, &(struct pulling){&in, request->address, request->volume, call}, err);
+    if (request->volume)
+        return pull_stream(&in, request->address, request->volume, false, call) ? STATUS_OK : pull_from(&in, request->address, "FetchVolume", &request->volume->base, call, err);
+    const Covey__Internal__V1__VolumeSpec root = root_of(request->source);
+    if (!str_empty(root.id) && pull_stream(&in, request->address, &root, true, call))
+        return pull_logs(&in, request->address, request->source, err);
+    return pull_from(&in, request->address, "FetchInstance", &request->source->base, call, err);
+}
+
+static int pull_volume(struct host *host, const Covey__Internal__V1__PullVolumeRequest *request, struct rpc_call *call, struct error *err)
+{
+    struct pull in = {.host = host, .volume = request->target, .make = make_volume};
+    if (!request->source || !request->target)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no source or no target");
+    if (request->like)
+        return volumes__read(host, request->like, pull_like, &(struct pulling){&in, request->address, request->source, call}, err);
+    return pull_stream(&in, request->address, request->source, false, call) ? STATUS_OK : pull_from(&in, request->address, "FetchVolume", &request->source->base, call, err);
+}
+
+/* ---- after a break ---- */
+
+/* A connection that broke, or a source that starts anew: what was half here is gone, and the same volume begins again. Those that came before it are there. */
+static bool goes_on(const struct host *host, const struct rpc_call *call, int64_t until_ms, struct error *err)
+{
+    if (err->code != STATUS_UNAVAILABLE || host->stopping || time_mono_ms() > until_ms || (call && rpc_call_cancelled(call)))
+        return false;
+    log_info("transfer.again", "error=\"%s\"", err->text);
+    usleep(BREAK_PAUSE_MS * 1000);
+    *err = (struct error)ERROR_INIT;
+    return true;
+}
+
+int transfer__pull(struct host *host, const Covey__Internal__V1__PullInstanceRequest *request, struct rpc_call *call, struct error *err)
+{
+    int rc = pull_instance(host, request, call, err);
+    for (const int64_t until = time_mono_ms() + BREAK_MS_MAX; rc && goes_on(host, call, until, err);)
+        rc = pull_instance(host, request, call, err);
+    return rc;
+}
+
+int transfer__pull_volume(struct host *host, const Covey__Internal__V1__PullVolumeRequest *request, struct rpc_call *call, struct error *err)
+{
+    int rc = pull_volume(host, request, call, err);
+    for (const int64_t until = time_mono_ms() + BREAK_MS_MAX; rc && goes_on(host, call, until, err);)
+        rc = pull_volume(host, request, call, err);
+    return rc;
+}

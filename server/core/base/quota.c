@@ -1,0 +1,375 @@
+/* See quota.h. What an instance is limited to is found in SQL: an own value goes before that of its last profile with
+ * the key, and devices count whole, by their names. */
+#include "quota.h"
+
+#include "server/model/device_rules.h"
+#include <stdlib.h>
+#include <string.h>
+
+/* Not counted: what is being deleted, and what a lost member held of an instance that goes on elsewhere. */
+#define COUNTS                                                                                                         \
+    "i.phase <> 2 AND NOT EXISTS (SELECT 1 FROM instances_config WHERE instance_id = i.id AND key = '" QUOTA_LEFT "')"
+
+static const char *const names[QUOTAS] = {
+    [QUOTA_INSTANCES] = "limits.instances",
+    [QUOTA_CONTAINERS] = "limits.containers",
+    [QUOTA_VIRTUAL_MACHINES] = "limits.virtual-machines",
+    [QUOTA_NETWORKS] = "limits.networks",
+    [QUOTA_CPU] = "limits.cpu",
+    [QUOTA_MEMORY] = "limits.memory",
+    [QUOTA_PROCESSES] = "limits.processes",
+    [QUOTA_DISK] = "limits.disk",
+};
+
+const char *quota_key(enum quota quota)
+{
+    return names[quota];
+}
+
+enum quota quota_of(const char *key)
+{
+    enum quota quota = 0;
+    while (quota < QUOTAS && strcmp(names[quota], key) != 0) {
+        quota++;
+    }
+    return quota;
+}
+
+int quota_parse(enum quota quota, const char *value, int64_t *out)
+{
+    return quota == QUOTA_MEMORY || quota == QUOTA_DISK ? size_parse(value, out) : parse_i64(value, 0, UINT32_MAX, out);
+}
+
+int quota_limit(struct sql *sql, int64_t project, enum quota quota, int64_t *limit, struct error *err)
+{
+    struct sql_stmt *s = sql_query(sql, "SELECT value FROM projects_config WHERE project_id = ?1 AND key = ?2", "is",
+                                   project, names[quota]);
+    *limit = QUOTA_NONE;
+    while (sql_next(s)) {
+        *limit = quota_parse(quota, sql_text(s, 0), limit) == 0 ? *limit : QUOTA_NONE;
+    }
+    return sql_done(s, err);
+}
+
+/* ---- what is used ---- */
+
+static char *project_name(struct sql *sql, int64_t project)
+{
+    char *name = NULL;
+    return sql_get_text(sql, &name, ERROR_IGNORED, "SELECT name FROM projects WHERE id = ?1", "i", project) == STATUS_OK
+               ? name
+               : xstrdup("");
+}
+
+static int count(struct sql *sql, int64_t project, enum quota quota, int64_t *used, struct error *err)
+{
+    *used = 0;
+    if (quota == QUOTA_VIRTUAL_MACHINES) {
+        return STATUS_OK; /* all instances are containers */
+    }
+    return quota == QUOTA_NETWORKS
+               ? sql_get_int(sql, used, err, "SELECT count(*) FROM networks WHERE project_id = ?1", "i", project)
+               : sql_get_int(sql, used, err, "SELECT count(*) FROM instances i WHERE i.project_id = ?1 AND " COUNTS,
+                             "i", project);
+}
+
+/* Rows of a name and what the thing that has it is limited to, NULL without a limit. */
+static const char settings_query[] =
+    "SELECT i.name, coalesce((SELECT value FROM instances_config WHERE instance_id = i.id AND key = ?2),"
+    " (SELECT c.value FROM instances_profiles p JOIN profiles_config c ON c.profile_id = p.profile_id AND c.key = ?2"
+    " WHERE p.instance_id = i.id ORDER BY p.apply_order DESC LIMIT 1))"
+    " FROM instances i WHERE i.project_id = ?1 AND " COUNTS " ORDER BY i.name";
+
+#define OPTION(key)                                                                                                    \
+    "CASE own WHEN 1 THEN (SELECT value FROM instances_devices_config WHERE instance_device_id = device AND key = "    \
+    "'" key "') ELSE (SELECT value FROM profiles_devices_config WHERE profile_device_id = device AND key = '" key      \
+    "') END"
+static const char root_disks_query[] =
+    "WITH every AS (SELECT i.id AS instance, i.name AS instance_name, d.name AS name, d.id AS device, 1 AS own,"
+    " 9223372036854775807 AS place FROM instances i JOIN instances_devices d ON d.instance_id = i.id"
+    " WHERE i.project_id = ?1 AND " COUNTS " UNION ALL SELECT i.id, i.name, d.name, d.id, 0, p.apply_order"
+    " FROM instances i JOIN instances_profiles p ON p.instance_id = i.id JOIN profiles_devices d"
+    " ON d.profile_id = p.profile_id WHERE i.project_id = ?1 AND " COUNTS "),"
+    " counting AS (SELECT instance_name, device, own, max(place) FROM every GROUP BY instance, name)"
+    " SELECT instance_name, " OPTION("size") " FROM counting WHERE " OPTION("path") " = '/' AND " OPTION(
+        "type") " = 'disk' ORDER BY instance_name";
+static const char volumes_query[] =
+    "SELECT name, (SELECT value FROM storage_volumes_config WHERE storage_volume_id = storage_volumes.id AND"
+    " key = 'size') FROM storage_volumes WHERE project_id = ?1 AND type = 2 ORDER BY name";
+
+/* What a value adds to a total; 0 for one that sets no limit. */
+static int64_t amount_of(enum quota quota, const char *value)
+{
+    int64_t amount = 0;
+    return value != NULL && quota_parse(quota, value, &amount) == 0 ? amount : 0;
+}
+
+static int64_t add_saturated(int64_t total, int64_t amount)
+{
+    return amount > INT64_MAX - total ? INT64_MAX : total + amount;
+}
+
+/* The error for an instance or volume whose value is missing, 0, or not an amount (a list of CPUs, a percentage). */
+static int refuse_unlimited(struct sql *sql, int64_t project, bool volume, enum quota quota, const char *name,
+                            const char *value, struct error *err)
+{
+    char *in = project_name(sql, project);
+    int64_t amount = 0;
+    const char *hint = value != NULL ? " (0 means no limit)" : "";
+    if (value != NULL && quota_parse(quota, value, &amount) != 0) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "Failed parsing \"%s\" for instance \"%s\" in project \"%s\"",
+                  names[quota], name, in);
+    } else if (volume) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "Custom volume \"%s\" in project \"%s\" has no \"size\" config set%s",
+                  name, in, hint);
+    } else if (quota == QUOTA_DISK) {
+        error_set(err, STATUS_INVALID_ARGUMENT,
+                  "Instance \"%s\" in project \"%s\" has no \"size\" config set on the root device either directly or "
+                  "via a profile%s",
+                  name, in, hint);
+    } else {
+        error_set(err, STATUS_INVALID_ARGUMENT,
+                  "Instance \"%s\" in project \"%s\" has no \"%s\" config, either directly or via a profile%s", name,
+                  in, names[quota], hint);
+    }
+    free(in);
+    return (int)err->code;
+}
+
+enum required { REQUIRE_NOTHING, REQUIRE_AMOUNT, REQUIRE_LIMIT /* an amount other than 0 */ };
+
+static bool is_amount(enum quota quota, const char *value)
+{
+    int64_t amount = 0;
+    return value != NULL && quota_parse(quota, value, &amount) == 0;
+}
+
+static int add_up(struct sql *sql, int64_t project, const char *query, enum quota quota, enum required required,
+                  int64_t *used, struct error *err)
+{
+    int status = STATUS_OK;
+    struct sql_stmt *s = query == settings_query ? sql_query(sql, query, "is", project, names[quota])
+                                                 : sql_query(sql, query, "i", project);
+    while (status == STATUS_OK && sql_next(s)) {
+        const char *value = sql_null(s, 1) ? NULL : sql_text(s, 1);
+        const int64_t amount = amount_of(quota, value);
+        *used = add_saturated(*used, amount);
+        if ((required == REQUIRE_LIMIT && amount == 0) || (required == REQUIRE_AMOUNT && !is_amount(quota, value))) {
+            status = refuse_unlimited(sql, project, query == volumes_query, quota, sql_text(s, 0), value, err);
+        }
+    }
+    int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
+    return status == STATUS_OK ? done : status;
+}
+
+static int total_of(struct sql *sql, int64_t project, enum quota quota, enum required required, int64_t *used,
+                    struct error *err)
+{
+    *used = 0;
+    if (quota < QUOTA_CPU) {
+        return count(sql, project, quota, used, err);
+    }
+    if (quota != QUOTA_DISK) {
+        return add_up(sql, project, settings_query, quota, required, used, err);
+    }
+    int status = add_up(sql, project, volumes_query, quota, required, used, err);
+    return status == STATUS_OK ? add_up(sql, project, root_disks_query, quota, required, used, err) : status;
+}
+
+int quota_used(struct sql *sql, int64_t project, enum quota quota, bool complete, int64_t *used, struct error *err)
+{
+    return total_of(sql, project, quota, complete ? REQUIRE_LIMIT : REQUIRE_NOTHING, used, err);
+}
+
+/* ---- changes ---- */
+
+static int exceeded(struct sql *sql, int64_t project, enum quota quota, const char *limit, struct error *err)
+{
+    char *in = project_name(sql, project);
+    if (quota == QUOTA_INSTANCES) {
+        error_set(err, STATUS_FAILED_PRECONDITION, "Reached maximum number of instances in project \"%s\"", in);
+    } else if (quota == QUOTA_CONTAINERS) {
+        error_set(err, STATUS_FAILED_PRECONDITION,
+                  "Reached maximum number of instances of type \"container\" in project \"%s\"", in);
+    } else {
+        error_set(err, STATUS_FAILED_PRECONDITION,
+                  "Reached maximum aggregate value \"%s\" for \"%s\" in project \"%s\"", limit, names[quota], in);
+    }
+    free(in);
+    return (int)err->code;
+}
+
+struct limit {
+    enum quota quota;
+    const char *text; /* as the user wrote it */
+    int64_t amount;
+};
+typedef int limit_fn(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err);
+
+/* Calls `check` for each limit that the project sets on instances and volumes, until one fails. */
+static int each_limit(struct sql *sql, int64_t project, limit_fn *check, const void *ud, const char *change,
+                      struct error *err)
+{
+    int status = STATUS_OK;
+    struct sql_stmt *s = sql_query(
+        sql, "SELECT key, value FROM projects_config WHERE project_id = ?1 AND key LIKE 'limits.%' ORDER BY key", "i",
+        project);
+    while (status == STATUS_OK && sql_next(s)) {
+        struct limit limit = {.quota = quota_of(sql_text(s, 0)), .text = sql_text(s, 1)};
+        if (limit.quota == QUOTAS || limit.quota == QUOTA_NETWORKS || limit.quota == QUOTA_VIRTUAL_MACHINES ||
+            quota_parse(limit.quota, limit.text, &limit.amount) != 0) {
+            continue;
+        }
+        status = check(sql, project, &limit, ud, err);
+        if (status == STATUS_INVALID_ARGUMENT && change != NULL) {
+            error_prefix(err, "Failed getting usage of project entities");
+        }
+        if (status != STATUS_OK && limit.quota >= QUOTA_CPU && change != NULL) {
+            error_prefix(err, "Failed checking if %s allowed", change);
+        }
+    }
+    int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
+    return status == STATUS_OK ? done : status;
+}
+
+/* Whether the stored total has room for `growth` more. */
+static int check_total(struct sql *sql, int64_t project, const struct limit *limit, int64_t growth, struct error *err)
+{
+    int64_t used = 0;
+    if (quota_used(sql, project, limit->quota, false, &used, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (add_saturated(used, growth) > limit->amount) {
+        return exceeded(sql, project, limit->quota, limit->text, err);
+    }
+    return STATUS_OK;
+}
+
+/* What an instance is limited to; every instance is one of the counted ones. */
+static const char *instance_value(const struct spec *expanded, enum quota quota)
+{
+    if (expanded == NULL) {
+        return NULL;
+    }
+    if (quota < QUOTA_CPU) {
+        return "1";
+    }
+    if (quota != QUOTA_DISK) {
+        return settings_get(&expanded->config, names[quota]);
+    }
+    const struct device_settings *root = root_device(&expanded->devices);
+    return root != NULL ? settings_get(&root->options, "size") : NULL;
+}
+
+struct claims {
+    const struct quota_claim *items;
+    size_t count;
+};
+
+static bool is_accepted_zero(const struct quota_claim *claim, enum quota quota, const char *value)
+{
+    return is_amount(quota, value) && str_eq(value, instance_value(claim->accepted, quota));
+}
+
+static int check_claims(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err)
+{
+    const struct claims *claims = ud;
+    const enum quota quota = limit->quota;
+    int64_t released = 0, claimed = 0;
+    for (size_t i = 0; i < claims->count; i++) {
+        const struct quota_claim *claim = &claims->items[i];
+        const char *before = instance_value(claim->before, quota), *after = instance_value(claim->after, quota);
+        if (claim->before != NULL && str_eq(before, after)) {
+            continue;
+        }
+        if (amount_of(quota, after) == 0 && !is_accepted_zero(claim, quota, after)) {
+            return refuse_unlimited(sql, project, false, quota, claim->name, after, err);
+        }
+        released = add_saturated(released, amount_of(quota, before));
+        claimed = add_saturated(claimed, amount_of(quota, after));
+    }
+    return claimed > released ? check_total(sql, project, limit, claimed - released, err) : STATUS_OK;
+}
+
+int quota_admit(struct sql *sql, int64_t project, const struct quota_claim *claims, size_t count, const char *change,
+                struct error *err)
+{
+    return each_limit(sql, project, check_claims, &(struct claims){claims, count}, change, err);
+}
+
+static int check_instance_limit(struct sql *sql, int64_t project, const struct limit *limit, const void *ud,
+                                struct error *err)
+{
+    const struct quota_claim *claim = ud;
+    const char *value = instance_value(claim->after, limit->quota);
+    if (amount_of(limit->quota, value) == 0) {
+        return refuse_unlimited(sql, project, false, limit->quota, claim->name, value, err);
+    }
+    return STATUS_OK;
+}
+
+int quota_check_instance_limits(struct sql *sql, int64_t project, const char *name, const struct spec *expanded,
+                                struct error *err)
+{
+    const struct quota_claim claim = {.name = name, .after = expanded};
+    return each_limit(sql, project, check_instance_limit, &claim, NULL, err);
+}
+
+struct volume_claim {
+    const char *name, *before, *after;
+};
+
+static int check_volume(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err)
+{
+    const struct volume_claim *claim = ud;
+    if (limit->quota != QUOTA_DISK) {
+        return STATUS_OK;
+    }
+    const int64_t size = amount_of(QUOTA_DISK, claim->after);
+    if (size == 0) {
+        return refuse_unlimited(sql, project, true, QUOTA_DISK, claim->name, claim->after, err);
+    }
+    const int64_t growth = size - amount_of(QUOTA_DISK, claim->before);
+    return growth > 0 ? check_total(sql, project, limit, growth, err) : STATUS_OK;
+}
+
+int quota_check_volume(struct sql *sql, int64_t project, const char *name, bool is_new, const char *size_before,
+                       const char *size_after, struct error *err)
+{
+    if (!is_new && str_eq(size_before, size_after)) {
+        return STATUS_OK;
+    }
+    const struct volume_claim claim = {name, is_new ? NULL : size_before, size_after};
+    return each_limit(sql, project, check_volume, &claim, is_new ? "volume creation" : "volume update", err);
+}
+
+static int check_stored(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err)
+{
+    int64_t used = 0;
+    if (total_of(sql, project, limit->quota, REQUIRE_AMOUNT, &used, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return used > limit->amount ? exceeded(sql, project, limit->quota, limit->text, err) : STATUS_OK;
+}
+
+int quota_check(struct sql *sql, int64_t project, const char *change, struct error *err)
+{
+    return each_limit(sql, project, check_stored, NULL, change, err);
+}
+
+int quota_left(struct sql *sql, int64_t project, int64_t *bytes, struct error *err)
+{
+    int64_t used = 0, images = 0;
+    int status = quota_limit(sql, project, QUOTA_DISK, bytes, err);
+    if (status != STATUS_OK || *bytes == QUOTA_NONE) {
+        return status;
+    }
+    if (quota_used(sql, project, QUOTA_DISK, false, &used, err) != STATUS_OK ||
+        sql_get_int(sql, &images, err, "SELECT coalesce(sum(size), 0) FROM images WHERE project_id = ?1", "i",
+                    project) != STATUS_OK) {
+        return (int)err->code;
+    }
+    used = add_saturated(used, images);
+    *bytes = used < *bytes ? *bytes - used : 0;
+    return STATUS_OK;
+}

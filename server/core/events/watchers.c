@@ -1,0 +1,334 @@
+/* Who watches this member. The lock of events.c covers the list: who joins it misses nothing between the kept events and the next one.
+ * Sending never blocks: a full queue ends the watch. A watch ends without the lock. */
+#include "events_private.h"
+#include "server/core/base/project.h"
+#include "server/core/base/view.h"
+
+#include <inttypes.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+
+struct watcher { /* one reference of the list, one of the call's done hook */
+    atomic_int references;
+    struct rpc_call *call;
+    struct event_filter filter;
+    char *project;
+    char *instance; /* a guest's watch */
+    char **projects;
+    bool listed;
+    bool stands;    /* it was told that it begins; not while this member has no place in the order of events */
+    uint64_t after; /* it has what comes up to here */
+    struct watcher *prev, *next;
+};
+
+static struct {
+    struct watcher *first;
+    size_t count;
+} watchers;
+
+static void watcher_free(struct watcher *watcher)
+{
+    for (char **project = watcher->projects; project != NULL && *project != NULL; project++) {
+        free(*project);
+    }
+    free(watcher->projects);
+    free(watcher->project);
+    free(watcher->instance);
+    rpc_call_unref(watcher->call);
+    free(watcher);
+}
+
+static void watcher_unref(struct watcher *watcher)
+{
+    if (atomic_fetch_sub(&watcher->references, 1) == 1) {
+        watcher_free(watcher);
+    }
+}
+
+static int hears_log(const struct watcher *watcher)
+{
+    return watcher->filter.admin && (watcher->filter.types & EVENT_LOGGING) != 0;
+}
+
+static void watcher_remove_locked(struct watcher *watcher)
+{
+    if (watcher->prev != NULL) {
+        watcher->prev->next = watcher->next;
+    } else {
+        watchers.first = watcher->next;
+    }
+    if (watcher->next != NULL) {
+        watcher->next->prev = watcher->prev;
+    }
+    watcher->listed = false;
+    watchers.count--;
+    event_logging_watchers(-hears_log(watcher));
+}
+
+static void on_watch_done(struct rpc_call *call, void *ud)
+{
+    struct watcher *watcher = ud;
+    events__lock();
+    bool listed = watcher->listed;
+    if (listed) {
+        watcher_remove_locked(watcher);
+    }
+    events__unlock();
+    if (listed) {
+        rpc_finish(call, NULL, STATUS_CANCELLED, NULL);
+        watcher_unref(watcher);
+    }
+    watcher_unref(watcher);
+}
+
+/* A guest hears nothing of the cluster around it, its own name and project included. */
+static int send_event(const struct watcher *watcher, const Covey__V1__Event *event, struct error *err)
+{
+    Covey__V1__Event plain = *event;
+    if (watcher->instance != NULL) {
+        plain.project = plain.instance = plain.location = "";
+    }
+    return rpc_try_send(watcher->call, &plain.base, err);
+}
+
+void watchers__tell_locked(const Covey__V1__Event *event, struct watcher **slow)
+{
+    struct watcher *next;
+    for (struct watcher *watcher = watchers.first; watcher != NULL; watcher = next) {
+        next = watcher->next;
+        struct error err = ERROR_INIT;
+        if (!watcher->stands || (event->number != 0 && event->number <= watcher->after) ||
+            !event_matches(&watcher->filter, event)) {
+            continue;
+        }
+        if (send_event(watcher, event, &err) != STATUS_OK) {
+            watcher_remove_locked(watcher);
+            watcher->next = *slow;
+            *slow = watcher;
+        }
+    }
+}
+
+struct watcher *watchers__take_locked(void)
+{
+    struct watcher *all = watchers.first;
+    for (struct watcher *watcher = all; watcher != NULL; watcher = watcher->next) {
+        watcher->listed = false;
+        event_logging_watchers(-hears_log(watcher));
+    }
+    watchers.first = NULL;
+    watchers.count = 0;
+    return all;
+}
+
+/* The first message says that the watch stands. */
+static int greet(struct watcher *watcher, uint64_t last, struct error *err)
+{
+    Covey__V1__Event hello = COVEY__V1__EVENT__INIT;
+    hello.number = last;
+    watcher->stands = true;
+    return rpc_try_send(watcher->call, &hello.base, err);
+}
+
+void watchers__greet_locked(uint64_t last, struct watcher **slow)
+{
+    struct watcher *next;
+    for (struct watcher *watcher = watchers.first; watcher != NULL; watcher = next) {
+        next = watcher->next;
+        if (!watcher->stands && greet(watcher, last, ERROR_IGNORED) != STATUS_OK) {
+            watcher_remove_locked(watcher);
+            watcher->next = *slow;
+            *slow = watcher;
+        }
+    }
+}
+
+void watchers__end(struct watcher *watcher, enum status code, const char *why)
+{
+    struct error err = ERROR_INIT;
+    error_set(&err, code, "%s", why);
+    while (watcher != NULL) {
+        struct watcher *next = watcher->next;
+        log_info("events.end", "user=%s text=\"%s\"", rpc_caller(watcher->call)->username, why);
+        rpc_finish(watcher->call, NULL, err.code, &err);
+        watcher_unref(watcher);
+        watcher = next;
+    }
+}
+
+void watchers__end_slow(struct watcher *slow)
+{
+    watchers__end(slow, STATUS_RESOURCE_EXHAUSTED, "the watcher cannot keep up with the events");
+}
+
+bool watchers__any_locked(void)
+{
+    return watchers.first != NULL;
+}
+
+void watchers__renumber_locked(void)
+{
+    for (struct watcher *watcher = watchers.first; watcher != NULL; watcher = watcher->next) {
+        watcher->after = 0;
+    }
+}
+
+/* ---- rights ---- */
+
+static bool same_projects(char *const *a, char *const *b)
+{
+    size_t i = 0;
+    while (a != NULL && b != NULL && a[i] != NULL && b[i] != NULL && strcmp(a[i], b[i]) == 0) {
+        i++;
+    }
+    return a == NULL || b == NULL ? a == b : a[i] == NULL && b[i] == NULL;
+}
+
+/* Whether the watcher's certificate, if it came with one, still gives the rights that it began with. */
+static bool rights_stand(const struct watcher *watcher)
+{
+    const struct caller *was = rpc_caller(watcher->call);
+    struct caller now = *was;
+    struct arena arena;
+    if (was->fingerprint[0] == '\0') {
+        return true;
+    }
+    arena_init(&arena);
+    now.arena = &arena;
+    now.restricted = false;
+    now.projects = NULL;
+    view_classify(NULL, &now);
+    bool stand = now.class == was->class && now.restricted == was->restricted &&
+                 same_projects(now.projects, was->restricted ? was->projects : NULL);
+    arena_clear(&arena);
+    return stand;
+}
+
+static void on_view(void)
+{
+    struct watcher *ended = NULL, *next;
+    events__lock();
+    for (struct watcher *watcher = watchers.first; watcher != NULL; watcher = next) {
+        next = watcher->next;
+        if (!rights_stand(watcher)) {
+            watcher_remove_locked(watcher);
+            watcher->next = ended;
+            ended = watcher;
+        }
+    }
+    events__unlock();
+    watchers__end(ended, STATUS_PERMISSION_DENIED, "the certificate's rights have changed: watch again");
+}
+
+/* ---- covey.v1.Events ---- */
+
+static struct watcher *watcher_make(struct rpc_call *call, const Covey__V1__WatchRequest *request, unsigned types)
+{
+    const struct caller *caller = rpc_caller(call);
+    struct watcher *watcher = xcalloc(1, sizeof *watcher);
+    atomic_init(&watcher->references, 2);
+    watcher->call = call;
+    watcher->project = xstrdup(project_or_default(request->project));
+    if (caller->restricted) {
+        size_t count = 0;
+        while (caller->projects != NULL && caller->projects[count] != NULL) {
+            count++;
+        }
+        watcher->projects = xcalloc(count + 1, sizeof *watcher->projects);
+        for (size_t i = 0; i < count; i++) {
+            watcher->projects[i] = xstrdup(caller->projects[i]);
+        }
+    }
+    watcher->filter = (struct event_filter){.types = types,
+                                            .admin = !caller->restricted && caller->class != CALLER_NONE,
+                                            .all_projects = request->all_projects,
+                                            .project = watcher->project,
+                                            .projects = watcher->projects};
+    return watcher;
+}
+
+/* Kept events after `from`, in one go with the registration, so that nothing lies between. */
+static int start_locked(struct watcher *watcher, uint64_t from, struct error *err)
+{
+    struct arena arena;
+    Covey__V1__Event **list = NULL;
+    size_t count = 0;
+    uint64_t last = 0;
+    const bool placed = events__place_locked(&last);
+    if (watchers.count >= EVENTS_WATCHERS_MAX) {
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d event watchers", EVENTS_WATCHERS_MAX);
+    }
+    arena_init(&arena);
+    int status = STATUS_OK;
+    watcher->after = from;
+    if (from != 0 && (!placed || !events__kept_locked(from, &arena, &list, &count))) {
+        status = error_set(err, STATUS_OUT_OF_RANGE, "events after number %" PRIu64 " are not kept any more", from);
+    }
+    if (status == STATUS_OK && placed) {
+        status = greet(watcher, last, err);
+    }
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        status = event_matches(&watcher->filter, list[i]) ? send_event(watcher, list[i], err) : STATUS_OK;
+    }
+    arena_clear(&arena);
+    if (status == STATUS_OK) {
+        watcher->next = watchers.first;
+        if (watcher->next != NULL) {
+            watcher->next->prev = watcher;
+        }
+        watchers.first = watcher;
+        watchers.count++;
+        watcher->listed = true;
+        event_logging_watchers(hears_log(watcher));
+    }
+    return status;
+}
+
+/* Takes the watcher: it watches, or the call ends with the error. */
+static int watcher_start(struct watcher *watcher, uint64_t from, struct error *err)
+{
+    struct rpc_call *call = watcher->call;
+    events__lock();
+    int status = start_locked(watcher, from, err);
+    events__unlock();
+    if (status != STATUS_OK) {
+        watcher->call = rpc_call_ref(call); /* the caller keeps its own */
+        watcher_free(watcher);
+        return status;
+    }
+    rpc_call_on_done(call, on_watch_done, watcher);
+    return RPC_LATER;
+}
+
+static int watch(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
+                 void *ud)
+{
+    const Covey__V1__WatchRequest *request = (const Covey__V1__WatchRequest *)message;
+    unsigned types = 0;
+    if (event_types_parse(request->type, &types, err) != STATUS_OK) {
+        return err->code;
+    }
+    return watcher_start(watcher_make(call, request, types), request->from, err);
+}
+
+int events_watch_guest(struct rpc_call *call, const char *project, const char *instance, const char *types,
+                       struct error *err)
+{
+    struct watcher *watcher = xcalloc(1, sizeof *watcher);
+    atomic_init(&watcher->references, 2);
+    watcher->call = call;
+    watcher->project = xstrdup(project);
+    watcher->instance = xstrdup(instance);
+    watcher->filter = (struct event_filter){
+        .types = event_guest_types(types), .project = watcher->project, .instance = watcher->instance};
+    return watcher_start(watcher, 0, err);
+}
+
+static const struct rpc_binding bindings[] = {{"Watch", watch}};
+
+void watchers__start(void)
+{
+    view_on_change(on_view);
+    rpc_bind("covey.v1.Events", bindings, sizeof bindings / sizeof *bindings, NULL);
+}

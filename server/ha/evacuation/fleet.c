@@ -1,0 +1,303 @@
+/* See fleet.h. Thread: any that may block. */
+#include "fleet.h"
+
+#include "rules.h"
+#include "server/cluster/members.h"
+#include "server/services/instances/instance.h"
+#include "server/services/placement/candidates.h"
+#include "server/services/pools/remote.h"
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { MEASURE_MS = 1000, USAGE_MS = 3000 };
+
+/* ---- from the database ---- */
+
+/* Who may take an instance, rules between instances left aside: the same for all of one kind. */
+struct kind {
+    int64_t project, architecture;
+    const char *group;
+    bool *may;
+    struct kind *next;
+};
+
+struct loading {
+    struct fleet *fleet;
+    struct arena *arena;
+    struct online_members online;
+    struct kind *kinds;
+};
+
+static const bool *kind_of(struct sql *sql, struct loading *in, const struct instance *instance, struct error *err)
+{
+    const char *group = settings_get(&instance->own.config, "volatile.cluster.group");
+    for (struct kind *one = in->kinds; one != NULL; one = one->next) {
+        if (one->project == instance->project_id && one->architecture == instance->architecture &&
+            str_eq(one->group, group)) {
+            return one->may;
+        }
+    }
+    struct placement_query query = {.project = instance->project_id,
+                                    .group = group,
+                                    .architecture = architecture_name((int)instance->architecture),
+                                    .online = in->online};
+    if (placement_load(sql, &query, in->arena, err) != STATUS_OK) {
+        return NULL;
+    }
+    placement_decide(&query);
+    struct kind *made = arena_alloc(in->arena, sizeof *made);
+    *made = (struct kind){.project = instance->project_id,
+                          .architecture = instance->architecture,
+                          .group = group,
+                          .may = arena_alloc(in->arena, query.count + 1),
+                          .next = in->kinds};
+    for (size_t i = 0; i < query.count; i++) {
+        made->may[i] = query.members[i].verdict < VERDICT_REFUSED;
+    }
+    in->kinds = made;
+    return made->may;
+}
+
+static int load_members(struct sql *sql, struct loading *in, struct error *err)
+{
+    struct placement_query all = {.online = in->online};
+    int status = placement_load(sql, &all, in->arena, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    in->fleet->members = arena_alloc(in->arena, (all.count + 1) * sizeof *in->fleet->members);
+    in->fleet->member_count = all.count;
+    for (size_t i = 0; i < all.count; i++) {
+        in->fleet->members[i].place = all.members[i];
+    }
+    return STATUS_OK;
+}
+
+static size_t index_of(const struct fleet *fleet, uint64_t member)
+{
+    size_t i = 0;
+    while (i < fleet->member_count && fleet->members[i].place.id != member) {
+        i++;
+    }
+    return i;
+}
+
+/* What an evacuation would leave where it is, and what is away from home for one, stays. */
+static bool movable(const struct instance *instance, const struct balance_member *member, const char *remote)
+{
+    const char *blocking = NULL;
+    return instance->phase == PHASE_CREATED && member->place.state == MEMBER_CREATED && member->place.online &&
+           member->place.mode != PLACEMENT_MANUAL && settings_get(&instance->own.config, EVACUATION_ORIGIN) == NULL &&
+           evacuation_decide("", false, &instance->expanded, remote, &blocking) == EVACUATION_MIGRATE;
+}
+
+static int read_fleet(struct sql *sql, void *ud, struct error *err)
+{
+    struct loading *in = ud;
+    struct fleet *fleet = in->fleet;
+    const struct instance_filter everything = {0};
+    struct instance *list = NULL;
+    size_t count = 0;
+    const char *remote = "";
+    in->kinds = NULL;
+    int status = pools_remote(sql, in->arena, &remote, err);
+    status = status == STATUS_OK ? load_members(sql, in, err) : status;
+    if (status != STATUS_OK ||
+        (status = instances_load(sql, &everything, true, in->arena, &list, &count, err)) != STATUS_OK) {
+        return status;
+    }
+    fleet->instances = arena_alloc(in->arena, (count + 1) * sizeof *fleet->instances);
+    fleet->instance_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        size_t member = index_of(fleet, list[i].member);
+        const bool *may = kind_of(sql, in, &list[i], err);
+        if (may == NULL) {
+            return (int)err->code;
+        }
+        if (member == fleet->member_count) {
+            continue;
+        }
+        struct balance_instance *one = &fleet->instances[fleet->instance_count++];
+        *one = (struct balance_instance){.id = list[i].id,
+                                         .project = list[i].project_id,
+                                         .name = list[i].name,
+                                         .project_name = list[i].project,
+                                         .member = member,
+                                         .movable = movable(&list[i], &fleet->members[member], remote),
+                                         .may = may};
+        placement_rules_read(&list[i].expanded.config, &one->rules);
+    }
+    return STATUS_OK;
+}
+
+/* ---- measured ---- */
+
+struct measuring {
+    struct fleet *fleet;
+    struct arena *arenas; /* one for each member: they answer at the same time */
+    Covey__Internal__V1__HostUsage **first, **second;
+    Covey__Internal__V1__HostUsage **now;
+};
+
+static void ask_member(void *ud, size_t index, struct arena *arena)
+{
+    struct measuring *in = ud;
+    const Covey__Internal__V1__ListInstancesRequest request = COVEY__INTERNAL__V1__LIST_INSTANCES_REQUEST__INIT;
+    const struct placement_member *member = &in->fleet->members[index].place;
+    ProtobufCMessage *answer = NULL;
+    if (member->online && agent_call(the_daemon, member->id, "GetUsage", &request.base, &answer, &in->arenas[index],
+                                     USAGE_MS, ERROR_IGNORED) == STATUS_OK) {
+        in->now[index] = (Covey__Internal__V1__HostUsage *)answer;
+    }
+}
+
+static int by_name(const void *a, const void *b)
+{
+    const Covey__Internal__V1__InstanceUsage *x = *(Covey__Internal__V1__InstanceUsage *const *)a;
+    const Covey__Internal__V1__InstanceUsage *y = *(Covey__Internal__V1__InstanceUsage *const *)b;
+    int order = strcmp(x->project, y->project);
+    return order != 0 ? order : strcmp(x->name, y->name);
+}
+
+static const Covey__Internal__V1__InstanceUsage *usage_of(const Covey__Internal__V1__HostUsage *host,
+                                                          const struct balance_instance *instance)
+{
+    Covey__Internal__V1__InstanceUsage key = COVEY__INTERNAL__V1__INSTANCE_USAGE__INIT, *wanted = &key;
+    key.project = (char *)instance->project_name;
+    key.name = (char *)instance->name;
+    Covey__Internal__V1__InstanceUsage **found =
+        bsearch(&wanted, host->instances, host->n_instances, sizeof(void *), by_name);
+    return found != NULL ? *found : NULL;
+}
+
+static double rate(uint64_t before, uint64_t after, int64_t ns)
+{
+    return ns > 0 && after > before ? (double)(after - before) / (double)ns : 0;
+}
+
+static void take_figures(struct measuring *in)
+{
+    struct fleet *fleet = in->fleet;
+    for (size_t i = 0; i < fleet->member_count; i++) {
+        const Covey__Internal__V1__HostUsage *first = in->first[i], *second = in->second[i];
+        if (first == NULL || second == NULL) {
+            continue; /* gone, or older than these figures: its instances count, nothing else */
+        }
+        fleet->members[i].memory = (double)second->memory;
+        fleet->members[i].memory_used = (double)second->memory_used;
+        fleet->members[i].cpus = second->cpus;
+        fleet->members[i].cpus_used = rate(first->cpu_ns, second->cpu_ns, second->taken_ns - first->taken_ns);
+        qsort(first->instances, first->n_instances, sizeof(void *), by_name);
+        qsort(second->instances, second->n_instances, sizeof(void *), by_name);
+    }
+    for (size_t i = 0; i < fleet->instance_count; i++) {
+        struct balance_instance *instance = &fleet->instances[i];
+        const Covey__Internal__V1__HostUsage *first = in->first[instance->member],
+                                             *second = in->second[instance->member];
+        if (first == NULL || second == NULL) {
+            continue;
+        }
+        const Covey__Internal__V1__InstanceUsage *before = usage_of(first, instance), *now = usage_of(second, instance);
+        if (now != NULL) {
+            instance->memory = (double)now->memory;
+            instance->cpus = before != NULL ? rate(before->cpu_ns, now->cpu_ns, second->taken_ns - first->taken_ns) : 0;
+        }
+    }
+}
+
+static void measure(struct fleet *fleet, struct arena *arena)
+{
+    struct measuring in = {.fleet = fleet};
+    in.arenas = arena_alloc(arena, (fleet->member_count + 1) * sizeof *in.arenas);
+    in.first = arena_alloc(arena, (fleet->member_count + 1) * sizeof(void *));
+    in.second = arena_alloc(arena, (fleet->member_count + 1) * sizeof(void *));
+    for (size_t i = 0; i < fleet->member_count; i++) {
+        arena_init(&in.arenas[i]);
+    }
+    in.now = in.first;
+    members_each(fleet->member_count, ask_member, &in);
+    usleep(MEASURE_MS * 1000);
+    in.now = in.second;
+    members_each(fleet->member_count, ask_member, &in);
+    take_figures(&in);
+    for (size_t i = 0; i < fleet->member_count; i++) {
+        arena_clear(&in.arenas[i]);
+    }
+}
+
+int fleet_plan(struct fleet *out, struct arena *arena, struct error *err)
+{
+    struct loading in = {.fleet = out, .arena = arena};
+    *out = (struct fleet){0};
+    online_members(&in.online, arena);
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_fleet, &in, NULL, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    measure(out, arena);
+    out->before = arena_alloc(arena, (out->member_count + 1) * sizeof *out->before);
+    memcpy(out->before, out->members, out->member_count * sizeof *out->before);
+    out->move_count =
+        balance_plan(out->members, out->member_count, out->instances, out->instance_count, arena, &out->moves);
+    return STATUS_OK;
+}
+
+/* ---- GetRebalancePlan ---- */
+
+const char *balance_why_text(enum balance_why why)
+{
+    static const char *const texts[] = {
+        [BALANCE_RULES] = "rules", [BALANCE_COUNT] = "count", [BALANCE_MEMORY] = "memory", [BALANCE_CPU] = "cpu"};
+    return texts[why];
+}
+
+static double percent(double part, double whole)
+{
+    return whole > 0 ? 100 * part / whole : 0;
+}
+
+int get_rebalance_plan(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                       struct error *err, void *ud)
+{
+    struct arena *arena = rpc_arena(call);
+    struct fleet fleet;
+    int status = fleet_plan(&fleet, arena, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    Covey__V1__RebalancePlan *out = arena_alloc(arena, sizeof *out);
+    covey__v1__rebalance_plan__init(out);
+    out->moves = arena_alloc(arena, (fleet.move_count + 1) * sizeof(void *));
+    out->members = arena_alloc(arena, (fleet.member_count + 1) * sizeof(void *));
+    out->more = fleet.move_count == BALANCE_MOVES_MAX;
+    for (size_t i = 0; i < fleet.move_count; i++) {
+        const struct balance_move *move = &fleet.moves[i];
+        Covey__V1__RebalanceMove *one = arena_alloc(arena, sizeof *one);
+        covey__v1__rebalance_move__init(one);
+        one->instance = (char *)fleet.instances[move->instance].name;
+        one->project = (char *)fleet.instances[move->instance].project_name;
+        one->from = (char *)fleet.members[move->from].place.name;
+        one->to = (char *)fleet.members[move->to].place.name;
+        one->why = (char *)balance_why_text(move->why);
+        out->moves[out->n_moves++] = one;
+    }
+    for (size_t i = 0; i < fleet.member_count; i++) {
+        const struct balance_member *before = &fleet.before[i], *after = &fleet.members[i];
+        if (after->place.state != MEMBER_CREATED || !after->place.online || after->place.mode == PLACEMENT_MANUAL) {
+            continue;
+        }
+        Covey__V1__RebalanceMember *one = arena_alloc(arena, sizeof *one);
+        covey__v1__rebalance_member__init(one);
+        one->member = (char *)after->place.name;
+        one->instances = before->place.instances;
+        one->memory = percent(before->memory_used, before->memory);
+        one->cpu = percent(before->cpus_used, before->cpus);
+        one->instances_after = after->place.instances;
+        one->memory_after = percent(after->memory_used, after->memory);
+        one->cpu_after = percent(after->cpus_used, after->cpus);
+        out->members[out->n_members++] = one;
+    }
+    *response = &out->base;
+    return STATUS_OK;
+}

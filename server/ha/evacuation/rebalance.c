@@ -1,0 +1,263 @@
+/*
+ * Evening out the members: the moves of a plan, one after another. A new leader first ends the move that the former one
+ * was in, which the kept decisions name, and plans anew. Thread: the operation's worker.
+ */
+#include "fleet.h"
+#include "server/cluster/members.h"
+#include "server/services/instances/relocate.h"
+#include "steps.h"
+#include <string.h>
+
+struct leftover {
+    struct instance_name name;
+    uint64_t target;
+};
+
+struct listing {
+    const char *operation;
+    struct arena *arena;
+    struct leftover *items;
+    size_t count;
+};
+
+static int read_leftovers(struct sql *sql, void *ud, struct error *err)
+{
+    struct listing *in = ud;
+    in->items = NULL;
+    in->count = 0;
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT p.name, i.name, d.node_id FROM instances_placements d"
+                                   " JOIN instances i ON i.id = d.instance_id JOIN projects p ON p.id = i.project_id"
+                                   " WHERE d.operation = ?1 AND d.operation <> '' ORDER BY i.id",
+                                   "s", in->operation);
+    while (sql_next(s)) {
+        in->items = arena_grow(in->arena, in->items, in->count, sizeof *in->items);
+        in->items[in->count++] = (struct leftover){
+            .name = {arena_strdup(in->arena, sql_text(s, 0)), arena_strdup(in->arena, sql_text(s, 1))},
+            .target = (uint64_t)sql_int(s, 2)};
+    }
+    return sql_done(s, err);
+}
+
+struct choice {
+    struct relocation relocation;
+    const char *operation;
+};
+
+static int write_choice(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct choice *in = ud;
+    return relocation_decide(sql, &in->relocation, in->operation, err);
+}
+
+static int write_forget(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct choice *in = ud;
+    return placement_forget(sql, in->relocation.instance->id, in->operation, err);
+}
+
+/* Whether the member may still take it, and the user's scriptlet has no other place for it; then the decision is kept. */
+static int confirm(struct transfer *transfer, struct held *held, uint64_t target, struct choice *out, struct error *err)
+{
+    struct placement_query *query = &out->relocation.query;
+    *out = (struct choice){.relocation = {.instance = held->instance, .arena = &held->arena},
+                           .operation = op_uuid(transfer->op)};
+    query->reason = REASON_REBALANCE;
+    query->group = settings_get(&held->instance->own.config, "volatile.cluster.group");
+    online_members(&query->online, &held->arena);
+    int status = relocation_consult(&out->relocation, NULL, err);
+    if (status == STATUS_OK && query->named != 0 && query->named != target) {
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "The scriptlet names another member");
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    query->named = target;
+    return daemon_write(the_daemon, NULL, write_choice, out, NULL, NULL, NULL, err);
+}
+
+/* Stops and moves it if the target is confirmed. *ran: it was running. */
+static int stop_and_move(struct transfer *transfer, struct held *held, uint64_t target, bool *ran, bool *moved,
+                         struct error *err)
+{
+    struct choice choice;
+    int status = confirm(transfer, held, target, &choice, err);
+    if (status != STATUS_OK || choice.relocation.query.member == 0) {
+        return status;
+    }
+    const char *name = placement_member_of(&choice.relocation.query, target)->name;
+    if (held_stop(transfer, held, false, false, ran, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    transfer_progress(transfer, "Migrating", held->instance, "to", name);
+    status = held_move(transfer, held, target, err);
+    *moved = status == STATUS_OK;
+    return status;
+}
+
+/* Stops, moves and starts it. When the move fails or is not confirmed any more, it runs again where it is, also if an
+ * earlier leader stopped it. */
+static int carry(struct transfer *transfer, struct held *held, uint64_t target, bool *moved, struct error *err)
+{
+    bool ran = false, rested = transfer->again && held_rests(held);
+    struct choice undo = {.relocation = {.instance = held->instance}, .operation = op_uuid(transfer->op)};
+    int status = held->instance->member != target ? stop_and_move(transfer, held, target, &ran, moved, err) : STATUS_OK;
+    if (status != STATUS_OK && transfer_continues(err)) {
+        return status;
+    }
+    struct error start = ERROR_INIT;
+    if ((ran || rested) && held_start(transfer, held, &start) != STATUS_OK &&
+        (status == STATUS_OK || transfer_continues(&start))) {
+        *err = start;
+        status = (int)start.code;
+    }
+    /* After the start: the kept decision is how the next leader finds the instance. */
+    if (!*moved && !transfer_continues(&start)) {
+        daemon_write(the_daemon, NULL, write_forget, &undo, NULL, NULL, NULL, ERROR_IGNORED);
+    }
+    return status;
+}
+
+/* `from` 0: wherever it is. What cannot be moved is left out; only what the next run must go on with ends this one.
+ * *moved: it is there now. */
+static int move_one(struct transfer *transfer, const struct instance_name *name, uint64_t from, uint64_t target,
+                    bool *moved, struct error *err)
+{
+    struct held held;
+    *moved = false;
+    int status = held_take(transfer, name, &held, err);
+    if (status == STATUS_OK && (from == 0 || held.instance->member == from)) {
+        status = carry(transfer, &held, target, moved, err);
+    }
+    held_release(&held);
+    if (status != STATUS_OK && !transfer_continues(err)) {
+        log_warn("rebalance.stays", "instance=%s project=%s error=\"%s\"", name->name, name->project, err->text);
+        return STATUS_OK;
+    }
+    return status;
+}
+
+static int finish_earlier(struct transfer *transfer, struct error *err)
+{
+    struct listing in = {.operation = op_uuid(transfer->op), .arena = op_arena(transfer->op)};
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_leftovers, &in, NULL, err);
+    transfer->again = true;
+    for (size_t i = 0; i < in.count && status == STATUS_OK; i++) {
+        bool moved = false;
+        status = move_one(transfer, &in.items[i].name, 0, in.items[i].target, &moved, err);
+    }
+    transfer->again = false;
+    return status;
+}
+
+/* The moves of one plan, and those that were tried in vain: they are not stopped again for the next one. */
+struct round {
+    struct transfer transfer;
+    struct instance_name *stayed;
+    size_t stayed_count, moved;
+    bool more; /* the plan was full */
+};
+
+static bool has_stayed(const struct round *round, const struct instance_name *name)
+{
+    for (size_t i = 0; i < round->stayed_count; i++) {
+        if (strcmp(round->stayed[i].name, name->name) == 0 && strcmp(round->stayed[i].project, name->project) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int carry_out(struct round *round, const struct fleet *fleet, struct error *err)
+{
+    struct arena *arena = op_arena(round->transfer.op);
+    int status = STATUS_OK;
+    for (size_t i = 0; i < fleet->move_count && status == STATUS_OK; i++) {
+        const struct balance_move *move = &fleet->moves[i];
+        const struct balance_instance *instance = &fleet->instances[move->instance];
+        const struct instance_name name = {instance->project_name, instance->name};
+        bool moved = false;
+        if (op_cancelled(round->transfer.op)) {
+            return error_set(err, STATUS_CANCELLED, "Cancelled after %zu of %zu moves", i, fleet->move_count);
+        }
+        if (has_stayed(round, &name)) {
+            continue;
+        }
+        status = move_one(&round->transfer, &name, fleet->members[move->from].place.id,
+                          fleet->members[move->to].place.id, &moved, err);
+        if (moved) {
+            round->moved++;
+            crash_point("rebalance:moved");
+        } else {
+            round->stayed = arena_grow(arena, round->stayed, round->stayed_count, sizeof name);
+            round->stayed[round->stayed_count++] =
+                (struct instance_name){arena_strdup(arena, name.project), arena_strdup(arena, name.name)};
+        }
+    }
+    return status;
+}
+
+static int plan_and_carry_out(struct round *round, struct error *err)
+{
+    struct arena arena;
+    struct fleet fleet;
+    arena_init(&arena);
+    int status = fleet_plan(&fleet, &arena, err);
+    round->moved = 0;
+    round->more = status == STATUS_OK && fleet.move_count == BALANCE_MOVES_MAX;
+    status = status == STATUS_OK ? carry_out(round, &fleet, err) : status;
+    arena_clear(&arena);
+    return status;
+}
+
+static int rebalance_run(struct op *op, struct error *err)
+{
+    struct round round = {.transfer = {.op = op, .name = "", .mode = "", .progress = "rebalance_progress"}};
+    int status = finish_earlier(&round.transfer, err);
+    do {
+        status = status == STATUS_OK ? plan_and_carry_out(&round, err) : status;
+    } while (status == STATUS_OK && round.more && round.moved > 0);
+    return status;
+}
+
+static const struct op_kind rebalance_kind = {.type = KIND_REBALANCE,
+                                              .description = "Rebalancing cluster",
+                                              .class = OP_TASK,
+                                              .may_cancel = true,
+                                              .run = rebalance_run};
+
+/* One at a time: two would undo each other's work. */
+static int check_alone(struct sql *sql, void *ud, const char *uuid, struct error *err)
+{
+    int64_t others = 0;
+    int status =
+        sql_get_int(sql, &others, err, "SELECT count(*) FROM operations WHERE type = ?1 AND status = ?2 AND uuid <> ?3",
+                    "iis", (int64_t)KIND_REBALANCE, (int64_t)OP_RUNNING, uuid);
+    return status == STATUS_OK && others > 0
+               ? error_set(err, STATUS_FAILED_PRECONDITION, "The cluster is being rebalanced already")
+               : status;
+}
+
+static int rebalance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                     struct error *err, void *ud)
+{
+    if (((const Covey__V1__RebalanceClusterRequest *)message)->dry_run) {
+        ProtobufCMessage *plan = NULL;
+        int planned = get_rebalance_plan(call, NULL, &plan, err, NULL);
+        return planned == STATUS_OK ? op_dry_run(plan, rpc_arena(call), response, err) : planned;
+    }
+    const struct op_spec spec = {.kind = &rebalance_kind, .request = message, .prepare = check_alone};
+    Covey__V1__Operation *operation = NULL;
+    int status = op_create(call, &spec, &operation, err);
+    *response = operation != NULL ? &operation->base : NULL;
+    return status;
+}
+
+static const struct rpc_binding bindings[] = {{"GetRebalancePlan", get_rebalance_plan},
+                                              {"RebalanceCluster", rebalance}};
+
+void rebalance_bind(void)
+{
+    rpc_bind("covey.v1.Cluster", bindings, sizeof bindings / sizeof *bindings, NULL);
+    op_register(&rebalance_kind);
+}

@@ -1,0 +1,128 @@
+/* Restoring a member: what stayed starts again, what was moved away comes home. */
+#include "server/services/instances/relocate.h"
+#include "steps.h"
+#include "server/cluster/members.h"
+
+static int restart_one(struct transfer *transfer, const struct instance_name *name, struct error *err)
+{
+    struct held held;
+    int status = held_take(transfer, name, &held, err);
+    if (status == STATUS_OK && held.instance->member == transfer->member) {
+        bool unknown = instance_live_status(held.instance, held.spec, &held.arena) == CODE_ERROR; /* then its daemon needs the mark: it starts it */
+        status = held_rests(&held) ? held_start(transfer, &held, err) : STATUS_OK;
+        if (status == STATUS_OK && !unknown && str_eq(settings_get(&held.instance->own.config, EVACUATION_ORIGIN), transfer->name)) { /* it came home in an earlier run, or by hand */
+            status = held_forget_origin(transfer, &held, err);
+        }
+    }
+    held_release(&held);
+    return status == STATUS_NOT_FOUND ? STATUS_OK : status;
+}
+
+int restart_stopped(struct transfer *transfer, bool all, struct error *err)
+{
+    struct instance_name *list = NULL;
+    size_t count = 0;
+    int status = transfer_list(transfer, false, &list, &count, err);
+    for (size_t i = 0; i < count && (status == STATUS_OK || (all && member_online(the_daemon, transfer->member) && daemon_leads(the_daemon))); i++) {
+        status = restart_one(transfer, &list[i], err);
+        if (status != STATUS_OK && all) {
+            log_warn("evacuation.restart", "instance=%s project=%s error=\"%s\"", list[i].name, list[i].project, err->text);
+        }
+    }
+    return status;
+}
+
+struct homecoming {
+    struct transfer *transfer;
+    struct relocation relocation;
+    struct error why; /* it stays away; code 0: it comes */
+};
+
+static int write_homecoming(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct homecoming *in = ud;
+    const struct placement_query *query = &in->relocation.query;
+    const char *operation = op_uuid(in->transfer->op);
+    int status = relocation_decide(sql, &in->relocation, operation, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    const struct placement_member *home = placement_member_of(query, query->target);
+    if (!home->project_may) {
+        error_set(&in->why, STATUS_PERMISSION_DENIED, "Project isn't allowed to use this cluster member: \"%s\"", home->name);
+    } else if (placement_check_rules(home, &in->why) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    return placement_forget(sql, in->relocation.instance->id, operation, err);
+}
+
+/* Another instance may have taken its place, and a strict rule keeps the two apart: then it belongs where it is from now on. */
+static int may_come(struct transfer *transfer, struct held *held, bool *may, struct error *err)
+{
+    struct homecoming in = {.transfer = transfer,
+                            .relocation = {.instance = held->instance, .arena = &held->arena},
+                            .why = ERROR_INIT};
+    in.relocation.query.reason = REASON_RESTORATION;
+    in.relocation.query.target = in.relocation.query.home = transfer->member;
+    online_members(&in.relocation.query.online, &held->arena);
+    int status = daemon_write(the_daemon, NULL, write_homecoming, &in, NULL, NULL, NULL, err);
+    *may = status == STATUS_OK && in.why.code == STATUS_OK;
+    if (status != STATUS_OK || *may) {
+        return status;
+    }
+    log_warn("evacuation.stays", "instance=%s project=%s why=\"%s\"", held->instance->name, held->instance->project, in.why.text);
+    return held_forget_origin(transfer, held, err);
+}
+
+static int bring_home(struct transfer *transfer, const struct instance_name *name, struct error *err)
+{
+    struct held held;
+    bool ran = false, comes = false;
+    int status = held_take(transfer, name, &held, err);
+    if (status == STATUS_OK && held.instance->member != transfer->member) {
+        status = may_come(transfer, &held, &comes, err);
+    }
+    if (status == STATUS_OK && comes) {
+        transfer_progress(transfer, "Migrating", held.instance, "from", held.instance->member_name);
+        status = instance_reachable(held.instance, err);
+        status = status == STATUS_OK ? held_stop(transfer, &held, false, false, &ran, err) : status;
+        status = status == STATUS_OK ? held_move(transfer, &held, transfer->member, err) : status;
+        status = status == STATUS_OK && ran ? held_start(transfer, &held, err) : status;
+        status = status == STATUS_OK ? held_forget_origin(transfer, &held, err) : status;
+    }
+    held_release(&held);
+    return status == STATUS_NOT_FOUND ? STATUS_OK : status;
+}
+
+static int write_forget_all(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct transfer *transfer = ud;
+    return sql_exec(sql, err, "DELETE FROM instances_config WHERE key = '" EVACUATION_ORIGIN "' AND value = (SELECT name FROM nodes WHERE id = ?1)", "i",
+        (int64_t)transfer->member);
+}
+
+int restore_run(struct op *op, struct error *err)
+{
+    struct transfer transfer;
+    struct instance_name *list = NULL;
+    size_t count = 0;
+    int status = transfer_open(op, &transfer, err);
+    status = status == STATUS_OK ? transfer_begin(&transfer, MEMBER_CREATED, err) : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (str_eq(transfer.mode, "skip")) { /* a later evacuation sets fresh marks */
+        status = daemon_write(the_daemon, NULL, write_forget_all, &transfer, NULL, NULL, NULL, err);
+    } else {
+        status = restart_stopped(&transfer, false, err);
+        status = status == STATUS_OK ? transfer_list(&transfer, true, &list, &count, err) : status;
+        for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+            status = bring_home(&transfer, &list[i], err);
+        }
+    }
+    if (status != STATUS_OK) {
+        return transfer_undo(&transfer, MEMBER_EVACUATED, err);
+    }
+    transfer_event(&transfer, "cluster-member-restored");
+    return STATUS_OK;
+}

@@ -1,0 +1,42 @@
+/* How instances leave a member and come back (spec/placement.md 7, 8). Pure. */
+#ifndef COVEY_SERVER_EVACUATION_RULES_H
+#define COVEY_SERVER_EVACUATION_RULES_H
+
+#include "server/core/base/daemon.h"
+#include "server/core/base/settings.h"
+
+#define EVACUATION_ORIGIN "volatile.evacuate.origin" /* name of the member that an instance was first moved away from */
+#define EVACUATION_POWER "volatile.last_state.power"
+
+enum evacuation_way {
+    EVACUATION_MIGRATE,   /* clean stop, move, start there */
+    EVACUATION_STOP,      /* clean stop, stays */
+    EVACUATION_FORCE_STOP /* stopped at once, stays */
+};
+
+/* The `mode` of a request. alone: the cluster has one member only. INVALID_ARGUMENT, or UNIMPLEMENTED for modes that need saved run-time state. */
+int evacuation_mode_check(const char *mode, bool alone, struct error *err);
+int restoration_mode_check(const char *mode, struct error *err);
+
+/* Whether the device works on any member. `remote`: pools that all members see, each between blanks. */
+bool device_movable(const struct device_settings *device, const char *remote);
+/* How an instance leaves: by the request's mode, its own cluster.evacuate, or its devices. *blocking: the device that keeps it, else NULL. */
+enum evacuation_way evacuation_decide(const char *mode, bool alone, const struct spec *expanded, const char *remote, const char **blocking);
+
+/* Whether an instance ran before its operation stopped it: it does now, or an earlier run of the operation marked and stopped it. */
+bool evacuation_ran(bool alive, const struct settings *config, const char *home);
+/* Whether it is started after a move: also when the rules for a member's start say so. */
+bool evacuation_starts(bool ran, const struct settings *config);
+
+/* ---- healing: who is dead (spec/placement.md 9) ---- */
+struct healing_member {
+    uint64_t id;
+    int64_t state;      /* enum member_state */
+    int64_t silence_ms; /* since it was heard by this leader; 0 for the leader itself */
+};
+/* Whether more than half of the members, evacuated ones included, were heard within fresh_ms: a leader that hears fewer may itself be the one cut off. */
+bool healing_majority(const struct healing_member *members, size_t count, int64_t fresh_ms);
+/* Whether the member counts as dead for a leader that has heard a majority without a break for watched_ms. */
+bool healing_due(const struct healing_member *member, int64_t threshold_ms, int64_t watched_ms);
+
+#endif

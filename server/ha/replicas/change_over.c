@@ -1,0 +1,226 @@
+/* The write by which an instance is its replica from then on, on another member. What the lost member holds of it becomes an
+ * instance of its own there, stopped, with the snapshots and backups that only that member has: nothing is thrown away, and
+ * nothing starts it by itself. */
+#include "replicas.h"
+
+#include "server/core/base/quota.h"
+#include "server/services/instances/copy_source.h"
+#include "server/services/instances/guest_changes.h"
+#include "server/services/instances/relocate.h"
+#include <stdlib.h>
+#include <string.h>
+
+enum { NAME_BYTES_MAX = 63 };
+
+struct work {
+    struct change_over *in;
+    struct instance *now;
+    struct replica *replicas; /* newest first */
+    size_t count;
+    const struct replica *chosen;
+    struct placement_query place;
+};
+
+/* ---- which replica ---- */
+
+static const struct replica *find(const struct work *work, uint64_t member, int64_t taken_ns)
+{
+    for (size_t i = 0; i < work->count; i++) {
+        const struct replica *one = &work->replicas[i];
+        if (one->member == member && one->snapshot == 0 && one->taken_ns == taken_ns) {
+            return one;
+        }
+    }
+    return NULL;
+}
+
+/* The newest that a member has which may take the instance. */
+static int64_t newest(const struct work *work)
+{
+    struct arena *arena = work->in->arena;
+    struct scriptlet_candidate *offers = NULL;
+    const size_t offer_count = placement_offers(&work->place, &offers, arena);
+    uint64_t *offered = arena_alloc(arena, (offer_count + 1) * sizeof *offered);
+    struct replica_place *places = arena_alloc(arena, (work->count + 1) * sizeof *places);
+    size_t count = 0;
+    for (size_t i = 0; i < offer_count; i++) {
+        offered[i] = offers[i].id;
+    }
+    for (size_t i = 0; i < work->count; i++) {
+        if (work->replicas[i].snapshot == 0) {
+            places[count++] = (struct replica_place){work->replicas[i].member, work->replicas[i].taken_ns};
+        }
+    }
+    return replicas_newest(offered, offer_count, places, count);
+}
+
+/* Among several members that have it, placement decides. */
+static int choose(struct sql *sql, struct work *work, struct error *err)
+{
+    struct placement_query *place = &work->place;
+    const struct instance *now = work->now;
+    *place = (struct placement_query){.reason = REASON_EVACUATION,
+                                      .project = now->project_id,
+                                      .instance = now->id,
+                                      .leaves = now->member,
+                                      .group = settings_get(&now->own.config, "volatile.cluster.group"),
+                                      .architecture = architecture_name((int)now->architecture),
+                                      .config = &now->expanded.config,
+                                      .devices = &now->expanded.devices,
+                                      .online = work->in->online};
+    if (placement_load(sql, place, work->in->arena, err) != STATUS_OK ||
+        instance_avoid_namesakes(sql, now, place, work->in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    placement_decide(place);
+    const int64_t taken_ns = newest(work);
+    for (size_t i = 0; i < place->count; i++) {
+        if (find(work, place->members[i].id, taken_ns) == NULL) {
+            place->members[i].lacks = now->name;
+        }
+    }
+    placement_decide(place);
+    work->chosen = find(work, place->member, taken_ns);
+    return work->chosen != NULL
+               ? STATUS_OK
+               : error_set(err, STATUS_FAILED_PRECONDITION,
+                           "No member that has a replica of instance \"%s\" may take it at the moment", now->name);
+}
+
+/* ---- what stays behind ---- */
+
+static int free_name(struct sql *sql, const struct instance *now, struct arena *arena, char **out, struct error *err)
+{
+    static const char taken[] = "SELECT count(*) FROM instances WHERE project_id = ?1 AND name = ?2";
+    int64_t count = 1;
+    for (unsigned i = 1; count > 0; i++) {
+        const char *end = i == 1 ? "-lost" : arena_printf(arena, "-lost%u", i);
+        const int room = NAME_BYTES_MAX - (int)strlen(end);
+        *out = arena_printf(arena, "%.*s%s", room, now->name, end);
+        if (sql_get_int(sql, &count, err, taken, "is", now->project_id, *out) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int store_settings(struct sql *sql, const struct work *work, int64_t left, struct error *err)
+{
+    struct arena *arena = work->in->arena;
+    struct spec own = {0}, expanded = {0};
+    const struct copy_source source = {.instance = work->now};
+    const char *image = "";
+    copy_source_settings(&source, &own, &image, arena);
+    guest_renew_id(&own.config, arena);
+    settings_set(&own.config, "volatile.base_image", image, arena);
+    settings_set(&own.config, EVACUATION_POWER, "STOPPED", arena);
+    settings_set(&own.config, "boot.autostart", "false", arena);
+    settings_set(&own.config, REPLICA_MEMBERS, "0", arena);
+    settings_set(&own.config, QUOTA_LEFT, "true", arena);
+    if (instance_expand(sql, work->now->profile_ids, work->now->profile_count, &own, &expanded, arena, err) !=
+            STATUS_OK ||
+        instance_fill_volatile(sql, &own, &expanded.devices, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return spec_store(sql, "instance", left, &own, arena, err);
+}
+
+static int leave_behind(struct sql *sql, const struct work *work, struct error *err)
+{
+    const struct instance *now = work->now;
+    struct arena *arena = work->in->arena;
+    char *name = NULL;
+    if (free_name(sql, now, arena, &name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    work->in->left = name;
+    const char *description =
+        arena_printf(arena, "What member %s held of instance %s when it was lost", now->member_name, now->name);
+    int status =
+        sql_exec(sql, err,
+                 "INSERT INTO instances (node_id, project_id, name, architecture, type, stateful, creation_date,"
+                 " last_use_date, description, storage_pool_id, volume, volume_settings) SELECT node_id,"
+                 " project_id, ?2, architecture, type, stateful, creation_date, last_use_date, ?3,"
+                 " storage_pool_id, ?4, volume_settings FROM instances WHERE id = ?1",
+                 "isss", now->id, name, description, !str_empty(now->volume) ? now->volume : instance_uuid(now));
+    if (status != STATUS_OK) {
+        return status;
+    }
+    const int64_t left = sql_last_id(sql);
+    static const char *const moves[] = {
+        "INSERT INTO instances_profiles (instance_id, profile_id, apply_order) SELECT ?2, profile_id, apply_order"
+        " FROM instances_profiles WHERE instance_id = ?1",
+        "UPDATE instances_snapshots SET instance_id = ?2 WHERE instance_id = ?1",
+        "UPDATE backups SET instance_id = ?2 WHERE instance_id = ?1",
+    };
+    for (size_t i = 0; i < sizeof moves / sizeof *moves && status == STATUS_OK; i++) {
+        status = sql_exec(sql, err, moves[i], "ii", now->id, left);
+    }
+    return status == STATUS_OK ? store_settings(sql, work, left, err) : status;
+}
+
+/* ---- what goes on ---- */
+
+/* The instance has those of its snapshots of which that member has replicas. Its other replicas are of snapshots that are
+ * not its own any more, and go with the leader's sweep. */
+static int take_snapshots(struct sql *sql, const struct work *work, struct error *err)
+{
+    int status = STATUS_OK;
+    for (size_t i = 0; i < work->count && status == STATUS_OK; i++) {
+        const struct replica *one = &work->replicas[i];
+        if (one->snapshot == 0 || one->member != work->chosen->member) {
+            continue;
+        }
+        status = sql_exec(sql, err,
+                          "INSERT INTO instances_snapshots (instance_id, name, volume, creation_date, expiry_date,"
+                          " instance, volume_settings) SELECT ?1, name, ?3, creation_date, expiry_date, instance,"
+                          " volume_settings FROM instances_snapshots WHERE id = ?2",
+                          "iis", work->now->id, one->snapshot, one->volume);
+        status = status == STATUS_OK ? sql_exec(sql, err, "DELETE FROM instances_replicas WHERE id = ?1", "i", one->id)
+                                     : status;
+    }
+    return status;
+}
+
+static int go_on(struct sql *sql, struct work *work, struct error *err)
+{
+    const struct instance *now = work->now;
+    const struct replica *chosen = work->chosen;
+    if (take_snapshots(sql, work, err) != STATUS_OK ||
+        sql_exec(sql, err, "UPDATE instances SET node_id = ?2, volume = ?3, operation = ?4 WHERE id = ?1", "iiss",
+                 now->id, (int64_t)chosen->member, chosen->volume,
+                 work->in->operation != NULL ? work->in->operation : "") != STATUS_OK ||
+        sql_exec(sql, err, "DELETE FROM instances_replicas WHERE id = ?1", "i", chosen->id) != STATUS_OK ||
+        placement_record(sql, now->id, "", &work->place, work->in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return settings_get(&now->own.config, EVACUATION_ORIGIN) ==
+                   NULL /* the first origin stays, until it is there again */
+               ? config_put(sql, now->id, EVACUATION_ORIGIN, now->member_name, err)
+               : instance_came_home(sql, now->id, chosen->member, err);
+}
+
+int change_over_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct change_over *in = ud;
+    struct work work = {.in = in};
+    int64_t due = 0;
+    in->done = false;
+    if (sql_get_int(sql, &due, err, "SELECT count(*) FROM instances i WHERE i.id = ?3 AND" TO_BE_TAKEN, "iii",
+                    (int64_t)in->from, (int64_t)in->gone, in->instance) != STATUS_OK ||
+        due == 0) {
+        return (int)err->code;
+    }
+    const struct replica_filter filter = {.instance = in->instance};
+    if (instance_load_id(sql, in->instance, in->arena, &work.now, err) != STATUS_OK ||
+        replicas_load(sql, &filter, in->arena, &work.replicas, &work.count, err) != STATUS_OK ||
+        choose(sql, &work, err) != STATUS_OK || leave_behind(sql, &work, err) != STATUS_OK ||
+        go_on(sql, &work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->was = work.now;
+    in->member = work.chosen->member;
+    in->taken_ns = work.chosen->taken_ns;
+    in->done = true;
+    return STATUS_OK;
+}

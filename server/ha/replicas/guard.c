@@ -1,0 +1,514 @@
+/* See guard.h. The lease begins when it is asked for, by the boot clock, which goes on while the host sleeps; its end is
+ * told to covey-watchdog (server/helpers/watchdog/README.md), which acts by it without this process. One thread renews, as long as
+ * there is something to guard. `lock` is held while a leader is asked: who starts an instance waits for the answer. */
+#include "replicas.h"
+
+#include "server/core/base/ask.h"
+#include "server/cluster/members.h"
+#include "server/services/pools/rules.h"
+#include "watchdog.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+enum {
+    RENEW_MS = 2000, /* for one question */
+    RETRY_MS = 250,  /* after one that failed */
+    RENEW_PARTS = 4, /* of a lease: when it is renewed */
+    UNLIMITED_GAP_MS = 5000,
+    KEPT_MS = 120 * 1000, /* guarded for so long after the last one who wanted it: the leader may be writing it down */
+    RESTART_TRIES = 40,   /* of an instance that was killed, one after each question */
+    NOTHING_MS = 1,       /* the longest lease of a member that runs nothing by one */
+};
+
+struct guarded {
+    char *project, *name, *container;
+    int64_t wanted_ms;
+    bool killed;      /* when a lease was over, and not started since */
+    unsigned restart; /* tries that are left to start it again */
+    bool lost, stops; /* others have it by now; a thread stops it here */
+};
+
+static struct {
+    pthread_mutex_t lock; /* protects the rest */
+    struct guarded *list;
+    size_t count;
+    int64_t acting_ms; /* no lease that the watchdog may act by is longer; 0 = one without end */
+    int64_t until_ms;  /* by the boot clock; 0 = without end, -1 = there is none */
+    bool asked;        /* a leader has told this process what the member has */
+    bool met;          /* the watchdog runs the program that is installed now */
+    bool renews;       /* the thread runs */
+    bool restarts;     /* a thread starts one that was killed */
+} guard = {.lock = PTHREAD_MUTEX_INITIALIZER, .until_ms = -1};
+
+static int64_t boot_ms(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_BOOTTIME, &now);
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+/* ---- the list; guard.lock held ---- */
+
+static struct guarded *find(const char *project, const char *name)
+{
+    for (size_t i = 0; i < guard.count; i++) {
+        if (strcmp(guard.list[i].project, project) == 0 && strcmp(guard.list[i].name, name) == 0) {
+            return &guard.list[i];
+        }
+    }
+    return NULL;
+}
+
+static struct guarded *want(const char *project, const char *name)
+{
+    struct guarded *one = find(project, name);
+    if (one == NULL) {
+        guard.list = xrealloc(guard.list, (guard.count + 1) * sizeof *guard.list);
+        one = &guard.list[guard.count++];
+        *one = (struct guarded){
+            .project = xstrdup(project), .name = xstrdup(name), .container = host_container_name(project, name)};
+    }
+    one->wanted_ms = time_mono_ms();
+    one->lost = false;
+    return one;
+}
+
+static void clear(const struct guarded *one)
+{
+    free(one->project);
+    free(one->name);
+    free(one->container);
+}
+
+static void drop(struct guarded *one)
+{
+    clear(one);
+    *one = guard.list[--guard.count];
+}
+
+static int64_t status_of(const struct guarded *one)
+{
+    struct arena arena;
+    Covey__Internal__V1__InstanceStatus **all = NULL;
+    size_t count = 0;
+    int64_t status = CODE_STOPPED;
+    arena_init(&arena);
+    host_instances(the_daemon->host, &arena, &all, &count);
+    for (size_t i = 0; i < count; i++) {
+        if (strcmp(all[i]->name, one->name) == 0 && strcmp(all[i]->project, one->project) == 0) {
+            status = all[i]->status_code;
+        }
+    }
+    arena_clear(&arena);
+    return status;
+}
+
+static bool is_stopped(const struct guarded *one)
+{
+    return status_of(one) == CODE_STOPPED;
+}
+
+/* ---- the watchdog; guard.lock held ---- */
+
+/* Lines "kNAME": those were killed. */
+static void note_killed(char *answer)
+{
+    char *save = NULL;
+    for (char *line = strtok_r(answer, "\n", &save); line != NULL; line = strtok_r(NULL, "\n", &save)) {
+        for (size_t i = 0; i < guard.count && *line == 'k'; i++) {
+            if (strcmp(guard.list[i].container, line + 1) == 0) {
+                guard.list[i].killed = true;
+                guard.list[i].restart = RESTART_TRIES;
+                log_warn("replicas.killed", "instance=%s text=\"the lease was over\"", line + 1);
+            }
+        }
+    }
+}
+
+/* It is to act by guard.until_ms. Without a limit, or with nothing to guard, it is not needed. */
+static int tell_watchdog(struct error *err)
+{
+    static char answer[WATCHDOG_ANSWER_BYTES];
+    struct buf message = {0};
+    const bool needed = guard.until_ms != 0 && guard.count > 0;
+    buf_printf(&message, "until %lld\n", (long long)(needed ? guard.until_ms : 0));
+    for (size_t i = 0; i < guard.count && needed; i++) {
+        buf_printf(&message, "%s\n", guard.list[i].container);
+    }
+    int status = message.len < WATCHDOG_MESSAGE_BYTES_MAX
+                     ? STATUS_OK
+                     : error_set(err, STATUS_RESOURCE_EXHAUSTED, "Too many replicated instances on this member");
+    if (status == STATUS_OK && !guard.met) { /* of a daemon before this one, perhaps of an older version */
+        watchdog_ask("again", answer, sizeof answer, ERROR_IGNORED);
+        guard.met = true;
+    }
+    if (status == STATUS_OK) {
+        status = watchdog_ask(message.data, answer, sizeof answer, err);
+    }
+    if (status == STATUS_UNAVAILABLE) {
+        *err = (struct error)ERROR_INIT;
+        status = !needed                            ? STATUS_OK
+                 : watchdog_start(err) == STATUS_OK ? watchdog_ask(message.data, answer, sizeof answer, err)
+                                                    : (int)err->code;
+    }
+    if (status == STATUS_OK) {
+        note_killed(answer);
+    }
+    buf_free(&message);
+    return status;
+}
+
+/* ---- the lease; guard.lock held ---- */
+
+static bool in_force(void)
+{
+    return guard.until_ms == 0 || (guard.until_ms > 0 && boot_ms() < guard.until_ms);
+}
+
+static int ask(const Covey__Internal__V1__RenewLeaseRequest *request, struct arena *arena,
+               const Covey__Internal__V1__RenewLeaseResponse **out, struct error *err)
+{
+    const struct rpc_options options = {.timeout_ms = RENEW_MS};
+    ProtobufCMessage *answer = NULL;
+    struct rpc_channel *self = member_channel(the_daemon, daemon_id(the_daemon), err);
+    if (self == NULL) {
+        return (int)err->code;
+    }
+    int status =
+        rpc_unary(self, "covey.internal.v1.Replicas", "RenewLease", &request->base, &answer, arena, &options, err);
+    rpc_channel_unref(self);
+    if (status == STATUS_UNIMPLEMENTED) { /* a leader of an older version: it takes nothing over */
+        static const Covey__Internal__V1__RenewLeaseResponse none = COVEY__INTERNAL__V1__RENEW_LEASE_RESPONSE__INIT;
+        answer = codec_copy(&none.base, arena);
+        *err = (struct error)ERROR_INIT;
+        status = STATUS_OK;
+    }
+    *out = (const Covey__Internal__V1__RenewLeaseResponse *)answer;
+    return status;
+}
+
+/* Owns `ud`. A thread of its own: leases are renewed while containers stop. */
+static void *stop_main(void *ud)
+{
+    struct guarded *one = ud;
+    struct arena arena;
+    struct error err = ERROR_INIT;
+    ProtobufCMessage *answer = NULL;
+    Covey__Internal__V1__InstanceSpec spec = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
+    Covey__Internal__V1__StopInstanceRequest request = COVEY__INTERNAL__V1__STOP_INSTANCE_REQUEST__INIT;
+    arena_init(&arena);
+    spec.project = one->project;
+    spec.name = one->name;
+    request.spec = &spec;
+    request.force = true;
+    if (agent_call(the_daemon, daemon_id(the_daemon), "StopInstance", &request.base, &answer, &arena, 0, &err) !=
+        STATUS_OK) {
+        log_error("replicas.lost", "instance=%s project=%s error=\"%s\"", one->name, one->project, err.text);
+    }
+    arena_clear(&arena);
+    pthread_mutex_lock(&guard.lock);
+    struct guarded *listed = find(one->project, one->name);
+    if (listed != NULL) {
+        listed->stops = false;
+    }
+    pthread_mutex_unlock(&guard.lock);
+    clear(one);
+    free(one);
+    return NULL;
+}
+
+static struct guarded *copy_of(const struct guarded *one)
+{
+    struct guarded *copy = xcalloc(1, sizeof *copy);
+    copy->project = xstrdup(one->project);
+    copy->name = xstrdup(one->name);
+    return copy;
+}
+
+/* It was moved, which is nothing to speak of, or others have started it from a replica. The watchdog keeps it in its list
+ * until it has stopped, so that it ends even if this process does first; each renewal looks again. */
+static void lose(struct guarded *one)
+{
+    const bool stopped = is_stopped(one);
+    if (!one->lost && (!stopped || one->killed)) {
+        log_warn("replicas.lost", "instance=%s project=%s text=\"others have it by now; it is not started here\"",
+                 one->name, one->project);
+    }
+    if (stopped) {
+        drop(one);
+        return;
+    }
+    one->lost = true;
+    one->wanted_ms = time_mono_ms();
+    if (!one->stops) {
+        struct guarded *copy = copy_of(one);
+        one->stops = background_start("replicas.lost", stop_main, copy) == 0;
+        if (!one->stops) { /* the daemon ends: the watchdog does it */
+            clear(copy);
+            free(copy);
+        }
+    }
+}
+
+/* The list is what the leader says, and what somebody has wanted here a moment ago. */
+static void take_list(const Covey__Internal__V1__RenewLeaseResponse *answer)
+{
+    for (size_t i = 0; i < answer->n_instances; i++) {
+        want(answer->instances[i]->project, answer->instances[i]->name);
+    }
+    for (size_t i = 0; i < answer->n_lost; i++) {
+        struct guarded *one = find(answer->lost[i]->project, answer->lost[i]->name);
+        if (one != NULL) {
+            lose(one);
+        }
+    }
+    for (size_t i = guard.count; i-- > 0;) {
+        if (time_mono_ms() - guard.list[i].wanted_ms > KEPT_MS) {
+            drop(&guard.list[i]);
+        }
+    }
+}
+
+/* What the daemon before this one has left: a watchdog with its list, or containers without one. The longest lease that
+ * they may run by. */
+static int64_t adopt(void)
+{
+    static char answer[WATCHDOG_ANSWER_BYTES];
+    long long until_ms = 0;
+    struct arena arena;
+    Covey__Internal__V1__InstanceStatus **all = NULL;
+    size_t count = 0;
+    bool runs = false;
+    const bool there = watchdog_ask("look", answer, sizeof answer, ERROR_IGNORED) == STATUS_OK;
+    arena_init(&arena);
+    host_instances(the_daemon->host, &arena, &all, &count);
+    for (size_t i = 0; i < count; i++) {
+        char *container = host_container_name(all[i]->project, all[i]->name);
+        const char flag = there ? watchdog_flag(answer, container) : 0;
+        runs = runs || all[i]->status_code != CODE_STOPPED;
+        if (flag != 0) {
+            want(all[i]->project, all[i]->name)->killed = flag == 'k';
+        }
+        free(container);
+    }
+    arena_clear(&arena);
+    if (!there || sscanf(answer, "until %lld\n", &until_ms) != 1 || until_ms == 0) {
+        return runs ? 0 : NOTHING_MS;
+    }
+    return until_ms - boot_ms() > NOTHING_MS ? until_ms - boot_ms() : NOTHING_MS;
+}
+
+static int renew_once(bool *changed, struct error *err)
+{
+    struct arena arena;
+    const Covey__Internal__V1__RenewLeaseResponse *answer = NULL;
+    Covey__Internal__V1__RenewLeaseRequest request = COVEY__INTERNAL__V1__RENEW_LEASE_REQUEST__INIT;
+    const int64_t sent_ms = boot_ms();
+    arena_init(&arena);
+    guard.acting_ms = guard.asked ? guard.acting_ms : adopt();
+    request.member = daemon_id(the_daemon);
+    request.acting_ms = guard.acting_ms;
+    request.held = arena_alloc(&arena, (guard.count + 1) * sizeof(void *));
+    for (size_t i = 0; i < guard.count; i++) {
+        Covey__Internal__V1__ReplicatedInstance *one = arena_alloc(&arena, sizeof *one);
+        covey__internal__v1__replicated_instance__init(one);
+        one->project = arena_strdup(&arena, guard.list[i].project);
+        one->name = arena_strdup(&arena, guard.list[i].name);
+        request.held[request.n_held++] = one;
+    }
+    int status = ask(&request, &arena, &answer, err);
+    if (status == STATUS_OK && answer != NULL) {
+        guard.asked = true;
+        take_list(answer);
+        guard.until_ms = answer->length_ms == 0 ? 0 : sent_ms + answer->length_ms;
+        status = tell_watchdog(err);
+        const int64_t acting_ms = status != STATUS_OK ? 0 : guard.count == 0 ? NOTHING_MS : answer->length_ms;
+        *changed = acting_ms != guard.acting_ms;
+        guard.acting_ms = acting_ms;
+    }
+    arena_clear(&arena);
+    return status;
+}
+
+/* What the leader has written down is what this member acts by, afterwards. */
+static int renew(struct error *err)
+{
+    bool changed = false;
+    int status = renew_once(&changed, err);
+    return status == STATUS_OK && changed && guard.count > 0 ? renew_once(&changed, err) : status;
+}
+
+/* ---- what was killed, and is still this member's, starts again ---- */
+
+/* Owns `ud`. A thread of its own: the start asks for the lock, and a busy cluster answers late. */
+static void *restart_main(void *ud)
+{
+    struct guarded *one = ud;
+    struct arena arena;
+    struct error err = ERROR_INIT;
+    ProtobufCMessage *answer = NULL;
+    Covey__V1__UpdateInstanceStateRequest request = COVEY__V1__UPDATE_INSTANCE_STATE_REQUEST__INIT;
+    arena_init(&arena);
+    request.project = one->project;
+    request.name = one->name;
+    request.action = "start";
+    if (ask_cluster(NULL, "covey.v1.Instances", "UpdateInstanceState", &request.base, &answer, &arena, &err) !=
+        STATUS_OK) {
+        log_warn("replicas.restart", "instance=%s project=%s error=\"%s\"", one->name, one->project, err.text);
+    }
+    arena_clear(&arena);
+    clear(one);
+    free(one);
+    pthread_mutex_lock(&guard.lock);
+    guard.restarts = false;
+    pthread_mutex_unlock(&guard.lock);
+    return NULL;
+}
+
+static void restart(const struct guarded *one)
+{
+    struct guarded *copy = copy_of(one);
+    guard.restarts = background_start("restart", restart_main, copy) == 0;
+    if (!guard.restarts) { /* the daemon ends */
+        clear(copy);
+        free(copy);
+    }
+}
+
+/* One at a time. */
+static void restart_killed(void)
+{
+    pthread_mutex_lock(&guard.lock);
+    for (size_t i = 0; i < guard.count && in_force() && !guard.restarts; i++) {
+        struct guarded *one = &guard.list[i];
+        if (one->restart > 0 && !one->lost && is_stopped(one)) {
+            one->restart = 0;
+            one->killed = false;
+            restart(one);
+        }
+        one->restart -= one->restart > 0;
+    }
+    pthread_mutex_unlock(&guard.lock);
+}
+
+/* ---- the thread ---- */
+
+static int64_t next_gap(int status)
+{
+    bool waits = status != STATUS_OK;
+    for (size_t i = 0; i < guard.count; i++) {
+        waits = waits || guard.list[i].restart > 0;
+    }
+    return waits ? RETRY_MS : guard.until_ms == 0 ? UNLIMITED_GAP_MS : guard.acting_ms / RENEW_PARTS;
+}
+
+static void *renew_main(void *ud)
+{
+    int64_t gap_ms = 0;
+    bool failing = false;
+    while (background_pause(gap_ms)) {
+        struct error err = ERROR_INIT;
+        pthread_mutex_lock(&guard.lock);
+        const int status = renew(&err);
+        if (status == STATUS_OK && guard.count == 0) {
+            guard.renews = false;
+            pthread_mutex_unlock(&guard.lock);
+            return NULL;
+        }
+        gap_ms = next_gap(status);
+        if (guard.count > 0 && failing != (status != STATUS_OK)) {
+            failing = !failing;
+            log_info("replicas.lease", "given=%d text=\"%s\"", !failing, err.text);
+        }
+        pthread_mutex_unlock(&guard.lock);
+        restart_killed();
+    }
+    return NULL;
+}
+
+/* guard.lock held. */
+static void keep_renewing(void)
+{
+    guard.renews = guard.renews || background_start("lease", renew_main, NULL) == 0;
+}
+
+void guard_begin(struct daemon *daemon)
+{
+    pthread_mutex_lock(&guard.lock);
+    keep_renewing();
+    pthread_mutex_unlock(&guard.lock);
+}
+
+/* ---- one more instance ---- */
+
+/* From here on it runs by the lease, if it does; an error: it must not run by one. */
+static int hold(const char *project, const char *name, struct error *err)
+{
+    const bool first = guard.count == 0 && guard.asked;
+    guard.acting_ms = first ? NOTHING_MS : guard.acting_ms;
+    want(project, name);
+    int status = guard.asked && !first && in_force() ? tell_watchdog(err) : renew(err);
+    if (status == STATUS_OK && !in_force()) {
+        status = error_set(err, STATUS_UNAVAILABLE, "It took too long");
+    }
+    keep_renewing();
+    return status == STATUS_OK ? STATUS_OK
+                               : error_prefix(err, "This member has no lease for instances that others can start");
+}
+
+/* Others could start it, or give one of its volumes to another instance. */
+static bool runs_by_lease(const Covey__Internal__V1__InstanceSpec *spec)
+{
+    int64_t members = 0;
+    bool does = spec->pool != NULL && pool_driver_remote(spec->pool->driver);
+    for (size_t i = 0; i < spec->n_config && !does; i++) {
+        does = strcmp(spec->config[i]->key, REPLICA_MEMBERS) == 0 &&
+               parse_i64(spec->config[i]->value, 1, INT64_MAX, &members) == 0;
+    }
+    for (size_t i = 0; i < spec->n_volumes && !does; i++) {
+        does = pool_driver_remote(spec->volumes[i]->volume->pool->driver);
+    }
+    return does;
+}
+
+int guard_before_start(void *ud, const Covey__Internal__V1__InstanceSpec *spec, struct error *err)
+{
+    if (!daemon_clustered(the_daemon) || !runs_by_lease(spec)) {
+        return STATUS_OK;
+    }
+    pthread_mutex_lock(&guard.lock);
+    int status = hold(project_or_default(spec->project), spec->name, err);
+    pthread_mutex_unlock(&guard.lock);
+    return status;
+}
+
+/* A container that runs must be one that the watchdog finds. */
+static int check_seen(const struct guarded *one, struct error *err)
+{
+    static char answer[WATCHDOG_ANSWER_BYTES];
+    if (guard.until_ms == 0 || status_of(one) != CODE_RUNNING) { /* one that starts will be looked at next time */
+        return STATUS_OK;
+    }
+    int status = watchdog_ask("look", answer, sizeof answer, err);
+    return status == STATUS_OK && watchdog_flag(answer, one->container) != 'r' && status_of(one) == CODE_RUNNING
+               ? error_set(err, STATUS_FAILED_PRECONDITION, "covey-watchdog does not find the processes of \"%s\"",
+                           one->name)
+               : status;
+}
+
+int guard_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                   struct error *err, void *ud)
+{
+    const Covey__Internal__V1__ReplicatedInstance *request = (const Covey__Internal__V1__ReplicatedInstance *)message;
+    pthread_mutex_lock(&guard.lock);
+    int status = hold(request->project, request->name, err);
+    const struct guarded *one = find(request->project, request->name);
+    if (status == STATUS_OK) {
+        status =
+            one != NULL ? check_seen(one, err) : error_set(err, STATUS_NOT_FOUND, "The instance is not on this member");
+    }
+    pthread_mutex_unlock(&guard.lock);
+    return status;
+}

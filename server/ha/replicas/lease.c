@@ -1,0 +1,254 @@
+/* Leases, the leader's side. Who asks gets one after a question to the voters (a linearizable read): so no leader that was
+ * followed by another gives one that begins after the other's election. What a member may hold at most stands in the
+ * database before it is given; when this leader has given the last one is memory. */
+#include "replicas.h"
+
+#include "server/core/base/keys.h"
+#include "server/services/pools/rules.h"
+#include <pthread.h>
+#include <stdlib.h>
+#include <uthash.h>
+
+struct given {
+    uint64_t member;
+    int64_t until_ms;
+    unsigned asking; /* calls that may still give one */
+    UT_hash_handle hh;
+};
+
+static struct {
+    pthread_mutex_t lock; /* protects the rest */
+    pthread_cond_t answered;
+    struct given *all;
+    uint64_t term; /* in which this member has led since … */
+    int64_t since_ms;
+} leases = {.lock = PTHREAD_MUTEX_INITIALIZER, .answered = PTHREAD_COND_INITIALIZER};
+
+/* leases.lock held. */
+static struct given *given_to(uint64_t member)
+{
+    struct given *given = NULL;
+    HASH_FIND(hh, leases.all, &member, sizeof member, given);
+    if (given == NULL) {
+        given = xcalloc(1, sizeof *given);
+        given->member = member;
+        HASH_ADD(hh, leases.all, member, sizeof given->member, given);
+    }
+    return given;
+}
+
+/* leases.lock held. A moment that is not before this leader's election. */
+static int64_t led_since(void)
+{
+    const uint64_t term = daemon_leading_term(the_daemon);
+    if (term != leases.term || term == 0) {
+        leases.term = term;
+        leases.since_ms = time_mono_ms();
+    }
+    return leases.since_ms;
+}
+
+void leases_note_leadership(void)
+{
+    pthread_mutex_lock(&leases.lock);
+    led_since();
+    pthread_mutex_unlock(&leases.lock);
+}
+
+/* ---- renewing ---- */
+
+struct renewal {
+    const Covey__Internal__V1__RenewLeaseRequest *request;
+    struct arena *arena;
+    Covey__Internal__V1__RenewLeaseResponse *answer;
+    bool known;
+    int64_t barred, longest_ms; /* as it stands; -1 = nothing stands there */
+};
+
+/* An operation that takes over from the member: from its birth to its end. */
+#define BARRED "SELECT count(*) FROM operations WHERE type = ?2 AND node_id = ?1 AND status < 200"
+
+/* A device names a pool that all members see. */
+#define REMOTE_DEVICE " c.key = 'pool' AND c.value IN (SELECT o.name FROM storage_pools o WHERE o." POOL_REMOTE ")"
+
+/* Those that have replicas, or are to have them, and those that others can run or whose volumes they can have: a little too many do no harm. */
+#define REPLICATED                                                                                                     \
+    "SELECT p.name, i.name FROM instances i JOIN projects p ON p.id = i.project_id WHERE i.node_id = ?1 AND ("         \
+    "i.id IN (SELECT instance_id FROM instances_replicas) OR i.id IN (SELECT instance_id FROM instances_config"        \
+    " WHERE key = '" REPLICA_MEMBERS "' AND value <> '0') OR i.id IN (SELECT ip.instance_id FROM instances_profiles"   \
+    " ip JOIN profiles_config pc ON pc.profile_id = ip.profile_id WHERE pc.key = '" REPLICA_MEMBERS "'"                \
+    " AND pc.value <> '0') OR i.storage_pool_id IN (SELECT o.id FROM storage_pools o WHERE o." POOL_REMOTE ")"         \
+    " OR i.id IN (SELECT d.instance_id FROM instances_devices d JOIN instances_devices_config c"                       \
+    " ON c.instance_device_id = d.id WHERE" REMOTE_DEVICE ") OR i.id IN (SELECT ip.instance_id FROM"                   \
+    " instances_profiles ip JOIN profiles_devices d ON d.profile_id = ip.profile_id JOIN profiles_devices_config c"    \
+    " ON c.profile_device_id = d.id WHERE" REMOTE_DEVICE "))"
+
+static Covey__Internal__V1__ReplicatedInstance **add(Covey__Internal__V1__ReplicatedInstance **list, size_t *count,
+                                                     const char *project, const char *name, struct arena *arena)
+{
+    Covey__Internal__V1__ReplicatedInstance *one = arena_alloc(arena, sizeof *one);
+    covey__internal__v1__replicated_instance__init(one);
+    one->project = arena_strdup(arena, project);
+    one->name = arena_strdup(arena, name);
+    list = arena_grow(arena, list, *count, sizeof(void *));
+    list[(*count)++] = one;
+    return list;
+}
+
+static int read_state(struct sql *sql, void *ud, struct error *err)
+{
+    struct renewal *in = ud;
+    Covey__Internal__V1__RenewLeaseResponse *answer = in->answer;
+    const int64_t member = (int64_t)in->request->member;
+    answer->n_instances = answer->n_lost = 0;
+    if (replicas_known(sql, &in->known, err) != STATUS_OK || !in->known) {
+        return (int)err->code;
+    }
+    if (sql_get_int(sql, &in->barred, err, BARRED, "ii", member, (int64_t)KIND_TAKEOVER) != STATUS_OK ||
+        sql_get_int(sql, &in->longest_ms, err,
+                    "SELECT coalesce((SELECT longest_ms FROM nodes_leases WHERE node_id = ?1), -1)", "i",
+                    member) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct sql_stmt *s = sql_query(sql, REPLICATED, "i", member);
+    while (sql_next(s)) {
+        answer->instances = add(answer->instances, &answer->n_instances, sql_text(s, 0), sql_text(s, 1), in->arena);
+    }
+    int status = sql_done(s, err);
+    for (size_t i = 0; i < in->request->n_held && status == STATUS_OK; i++) {
+        const Covey__Internal__V1__ReplicatedInstance *one = in->request->held[i];
+        int64_t here = 0;
+        status = sql_get_int(sql, &here, err,
+                             "SELECT count(*) FROM instances i JOIN projects p ON p.id = i.project_id"
+                             " WHERE i.node_id = ?1 AND p.name = ?2 AND i.name = ?3",
+                             "iss", member, one->project, one->name);
+        if (here == 0) {
+            answer->lost = add(answer->lost, &answer->n_lost, one->project, one->name, in->arena);
+        }
+    }
+    return status;
+}
+
+static int refuse(struct error *err)
+{
+    return error_set(err, STATUS_FAILED_PRECONDITION,
+                     "Replicated instances of this member are being started elsewhere");
+}
+
+static int write_longest(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct renewal *in = ud;
+    const int64_t member = (int64_t)in->request->member;
+    int64_t barred = 0;
+    if (sql_get_int(sql, &barred, err, BARRED, "ii", member, (int64_t)KIND_TAKEOVER) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (barred > 0) {
+        return refuse(err);
+    }
+    int status =
+        sql_exec(sql, err, "UPDATE nodes_leases SET longest_ms = ?2 WHERE node_id = ?1", "ii", member, in->longest_ms);
+    return status == STATUS_OK && sql_changes(sql) == 0
+               ? sql_exec(sql, err, "INSERT INTO nodes_leases (node_id, longest_ms) VALUES (?1, ?2)", "ii", member,
+                          in->longest_ms)
+               : status;
+}
+
+static int64_t length_now(void)
+{
+    const int64_t healing_s = config_int("cluster.healing_threshold"),
+                  offline_s = config_int("cluster.offline_threshold");
+    return healing_s == 0 ? 0 : lease_length((healing_s > offline_s ? healing_s : offline_s) * 1000);
+}
+
+static int renew(struct renewal *in, struct error *err)
+{
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_state, in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!in->known || (in->answer->n_instances == 0 && in->request->n_held == 0)) {
+        return STATUS_OK; /* it needs none */
+    }
+    if (in->barred > 0) {
+        return refuse(err);
+    }
+    in->answer->length_ms = length_now();
+    const int64_t longest = lease_longest(in->request->acting_ms, in->answer->length_ms);
+    if (longest == in->longest_ms) {
+        return STATUS_OK;
+    }
+    in->longest_ms = longest;
+    return daemon_write(the_daemon, NULL, write_longest, in, NULL, NULL, NULL, err);
+}
+
+int renew_lease(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
+                void *ud)
+{
+    struct renewal in = {.request = (const Covey__Internal__V1__RenewLeaseRequest *)message, .arena = rpc_arena(call)};
+    const int64_t asked_ms = time_mono_ms();
+    in.answer = arena_alloc(in.arena, sizeof *in.answer);
+    covey__internal__v1__renew_lease_response__init(in.answer);
+    pthread_mutex_lock(&leases.lock);
+    given_to(in.request->member)->asking++;
+    pthread_mutex_unlock(&leases.lock);
+    const int status = renew(&in, err);
+    pthread_mutex_lock(&leases.lock);
+    struct given *given = given_to(in.request->member);
+    const int64_t until_ms = asked_ms + in.answer->length_ms;
+    if (status == STATUS_OK && until_ms > given->until_ms) {
+        given->until_ms = until_ms;
+    }
+    given->asking--;
+    pthread_cond_broadcast(&leases.answered);
+    pthread_mutex_unlock(&leases.lock);
+    *response = &in.answer->base;
+    return status;
+}
+
+/* ---- the end of a lease ---- */
+
+struct longest {
+    uint64_t member;
+    int64_t ms; /* 0 = one without end; -1 = never one, and nothing of it has ever run */
+};
+
+static int read_longest(struct sql *sql, void *ud, struct error *err)
+{
+    struct longest *in = ud;
+    return sql_get_int(sql, &in->ms, err,
+                       "SELECT coalesce((SELECT longest_ms FROM nodes_leases WHERE node_id = ?1),"
+                       " (SELECT count(*) > 0 FROM (" REPLICATED " AND i.last_use_date > 0)) - 1)",
+                       "i", (int64_t)in->member);
+}
+
+int lease_await_end(uint64_t member, bool gone, struct error *err)
+{
+    enum { LOOK_MS = 200 };
+    struct longest longest = {.member = member};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_longest, &longest, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct lease_facts facts = {.longest_ms = longest.ms};
+    if (longest.ms < 0 || (longest.ms == 0 && gone)) {
+        return leads_still(err);
+    }
+    if (longest.ms == 0) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "The member may run its instances without end: cluster.healing_threshold was not set when it "
+                         "was there. One that will not come back can be removed with --force");
+    }
+    pthread_mutex_lock(&leases.lock);
+    struct given *given = given_to(member);
+    while (given->asking > 0) { /* bounded by what a read or write of the database may take */
+        pthread_cond_wait(&leases.answered, &leases.lock);
+    }
+    facts.given_until_ms = given->until_ms;
+    facts.led_since_ms = led_since();
+    pthread_mutex_unlock(&leases.lock);
+    for (int64_t rest; (rest = lease_rest(&facts, time_mono_ms())) > 0;) {
+        if (!background_pause(rest < LOOK_MS ? rest : LOOK_MS) || leads_still(err) != STATUS_OK) {
+            return error_not_leader(err, daemon_leader_id(the_daemon));
+        }
+    }
+    return leads_still(err);
+}

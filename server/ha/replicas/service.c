@@ -1,0 +1,67 @@
+/* covey.v1.Replicas and its counterpart between members: what is bound where. */
+#include "replicas.h"
+
+#include "server/core/base/timestamp.h"
+#include "server/cluster/noun.h"
+
+struct question {
+    const Covey__V1__InstanceReplicasRequest *request;
+    struct arena *arena;
+    struct replica *replicas;
+    size_t count;
+};
+
+static int look(struct sql *sql, void *ud, struct error *err)
+{
+    struct question *in = ud;
+    struct instance *instance = NULL;
+    if (instance_load(sql, in->request->project, in->request->instance, in->arena, &instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return replicas_load(sql, &(struct replica_filter){.instance = instance->id}, in->arena, &in->replicas, &in->count,
+                         err);
+}
+
+static int list_instance_replicas(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                                  struct error *err, void *ud)
+{
+    struct question in = {.request = (const Covey__V1__InstanceReplicasRequest *)message, .arena = rpc_arena(call)};
+    Covey__V1__ListInstanceReplicasResponse *answer = arena_alloc(in.arena, sizeof *answer);
+    covey__v1__list_instance_replicas_response__init(answer);
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, look, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    answer->replicas = arena_alloc(in.arena, (in.count + 1) * sizeof(void *));
+    for (size_t i = 0; i < in.count; i++) {
+        if (in.replicas[i].snapshot == 0) {
+            Covey__V1__InstanceReplica *one = arena_alloc(in.arena, sizeof *one);
+            covey__v1__instance_replica__init(one);
+            one->location = (char *)in.replicas[i].location;
+            one->taken_at = timestamp_make(in.replicas[i].taken_ns, in.arena);
+            answer->replicas[answer->n_replicas++] = one;
+        }
+    }
+    *response = &answer->base;
+    return STATUS_OK;
+}
+
+static const struct rpc_binding bindings[] = {
+    {"ListInstanceReplicas", list_instance_replicas},
+    {"UpdateInstanceReplicas", update_instance_replicas},
+};
+static const struct rpc_binding between_members[] = {
+    {"RenewLease", renew_lease},
+    {"GuardInstance", guard_instance},
+    {"TakeOver", take_over},
+};
+
+static void bind(struct daemon *daemon)
+{
+    replicas_send_register();
+    takeover_register();
+    rpc_bind("covey.v1.Replicas", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.internal.v1.Replicas", between_members, sizeof between_members / sizeof *between_members, NULL);
+    guard_begin(daemon);
+}
+
+const struct noun replicas_noun = {.bind = bind, .tick = replicas_watch, .secure = replicas_secure};

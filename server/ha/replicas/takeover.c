@@ -1,0 +1,325 @@
+/* A dead member's replicated instances go on elsewhere. The operation's birth keeps the member from getting a lease; when
+ * its last one is over, each instance becomes its newest replica by one write (change_over.c) and is started if it ran.
+ * Whatever step a leader dies at, the next one goes on: what was changed over and does not run is started then. */
+#include "replicas.h"
+
+#include "server/core/base/phase.h"
+#include "server/cluster/members.h"
+#include "server/services/pools/rules.h"
+#include "server/services/volumes/remote.h"
+#include "server/services/volumes/snapshot_schedule.h"
+#include "server/core/warnings/warnings.h"
+#include <stdlib.h>
+#include <string.h>
+
+#include <inttypes.h>
+
+#define NS_PER_S INT64_C(1000000000)
+
+enum {
+    PLACES_MAX = 8,            /* that are tried for an instance that does not start */
+    TAKEN_MS = 30 * 60 * 1000, /* for all instances of a member that is being removed */
+    ANSWER_MS = 2000,          /* of that member, if it lives */
+};
+
+/* ---- one instance ---- */
+
+void takeover_tell(const struct change_over *over, const struct instance *now, const struct caller *requestor)
+{
+    struct arena *arena = over->arena;
+    char taken[40];
+    time_rfc3339(over->taken_ns / NS_PER_S * NS_PER_S, taken, sizeof taken);
+    const char *was = over->was->member_name;
+    const char *rest =
+        over->gone
+            ? arena_printf(arena, "What changed later is lost with %s", was)
+            : arena_printf(arena, "What %s holds of it is instance \"%s\" there: delete that when it is of no use", was,
+                           over->left);
+    const struct warning warning = {.kind = WARNING_REPLICA_STARTED,
+                                    .project = now->project,
+                                    .entity_url = instance_url(arena, "instances", now->project, now->name),
+                                    .message =
+                                        arena_printf(arena, "Instance \"%s\" goes on at %s with what it was at %s. %s",
+                                                     now->name, now->member_name, taken, rest)};
+    log_warn("replicas.started", "text=\"%s\"", warning.message);
+    warnings_raise(the_daemon, &warning);
+    instance_event("instance-updated", now, requestor, NULL);
+}
+
+/* Where its replica was, else on other members, with the same files: one may have a network that another one lacks. It stays
+ * where it was tried last. */
+int takeover_start(struct transfer *transfer, struct held *held, struct error *err)
+{
+    uint64_t tried[PLACES_MAX];
+    size_t count = 0;
+    int status = held_start(transfer, held, err);
+    while (status != STATUS_OK && !transfer_continues(err) && count < PLACES_MAX) {
+        bool moved = false;
+        struct error why = ERROR_INIT;
+        tried[count++] = held->instance->member;
+        log_warn("replicas.start", "instance=%s member=%s error=\"%s\"", held->instance->name,
+                 held->instance->member_name, err->text);
+        if (held_move_away(transfer, held, tried, count, &moved, &why) != STATUS_OK && transfer_continues(&why)) {
+            *err = why;
+            return (int)why.code;
+        }
+        if (!moved) {
+            return status; /* the reason why it does not run counts */
+        }
+        *err = (struct error)ERROR_INIT;
+        status = held_start(transfer, held, err);
+    }
+    return status;
+}
+
+/* One that does not start anywhere does not keep the others where they are. */
+static int start_moved(struct transfer *transfer, struct held *held, struct error *err)
+{
+    const int status = takeover_start(transfer, held, err);
+    if (status == STATUS_OK || transfer_continues(err)) {
+        return status;
+    }
+    log_warn("replicas.takeover", "instance=%s project=%s error=\"%s\"", held->instance->name, held->instance->project,
+             err->text);
+    *err = (struct error)ERROR_INIT;
+    return STATUS_OK;
+}
+
+static int take_one(struct transfer *transfer, const struct instance_name *name, bool gone, struct error *err)
+{
+    struct held held;
+    struct change_over over = {
+        .arena = op_arena(transfer->op), .from = transfer->member, .gone = gone, .operation = op_uuid(transfer->op)};
+    char id[37], step[56];
+    int status = held_take(transfer, name, &held, err);
+    if (status == STATUS_OK) {
+        over.instance = held.id;
+        online_members(&over.online, over.arena);
+        uuid_new(id);
+        snprintf(step, sizeof step, "take-%s", id); /* each run does its own */
+        status = op_write(transfer->op, step, change_over_write, &over, NULL, err);
+    }
+    if (status == STATUS_OK && over.done) {
+        crash_point("takeover:over");
+        status = instance_find(name->project, name->name, &held.arena, &held.instance, &held.spec, err);
+        if (status == STATUS_OK) {
+            held.spec->operation = (char *)op_uuid(transfer->op);
+            instance_names_follow(held.id);
+            takeover_tell(&over, held.instance, op_requestor(transfer->op));
+            status = held_rests(&held) ? takeover_start(transfer, &held, err) : STATUS_OK; /* if it ran there */
+        }
+    }
+    held_release(&held);
+    return status == STATUS_NOT_FOUND ? STATUS_OK : status; /* deleted meanwhile */
+}
+
+/* ---- the operation ---- */
+
+int takeover_read_due(struct sql *sql, void *ud, struct error *err)
+{
+    struct takeover_due *in = ud;
+    struct arena *arena = in->arena;
+    in->count = 0;
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT p.name, i.name, i.id FROM instances i JOIN projects p ON p.id = i.project_id"
+                                   " WHERE" TO_BE_TAKEN " ORDER BY p.name, i.name",
+                                   "ii", (int64_t)in->member, (int64_t)in->gone);
+    while (sql_next(s)) {
+        in->list = arena_grow(arena, in->list, in->count, sizeof *in->list);
+        in->ids = arena_grow(arena, in->ids, in->count, sizeof *in->ids);
+        in->ids[in->count] = sql_int(s, 2);
+        in->list[in->count++] =
+            (struct instance_name){arena_strdup(arena, sql_text(s, 0)), arena_strdup(arena, sql_text(s, 1))};
+    }
+    return sql_done(s, err);
+}
+
+static int takeover_run(struct op *op, struct error *err)
+{
+    struct transfer transfer = {.op = op, .member = op_member(op), .progress = "takeover_progress"};
+    struct takeover_due due = {.arena = op_arena(op), .member = op_member(op)};
+    struct error first = ERROR_INIT;
+    const struct view *view = view_get();
+    const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, transfer.member);
+    transfer.name = arena_strdup(op_arena(op), member != NULL ? member->name : "");
+    view_unref(view);
+    const Covey__Internal__V1__TakeOverRequest *request = (const Covey__Internal__V1__TakeOverRequest *)op_request(
+        op, &covey__internal__v1__take_over_request__descriptor, err);
+    if (request == NULL || lease_await_end(transfer.member, request->gone, err) != STATUS_OK ||
+        (!request->only_bar && transfer_start_moved(&transfer, start_moved, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    due.gone = request->gone;
+    if (shared_take(&transfer, request->gone, !request->only_bar, &first) != STATUS_OK && transfer_continues(&first)) {
+        *err = first;
+        return (int)err->code;
+    }
+    if (request->only_bar ||
+        daemon_read(the_daemon, DB_LINEARIZABLE, takeover_read_due, &due, NULL, err) != STATUS_OK) {
+        *err = first.code != STATUS_OK ? first : *err;
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < due.count; i++) {
+        struct error why = ERROR_INIT;
+        if (take_one(&transfer, &due.list[i], request->gone, &why) == STATUS_OK) {
+            continue;
+        }
+        log_warn("replicas.takeover", "instance=%s project=%s error=\"%s\"", due.list[i].name, due.list[i].project,
+                 why.text);
+        first = first.code == STATUS_OK ? why : first;
+        if (transfer_continues(&why)) {
+            first = why;
+            break;
+        }
+    }
+    *err = first;
+    return (int)err->code;
+}
+
+static const struct op_kind takeover_kind = {
+    .type = KIND_TAKEOVER, .description = "Starting instances from replicas", .class = OP_TASK, .run = takeover_run};
+
+/* ---- the decision ---- */
+
+/* Its lease must be one that ends, and there must be something to take. */
+static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
+{
+    const Covey__Internal__V1__TakeOverRequest *request = ud;
+    int64_t due = 0, shared = 0, longest_ms = 0;
+    if (request->only_bar) {
+        return STATUS_OK;
+    }
+    if (sql_get_int(sql, &longest_ms, err,
+                    "SELECT coalesce((SELECT longest_ms FROM nodes_leases WHERE node_id = ?1), 1)", "i",
+                    (int64_t)request->member) != STATUS_OK ||
+        shared_count(sql, request->member, request->gone, &shared, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = sql_get_int(sql, &due, err,
+                             "SELECT count(*) FROM instances i LEFT JOIN nodes_leases l ON l.node_id = i.node_id"
+                             " WHERE (?2 OR l.longest_ms > 0) AND" TO_BE_TAKEN,
+                             "ii", (int64_t)request->member, (int64_t)request->gone);
+    return status == STATUS_OK && due == 0 && (shared == 0 || (longest_ms == 0 && !request->gone))
+               ? error_set(err, STATUS_FAILED_PRECONDITION, "The member has no instances that can start elsewhere")
+               : status;
+}
+
+int take_over(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
+              void *ud)
+{
+    const Covey__Internal__V1__TakeOverRequest *request = (const Covey__Internal__V1__TakeOverRequest *)message;
+    Covey__V1__Operation *operation = NULL;
+    if (request->leader != daemon_id(the_daemon) || request->term != daemon_term(the_daemon)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Another member leads since this member was watched");
+    }
+    if (request->gone ? attach_member_ready(request->member) : member_online(the_daemon, request->member)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The member came back in the last moment");
+    }
+    const struct op_spec spec = {.kind = &takeover_kind,
+                                 .member = request->member,
+                                 .request = message,
+                                 .prepare = prepare,
+                                 .ud = (void *)(uintptr_t)request};
+    const int status = op_create(call, &spec, &operation, err);
+    *response = operation != NULL ? &operation->base : NULL;
+    return status;
+}
+
+/* ---- before a member is removed by force ---- */
+
+struct left {
+    uint64_t member;
+    int64_t count, shared, pools; /* pools: that all members see */
+};
+
+static int count_left(struct sql *sql, void *ud, struct error *err)
+{
+    struct left *in = ud;
+    bool known = false;
+    in->count = 0;
+    if (shared_count(sql, in->member, true, &in->shared, err) != STATUS_OK ||
+        sql_get_int(sql, &in->pools, err,
+                    "SELECT count(*) FROM storage_pools_nodes n JOIN storage_pools o ON o.id = n.storage_pool_id"
+                    " WHERE n.node_id = ?1 AND o.state = 1 AND o." POOL_REMOTE,
+                    "i", (int64_t)in->member) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return replicas_known(sql, &known, err) == STATUS_OK && known
+               ? sql_get_int(sql, &in->count, err, "SELECT count(*) FROM instances i WHERE" TO_BE_TAKEN, "ii",
+                             (int64_t)in->member, (int64_t) true)
+               : (int)err->code;
+}
+
+/* Its stream alone says so for a moment after its death. */
+static bool answers(uint64_t member, struct arena *arena)
+{
+    Covey__Internal__V1__ListInstancesRequest request = COVEY__INTERNAL__V1__LIST_INSTANCES_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    return attach_member_ready(member) && agent_call(the_daemon, member, "ListInstances", &request.base, &answer, arena,
+                                                     ANSWER_MS, ERROR_IGNORED) == STATUS_OK;
+}
+
+int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct error *err)
+{
+    struct left left = {.member = member};
+    struct arena arena;
+    struct error why = ERROR_INIT;
+    Covey__Internal__V1__TakeOverRequest request = COVEY__INTERNAL__V1__TAKE_OVER_REQUEST__INIT;
+    if (!force || daemon_read(daemon, DB_LINEARIZABLE, count_left, &left, NULL, err) != STATUS_OK ||
+        left.count + left.shared + left.pools == 0) {
+        return (int)err->code; /* without force a member goes only when it has no instances */
+    }
+    arena_init(&arena);
+    if (answers(member, &arena)) { /* one that is there goes with what it has */
+        arena_clear(&arena);
+        return left.shared == 0 || remote_volumes_hand_on(member, err) != STATUS_OK ||
+                       daemon_read(daemon, DB_LINEARIZABLE, count_left, &left, NULL, err) != STATUS_OK ||
+                       left.shared == 0
+                   ? (int)err->code
+                   : error_set(err, STATUS_FAILED_PRECONDITION,
+                               "The member answers, and %" PRId64 " of its instances are in storage pools that all "
+                               "members see: evacuate it first, or delete them",
+                               left.shared);
+    }
+    request.leader = daemon_id(daemon);
+    request.term = daemon_term(daemon);
+    request.member = member;
+    request.gone = true;
+    request.only_bar = left.count + left.shared == 0; /* others remove what it was still to remove there */
+    if (daemon_phase() == DAEMON_BLOCKED) {           /* no operation runs, and this removal may be what ends that */
+        takeover_blocked(&request, &arena, &why);
+    } else {
+        const struct snapshot_occasion asked = {
+            .service = "covey.internal.v1.Replicas",
+            .method = "TakeOver",
+            .request = &request.base,
+            .occasion = arena_printf(&arena, "removal %" PRIu64 " %" PRId64, member, time_unix_ns()),
+            .wait_ms = TAKEN_MS};
+        snapshot_ask(&asked, &arena, &why);
+    }
+    arena_clear(&arena);
+    if (daemon_read(daemon, DB_LINEARIZABLE, count_left, &left, NULL, err) != STATUS_OK ||
+        left.count + left.shared == 0) {
+        if (why.code != STATUS_OK) {
+            log_warn("replicas.secure", "member=%" PRIu64 " error=\"%s\"", member, why.text);
+        }
+        return (int)err->code;
+    }
+    if (left.shared > 0) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "What the member has in storage pools that all members see cannot be taken over yet: %s",
+                         why.text);
+    }
+    const char *way = daemon_phase() == DAEMON_BLOCKED /* no instance can be changed */
+                          ? "covey admin sql global \"DELETE FROM instances_replicas\""
+                          : "setting replica.members of an instance to 0";
+    return error_set(err, STATUS_FAILED_PRECONDITION,
+                     "%" PRId64
+                     " instances of the member have replicas elsewhere that cannot start yet%s%s; %s gives them up",
+                     left.count, why.code != STATUS_OK ? ": " : "", why.text, way);
+}
+
+void takeover_register(void)
+{
+    op_register(&takeover_kind);
+}

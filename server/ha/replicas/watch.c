@@ -1,0 +1,343 @@
+/* On the leader: when replicas are made, which go, and which members are dead. The controller thread only looks at the
+ * clock; short-lived threads do the rest. */
+#include "replicas.h"
+
+#include "server/cluster/members.h"
+#include "server/services/volumes/snapshot_schedule.h"
+#include "server/core/warnings/warnings.h"
+#include <inttypes.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+
+enum {
+    SWEEP_MS = 5000,
+    CALL_MS = 20000,
+    DECIDE_GAP_MS = 1000,  /* between two looks at the silent members */
+    TAKEN_GAP_MS = 30000,  /* after a takeover has begun: what nobody may take now is tried again */
+    REFUSED_GAP_MS = 5000, /* after a look at a dead member that has nothing to take */
+    SILENT_GAP_MS = 5000,  /* between two looks: the member was there meanwhile */
+    DECIDED_MAX = 64,
+    SEND_MS = 3600 * 1000, /* so long a replica is waited for before others are asked for */
+    MISSING_MINUTES = 5,   /* how old the newest replica is before those that are missing are tried again */
+};
+
+#define NS_PER_MINUTE (INT64_C(60) * 1000000000)
+
+#define DEFAULT_SCHEDULE "*/15 * * * *"
+
+/* ---- replicas that are due ---- */
+
+struct sweep {
+    struct arena arena;
+    struct snapshot_minutes minutes; /* to 0: none has begun since the last look */
+    struct due {
+        const char *project, *name, *occasion;
+    } * due;
+    size_t due_count;
+    struct gone { /* instances that are to have none any more */
+        int64_t instance;
+        const char *url;
+    } * gone;
+    size_t gone_count;
+    const char **warned; /* URLs of instances that are said to lack replicas */
+    size_t warned_count;
+    int64_t orphans;
+};
+
+static int by_instance(const void *a, const void *b)
+{
+    const struct replica *x = a, *y = b;
+    return x->instance < y->instance ? -1 : x->instance > y->instance;
+}
+
+static int load_warned(struct sql *sql, struct sweep *in, struct error *err)
+{
+    struct sql_stmt *s = sql_query(sql, "SELECT entity FROM warnings WHERE type_code = ?1 AND status <> ?2", "ii",
+                                   (int64_t)WARNING_REPLICAS_MISSING, (int64_t)WARNING_RESOLVED);
+    in->warned_count = 0;
+    while (sql_next(s)) {
+        in->warned = arena_grow(&in->arena, in->warned, in->warned_count, sizeof *in->warned);
+        in->warned[in->warned_count++] = arena_strdup(&in->arena, sql_text(s, 0));
+    }
+    return sql_done(s, err);
+}
+
+/* It is to have no replicas: those that it has go, and what is said of others that it should have. */
+static void give_up(struct sweep *in, const struct instance *one, bool has_some)
+{
+    const char *url = instance_url(&in->arena, "instances", one->project, one->name);
+    for (size_t i = 0; i < in->warned_count; i++) {
+        has_some = has_some || str_eq(in->warned[i], url);
+    }
+    if (has_some) {
+        in->gone = arena_grow(&in->arena, in->gone, in->gone_count, sizeof *in->gone);
+        in->gone[in->gone_count++] = (struct gone){one->id, url};
+    }
+}
+
+/* With a replica less than there should be it is asked for again soon. `replicas` are by instance. */
+static void judge(struct sweep *in, const struct instance *one, const struct replica *replicas, size_t count)
+{
+    const struct replica key = {.instance = one->id}, *end = replicas + count, *own = NULL;
+    own = count > 0 ? bsearch(&key, replicas, count, sizeof key, by_instance) : NULL;
+    while (own != NULL && own > replicas && own[-1].instance == one->id) {
+        own--;
+    }
+    const size_t wanted = replicas_wanted(one);
+    const char *schedule = settings_get(&one->expanded.config, REPLICA_SCHEDULE);
+    const int64_t now_minute = time_unix_ns() / NS_PER_MINUTE;
+    size_t have = 0, rows = 0;
+    int64_t minute = 0, newest = 0;
+    for (; own != NULL && own < end && own->instance == one->id; own++) {
+        rows++;
+        if (own->snapshot == 0 && own->member != one->member) {
+            have++;
+            newest = own->taken_ns > newest ? own->taken_ns : newest;
+        }
+    }
+    if (wanted == 0 && rows + in->warned_count > 0) {
+        give_up(in, one, rows > 0);
+    }
+    if (wanted == 0 || one->phase != PHASE_CREATED || !member_online(the_daemon, one->member)) {
+        return;
+    }
+    if (in->minutes.to != 0) {
+        minute =
+            snapshot_due(&in->minutes, str_empty(schedule) ? DEFAULT_SCHEDULE : schedule, one->id, one->created_ns);
+    }
+    if (minute == 0 && have < wanted && now_minute - newest / NS_PER_MINUTE >= MISSING_MINUTES) {
+        minute = now_minute; /* who is asked again in the same minute has done it */
+    }
+    if (minute != 0) {
+        in->due = arena_grow(&in->arena, in->due, in->due_count, sizeof *in->due);
+        in->due[in->due_count++] = (struct due){
+            one->project, one->name, arena_printf(&in->arena, "replica %" PRId64 " %" PRId64, one->id, minute)};
+    }
+}
+
+static int look(struct sql *sql, void *ud, struct error *err)
+{
+    static const char any[] = "SELECT (SELECT count(*) FROM instances_config WHERE key = '" REPLICA_MEMBERS "') +"
+                              " (SELECT count(*) FROM profiles_config WHERE key = '" REPLICA_MEMBERS "') +"
+                              " (SELECT count(*) FROM instances_replicas) +"
+                              " (SELECT count(*) FROM warnings WHERE type_code = ?1 AND status <> ?2)";
+    struct sweep *in = ud;
+    const struct instance_filter all = {0};
+    const struct replica_filter every = {0};
+    struct instance *instances = NULL;
+    struct replica *replicas = NULL;
+    size_t count = 0, replica_count = 0;
+    int64_t used = 0;
+    bool known = false;
+    in->due_count = in->gone_count = 0;
+    if (replicas_known(sql, &known, err) != STATUS_OK || !known ||
+        sql_get_int(sql, &used, err, any, "ii", (int64_t)WARNING_REPLICAS_MISSING, (int64_t)WARNING_RESOLVED) !=
+            STATUS_OK ||
+        used == 0 || load_warned(sql, in, err) != STATUS_OK || replicas_orphans(sql, &in->orphans, err) != STATUS_OK ||
+        instances_load(sql, &all, true, &in->arena, &instances, &count, err) != STATUS_OK ||
+        replicas_load(sql, &every, &in->arena, &replicas, &replica_count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (replica_count > 0) {
+        qsort(replicas, replica_count, sizeof *replicas, by_instance);
+    }
+    for (size_t i = 0; i < count; i++) {
+        judge(in, &instances[i], replicas, replica_count);
+    }
+    return STATUS_OK;
+}
+
+static int write_gone(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct sweep *in = ud;
+    int status = replicas_drop_orphans(sql, err);
+    for (size_t i = 0; i < in->gone_count && status == STATUS_OK; i++) {
+        status = replicas_drop(sql, &(struct replica_filter){.instance = in->gone[i].instance}, err);
+        if (status == STATUS_OK) {
+            status = warnings_settle(sql, WARNING_REPLICAS_MISSING, in->gone[i].url, time_unix_ns(), err);
+        }
+    }
+    return status;
+}
+
+static void ask_for(void *ud, size_t index, struct arena *arena)
+{
+    const struct sweep *in = ud;
+    const struct due *due = &in->due[index];
+    struct error err = ERROR_INIT;
+    Covey__V1__InstanceReplicasRequest request = COVEY__V1__INSTANCE_REPLICAS_REQUEST__INIT;
+    request.instance = (char *)due->name;
+    request.project = (char *)due->project;
+    const struct snapshot_occasion asked = {.service = "covey.v1.Replicas",
+                                            .method = "UpdateInstanceReplicas",
+                                            .request = &request.base,
+                                            .occasion = due->occasion,
+                                            .wait_ms = SEND_MS};
+    const int status = snapshot_ask(&asked, arena, &err);
+    if (status != STATUS_OK && status != STATUS_NOT_FOUND) { /* NOT_FOUND: it was done, or the instance is gone */
+        log_warn("replicas.schedule", "instance=%s project=%s error=\"%s\"", due->name, due->project, err.text);
+    }
+}
+
+static atomic_bool sweeping, sending;
+
+static void sweep_free(struct sweep *in)
+{
+    arena_clear(&in->arena);
+    free(in);
+}
+
+/* A few at a time, so that others find workers. What is due meanwhile waits. */
+static void *send_main(void *ud)
+{
+    struct sweep *in = ud;
+    members_each(in->due_count, ask_for, in);
+    sweep_free(in);
+    atomic_store(&sending, false);
+    return NULL;
+}
+
+static void send(struct sweep *in)
+{
+    atomic_store(&sending, true);
+    if (background_start("replicas.send", send_main, in) != 0) {
+        sweep_free(in);
+        atomic_store(&sending, false);
+    }
+}
+
+static void *sweep_main(void *ud)
+{
+    static int64_t last; /* minute that was looked at */
+    struct error err = ERROR_INIT;
+    struct sweep *in = xcalloc(1, sizeof *in);
+    const bool free_to_send = !atomic_load(&sending);
+    arena_init(&in->arena);
+    if (!free_to_send || !snapshot_minutes_next(&last, &in->minutes)) {
+        in->minutes.to = 0;
+    }
+    int status = daemon_read(the_daemon, DB_LOCAL, look, in, NULL, &err); /* whoever acts by it looks again */
+    if (status == STATUS_OK && in->orphans + (int64_t)in->gone_count > 0) {
+        status = daemon_write(the_daemon, NULL, write_gone, in, NULL, NULL, NULL, &err);
+    }
+    if (status != STATUS_OK) {
+        log_info("replicas.sweep", "error=\"%s\"", err.text); /* again in the next round */
+    }
+    if (status == STATUS_OK && free_to_send && in->due_count > 0) {
+        send(in);
+    } else {
+        sweep_free(in);
+    }
+    atomic_store(&sweeping, false);
+    return NULL;
+}
+
+/* ---- dead members ---- */
+
+struct attempt { /* owned by its thread */
+    uint64_t term, *members;
+    size_t count;
+};
+
+static atomic_bool deciding;
+
+/* Members about which a decision was made: they are looked at again later, unless they were there meanwhile. */
+struct decided {
+    uint64_t member;
+    int64_t until_ms, silent_ms; /* when it was last seen among the silent ones */
+};
+
+/* Of the one thread that decides at a time. NULL: too many, this one is looked at each time. */
+static struct decided *decided_of(uint64_t member)
+{
+    static struct decided all[DECIDED_MAX];
+    const int64_t now = time_mono_ms();
+    struct decided *found = NULL;
+    for (size_t i = 0; i < DECIDED_MAX; i++) {
+        if (now - all[i].silent_ms > SILENT_GAP_MS) {
+            all[i] = (struct decided){0};
+        }
+        if (all[i].member == member || (all[i].member == 0 && found == NULL)) {
+            found = &all[i];
+        }
+    }
+    if (found != NULL) {
+        found->member = member;
+        found->silent_ms = now;
+    }
+    return found;
+}
+
+static void *attempt_main(void *ud)
+{
+    struct attempt *attempt = ud;
+    for (size_t i = 0; i < attempt->count; i++) {
+        struct decided *decided = decided_of(attempt->members[i]);
+        if (decided != NULL && time_mono_ms() < decided->until_ms) {
+            continue;
+        }
+        struct arena arena;
+        struct error err = ERROR_INIT;
+        ProtobufCMessage *answer = NULL;
+        Covey__Internal__V1__TakeOverRequest request = COVEY__INTERNAL__V1__TAKE_OVER_REQUEST__INIT;
+        const struct rpc_options options = {.timeout_ms = CALL_MS};
+        arena_init(&arena);
+        request.leader = daemon_id(the_daemon);
+        request.term = attempt->term;
+        request.member = attempt->members[i];
+        struct rpc_channel *self = member_channel(the_daemon, request.leader, &err);
+        if (self != NULL) {
+            rpc_unary(self, "covey.internal.v1.Replicas", "TakeOver", &request.base, &answer, &arena, &options, &err);
+            rpc_channel_unref(self);
+        }
+        if (decided != NULL) {
+            decided->until_ms = time_mono_ms() + (err.code == STATUS_OK ? TAKEN_GAP_MS : REFUSED_GAP_MS);
+        }
+        if (err.code != STATUS_OK && err.code != STATUS_FAILED_PRECONDITION) { /* nothing is to be done there */
+            log_warn("replicas.takeover", "member=%" PRIu64 " error=\"%s\"", request.member, err.text);
+        }
+        arena_clear(&arena);
+    }
+    free(attempt->members);
+    free(attempt);
+    atomic_store(&deciding, false);
+    return NULL;
+}
+
+static void decide(const uint64_t *members, size_t count)
+{
+    struct attempt *attempt = xcalloc(1, sizeof *attempt);
+    *attempt =
+        (struct attempt){.term = daemon_term(the_daemon), .members = xcalloc(count, sizeof *members), .count = count};
+    for (size_t i = 0; i < count; i++) {
+        attempt->members[i] = members[i];
+    }
+    atomic_store(&deciding, true);
+    if (background_start("takeover", attempt_main, attempt) != 0) {
+        free(attempt->members);
+        free(attempt);
+        atomic_store(&deciding, false);
+    }
+}
+
+void replicas_watch(struct daemon *daemon, bool serves)
+{
+    static int64_t sweep_ms, decide_ms;
+    const uint64_t *silent = NULL;
+    const int64_t now = time_mono_ms();
+    leases_note_leadership();
+    if (!serves) {
+        return;
+    }
+    if (now >= sweep_ms && !atomic_exchange(&sweeping, true)) {
+        sweep_ms = now + SWEEP_MS;
+        if (background_start("replicas", sweep_main, NULL) != 0) {
+            atomic_store(&sweeping, false);
+        }
+    }
+    const size_t count = healing_silent(&silent);
+    if (count > 0 && now >= decide_ms && !atomic_load(&deciding)) {
+        decide_ms = now + DECIDE_GAP_MS;
+        decide(silent, count);
+    }
+}

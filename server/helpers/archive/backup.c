@@ -1,0 +1,151 @@
+/* `backup`: volumes of an instance, or a custom one, as one file of LXD's form. What each volume holds is read by a child
+ * with the rights of its container's root (transfer.c); another one, without any rights, compresses what all of them
+ * write. It ends when its file is removed: nobody wants the backup any more. */
+#include "server/helpers/common/helper.h"
+#include "server/lib/templates/yaml_text.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/openat2.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum {
+    END_BYTES = 1024,           /* zeros behind the last file */
+    INDEX_BYTES_MAX = 16 << 20, /* no reader takes more */
+};
+
+static int write_yaml(int stream, const char *path, int mode, const json_t *value, struct error *err)
+{
+    struct buf text = {0};
+    int status = yaml_write(value, path, INDEX_BYTES_MAX, &text, err);
+    status = status ? status : helper__part_text(stream, path, mode, &text, err);
+    buf_free(&text);
+    return status;
+}
+
+/* A volume that is a disk: its bytes are one file beside where others have their folder. */
+static int write_disk(const char *volume, const char *prefix, int stream, struct confined_result *result,
+                      struct error *err)
+{
+    int folder = open(volume, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+    int disk = folder < 0
+                   ? -1
+                   : helper__open_within(folder, "rootfs/root.img", O_RDONLY, 0, RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS);
+    char *path = xasprintf("%s" BACKUP_DISK, prefix);
+    struct stat st = {.st_size = 0};
+    int status = disk < 0 || fstat(disk, &st) < 0 ? error_errno(err, errno, "Failed to open the disk of the volume")
+                                                  : helper__part_file(stream, path, disk, st.st_size, err);
+    if (status == STATUS_OK) {
+        result->entries++;
+        result->bytes += st.st_size;
+    }
+    if (disk >= 0) {
+        close(disk);
+    }
+    if (folder >= 0) {
+        close(folder);
+    }
+    free(path);
+    return status;
+}
+
+/* What the driver of the pool made of a volume. */
+static int write_stream(const char *stream, const char *prefix, int to, struct confined_result *result,
+                        struct error *err)
+{
+    char *path = xasprintf("%s" BACKUP_STREAM, prefix);
+    struct stat st = {.st_size = 0};
+    int file = open(stream, O_RDONLY | O_CLOEXEC);
+    int status = file < 0 || fstat(file, &st) < 0 ? error_errno(err, errno, "Failed to open the stream of a volume")
+                                                  : helper__part_file(to, path, file, st.st_size, err);
+    if (status == STATUS_OK) {
+        result->entries++;
+        result->bytes += st.st_size;
+    }
+    if (file >= 0) {
+        close(file);
+    }
+    free(path);
+    return status;
+}
+
+/* The configuration is in the index and again in backup.yaml, which comes early so that an import need not search for it.
+ * By its digest in the index an import knows which of the two was edited. */
+static int write_index(const json_t *in, int stream, struct error *err)
+{
+    json_t *index = json_object_get(in, "index");
+    const char *config_path = helper__text(in, "config");
+    if (!*config_path) {
+        return write_yaml(stream, BACKUP_INDEX, 0644, index, err);
+    }
+    struct buf config = {0};
+    char digest[65];
+    if (yaml_write(json_object_get(index, "config"), config_path, INDEX_BYTES_MAX, &config, err) != STATUS_OK) {
+        buf_free(&config);
+        return (int)err->code;
+    }
+    sha256_hex(config.data, config.len, digest);
+    json_object_set_new(index, BACKUP_CONFIG_DIGEST, json_string(digest));
+    int status = write_yaml(stream, BACKUP_INDEX, 0644, index, err);
+    if (status == STATUS_OK) {
+        status = helper__part_text(stream, config_path, 0400, &config, err);
+    }
+    buf_free(&config);
+    return status;
+}
+
+static int write_all(const json_t *in, int stream, struct confined_result *result, struct error *err)
+{
+    static const char end[END_BYTES];
+    const json_t *volume;
+    size_t i;
+    int status = write_index(in, stream, err);
+    if (!status && json_is_object(json_object_get(in, "header"))) {
+        status = write_yaml(stream, "backup/optimized_header.yaml", 0644, json_object_get(in, "header"), err);
+    }
+    json_array_foreach(json_object_get(in, "volumes"), i, volume)
+    {
+        const struct backup_place place = {helper__text(volume, "prefix"), helper__text(volume, "folder")};
+        struct confined_result one = {0};
+        if (status) {
+            return status;
+        }
+        status = *helper__text(volume, "stream")
+                     ? write_stream(helper__text(volume, "stream"), place.prefix, stream, &one, err)
+                 : json_is_true(json_object_get(volume, "disk"))
+                     ? write_disk(helper__text(volume, "volume"), place.prefix, stream, &one, err)
+                     : helper__pack_place(helper__text(volume, "volume"), helper__number(in, "size", 0), &place, stream,
+                                          &one, err);
+        result->entries += one.entries;
+        result->bytes += one.bytes;
+    }
+    if (!status && write(stream, end, sizeof(end)) != (ssize_t)sizeof(end)) {
+        status = error_set(err, STATUS_UNAVAILABLE, "Failed to end the backup");
+    }
+    return status;
+}
+
+/* "file" (there already, to be filled), "compression" (compressor.c), "index" (of the whole, as JSON), "config": where in the archive
+ * the part "config" of that is told again, "volumes" (each "volume", "prefix", "folder", "disk", "stream"), "header" (of streams), "size" (of id maps) -> "entries", "bytes". */
+int helper__backup(const json_t *in, json_t *out, struct error *err)
+{
+    struct compressor compressor = {0};
+    struct confined_result result = {0};
+    int file = open(helper__text(in, "file"), O_WRONLY | O_CLOEXEC | O_NOFOLLOW);
+    if (file < 0) {
+        return errno == ENOENT ? error_set(err, STATUS_CANCELLED, "The backup was given up")
+                               : error_errno(err, errno, "Failed to open the backup");
+    }
+    int status = helper__compressor_begin(json_object_get(in, "compression"), file, "backup", &compressor, err);
+    close(file);
+    if (status) {
+        return status;
+    }
+    status = write_all(in, compressor.stream, &result, err);
+    status = helper__compressor_end(&compressor, status, err);
+    json_object_set_new(out, "entries", json_integer(result.entries));
+    json_object_set_new(out, "bytes", json_integer(result.bytes));
+    return status;
+}

@@ -1,0 +1,152 @@
+/* Where the files of a volume lie in a backup, and what comes back of one that anybody may have made. */
+#include "server/helpers/common/helper.h"
+#include <endian.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/xattr.h>
+
+enum {
+    LIST_BYTES_MAX = 65536 /* the longest attribute */,
+    LIST_HEAD_BYTES = 4,
+    LIST_ENTRY_BYTES = 8,
+    PERMISSIONS = 07777
+};
+
+static const char *const lists[] = {"system.posix_acl_access", "system.posix_acl_default"};
+
+/* Access lists travel as attributes, as LXD has them: tar restores those without being told to. */
+static void take_lists(struct archive_entry *entry, const char *path)
+{
+    char value[LIST_BYTES_MAX];
+    struct stat st;
+    if (!archive_entry_acl_types(entry) || lstat(path, &st) < 0) {
+        return;
+    }
+    archive_entry_acl_clear(entry);
+    archive_entry_set_perm(entry, st.st_mode & PERMISSIONS); /* the list had changed them */
+    for (size_t i = 0; i < sizeof(lists) / sizeof(*lists); i++) {
+        ssize_t size = lgetxattr(path, lists[i], value, sizeof(value));
+        if (size > 0) {
+            archive_entry_xattr_add_entry(entry, lists[i], value, (size_t)size);
+        }
+    }
+}
+
+/* One as the library knows it, which sets it when all files are there: else they would inherit it. */
+static void add_list(struct archive_entry *entry, int type, const unsigned char *value, size_t size)
+{
+    static const struct {
+        uint16_t kernel;
+        int tag;
+        bool named;
+    } tags[] = {{0x01, ARCHIVE_ENTRY_ACL_USER_OBJ, false},  {0x02, ARCHIVE_ENTRY_ACL_USER, true},
+                {0x04, ARCHIVE_ENTRY_ACL_GROUP_OBJ, false}, {0x08, ARCHIVE_ENTRY_ACL_GROUP, true},
+                {0x10, ARCHIVE_ENTRY_ACL_MASK, false},      {0x20, ARCHIVE_ENTRY_ACL_OTHER, false}};
+    for (size_t at = LIST_HEAD_BYTES; at + LIST_ENTRY_BYTES <= size; at += LIST_ENTRY_BYTES) {
+        uint16_t tag = (uint16_t)(value[at] | value[at + 1] << 8);
+        uint32_t id = 0;
+        memcpy(&id, value + at + 4, sizeof(id));
+        id = le32toh(id);
+        for (size_t i = 0; i < sizeof(tags) / sizeof(*tags); i++) {
+            if (tags[i].kernel == tag && (!tags[i].named || id != UINT32_MAX)) { /* else somebody outside */
+                archive_entry_acl_add_entry(entry, type, value[at + 2] & 7, tags[i].tag, tags[i].named ? (int)id : -1,
+                                            NULL);
+            }
+        }
+    }
+}
+
+void helper__adopt_lists(struct archive_entry *entry)
+{
+    static const int types[] = {ARCHIVE_ENTRY_ACL_TYPE_ACCESS, ARCHIVE_ENTRY_ACL_TYPE_DEFAULT};
+    const char *name = NULL;
+    const void *value = NULL;
+    size_t size = 0;
+    archive_entry_xattr_reset(entry);
+    while (archive_entry_xattr_next(entry, &name, &value, &size) == ARCHIVE_OK) {
+        for (size_t i = 0; i < sizeof(lists) / sizeof(*lists); i++) {
+            if (str_eq(name, lists[i])) {
+                add_list(entry, types[i], value, size);
+            }
+        }
+    }
+}
+
+bool helper__place_entry(struct archive_entry *entry, const struct backup_place *place)
+{
+    const char *path = archive_entry_pathname(entry) + 1; /* without the "." */
+    char *inside = xasprintf("/%s%s", place->folder, path), *name = xasprintf("%s%s", place->prefix, path);
+    take_lists(entry, inside);
+    archive_entry_set_pathname(entry, name);
+    free(inside);
+    free(name);
+    return archive_entry_filetype(entry) != AE_IFSOCK; /* archives have none; who listens makes it anew */
+}
+
+/* The name behind the prefix; NULL: it lies elsewhere. */
+static const char *behind(const char *path, const char *prefix)
+{
+    size_t len = strlen(prefix);
+    if (!str_prefix(path, prefix) || (path[len] && path[len] != '/')) {
+        return NULL;
+    }
+    return path + len + (path[len] == '/');
+}
+
+/* A name in the archive as one in the volume; *taken: it is one. */
+static int adopt_name(const char *name, const struct backup_place *place, char out[HELPER_PATH_BYTES_MAX], bool *taken,
+                      struct error *err)
+{
+    char path[HELPER_PATH_BYTES_MAX];
+    if (!helper__entry_path(name, path, sizeof(path), err)) {
+        return (int)err->code;
+    }
+    const char *rest = behind(path, place->prefix);
+    *taken = rest && (*place->folder || helper__belongs(rest));
+    if (*taken && snprintf(out, HELPER_PATH_BYTES_MAX, "%s%s%s", place->folder, *place->folder && *rest ? "/" : "",
+                           rest) >= HELPER_PATH_BYTES_MAX) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The backup has a path longer than %d bytes",
+                         HELPER_PATH_BYTES_MAX);
+    }
+    return STATUS_OK;
+}
+
+/* -1: the volume has no such id. Beside the root folder lie files of the host's root. */
+static int64_t adopt_id(const struct id_ranges *owners, bool group, int64_t id, bool root)
+{
+    int64_t inside = id_ranges_inside(owners, group, id);
+    return inside < 0 && id == 0 && !root ? 0 : inside;
+}
+
+int helper__adopt_entry(struct archive_entry *entry, const struct backup_place *place, const struct id_ranges *owners,
+                        bool *taken, struct error *err)
+{
+    char path[HELPER_PATH_BYTES_MAX], link[HELPER_PATH_BYTES_MAX];
+    const char *target = archive_entry_hardlink(entry);
+    bool inside = true;
+    unsigned type = archive_entry_filetype(entry);
+    if (adopt_name(archive_entry_pathname(entry), place, path, taken, err) != STATUS_OK || !*taken) {
+        return (int)err->code;
+    }
+    if (target && adopt_name(target, place, link, &inside, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (target && (!inside || helper__in_rootfs(link) !=
+                                  helper__in_rootfs(path))) { /* nor may a container reach what describes it */
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "The backup has a link to a file outside of its volume: \"%.200s\"", target);
+    }
+    *taken = target || type == AE_IFREG || type == AE_IFDIR || type == AE_IFLNK || type == AE_IFIFO ||
+             type == AE_IFCHR || type == AE_IFBLK;
+    archive_entry_set_uid(entry, adopt_id(owners, false, archive_entry_uid(entry), helper__in_rootfs(path)));
+    archive_entry_set_gid(entry, adopt_id(owners, true, archive_entry_gid(entry), helper__in_rootfs(path)));
+    helper__adopt_lists(entry);
+    archive_entry_set_uname(entry, NULL);
+    archive_entry_set_gname(entry, NULL);
+    archive_entry_set_pathname(entry, path);
+    if (target) {
+        archive_entry_set_hardlink(entry, link);
+    }
+    return STATUS_OK;
+}

@@ -1,0 +1,104 @@
+/* Files compressed by gzip. The archive library inflates them without comparing the checksum at their end, so that damaged
+ * ones would pass for whole: here zlib does both, and the library gets the archive itself. Runs on hostile input, in a
+ * confined child. */
+#include "server/helpers/common/helper.h"
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+#include <zlib.h>
+
+enum {
+    IN_BYTES = 64 << 10,
+    OUT_BYTES = 256 << 10,
+    GZIP_WINDOW_BITS = 16 + MAX_WBITS, /* with gzip's head and end, which zlib compares */
+};
+
+struct gunzip {
+    int file;
+    z_stream stream;
+    bool within; /* a part that has not ended */
+    bool ended;
+    const char *why; /* it is damaged */
+    uint8_t in[IN_BYTES], out[OUT_BYTES];
+};
+
+bool helper__gunzip_open(int file, struct gunzip **out)
+{
+    uint8_t magic[2] = {0};
+    *out = NULL;
+    if (pread(file, magic, sizeof(magic), 0) != (ssize_t)sizeof(magic) || magic[0] != 0x1f || magic[1] != 0x8b)
+        return false;
+    struct gunzip *in = xcalloc(1, sizeof(*in));
+    in->file = file;
+    in->within = true;
+    if (inflateInit2(&in->stream, GZIP_WINDOW_BITS) != Z_OK)
+        core_oom();
+    *out = in;
+    return true;
+}
+
+/* More of the file, if nothing is left of what was read; false at its end. */
+static bool feed(struct gunzip *in)
+{
+    ssize_t n = 1;
+    if (in->stream.avail_in == 0) {
+        do {
+            n = read(in->file, in->in, sizeof(in->in));
+        } while (n < 0 && errno == EINTR);
+        in->stream.next_in = in->in;
+        in->stream.avail_in = n > 0 ? (uInt)n : 0;
+        if (n < 0)
+            in->why = strerror(errno);
+    }
+    return n > 0;
+}
+
+/* Inflates until there is something, or nothing more: a file may have several parts, and anything behind the last. */
+static size_t next_block(struct gunzip *in)
+{
+    in->stream.next_out = in->out;
+    in->stream.avail_out = sizeof(in->out);
+    while (!in->ended && !in->why && in->stream.avail_out == sizeof(in->out)) {
+        const bool more = feed(in);
+        if (!more && in->within && !in->why)
+            in->why = "it ends too early";
+        if (!more || (!in->within && *in->stream.next_in != 0x1f)) {
+            in->ended = true;
+            break;
+        }
+        if (!in->within)
+            inflateReset(&in->stream);
+        const int rc = inflate(&in->stream, Z_NO_FLUSH);
+        in->within = rc != Z_STREAM_END;
+        if (rc != Z_OK && rc != Z_STREAM_END && rc != Z_BUF_ERROR)
+            in->why = in->stream.msg ? in->stream.msg : "it is not gzip's";
+    }
+    return sizeof(in->out) - in->stream.avail_out;
+}
+
+la_ssize_t helper__gunzip_read(struct archive *archive, void *ud, const void **block)
+{
+    struct gunzip *in = ud;
+    const size_t len = next_block(in);
+    *block = in->out;
+    if (len == 0 && in->why) {
+        archive_set_error(archive, EILSEQ, "%s", in->why);
+        return ARCHIVE_FATAL;
+    }
+    return (la_ssize_t)len;
+}
+
+int helper__gunzip_close(struct gunzip *in, bool whole, struct error *err)
+{
+    if (!in)
+        return STATUS_OK;
+    while (whole && next_block(in) > 0) { /* the checksum comes last */
+    }
+    const int status = whole && in->why
+                           ? error_set(err, STATUS_INVALID_ARGUMENT, "The compressed file is damaged: %s", in->why)
+                           : STATUS_OK;
+    inflateEnd(&in->stream);
+    free(in);
+    return status;
+}

@@ -1,0 +1,62 @@
+/* The command `metadata`: what an uploaded image says about itself, and whether a container can be made of it. Read by a
+ * child without any rights. */
+#include "server/helpers/common/helper.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+struct image_file {
+    bool is_rootfs; /* the second file of a split image: it only has to be an archive */
+    bool whole;     /* it must have a root folder */
+    int64_t bytes;
+    int archive;
+    json_t *out;
+};
+
+static int read_archive(void *ud, json_t *out, struct error *err)
+{
+    const struct image_file *file = ud;
+    json_t *metadata = NULL;
+    if (file->is_rootfs) {
+        return helper__archive_check(file->archive, err);
+    }
+    int status = helper__archive_metadata(file->archive, file->bytes, file->whole, &metadata, err);
+    json_object_set(out, "metadata", metadata);
+    json_decref(metadata);
+    return status;
+}
+
+static int read_confined(void *ud, int archive, struct error *err)
+{
+    const struct confined nothing = {.uid = -1, .gid = -1, .folder = -1};
+    struct image_file *file = ud;
+    file->archive = archive;
+    return helper__ask_confined(&nothing, read_archive, file, file->out, err);
+}
+
+static int read_file(const char *path, struct image_file *file, struct error *err)
+{
+    struct stat st;
+    const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+    if (fd < 0 || fstat(fd, &st) < 0) {
+        return error_errno(err, errno, "Failed to open the image"); /* this process ends now, and its files with it */
+    }
+    file->bytes = st.st_size;
+    int status = helper__with_tar(fd, false, read_confined, file, err);
+    close(fd);
+    return status;
+}
+
+/* "path" (unified or metadata), "rootfs" (or ""), "check": the root file system too -> "metadata", as the API shows it. */
+int helper__metadata(const json_t *in, json_t *out, struct error *err)
+{
+    const char *rootfs = helper__text(in, "rootfs");
+    const bool check = json_is_true(json_object_get(in, "check"));
+    struct image_file first = {.whole = check && str_empty(rootfs), .out = out},
+                      second = {.is_rootfs = true, .out = out};
+    if (read_file(helper__text(in, "path"), &first, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return check && !str_empty(rootfs) ? read_file(rootfs, &second, err) : STATUS_OK;
+}

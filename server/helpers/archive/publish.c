@@ -1,0 +1,129 @@
+/* `publish`: an image of a container's root volume, or of a snapshot: metadata.yaml, templates/ and rootfs/ as one compressed tar archive, made with the rights
+ * of the container's root. Equal files give equal images. */
+#include "server/helpers/common/helper.h"
+#include "server/lib/templates/metadata.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <locale.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { BLOCK_BYTES = 256 << 10 };
+
+struct publish {
+    const json_t *in;
+    struct confined volume;
+    int archive; /* where it goes */
+};
+
+/* The instance's own description, changed by what the request says. */
+static int describe(const json_t *in, json_t **out, struct error *err)
+{
+    const json_t *properties = json_object_get(in, "properties");
+    int64_t expires = helper__number(in, "expires_at", 0);
+    int status = helper__read_description(out, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (*helper__text(*out, "architecture") == '\0') {
+        json_object_set_new(*out, "architecture", json_string(helper__text(in, "architecture")));
+    }
+    if (helper__number(*out, "creation_date", 0) <= 0) {
+        json_object_set_new(*out, "creation_date", json_integer(time_unix_ns() / 1000000000));
+    }
+    if (json_object_size(properties) > 0) {
+        json_object_set(*out, "properties", (json_t *)(uintptr_t)properties);
+    }
+    if (expires > 0) {
+        json_object_set_new(*out, "expiry_date", json_integer(expires));
+    }
+    return STATUS_OK;
+}
+
+static int write_description(const json_t *in, struct archive *out, struct error *err)
+{
+    json_t *metadata = NULL;
+    struct buf yaml = {0};
+    int status = describe(in, &metadata, err);
+    if (status == STATUS_OK) {
+        status = metadata_write(metadata, &yaml, err);
+    }
+    if (status == STATUS_OK) {
+        struct archive_entry *entry = archive_entry_new();
+        archive_entry_set_pathname(entry, "metadata.yaml");
+        archive_entry_set_filetype(entry, AE_IFREG);
+        archive_entry_set_perm(entry, 0644);
+        archive_entry_set_size(entry, (la_int64_t)yaml.len);
+        archive_entry_set_mtime(entry, (time_t)helper__number(metadata, "creation_date", 0), 0);
+        if (archive_write_header(out, entry) != ARCHIVE_OK ||
+            archive_write_data(out, yaml.data, yaml.len) != (la_ssize_t)yaml.len) {
+            status = error_set(err, STATUS_UNAVAILABLE, "The image broke off: %s", archive_error_string(out));
+        }
+        archive_entry_free(entry);
+    }
+    buf_free(&yaml);
+    json_decref(metadata);
+    return status;
+}
+
+static int write_image(void *ud, struct confined_result *result, struct error *err)
+{
+    const struct publish *in = ud;
+    struct stat st;
+    int status = helper__enter_root(&in->volume, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    struct archive *out = archive_write_new();
+    if (!out) {
+        core_oom();
+    }
+    setlocale(LC_CTYPE, "C.UTF-8"); /* names in UTF-8 are for everybody */
+    if (archive_write_set_format_pax_restricted(out) != ARCHIVE_OK ||
+        archive_write_set_options(out, "xattrheader=SCHILY") != ARCHIVE_OK ||
+        archive_write_set_bytes_per_block(out, BLOCK_BYTES) != ARCHIVE_OK ||
+        archive_write_set_bytes_in_last_block(out, 1) != ARCHIVE_OK ||
+        archive_write_open_fd(out, in->archive) != ARCHIVE_OK) {
+        status = error_set(err, STATUS_INTERNAL, "Failed to begin the image: %s", archive_error_string(out));
+    }
+    if (status == STATUS_OK) {
+        status = write_description(in->in, out, err);
+    }
+    if (status == STATUS_OK && lstat("templates", &st) == 0 && S_ISDIR(st.st_mode)) {
+        status = helper__pack_folder(out, "templates", result, err);
+    }
+    if (status == STATUS_OK) {
+        status = helper__pack_folder(out, "rootfs", result, err);
+    }
+    if (archive_write_close(out) != ARCHIVE_OK && status == STATUS_OK) {
+        status = error_set(err, STATUS_UNAVAILABLE, "The image broke off: %s", archive_error_string(out));
+    }
+    archive_write_free(out);
+    return status;
+}
+
+/* "volume", "size" (of its id map), "stream" (a pipe to write to), "compression" (compressor.c), "architecture" (when its metadata
+ * has none), "properties", "expires_at". */
+int helper__publish(const json_t *in, json_t *out, struct error *err)
+{
+    struct compressor compressor = {0};
+    struct confined_result result = {0};
+    const int image = open(helper__text(in, "stream"), O_WRONLY | O_CLOEXEC);
+    if (image < 0) {
+        return error_errno(err, errno, "Failed to open the image");
+    }
+    int status = helper__compressor_begin(json_object_get(in, "compression"), image, "image", &compressor, err);
+    close(image);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    struct publish publish = {.in = in, .archive = compressor.stream};
+    status = helper__open_volume(helper__text(in, "volume"), helper__number(in, "size", 0), &publish.volume, err);
+    if (status == STATUS_OK) {
+        publish.volume.attributes = true;
+        status = helper__confined(&publish.volume, write_image, &publish, &result, err);
+        helper__close_volume(&publish.volume);
+    }
+    return helper__compressor_end(&compressor, status, err);
+}

@@ -1,0 +1,63 @@
+/* Subvolumes of btrfs that lie in a volume, when it travels as an archive: folders whose owner's name says that they are
+ * some. Who unpacks by numbers, as older versions do, gets folders; so does a target on another file system. */
+#include "server/helpers/common/helper.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/btrfs.h>
+#include <linux/btrfs_tree.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <unistd.h>
+
+#define WRITABLE "covey:subvolume"
+#define READ_ONLY "covey:subvolume-ro"
+
+void helper__subvolume_mark(struct archive_entry *entry)
+{
+    const char *path = archive_entry_sourcepath(entry);
+    uint64_t flags = 0;
+    if (!path || archive_entry_filetype(entry) != AE_IFDIR || archive_entry_ino64(entry) != BTRFS_FIRST_FREE_OBJECTID)
+        return;
+    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+    if (fd >= 0 && ioctl(fd, BTRFS_IOC_SUBVOL_GETFLAGS, &flags) == 0)
+        archive_entry_set_uname(entry, flags & BTRFS_SUBVOL_RDONLY ? READ_ONLY : WRITABLE);
+    if (fd >= 0)
+        close(fd);
+}
+
+void helper__subvolume_make(struct archive_entry *entry, const char *path, struct subvolumes *closed)
+{
+    const char *kind = archive_entry_uname(entry), *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
+    struct btrfs_ioctl_vol_args args = {0};
+    if (archive_entry_filetype(entry) != AE_IFDIR || (!str_eq(kind, WRITABLE) && !str_eq(kind, READ_ONLY)) ||
+        strlen(name) >= sizeof(args.name))
+        return;
+    char *parent = slash ? xasprintf("%.*s", (int)(slash - path), path) : xstrdup(".");
+    int fd = open(*parent ? parent : "/", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    memcpy(args.name, name, strlen(name));
+    bool made = fd >= 0 && ioctl(fd, BTRFS_IOC_SUBVOL_CREATE, &args) == 0; /* else a folder is made */
+    if (fd >= 0)
+        close(fd);
+    free(parent);
+    if (made && str_eq(kind, READ_ONLY)) {
+        closed->paths = xrealloc(closed->paths, (closed->count + 1) * sizeof(*closed->paths));
+        closed->paths[closed->count++] = xstrdup(path);
+    }
+}
+
+int helper__subvolumes_close(struct subvolumes *closed, bool complete, struct error *err)
+{
+    uint64_t flags = BTRFS_SUBVOL_RDONLY;
+    int status = STATUS_OK;
+    for (size_t i = 0; i < closed->count; i++) {
+        int fd = complete && !status ? open(closed->paths[i], O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW) : -1;
+        if (complete && !status && (fd < 0 || ioctl(fd, BTRFS_IOC_SUBVOL_SETFLAGS, &flags) < 0))
+            status = error_errno(err, errno, "Failed to close the subvolume \"%.200s\" to changes", closed->paths[i]);
+        if (fd >= 0)
+            close(fd);
+        free(closed->paths[i]);
+    }
+    free(closed->paths);
+    return status;
+}

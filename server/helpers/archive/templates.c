@@ -1,0 +1,233 @@
+/* The command `templates`: files of the container that its image wants made anew, from the templates in the instance's
+ * folder. A child does it as the container's root, with that folder as its root; paths are resolved inside the container's
+ * own root, so that no link of the guest leads out of it. */
+#include "server/helpers/common/helper.h"
+#include "server/lib/templates/metadata.h"
+#include "server/lib/templates/render.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/openat2.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { RESULTS_BYTES_MAX = 64 << 20 }; /* of all templates of one start */
+
+struct result { /* a file that is to be written */
+    const char *path;
+    struct buf text;
+};
+
+struct pass { /* what is done at one trigger */
+    const char *trigger;
+    const json_t *variables;
+    int rootfs, templates;
+    struct result *results;
+    size_t count, bytes;
+};
+
+static int open_in_root(const struct pass *pass, const char *path, int flags)
+{
+    return helper__open_within(pass->rootfs, path, flags, 0644, RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS);
+}
+
+/* Whether the file is to be written: not when it is there and the template only creates it. */
+static int check_target(const struct pass *pass, const char *path, bool create_only, bool *write, struct error *err)
+{
+    struct stat st;
+    int file = open_in_root(pass, path, O_PATH);
+    *write = true;
+    if (file < 0 && errno != ENOENT) {
+        return error_errno(err, errno, "Failed to look at the file");
+    }
+    int link = file < 0 ? open_in_root(pass, path, O_PATH | O_NOFOLLOW) : -1; /* leads to what is not there yet */
+    bool there = file >= 0 || link >= 0, regular = file < 0 || (fstat(file, &st) == 0 && S_ISREG(st.st_mode));
+    if (file >= 0) {
+        close(file);
+    }
+    if (link >= 0) {
+        close(link);
+    }
+    *write = !there || !create_only;
+    return regular || !*write ? STATUS_OK
+                              : error_set(err, STATUS_FAILED_PRECONDITION, "it is there and no regular file");
+}
+
+static int read_template(const struct pass *pass, const char *name, struct buf *text, struct error *err)
+{
+    char what[160];
+    int file =
+        helper__open_within(pass->templates, name, O_RDONLY | O_NONBLOCK, 0, RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS);
+    if (file < 0) {
+        return error_errno(err, errno, "Failed to open the template file \"%.100s\"", name);
+    }
+    snprintf(what, sizeof(what), "the template file \"%.100s\"", name);
+    return helper__read_small(file, what, RENDER_TEXT_BYTES_MAX, text, err);
+}
+
+static int render(struct pass *pass, const char *path, const json_t *template, struct error *err)
+{
+    const char *name = json_string_value(json_object_get(template, "template"));
+    struct buf text = {0}, out = {0};
+    json_t *variables = json_copy((json_t *)(uintptr_t)pass->variables);
+    json_object_set_new(variables, "trigger", json_string(pass->trigger));
+    json_object_set_new(variables, "path", json_string(path));
+    json_object_set(variables, "properties", json_object_get(template, "properties"));
+    int status = read_template(pass, name, &text, err);
+    if (status == STATUS_OK &&
+        template_render(text.data ? text.data : "", text.len, variables, &out, err) != STATUS_OK) {
+        status = error_prefix(err, "%.100s", name);
+    }
+    json_decref(variables);
+    buf_free(&text);
+    pass->bytes += out.len;
+    if (status == STATUS_OK && pass->bytes > RESULTS_BYTES_MAX) {
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "All results are larger than %d bytes", RESULTS_BYTES_MAX);
+    }
+    if (status != STATUS_OK) {
+        buf_free(&out);
+        return status;
+    }
+    pass->results[pass->count++] = (struct result){path, out};
+    return STATUS_OK;
+}
+
+static bool is_due(const json_t *template, const char *trigger)
+{
+    size_t i;
+    const json_t *when;
+    json_array_foreach(json_object_get(template, "when"), i, when)
+    {
+        if (str_eq(json_string_value(when), trigger)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Makes the folders that lead to the file. */
+static int make_parents(const struct pass *pass, const char *path, struct error *err)
+{
+    char *folder = xstrdup(path);
+    int status = STATUS_OK, parent = dup(pass->rootfs);
+    for (char *name = folder, *end; status == STATUS_OK && (end = strchr(name, '/')); name = end + 1) {
+        *end = '\0';
+        int next = *name ? open_in_root(pass, folder, O_PATH | O_DIRECTORY) : dup(parent);
+        if (next < 0 && errno == ENOENT && mkdirat(parent, name, 0755) == 0) {
+            next = open_in_root(pass, folder, O_PATH | O_DIRECTORY);
+        }
+        if (next < 0) {
+            status = error_errno(err, errno, "Failed to make the folder \"%.200s\"", folder);
+        } else {
+            close(parent);
+            parent = next;
+        }
+        *end = '/';
+    }
+    close(parent);
+    free(folder);
+    return status;
+}
+
+static int write_result(const struct pass *pass, const struct result *result, struct error *err)
+{
+    int status = make_parents(pass, result->path, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    int file = open_in_root(pass, result->path, O_WRONLY | O_CREAT | O_TRUNC | O_NOCTTY);
+    if (file < 0) {
+        return error_errno(err, errno, "Failed to open the file");
+    }
+    for (size_t done = 0; status == STATUS_OK && done < result->text.len;) {
+        ssize_t n = write(file, result->text.data + done, result->text.len - done);
+        if (n < 0 && errno != EINTR) {
+            status = error_errno(err, errno, "Failed to write the file");
+        }
+        done += n > 0 ? (size_t)n : 0;
+    }
+    /* Those of each start are written again after a crash, the others not. */
+    if (status == STATUS_OK && !str_eq(pass->trigger, "start") && fsync(file) < 0) {
+        status = error_errno(err, errno, "Failed to write the file");
+    }
+    close(file);
+    return status;
+}
+
+/* All are made before the first is written: one that cannot be made changes nothing. */
+static int run_pass(struct pass *pass, const json_t *templates, struct error *err)
+{
+    const char *path;
+    json_t *template;
+    int status = STATUS_OK;
+    json_object_foreach((json_t *)(uintptr_t)templates, path, template)
+    {
+        const char *inside = path + strspn(path, "/");
+        bool write = is_due(template, pass->trigger);
+        if (write) {
+            bool create_only = json_is_true(json_object_get(template, "create_only"));
+            status = check_target(pass, inside, create_only, &write, err);
+        }
+        if (status == STATUS_OK && write) {
+            status = render(pass, path, template, err);
+        }
+        if (status != STATUS_OK) {
+            return error_prefix(err, "Failed to apply the template of \"%.200s\"", path);
+        }
+    }
+    for (size_t i = 0; i < pass->count; i++) {
+        pass->results[i].path += strspn(pass->results[i].path, "/");
+        if (write_result(pass, &pass->results[i], err) != STATUS_OK) {
+            return error_prefix(err, "Failed to apply the template of \"/%.200s\"", pass->results[i].path);
+        }
+    }
+    return STATUS_OK;
+}
+
+static int run_passes(const json_t *in, const json_t *templates, int rootfs, int files, struct error *err)
+{
+    size_t i;
+    const json_t *trigger;
+    int status = STATUS_OK;
+    json_array_foreach(json_object_get(in, "triggers"), i, trigger)
+    {
+        struct pass pass = {.trigger = json_string_value(trigger),
+                            .variables = json_object_get(in, "variables"),
+                            .rootfs = rootfs,
+                            .templates = files,
+                            .results = xcalloc(json_object_size(templates) + 1, sizeof(*pass.results))};
+        status = status == STATUS_OK ? run_pass(&pass, templates, err) : status;
+        for (size_t k = 0; k < pass.count; k++) {
+            buf_free(&pass.results[k].text);
+        }
+        free(pass.results);
+    }
+    return status;
+}
+
+static int apply(void *ud, json_t *out, struct error *err)
+{
+    json_t *metadata = NULL;
+    int status = helper__read_description(&metadata, err);
+    const json_t *templates = json_object_get(metadata, "templates");
+    if (status == STATUS_OK && json_object_size(templates) > 0) {
+        int rootfs = open("rootfs", O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+        int files = open("templates", O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+        status = rootfs < 0 || files < 0 ? error_errno(err, errno, "Failed to open the templates of the instance")
+                                         : run_passes(ud, templates, rootfs, files, err);
+        if (rootfs >= 0) {
+            close(rootfs);
+        }
+        if (files >= 0) {
+            close(files);
+        }
+    }
+    json_decref(metadata);
+    return status;
+}
+
+/* "volume" and "size" (helper__ask_volume), "triggers" in their order, "variables" of the templates. */
+int helper__templates(const json_t *in, json_t *out, struct error *err)
+{
+    return helper__ask_volume(in, apply, (void *)(uintptr_t)in, out, err);
+}

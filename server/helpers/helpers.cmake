@@ -1,0 +1,46 @@
+# covey_templates: what the helper reads of images, for its tests.
+set(templates_dir "${PROJECT_SOURCE_DIR}/server/lib/templates")
+file(GLOB templates_sources CONFIGURE_DEPENDS ${templates_dir}/*.c)
+add_library(covey_templates STATIC EXCLUDE_FROM_ALL ${templates_sources})
+target_link_libraries(covey_templates PUBLIC covey_core PkgConfig::YAML PkgConfig::JANSSON)
+
+# covey-instance and covey-archive: each takes what it needs of the same library, and loads only what that needs.
+set(helper_programs covey-instance covey-archive)
+set(covey-instance_main "${CMAKE_CURRENT_LIST_DIR}/instance/main.c")
+set(covey-archive_main "${CMAKE_CURRENT_LIST_DIR}/archive/archive_main.c")
+file(GLOB_RECURSE helper_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/instance/*.c
+  ${CMAKE_CURRENT_LIST_DIR}/archive/*.c ${CMAKE_CURRENT_LIST_DIR}/common/*.c)
+list(REMOVE_ITEM helper_sources ${covey-instance_main} ${covey-archive_main})
+list(APPEND helper_sources ${templates_sources})
+foreach(rules id_ranges device_rules device_options amounts proxy_rules)
+  list(APPEND helper_sources "${PROJECT_SOURCE_DIR}/server/model/${rules}.c")
+endforeach()
+# Never gRPC here: these programs fork.
+add_library(covey_helper STATIC ${helper_sources})
+if(COVEY_SANITIZE MATCHES thread)
+  # Not under the thread sanitizer: its background thread makes unshare(CLONE_NEWUSER) fail with EINVAL, which only a process with one thread
+  # may call. The programs have one thread, so nothing is lost; they need their own build of the basics without the sanitizer.
+  file(GLOB helper_core_sources CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/proto/core/*.c)
+  target_sources(covey_helper PRIVATE ${helper_core_sources})
+  target_compile_options(covey_helper PUBLIC -fno-sanitize=all)
+  target_link_options(covey_helper PUBLIC -fno-sanitize=all)
+  target_link_libraries(covey_helper PUBLIC covey_flags PkgConfig::PROTOBUF_C PkgConfig::OPENSSL)
+else()
+  target_link_libraries(covey_helper PUBLIC covey_core)
+endif()
+target_link_libraries(covey_helper PUBLIC PkgConfig::LXC PkgConfig::SECCOMP PkgConfig::ARCHIVE PkgConfig::ZLIB PkgConfig::JANSSON PkgConfig::YAML)
+foreach(program ${helper_programs})
+  add_executable(${program} "${${program}_main}")
+  target_link_libraries(${program} PRIVATE covey_helper)
+  target_link_options(${program} BEFORE PRIVATE -Wl,--as-needed)
+  set_target_properties(${program} PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/libexec/covey")
+  install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/covey)
+endforeach()
+
+# Programs that liblxc takes for newuidmap and newgidmap without their rights (container.c).
+set(uidmap_dir "${PROJECT_BINARY_DIR}/libexec/covey/uidmap")
+file(MAKE_DIRECTORY "${uidmap_dir}")
+foreach(tool newuidmap newgidmap)
+  file(CREATE_LINK ../covey-instance "${uidmap_dir}/${tool}" SYMBOLIC)
+endforeach()
+install(DIRECTORY "${uidmap_dir}" DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/covey)

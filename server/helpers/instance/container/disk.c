@@ -1,0 +1,184 @@
+/* Gives a running container a disk or a device node, or takes it away. Works inside the container's mount namespace with the rights of the
+ * host's root, so it follows no link there and runs nothing of the container's. */
+#include "server/helpers/common/helper.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <sched.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/fsuid.h>
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+/* Made as the owner of the folder around it: the host's root is nobody there. */
+static int make_at(int folder, const char *name, bool is_folder)
+{
+    struct stat st;
+    if (fstat(folder, &st) < 0) {
+        return -1;
+    }
+    if (!helper__own_files_as(st.st_uid, st.st_gid)) {
+        return -1;
+    }
+    int rc = is_folder ? mkdirat(folder, name, 0755)
+                       : openat(folder, name, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0644);
+    int why = rc < 0 ? errno : 0;
+    setfsuid(0);
+    setfsgid(0);
+    if (rc > 0) {
+        close(rc);
+    }
+    errno = why;
+    return rc >= 0 || why == EEXIST ? 0 : -1;
+}
+
+/* The folder that holds the last part of `path`, which is cut into its parts; -1 with an errno. */
+static int open_parent(char *path, bool make, const char **last)
+{
+    int at = open("/", O_PATH | O_DIRECTORY | O_CLOEXEC);
+    for (char *part = path + strspn(path, "/"); at >= 0;) {
+        size_t len = strcspn(part, "/");
+        char *next = part + len + strspn(part + len, "/");
+        part[len] = '\0';
+        if (*next == '\0') {
+            *last = part;
+            return at;
+        }
+        if (make && make_at(at, part, true) < 0) {
+            return -1;
+        }
+        at = openat(at, part,
+                    O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC); /* the process ends soon: what stays open, too */
+        part = next;
+    }
+    return at;
+}
+
+/* How mounts in the disk travel, once it is in its place: a tree that may not be bound could not be put there. */
+static int set_propagation(int tree, const char *name, struct error *err)
+{
+    static const struct {
+        const char *name;
+        uint64_t value;
+    } kinds[] = {{"private", MS_PRIVATE}, {"shared", MS_SHARED}, {"slave", MS_SLAVE}, {"unbindable", MS_UNBINDABLE}};
+    struct mount_attr attributes = {0};
+    const unsigned deep = str_prefix(name, "r") ? AT_RECURSIVE : 0;
+    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+        if (str_eq(kinds[i].name, name + (deep != 0))) {
+            attributes.propagation = kinds[i].value;
+        }
+    }
+    return attributes.propagation == 0 ||
+                   mount_setattr(tree, "", AT_EMPTY_PATH | deep, &attributes, sizeof attributes) == 0
+               ? STATUS_OK
+               : error_errno(err, errno, "Failed to set the propagation of a disk");
+}
+
+static int attach(struct lxc_container *c, const json_t *disk, char *path, struct error *err)
+{
+    const char *last = "";
+    const bool folder = json_is_true(json_object_get(disk, "folder"));
+    int tree = helper__open_disk(disk, err);
+    if (tree < 0 || helper__enter_mounts(c, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int parent = open_parent(path, true, &last);
+    if (parent < 0 || make_at(parent, last, folder) < 0) {
+        return error_errno(err, errno, "Failed to make the place of a disk in the container");
+    }
+    int target = openat(parent, last, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    if (target < 0 || move_mount(tree, "", target, "", MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH) < 0) {
+        return error_errno(err, errno, "Failed to mount a disk in the container");
+    }
+    if (set_propagation(tree, helper__text(disk, "propagation"), err) != STATUS_OK && fchdir(parent) == 0) {
+        umount2(last, MNT_DETACH | UMOUNT_NOFOLLOW);
+    }
+    return (int)err->code;
+}
+
+/* The file on which a node was mounted was made for that; one with content is the container's own. */
+static void remove_place(const char *name)
+{
+    struct stat st;
+    if (lstat(name, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0) {
+        unlink(name);
+    }
+}
+
+/* At a reboot from within liblxc binds this place again, and fails if it is no mount of its own. The daemon removes the
+ * stand-in then. Until that, the container's root makes the mount points of inner disks in it. */
+static void put_stand_in(const char *path, bool folder)
+{
+    const int status =
+        folder ? mount("covey", path, "tmpfs", MS_NODEV | MS_NOSUID | MS_NOEXEC, "mode=1777,size=64k,nr_inodes=4096")
+               : mount("/dev/null", path, NULL, MS_BIND, NULL);
+    if (status < 0) {
+        log_warn("helper.disk", "path=%s errno=%d", path, errno);
+    }
+}
+
+/* The monitor has disks of the start mounted for itself (mounts.c), which would keep their file systems
+ * from going elsewhere. So it has nodes, whose files are deleted next. */
+static void take_from_monitor(int monitor, const char *folder, const struct stat *disk)
+{
+    struct stat st;
+    bool more = setns(monitor, CLONE_NEWNS) == 0;
+    for (int i = 0; more; i++) {
+        char *path = xasprintf("%s/%d", folder, i);
+        more = stat(path, &st) == 0;
+        if (more && st.st_dev == disk->st_dev && st.st_ino == disk->st_ino &&
+            umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW) == 0) {
+            put_stand_in(path, S_ISDIR(st.st_mode));
+        }
+        free(path);
+    }
+}
+
+static int detach(struct lxc_container *c, const json_t *disk, char *path, struct error *err)
+{
+    const char *last = "";
+    if (helper__enter_mounts(c, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int parent = open_parent(path, false, &last);
+    if (parent < 0 || fchdir(parent) < 0 || umount2(last, MNT_DETACH | UMOUNT_NOFOLLOW) < 0) {
+        /* EINVAL, ENOENT: the container has unmounted it by itself */
+        return errno == EINVAL || errno == ENOENT ? STATUS_OK
+                                                  : error_errno(err, errno, "Failed to take a disk from the container");
+    }
+    if (str_eq(helper__text(disk, "kind"), "node")) {
+        remove_place(last);
+    }
+    return STATUS_OK;
+}
+
+int helper__disk(const json_t *in, json_t *out, struct error *err)
+{
+    const json_t *disk = json_object_get(in, "disk");
+    struct lxc_container *c = helper__container(in, err);
+    if (c == NULL) {
+        return (int)err->code;
+    }
+    char *path = xstrdup(helper__text(disk, "path"));
+    const bool comes = json_is_true(json_object_get(in, "attach"));
+    const char *rule = helper__text(disk, "allow");
+    if (*rule != '\0' && !c->set_cgroup_item(c, comes ? "devices.allow" : "devices.deny", rule)) {
+        error_set(err, STATUS_FAILED_PRECONDITION, "The container's control group refuses the device \"%s\"", rule);
+    }
+    int status = (int)err->code;
+    struct stat source;
+    const bool bound = !comes && stat(helper__text(disk, "source"), &source) == 0;
+    const int monitor = bound ? helper__open_monitor(c->init_pid(c)) : -1;
+    if (status == STATUS_OK) {
+        status = comes ? attach(c, disk, path, err) : detach(c, disk, path, err);
+    }
+    if (status == STATUS_OK && monitor >= 0) {
+        char *folder = xasprintf("%s/%s/binds", helper__text(in, "lxcpath"), helper__text(in, "name"));
+        take_from_monitor(monitor, folder, &source);
+        free(folder);
+    }
+    free(path);
+    lxc_container_put(c);
+    return status;
+}

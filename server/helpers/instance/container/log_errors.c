@@ -1,0 +1,54 @@
+/* What liblxc wrote into a container's log when it failed: it tells its callers no more than that it did. */
+#include "server/helpers/common/helper.h"
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum {
+    BYTES_READ_MAX = 64 << 10,
+    LINES_TOLD_MAX = 6,
+};
+
+/* "lxc NAME DATE LEVEL FILE - FILE.c:function:LINE - text" -> text. */
+static const char *text_of(const char *line)
+{
+    const char *text = line;
+    for (int i = 0; i < 2; i++) {
+        const char *dash = strstr(text, " - ");
+        if (dash == NULL) {
+            return line;
+        }
+        text = dash + 3;
+    }
+    return text;
+}
+
+int64_t helper__log_size(const char *path)
+{
+    struct stat st;
+    return stat(path, &st) == 0 ? st.st_size : 0;
+}
+
+void helper__log_errors(const char *path, int64_t from, struct buf *out)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+    struct stat st;
+    if (fd < 0 || fstat(fd, &st) < 0) {
+        close(fd);
+        return;
+    }
+    off_t start = st.st_size - from > BYTES_READ_MAX ? st.st_size - BYTES_READ_MAX : (off_t)from;
+    char *text = xcalloc(1, BYTES_READ_MAX + 1), *save = NULL;
+    ssize_t len = pread(fd, text, BYTES_READ_MAX, start);
+    close(fd);
+    int count = 0;
+    char *line = len > 0 ? strtok_r(text, "\n", &save) : NULL;
+    for (; line != NULL && count < LINES_TOLD_MAX; line = strtok_r(NULL, "\n", &save)) {
+        if (strstr(line, " ERROR ") != NULL) { /* the first ones name the cause, later ones follow from it */
+            buf_printf(out, "%s%s", count++ > 0 ? "; " : "", text_of(line));
+        }
+    }
+    free(text);
+}

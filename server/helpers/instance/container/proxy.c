@@ -1,0 +1,365 @@
+/* The process of a proxy device: listens on one side, the host or the container, and connects on the other. It is started by a running container's attach, says
+ * whether it listens, and goes on by itself until the container's init ends or somebody ends it. A file that it has locked tells who it is. */
+#include "server/helpers/common/helper.h"
+#include "relay.h"
+#include "server/model/port_lists.h"
+#include "server/model/proxy_rules.h"
+#include <arpa/inet.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <grp.h>
+#include <netinet/in.h>
+#include <sched.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/pidfd.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum { QUEUE = 1024 /* of connections that nobody has accepted; the kernel has a limit of its own */ };
+
+struct inside { /* the container's namespaces; user -1: it has the host's users */
+    int network, mounts, user;
+};
+struct proxy {
+    const json_t *in;
+    struct proxy_address listen, connect;
+    struct inside container;
+    struct relay relay;
+    bool inside; /* it listens there */
+};
+
+/* ---- places ---- */
+
+static int open_namespace(pid_t pid, const char *name)
+{
+    char path[64];
+    snprintf(path, sizeof path, "/proc/%d/ns/%s", (int)pid, name);
+    return open(path, O_RDONLY | O_CLOEXEC);
+}
+
+static int open_container(pid_t pid, struct proxy *proxy, struct error *err)
+{
+    struct stat own, user;
+    proxy->relay.end = (int)pidfd_open(pid, 0);
+    proxy->container =
+        (struct inside){open_namespace(pid, "net"), open_namespace(pid, "mnt"), open_namespace(pid, "user")};
+    if (proxy->relay.end < 0 || proxy->container.network < 0 || proxy->container.mounts < 0 ||
+        fstat(proxy->container.user, &user) < 0 || stat("/proc/self/ns/user", &own) < 0) {
+        return error_errno(err, errno, "Failed to enter the container");
+    }
+    if (own.st_ino == user.st_ino) {
+        close(proxy->container.user);
+        proxy->container.user = -1;
+    }
+    return STATUS_OK;
+}
+
+/* This process works as the container's own from now on. */
+static int enter(const struct inside *container, bool files, struct error *err)
+{
+    if (setns(container->network, CLONE_NEWNET) < 0 || (files && setns(container->mounts, CLONE_NEWNS) < 0) ||
+        (container->user >= 0 && setns(container->user, CLONE_NEWUSER) < 0)) {
+        return error_errno(err, errno, "Failed to enter the container");
+    }
+    return STATUS_OK;
+}
+
+static int become(int64_t uid, int64_t gid, struct error *err)
+{
+    if (setgroups(0, NULL) < 0 || setresgid((gid_t)gid, (gid_t)gid, (gid_t)gid) < 0 ||
+        setresuid((uid_t)uid, (uid_t)uid, (uid_t)uid) < 0) {
+        return error_errno(err, errno, "Failed to become user %lld of group %lld", (long long)uid, (long long)gid);
+    }
+    return STATUS_OK;
+}
+
+/* ---- addresses and sockets ---- */
+
+static socklen_t kernel_address(const struct proxy_address *address, int64_t number, struct sockaddr_storage *out)
+{
+    struct sockaddr_un *file = (struct sockaddr_un *)out;
+    struct sockaddr_in *v4 = (struct sockaddr_in *)out;
+    struct sockaddr_in6 *v6 = (struct sockaddr_in6 *)out;
+    const uint16_t port = htons((uint16_t)number);
+    *out = (struct sockaddr_storage){0};
+    if (address->protocol == PROXY_UNIX) {
+        size_t length = strlen(address->path);
+        file->sun_family = AF_UNIX;
+        memcpy(file->sun_path, address->path, length);
+        if (address->path[0] == '@') {
+            file->sun_path[0] = '\0';
+            return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + length);
+        }
+        return sizeof *file;
+    }
+    if (address->v6) {
+        *v6 = (struct sockaddr_in6){.sin6_family = AF_INET6, .sin6_port = port};
+        inet_pton(AF_INET6, address->host, &v6->sin6_addr);
+        return sizeof *v6;
+    }
+    *v4 = (struct sockaddr_in){.sin_family = AF_INET, .sin_port = port};
+    inet_pton(AF_INET, address->host, &v4->sin_addr);
+    return sizeof *v4;
+}
+
+/* A file that nobody serves any more is in the way. */
+static void remove_stale(const struct sockaddr_storage *address, socklen_t size, const char *path)
+{
+    struct stat st;
+    int fd = lstat(path, &st) == 0 && S_ISSOCK(st.st_mode)
+                 ? socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0)
+                 : -1;
+    if (fd >= 0 && connect(fd, (const struct sockaddr *)address, size) < 0 && errno == ECONNREFUSED) {
+        unlink(path);
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+}
+
+static int open_socket(const struct proxy *proxy, int64_t port, struct error *err)
+{
+    const struct proxy_address *listen_at = &proxy->listen;
+    const bool datagrams = listen_at->protocol == PROXY_UDP, file = listen_at->path[0] == '/';
+    const int on = 1;
+    struct sockaddr_storage address;
+    socklen_t size = kernel_address(listen_at, port, &address);
+    int fd = socket(address.ss_family, (datagrams ? SOCK_DGRAM : SOCK_STREAM) | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd >= 0 && listen_at->any_family && listen_at->v6) {
+        setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &(const int){0}, sizeof(int));
+    }
+    if (file) {
+        remove_stale(&address, size, listen_at->path);
+    }
+    if (fd < 0 || (listen_at->protocol == PROXY_TCP && setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) < 0) ||
+        bind(fd, (const struct sockaddr *)&address, size) < 0 || (!datagrams && listen(fd, QUEUE) < 0)) {
+        error_errno(err, errno, "Failed to listen on %s", helper__text(proxy->in, "listen"));
+    } else if (file && (chown(listen_at->path, (uid_t)helper__number(proxy->in, "uid", 0),
+                              (gid_t)helper__number(proxy->in, "gid", 0)) < 0 ||
+                        chmod(listen_at->path, (mode_t)helper__number(proxy->in, "mode", 0644)) < 0)) {
+        error_errno(err, errno, "Failed to set the owner of %s", listen_at->path);
+        unlink(listen_at->path);
+    }
+    if (err->code != STATUS_OK && fd >= 0) {
+        close(fd);
+    }
+    return err->code == STATUS_OK ? fd : -1;
+}
+
+/* ---- sockets that are made in the container, by its root: a child does that and hands them over ---- */
+
+union control {
+    struct cmsghdr align;
+    char space[CMSG_SPACE(sizeof(int))];
+};
+
+static bool hand_over(int channel, int fd, const struct error *err)
+{
+    struct error copy = *err;
+    union control control = {0};
+    struct iovec data = {&copy, sizeof copy};
+    struct msghdr message = {.msg_iov = &data, .msg_iovlen = 1};
+    if (fd >= 0) {
+        message.msg_control = control.space;
+        message.msg_controllen = sizeof control.space;
+        struct cmsghdr *head = CMSG_FIRSTHDR(&message);
+        *head = (struct cmsghdr){.cmsg_len = CMSG_LEN(sizeof fd), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS};
+        memcpy(CMSG_DATA(head), &fd, sizeof fd);
+    }
+    return sendmsg(channel, &message, MSG_NOSIGNAL) == (ssize_t)sizeof copy;
+}
+
+static int take_over(int channel, struct error *err)
+{
+    union control control = {0};
+    int fd = -1;
+    struct iovec data = {err, sizeof *err};
+    struct msghdr message = {
+        .msg_iov = &data, .msg_iovlen = 1, .msg_control = control.space, .msg_controllen = sizeof control.space};
+    ssize_t n = recvmsg(channel, &message, MSG_CMSG_CLOEXEC);
+    const struct cmsghdr *head = n > 0 ? CMSG_FIRSTHDR(&message) : NULL;
+    if (n != (ssize_t)sizeof *err) {
+        error_set(err, STATUS_INTERNAL, "Failed to listen in the container");
+    } else if (head != NULL) {
+        memcpy(&fd, CMSG_DATA(head), sizeof fd);
+    }
+    return fd;
+}
+
+static void make_inside(const struct proxy *proxy, int channel)
+{
+    struct error err = ERROR_INIT;
+    int fd = -1;
+    if (enter(&proxy->container, true, &err) == STATUS_OK && become(0, 0, &err) == STATUS_OK) {
+        struct port_walk ports = port_walk_begin(proxy->listen.ports);
+        for (size_t i = 0; i < proxy->relay.count; i++) {
+            fd = open_socket(proxy, port_walk_next(&ports), &err);
+            if (fd < 0 || !hand_over(channel, fd, &err)) {
+                break;
+            }
+        }
+    }
+    if (fd < 0) {
+        hand_over(channel, -1, &err);
+    }
+}
+
+static int open_all(struct proxy *proxy, struct error *err)
+{
+    int channel[2] = {-1, -1};
+    pid_t child = -1;
+    if (proxy->inside) {
+        if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, channel) < 0 || (child = fork()) < 0) {
+            return error_errno(err, errno, "Failed to listen in the container");
+        }
+        if (child == 0) {
+            make_inside(proxy, channel[1]);
+            _exit(0);
+        }
+        close(channel[1]);
+    }
+    struct port_walk from = port_walk_begin(proxy->listen.ports);
+    struct port_walk to = port_walk_begin(proxy->connect.ports);
+    for (size_t i = 0; i < proxy->relay.count && err->code == STATUS_OK; i++) {
+        if (proxy->connect.port_count == 1) {
+            to = port_walk_begin(proxy->connect.ports);
+        }
+        struct relay_door *door = &proxy->relay.doors[i];
+        door->datagrams = proxy->listen.protocol == PROXY_UDP;
+        door->to_size = kernel_address(&proxy->connect, port_walk_next(&to), &door->to);
+        door->to_type = proxy->connect.protocol == PROXY_UDP ? SOCK_DGRAM : SOCK_STREAM;
+        door->fd = proxy->inside ? take_over(channel[0], err) : open_socket(proxy, port_walk_next(&from), err);
+    }
+    if (child > 0) {
+        close(channel[0]);
+        while (waitpid(child, NULL, 0) < 0 && errno == EINTR) {
+        }
+    }
+    return (int)err->code;
+}
+
+/* ---- the process ---- */
+
+/* A process that may not raise its hard limit serves fewer clients at a time, and logs that. */
+static int allow_files(struct proxy *proxy, struct error *err)
+{
+    const size_t doors = proxy->relay.count;
+    const size_t fixed = doors + RELAY_OWN_FILES_MAX;
+    const size_t clients = proxy->listen.protocol == PROXY_UDP ? RELAY_PEERS_MAX + doors : 2 * (size_t)RELAY_LINKS_MAX;
+    struct rlimit files = {fixed + clients, fixed + clients};
+    if (setrlimit(RLIMIT_NOFILE, &files) < 0) {
+        if (getrlimit(RLIMIT_NOFILE, &files) < 0 || files.rlim_max < fixed + RELAY_CLIENT_FILES_MIN) {
+            return error_set(err, STATUS_RESOURCE_EXHAUSTED,
+                             "A proxy for %zu ports needs more open files than the daemon's limit (RLIMIT_NOFILE) "
+                             "allows; one with nat=true needs none",
+                             doors);
+        }
+        files.rlim_cur = files.rlim_max;
+        if (setrlimit(RLIMIT_NOFILE, &files) < 0) {
+            return error_errno(err, errno, "Failed to start a proxy");
+        }
+        log_warn("proxy.files", "wanted=%zu allowed=%llu", fixed + clients, (unsigned long long)files.rlim_max);
+    }
+    proxy->relay.client_files = files.rlim_cur - fixed < clients ? files.rlim_cur - fixed : clients;
+    return STATUS_OK;
+}
+
+static int settle_down(struct proxy *proxy, struct error *err)
+{
+    if (helper__go_on(proxy->in, err) == STATUS_OK) {
+        allow_files(proxy, err);
+    }
+    prctl(PR_SET_NAME, "covey-proxy");
+    return (int)err->code;
+}
+
+static int begin(struct proxy *proxy, struct error *err)
+{
+    const json_t *in = proxy->in;
+    int64_t uid = helper__number(in, "as_uid", 0), gid = helper__number(in, "as_gid", 0);
+    if (settle_down(proxy, err) != STATUS_OK || open_all(proxy, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!proxy->inside && enter(&proxy->container, proxy->connect.protocol == PROXY_UNIX, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    bool confined = !proxy->inside && proxy->container.user >= 0;
+    if ((confined || uid != 0 || gid != 0) && become(uid, gid, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    prctl(PR_SET_DUMPABLE, 0);
+    close(proxy->container.network);
+    close(proxy->container.mounts);
+    return STATUS_OK;
+}
+
+static int start(struct proxy *proxy, struct error *err)
+{
+    int told[2];
+    if (pipe2(told, O_CLOEXEC) < 0) {
+        return error_errno(err, errno, "Failed to start a proxy");
+    }
+    pid_t pid = fork();
+    if (pid == 0) {
+        close(told[0]);
+        begin(proxy, err);
+        if (err->code != STATUS_OK) {
+            unlink(helper__text(proxy->in, "lock"));
+        }
+        ssize_t n = write(told[1], err, sizeof *err);
+        close(told[1]);
+        if (n == (ssize_t)sizeof *err && err->code == STATUS_OK) {
+            relay_run(&proxy->relay);
+        }
+        _exit(0);
+    }
+    close(told[1]);
+    if (pid < 0 || read(told[0], err, sizeof *err) != (ssize_t)sizeof *err) {
+        error_set(err, STATUS_INTERNAL, "Failed to start a proxy");
+    }
+    close(told[0]);
+    return (int)err->code;
+}
+
+static bool has_ipv6(void)
+{
+    const int fd = socket(AF_INET6, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd >= 0) {
+        close(fd);
+    }
+    return fd >= 0;
+}
+
+int helper__proxy(const json_t *in, json_t *out, struct error *err)
+{
+    (void)out;
+    struct proxy proxy = {.in = in, .inside = json_is_true(json_object_get(in, "inside"))};
+    struct lxc_container *c = helper__container(in, err);
+    if (c == NULL) {
+        return (int)err->code;
+    }
+    pid_t pid = c->init_pid(c);
+    lxc_container_put(c);
+    if (pid <= 0) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The container isn't running");
+    }
+    if (proxy_address_parse(helper__text(in, "listen"), &proxy.listen, err) != STATUS_OK ||
+        proxy_address_parse(helper__text(in, "connect"), &proxy.connect, err) != STATUS_OK ||
+        open_container(pid, &proxy, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (proxy.listen.any_family && has_ipv6()) {
+        proxy.listen.v6 = true;
+        memcpy(proxy.listen.host, "::", sizeof "::");
+    }
+    proxy.relay.header = json_is_true(json_object_get(in, "header"));
+    proxy.relay.count = proxy.listen.port_count;
+    proxy.relay.doors = xcalloc(proxy.relay.count + 1, sizeof *proxy.relay.doors);
+    return start(&proxy, err);
+}

@@ -1,0 +1,473 @@
+/* `file-write`: one file, link or folder of a container.
+ *
+ * A file appears whole or not at all: its bytes are gathered in a draft beside it, which takes its place when all have
+ * come, with the owner, permissions and extended attributes that are there. Two kinds keep their inode:
+ * - files with several names, or that something is mounted on: they are filled from the draft, one writer at a time;
+ * - devices, pipes and files of the kernel (/proc/sys): these take the bytes as they come. */
+#include "server/helpers/common/file_work.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/sysmacros.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+enum {
+    LINKS_MAX = 40, /* as the kernel has it */
+    ATTRIBUTE_NAMES_MAX = 65536,
+    ATTRIBUTE_BYTES_MAX = 65536,
+    NOBODY = 65534, /* what an id that the container does not have looks like */
+    MEMORY_DEVICES = 1,
+};
+
+struct place {
+    int parent;
+    char name[NAME_MAX + 1];
+};
+
+enum kind { ABSENT, REPLACED, FILLED, PASSED_ON };
+
+struct target {
+    enum kind kind;
+    int item; /* O_PATH; -1: absent */
+    struct stat st;
+};
+
+struct draft {
+    int fd;
+    char name[40]; /* "": it has none yet */
+};
+
+/* ---- moving bytes ---- */
+
+/* From a pipe, or from a file to another, up to the end. */
+static int move_bytes(int from, int to, struct error *err)
+{
+    for (;;) {
+        ssize_t n = splice(from, NULL, to, NULL, FILE_PIECE_BYTES, SPLICE_F_MOVE | SPLICE_F_MORE);
+        if (n < 0 && errno == EINVAL) { /* one of them cannot, or is open for appending */
+            char data[65536];
+            n = read(from, data, sizeof(data));
+            for (ssize_t done = 0; n > 0 && done < n;) {
+                ssize_t written = write(to, data + done, (size_t)(n - done));
+                if (written < 0 && errno != EINTR) {
+                    return error_errno(err, errno, "Failed to write the file");
+                }
+                done += written > 0 ? written : 0;
+            }
+        }
+        if (n < 0 && errno != EINTR) {
+            return error_errno(err, errno, "Failed to write the file");
+        }
+        if (n == 0) {
+            return STATUS_OK;
+        }
+    }
+}
+
+/* After the last byte: whether the sender says that it was. A daemon that dies says nothing. */
+static int check_whole(const struct file_work *work, struct error *err)
+{
+    char word;
+    ssize_t n;
+    do {
+        n = read(work->aside, &word, 1);
+    } while (n < 0 && errno == EINTR);
+    return n == 1 ? STATUS_OK : error_set(err, STATUS_CANCELLED, "The transfer broke off");
+}
+
+/* ---- the place ---- */
+
+/* Follows the links that the path's last part is, so that these stay; what the last one names need not be there. */
+static int find_place(const char *path, struct place *out, struct error *err)
+{
+    char *at = xstrdup(path);
+    for (int links = 0; links <= LINKS_MAX; links++) {
+        char target[PATH_MAX];
+        const char *name;
+        char *folder = xstrdup(at);
+        int parent = file__find_parent(folder, &name, err);
+        ssize_t n = parent < 0 ? -1 : readlinkat(parent, name, target, sizeof(target) - 1);
+        if (n < 0) { /* no link, or nothing */
+            out->parent = parent;
+            bool fits = parent >= 0 && (size_t)snprintf(out->name, sizeof(out->name), "%s", name) < sizeof(out->name);
+            free(folder);
+            free(at);
+            if (parent >= 0 && !fits) {
+                close(parent);
+                return error_errno(err, ENAMETOOLONG, "Failed to open \"%.200s\"", path);
+            }
+            return parent < 0 ? (int)err->code : STATUS_OK;
+        }
+        close(parent);
+        target[n] = '\0';
+        free(at);
+        at = *target == '/' ? xstrdup(target) : xasprintf("%s/%s", name == folder ? "" : folder, target);
+        free(folder);
+    }
+    free(at);
+    return error_errno(err, ELOOP, "Failed to open \"%.200s\"", path);
+}
+
+bool file__harmless_device(const struct stat *st)
+{
+    static const unsigned minors[] = {3, 5, 7, 8, 9}; /* null, zero, full, random, urandom */
+    for (size_t i = 0; i < sizeof(minors) / sizeof(minors[0]); i++) {
+        if (S_ISCHR(st->st_mode) && major(st->st_rdev) == MEMORY_DEVICES && minor(st->st_rdev) == minors[i]) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_mount(int item)
+{
+    struct statx info;
+    return statx(item, "", AT_EMPTY_PATH, 0, &info) == 0 && (info.stx_attributes & STATX_ATTR_MOUNT_ROOT);
+}
+
+static int refuse_kind(const struct file_work *work, mode_t mode, struct error *err)
+{
+    return S_ISDIR(mode)
+               ? error_set(err, STATUS_FAILED_PRECONDITION,
+                           "\"%.200s\" is a folder; with \"/\" behind it a file goes into it", work->path)
+               : error_set(err, STATUS_FAILED_PRECONDITION, "\"%.200s\" is there and no regular file", work->path);
+}
+
+/* What is at the place. Refuses what cannot be written, before anything is sent. */
+static int look(const struct file_work *work, const struct place *place, struct target *out, struct error *err)
+{
+    *out = (struct target){.item = openat(place->parent, place->name, O_PATH | O_NOFOLLOW | O_CLOEXEC)};
+    if (out->item < 0 && errno == ENOENT) {
+        size_t len = strlen(work->path);
+        return len > 0 && work->path[len - 1] == '/' ? error_errno(err, EISDIR, "Failed to make \"%.200s\"", work->path)
+                                                     : STATUS_OK;
+    }
+    if (out->item < 0 || fstat(out->item, &out->st) < 0) {
+        return error_errno(err, errno, "Failed to open \"%.200s\"", work->path);
+    }
+    if (S_ISFIFO(out->st.st_mode) || file__harmless_device(&out->st)) {
+        out->kind = PASSED_ON;
+        return STATUS_OK;
+    }
+    if (!S_ISREG(out->st.st_mode)) {
+        return refuse_kind(work, out->st.st_mode, err);
+    }
+    int writable = file__open_found(work, out->item, O_WRONLY);
+    if (writable < 0 && errno != ETXTBSY) { /* a program that runs can be replaced, not written */
+        return error_errno(err, errno, "Failed to open \"%.200s\"", work->path);
+    }
+    if (writable >= 0) {
+        close(writable);
+    }
+    /* The owner is perhaps not known here, and could not be given to another file. */
+    bool foreign = work->root.uid >= 0 && (out->st.st_uid == NOBODY || out->st.st_gid == NOBODY);
+    out->kind = out->st.st_nlink > 1 || foreign || is_mount(out->item) ? FILLED : REPLACED;
+    return STATUS_OK;
+}
+
+static void forget(struct target *target)
+{
+    if (target->item >= 0) {
+        close(target->item);
+    }
+    target->item = -1;
+}
+
+/* ---- the draft ---- */
+
+static void make_name(char *out, size_t size)
+{
+    char random[17];
+    random_hex(random, 8);
+    snprintf(out, size, ".covey-%s.part", random);
+}
+
+/* Without a name where the file system can: then nothing is left of it, whatever happens. errno tells a failure. */
+static int open_draft(int parent, struct draft *out)
+{
+    *out->name = '\0';
+    out->fd = openat(parent, ".", O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+    if (out->fd < 0 && (errno == EOPNOTSUPP || errno == EISDIR || errno == EINVAL || errno == ENOENT)) {
+        make_name(out->name, sizeof(out->name));
+        out->fd = openat(parent, out->name, O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
+    }
+    return out->fd;
+}
+
+static void close_draft(int parent, struct draft *draft)
+{
+    if (*draft->name) {
+        unlinkat(parent, draft->name, 0); /* fails when it has taken its place */
+    }
+    close(draft->fd);
+}
+
+/* Only files of the kernel, single mounted files and the like are in folders where nothing can be made. */
+static bool folder_takes_none(int reason)
+{
+    return reason == EACCES || reason == EPERM || reason == ENOENT || reason == EROFS || reason == EOPNOTSUPP;
+}
+
+/* ---- owners and attributes ---- */
+
+/* Gives what was made its owner and permissions; users that the container does not have are left out. */
+static int set_owner(const struct file_work *work, int folder, const char *name, mode_t otherwise, struct error *err)
+{
+    int64_t uid = helper__number(work->in, "uid", -1), gid = helper__number(work->in, "gid", -1);
+    int64_t mode = helper__number(work->in, "mode", -1);
+    bool mapped = work->root.uid >= 0;
+    if (uid < 0 || (mapped && id_ranges_outside(&work->root.ids, false, uid) < 0)) {
+        uid = -1;
+    }
+    if (gid < 0 || (mapped && id_ranges_outside(&work->root.ids, true, gid) < 0)) {
+        gid = -1;
+    }
+    if (fchownat(folder, name, (uid_t)uid, (gid_t)gid, AT_SYMLINK_NOFOLLOW | (*name ? 0 : AT_EMPTY_PATH)) < 0) {
+        return error_errno(err, errno, "Failed to set the owner");
+    }
+    mode_t wanted = mode < 0 ? otherwise : (mode_t)mode & FILE_PERMISSIONS;
+    if (otherwise && (*name ? fchmodat(folder, name, wanted, 0) : fchmod(folder, wanted)) < 0) {
+        return error_errno(err, errno, "Failed to set the permissions");
+    }
+    return STATUS_OK;
+}
+
+static bool copy_attributes(int from, int to)
+{
+    char *names = xmalloc(ATTRIBUTE_NAMES_MAX), *value = xmalloc(ATTRIBUTE_BYTES_MAX);
+    ssize_t len = flistxattr(from, names, ATTRIBUTE_NAMES_MAX);
+    bool all = len >= 0 || errno == EOPNOTSUPP;
+    for (const char *name = names; all && len > 0 && name < names + len; name += strlen(name) + 1) {
+        ssize_t size = fgetxattr(from, name, value, ATTRIBUTE_BYTES_MAX);
+        all = size >= 0 && fsetxattr(to, name, value, (size_t)size, 0) == 0;
+    }
+    free(names);
+    free(value);
+    return all;
+}
+
+/* Whether the draft has become like the file that it is to replace. A change of the owner takes away what comes after it. */
+static bool become_alike(const struct file_work *work, const struct target *target, int draft)
+{
+    int old = file__open_found(work, target->item, O_RDONLY);
+    bool alike = old >= 0 && fchown(draft, target->st.st_uid, target->st.st_gid) == 0 && copy_attributes(old, draft) &&
+                 fchmod(draft, target->st.st_mode & 07777) == 0;
+    if (old >= 0) {
+        close(old);
+    }
+    return alike;
+}
+
+/* ---- the last step ---- */
+
+static int take_place(const struct file_work *work, const struct place *place, struct draft *draft, struct error *err)
+{
+    if (!*draft->name) {
+        char number[16];
+        snprintf(number, sizeof(number), "%d", draft->fd);
+        make_name(draft->name, sizeof(draft->name));
+        if (linkat(work->own_fds, number, place->parent, draft->name, AT_SYMLINK_FOLLOW) < 0) {
+            int failed = errno;
+            *draft->name = '\0';
+            return error_errno(err, failed, "Failed to make \"%.200s\"", work->path);
+        }
+    }
+    if (renameat(place->parent, draft->name, place->parent, place->name) < 0) {
+        return error_errno(err, errno, "Failed to replace \"%.200s\"", work->path);
+    }
+    return STATUS_OK;
+}
+
+/* The file gets the draft's bytes. Who fills it too waits: there is never a part of each. */
+static int fill(const struct file_work *work, const struct target *target, int draft, struct error *err)
+{
+    struct stat st = {0};
+    int file = file__open_found(work, target->item, O_WRONLY), status = STATUS_OK;
+    if (file < 0) {
+        return error_errno(err, errno, "Failed to open \"%.200s\"", work->path);
+    }
+    if (flock(file, LOCK_EX) < 0 || fstat(draft, &st) < 0 || lseek(draft, 0, SEEK_SET) < 0 ||
+        (st.st_size > 0 && fallocate(file, FALLOC_FL_KEEP_SIZE, 0, st.st_size) < 0 &&
+         (errno == ENOSPC || errno == EDQUOT))) { /* before anything is lost */
+        status = error_errno(err, errno, "Failed to write the file");
+    }
+    for (off_t left = st.st_size; status == STATUS_OK && left > 0;) {
+        ssize_t n = copy_file_range(draft, NULL, file, NULL, (size_t)left, 0);
+        if (n <= 0) { /* these file systems cannot: the rest by hand */
+            status = move_bytes(draft, file, err);
+            break;
+        }
+        left -= n;
+    }
+    if (status == STATUS_OK && ftruncate(file, st.st_size) < 0) {
+        status = error_errno(err, errno, "Failed to write the file");
+    }
+    close(file);
+    return status;
+}
+
+/* Looks again: the place may have changed while the bytes came. */
+static int publish(const struct file_work *work, const struct place *place, struct draft *draft, struct error *err)
+{
+    struct target target;
+    int status = look(work, place, &target, err);
+    if (status == STATUS_OK && target.kind == ABSENT) {
+        status = set_owner(work, draft->fd, "", FILE_MODE, err);
+        status = status == STATUS_OK ? take_place(work, place, draft, err) : status;
+    } else if (status == STATUS_OK && target.kind == REPLACED && become_alike(work, &target, draft->fd)) {
+        /* On the disk before the old file goes: a host that loses its power has one of them. */
+        status = fdatasync(draft->fd) < 0 ? error_errno(err, errno, "Failed to write the file")
+                                          : take_place(work, place, draft, err);
+    } else if (status == STATUS_OK) {
+        status = fill(work, &target, draft->fd, err);
+    }
+    forget(&target);
+    return status;
+}
+
+/* ---- files ---- */
+
+/* What takes the bytes as they come. */
+static int pass_on(const struct file_work *work, const struct target *target, struct error *err)
+{
+    bool pipe = S_ISFIFO(target->st.st_mode);
+    int file = file__open_found(work, target->item, O_WRONLY | (pipe ? O_NONBLOCK : O_TRUNC));
+    if (file < 0 && pipe && errno == ENXIO) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Nobody reads the pipe \"%.200s\"", work->path);
+    }
+    if (file < 0 || (pipe && fcntl(file, F_SETFL, 0) < 0)) {
+        return error_errno(err, errno, "Failed to open \"%.200s\"", work->path);
+    }
+    int status = move_bytes(work->stream, file, err);
+    close(file);
+    return status;
+}
+
+static int append(const struct file_work *work, struct error *err)
+{
+    struct stat st;
+    int item = file__find(work->path, 0), file = -1, status = STATUS_OK;
+    if (item >= 0 && fstat(item, &st) == 0 && !S_ISREG(st.st_mode)) {
+        status = refuse_kind(work, st.st_mode, err);
+    } else if (item < 0 || (file = file__open_found(work, item, O_WRONLY)) < 0) {
+        status = error_errno(err, errno, "Failed to open \"%.200s\"", work->path);
+    } else if (lseek(file, 0, SEEK_END) < 0) {
+        status = error_errno(err, errno, "Failed to write the file");
+    } else {
+        status = move_bytes(work->stream, file, err);
+    }
+    if (file >= 0) {
+        close(file);
+    }
+    if (item >= 0) {
+        close(item);
+    }
+    return status;
+}
+
+static int write_regular(const struct file_work *work, struct error *err)
+{
+    struct place place;
+    struct target target;
+    struct draft draft;
+    if (find_place(work->path, &place, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = look(work, &place, &target, err);
+    const bool drafted = status == STATUS_OK && target.kind != PASSED_ON && open_draft(place.parent, &draft) >= 0;
+    if (drafted) {
+        status = move_bytes(work->stream, draft.fd, err);
+        status = status == STATUS_OK ? check_whole(work, err) : status;
+        status = status == STATUS_OK ? publish(work, &place, &draft, err) : status;
+        close_draft(place.parent, &draft);
+    } else if (status == STATUS_OK &&
+               (target.kind == PASSED_ON || (target.kind != ABSENT && folder_takes_none(errno)))) {
+        status = pass_on(work, &target, err);
+    } else if (status == STATUS_OK) {
+        status = error_errno(err, errno, "Failed to make \"%.200s\"", work->path);
+    }
+    forget(&target);
+    close(place.parent);
+    return status;
+}
+
+/* ---- links and folders ---- */
+
+static int write_link(const struct file_work *work, struct error *err)
+{
+    char target[PATH_MAX], known[PATH_MAX];
+    size_t len = 0;
+    for (ssize_t n = 1; n != 0 && len < sizeof(target);) {
+        n = read(work->stream, target + len, sizeof(target) - len);
+        if (n < 0 && errno != EINTR) {
+            return error_errno(err, errno, "The transfer broke off");
+        }
+        len += n > 0 ? (size_t)n : 0;
+    }
+    if (len == 0 || len == sizeof(target) || memchr(target, '\0', len)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The target of a link must be a path of 1 to %d bytes",
+                         PATH_MAX - 1);
+    }
+    if (check_whole(work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    target[len] = '\0';
+    char *copy = xstrdup(work->path);
+    const char *name;
+    int parent = file__find_parent(copy, &name, err), status = parent < 0 ? (int)err->code : STATUS_OK;
+    if (status == STATUS_OK && symlinkat(target, parent, name) == 0) {
+        status = set_owner(work, parent, name, 0, err);
+    } else if (status == STATUS_OK) {
+        int failed = errno;
+        ssize_t n = failed == EEXIST ? readlinkat(parent, name, known, sizeof(known)) : -1;
+        bool same = n == (ssize_t)len && memcmp(known, target, len) == 0;
+        status = same ? STATUS_OK : error_errno(err, failed, "Failed to make the link \"%.200s\"", work->path);
+    }
+    if (parent >= 0) {
+        close(parent);
+    }
+    free(copy);
+    return status;
+}
+
+static int write_folder(const struct file_work *work, struct error *err)
+{
+    int there = file__find(work->path, O_DIRECTORY);
+    if (there >= 0) {
+        close(there);
+        return STATUS_OK;
+    }
+    char *copy = xstrdup(work->path);
+    const char *name;
+    int parent = file__find_parent(copy, &name, err), status = parent < 0 ? (int)err->code : STATUS_OK;
+    if (status == STATUS_OK) {
+        status = mkdirat(parent, name, FILE_FOLDER_MODE) == 0
+                     ? set_owner(work, parent, name, FILE_FOLDER_MODE, err)
+                     : error_errno(err, errno, "Failed to make the folder \"%.200s\"", work->path);
+    }
+    if (parent >= 0) {
+        close(parent);
+    }
+    free(copy);
+    return status;
+}
+
+int file__write(void *ud, struct confined_result *result, struct error *err)
+{
+    const struct file_work *work = ud;
+    const char *type = helper__text(work->in, "type");
+    (void)result;
+    if (str_eq(type, "symlink")) {
+        return write_link(work, err);
+    }
+    if (str_eq(type, "directory")) {
+        return write_folder(work, err);
+    }
+    return str_eq(helper__text(work->in, "write"), "append") ? append(work, err) : write_regular(work, err);
+}

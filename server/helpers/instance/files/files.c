@@ -1,0 +1,409 @@
+/* `file-read`, `file-write` (file_write.c), `file-remove`: one file of a container, running or not, for its users. A child
+ * does it as the container's root with the container's root folder as its own (confine.c), so a link that leads out of it
+ * leads nowhere, and owners are as the container knows them.
+ *
+ * The bytes pass through the pipe of field "stream". A file's kind is looked at before it is opened, by the same
+ * descriptor: devices, sockets and pipes of the container are not opened for reading. */
+#include "server/helpers/common/file_work.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <linux/openat2.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/time.h>
+#include <unistd.h>
+
+enum {
+    NAMES_BYTES_MAX = 8 << 20,    /* of one folder's entries */
+    SMALL_BYTES_MAX = 64 << 10,   /* such a file is read before its size is told */
+    UNSIZED_BYTES_MAX = 64 << 20, /* of a file of the kernel, which says that it is empty */
+    WATCH_S = 1,
+    ENDED_S_MAX = 60, /* the last bytes are written within this time after the other side has ended */
+};
+
+/* ---- the other side ---- */
+
+static int watched = -1;
+
+/* A file system of the container may keep its reader waiting for ever: nobody waits longer than the client does. */
+static void look_at_stream(int signo)
+{
+    static int ended_s;
+    struct pollfd fd = {watched, 0, 0};
+    (void)signo;
+    if (poll(&fd, 1, 0) > 0 && (fd.revents & (POLLERR | POLLHUP))) {
+        ended_s += WATCH_S;
+        if ((fd.revents & POLLERR) || ended_s > ENDED_S_MAX) {
+            _exit(1); /* the child dies with us */
+        }
+    }
+}
+
+static int watch_stream(int stream, struct error *err)
+{
+    const struct itimerval every = {{WATCH_S, 0}, {WATCH_S, 0}};
+    const struct sigaction action = {.sa_handler = look_at_stream, .sa_flags = SA_RESTART};
+    watched = stream;
+    if (sigaction(SIGALRM, &action, NULL) < 0 || setitimer(ITIMER_REAL, &every, NULL) < 0) {
+        return error_errno(err, errno, "Failed to watch the transfer");
+    }
+    return STATUS_OK;
+}
+
+/* ---- inside ---- */
+
+static int enter(struct file_work *work, struct error *err)
+{
+    work->own_fds = open("/proc/self/fd", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (work->own_fds < 0) {
+        return error_errno(err, errno, "Failed to open /proc/self/fd");
+    }
+    return helper__enter_root(&work->root, err);
+}
+
+int file__find(const char *path, int flags)
+{
+    return helper__open_within(AT_FDCWD, path, O_PATH | flags, 0, RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS);
+}
+
+int file__open_found(const struct file_work *work, int item, int flags)
+{
+    char name[16];
+    snprintf(name, sizeof(name), "%d", item);
+    return openat(work->own_fds, name, flags | O_NOCTTY | O_CLOEXEC);
+}
+
+/* The folder that holds the path's last part, which *name becomes; `copy` is changed. */
+int file__find_parent(char *copy, const char **name, struct error *err)
+{
+    size_t len = strlen(copy);
+    while (len > 1 && copy[len - 1] == '/') {
+        copy[--len] = '\0';
+    }
+    char *slash = strrchr(copy, '/');
+    *name = slash ? slash + 1 : copy;
+    if (!**name) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "\"/\" cannot be made or removed");
+        return -1;
+    }
+    if (slash) {
+        *slash = '\0';
+    }
+    int parent = file__find(slash && *copy ? copy : "/", O_DIRECTORY);
+    if (parent < 0) {
+        error_errno(err, errno, "Failed to open the folder \"%.200s\"", slash ? copy : "/");
+    }
+    return parent;
+}
+
+/* ---- reading ---- */
+
+int file__copy(int from, int to, int64_t size, struct error *err)
+{
+    for (int64_t left = size; left > 0;) {
+        size_t piece = left < FILE_PIECE_BYTES ? (size_t)left : FILE_PIECE_BYTES;
+        ssize_t n = splice(from, NULL, to, NULL, piece, SPLICE_F_MOVE | SPLICE_F_MORE);
+        if (n < 0 && errno == EINVAL) { /* this file system cannot */
+            char data[65536];
+            n = read(from, data, piece < sizeof(data) ? piece : sizeof(data));
+            for (ssize_t done = 0; n > 0 && done < n;) {
+                ssize_t written = write(to, data + done, (size_t)(n - done));
+                if (written < 0 && errno != EINTR) {
+                    return error_errno(err, errno, "The transfer broke off");
+                }
+                done += written > 0 ? written : 0;
+            }
+        }
+        if (n < 0 && errno != EINTR) {
+            return error_errno(err, errno, "Failed to copy the file");
+        }
+        if (n == 0) {
+            return error_set(err, STATUS_DATA_LOSS, "The file is shorter than it was");
+        }
+        left -= n > 0 ? n : 0;
+    }
+    return STATUS_OK;
+}
+
+/* What comes before the bytes: one line of JSON. */
+static int tell_file(const struct file_work *work, const char *type, const struct stat *st, int64_t size,
+                     struct error *err)
+{
+    json_t *head = json_pack("{s:s, s:I, s:I, s:I, s:I, s:I, s:I}", "type", type, "size", (json_int_t)size, "uid",
+                             (json_int_t)st->st_uid, "gid", (json_int_t)st->st_gid, "mode",
+                             (json_int_t)(st->st_mode & FILE_PERMISSIONS), "modified_s", (json_int_t)st->st_mtim.tv_sec,
+                             "modified_ns", (json_int_t)st->st_mtim.tv_nsec);
+    bool told = json_dumpfd(head, work->stream, JSON_COMPACT) == 0 && write(work->stream, "\n", 1) == 1;
+    json_decref(head);
+    return told ? STATUS_OK : error_set(err, STATUS_UNAVAILABLE, "The transfer broke off");
+}
+
+static int tell_text(const struct file_work *work, const char *type, const struct stat *st, const struct buf *text,
+                     struct error *err)
+{
+    int status = tell_file(work, type, st, (int64_t)text->len, err);
+    for (size_t done = 0; status == STATUS_OK && done < text->len;) {
+        ssize_t n = write(work->stream, text->data + done, text->len - done);
+        if (n < 0 && errno != EINTR) {
+            status = error_errno(err, errno, "The transfer broke off");
+        }
+        done += n > 0 ? (size_t)n : 0;
+    }
+    return status;
+}
+
+static int read_folder(const struct file_work *work, int item, const struct stat *st, struct error *err)
+{
+    int folder = file__open_found(work, item, O_RDONLY | O_DIRECTORY);
+    DIR *dir = folder < 0 ? NULL : fdopendir(folder);
+    struct buf names = {0};
+    int status = STATUS_OK;
+    if (!dir) {
+        return error_errno(err, errno, "Failed to read the folder");
+    }
+    for (const struct dirent *entry; status == STATUS_OK && (entry = readdir(dir));) {
+        if (!str_eq(entry->d_name, ".") && !str_eq(entry->d_name, "..")) {
+            buf_add(&names, entry->d_name, strlen(entry->d_name) + 1);
+        }
+        if (names.len > NAMES_BYTES_MAX) {
+            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The names in the folder have more than %d bytes",
+                               NAMES_BYTES_MAX);
+        }
+    }
+    if (status == STATUS_OK) {
+        status = tell_text(work, "directory", st, &names, err);
+    }
+    buf_free(&names);
+    closedir(dir);
+    return status;
+}
+
+void file__add_parts(struct buf *out, const char *path)
+{
+    for (size_t len; *path; path += len) {
+        path += strspn(path, "/");
+        len = strcspn(path, "/");
+        if (len == 2 && memcmp(path, "..", 2) == 0) {
+            while (out->len > 0 && out->data[--out->len] != '/') {
+            }
+        } else if (len > 0 && !(len == 1 && *path == '.')) {
+            buf_add(out, "/", 1);
+            buf_add(out, path, len);
+        }
+    }
+}
+
+/* Its target, made absolute: clients make the same link elsewhere. */
+static int read_link(const struct file_work *work, int item, const struct stat *st, struct error *err)
+{
+    char target[PATH_MAX];
+    ssize_t n = readlinkat(item, "", target, sizeof(target) - 1);
+    if (n < 0) {
+        return error_errno(err, errno, "Failed to read the link");
+    }
+    target[n] = '\0';
+    struct buf whole = {0};
+    if (*target != '/') {
+        char *folder = xstrdup(work->path), *slash = strrchr(folder, '/');
+        *(slash ? slash : folder) = '\0';
+        file__add_parts(&whole, folder);
+        free(folder);
+    }
+    file__add_parts(&whole, target);
+    if (whole.len == 0) {
+        buf_add(&whole, "/", 1);
+    }
+    int status = tell_text(work, "symlink", st, &whole, err);
+    buf_free(&whole);
+    return status;
+}
+
+/* Files of the kernel do not know their size before they are read: it is 0, or that of a page. */
+static int read_small(const struct file_work *work, int file, const struct stat *st, struct error *err)
+{
+    struct buf text = {0};
+    size_t max = st->st_size > 0 ? (size_t)st->st_size : UNSIZED_BYTES_MAX;
+    int status = STATUS_OK;
+    while (text.len < max) {
+        char data[65536];
+        size_t left = max - text.len;
+        ssize_t n = read(file, data, left < sizeof(data) ? left : sizeof(data));
+        if (n < 0 && errno != EINTR) {
+            status = error_errno(err, errno, "Failed to read the file");
+        }
+        if (n == 0 || status != STATUS_OK) {
+            break;
+        }
+        buf_add(&text, data, n > 0 ? (size_t)n : 0);
+    }
+    if (status == STATUS_OK && text.len == UNSIZED_BYTES_MAX) {
+        status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The file has no size and more than %d bytes",
+                           UNSIZED_BYTES_MAX - 1);
+    }
+    status = status == STATUS_OK ? tell_text(work, "file", st, &text, err) : status;
+    buf_free(&text);
+    return status;
+}
+
+static int read_regular(const struct file_work *work, int item, const struct stat *st, struct error *err)
+{
+    int file = file__open_found(work, item, O_RDONLY);
+    if (file < 0) {
+        return error_errno(err, errno, "Failed to open the file");
+    }
+    int status = st->st_size <= SMALL_BYTES_MAX ? read_small(work, file, st, err)
+                                                : tell_file(work, "file", st, st->st_size, err);
+    if (status == STATUS_OK && st->st_size > SMALL_BYTES_MAX) {
+        status = file__copy(file, work->stream, st->st_size, err);
+    }
+    close(file);
+    return status;
+}
+
+static int read_item(void *ud, struct confined_result *result, struct error *err)
+{
+    struct file_work *work = ud;
+    struct stat st;
+    (void)result;
+    if (enter(work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int item = file__find(work->path, O_NOFOLLOW);
+    if (item < 0 || fstat(item, &st) < 0) {
+        return error_errno(err, errno, "Failed to open \"%.200s\"", work->path);
+    }
+    switch (st.st_mode & S_IFMT) {
+    case S_IFREG:
+        return read_regular(work, item, &st, err);
+    case S_IFDIR:
+        return read_folder(work, item, &st, err);
+    case S_IFLNK:
+        return read_link(work, item, &st, err);
+    default:
+        return error_set(err, STATUS_FAILED_PRECONDITION, "\"%.200s\" is no file, folder or link", work->path);
+    }
+}
+
+/* ---- removing ---- */
+
+static int remove_item(void *ud, struct confined_result *result, struct error *err)
+{
+    struct file_work *work = ud;
+    (void)result;
+    if (enter(work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    char *copy = xstrdup(work->path);
+    const char *name;
+    int parent = file__find_parent(copy, &name, err), status = parent < 0 ? (int)err->code : STATUS_OK;
+    if (status == STATUS_OK && unlinkat(parent, name, 0) < 0 &&
+        (errno != EISDIR || unlinkat(parent, name, AT_REMOVEDIR) < 0)) {
+        status = error_errno(err, errno, "Failed to remove \"%.200s\"", work->path);
+    }
+    if (parent >= 0) {
+        close(parent);
+    }
+    free(copy);
+    return status;
+}
+
+/* ---- commands ---- */
+
+/* The root folder that a running container has now ("root"), or that of a stopped one's volume, with the container's ids. */
+static int open_root(const json_t *in, struct confined *out, struct error *err)
+{
+    const char *running = helper__text(in, "root");
+    int status = helper__open_volume(helper__text(in, "volume"), helper__number(in, "size", 0), out, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    int folder = *running ? open(running, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+                          : openat(out->folder, "rootfs", O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    if (folder < 0) {
+        error_errno(err, errno, "Failed to open the root folder of the instance");
+        helper__close_volume(out);
+        return (int)err->code;
+    }
+    close(out->folder);
+    out->folder = folder;
+    return STATUS_OK;
+}
+
+static int write_item(void *ud, struct confined_result *result, struct error *err)
+{
+    return enter(ud, err) != STATUS_OK ? (int)err->code : file__write(ud, result, err);
+}
+
+/* Says at first that it listens: then the daemon's own copies of our ends can go. */
+static int serve_files(void *ud, struct confined_result *result, struct error *err)
+{
+    static const char ready[] = "{\"type\":\"sftp\"}\n";
+    struct file_work *work = ud;
+    (void)result;
+    if (enter(work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (write(work->stream, ready, sizeof(ready) - 1) != (ssize_t)sizeof(ready) - 1) {
+        return error_errno(err, errno, "The transfer broke off");
+    }
+    return file__serve(work, err);
+}
+
+static int run(const json_t *in, int stream_flags, helper_confined_work work, struct error *err)
+{
+    struct file_work mine = {.in = in, .path = helper__text(in, "path"), .stream = -1, .aside = -1, .own_fds = -1};
+    struct confined_result result = {0};
+    const char *stream = helper__text(in, "stream"), *aside = helper__text(in, "aside");
+    if (*aside && (mine.aside = open(aside, O_RDONLY | O_CLOEXEC)) < 0) {
+        return error_errno(err, errno, "Failed to open the transfer");
+    }
+    if (*stream) {
+        mine.stream = open(stream, stream_flags | O_CLOEXEC);
+        if (mine.stream < 0) {
+            return error_errno(err, errno, "Failed to open the transfer");
+        }
+        if (watch_stream(mine.stream, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    int status = open_root(in, &mine.root, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    status = helper__confined(&mine.root, work, &mine, &result, err);
+    helper__close_volume(&mine.root);
+    return status;
+}
+
+/* All: "volume", "size" (helper__open_volume), "root" of a running container, "path". */
+int helper__file_read(const json_t *in, json_t *out, struct error *err)
+{
+    (void)out;
+    return run(in, O_WRONLY, read_item, err);
+}
+
+/* "type", "write", "uid", "gid", "mode" (-1: as usual), "aside": struct file_work */
+int helper__file_write(const json_t *in, json_t *out, struct error *err)
+{
+    (void)out;
+    return run(in, O_RDONLY, write_item, err);
+}
+
+int helper__file_remove(const json_t *in, json_t *out, struct error *err)
+{
+    (void)out;
+    return run(in, O_RDONLY, remove_item, err);
+}
+
+/* "aside": the pipe of the client's requests; answers go to "stream" */
+int helper__sftp(const json_t *in, json_t *out, struct error *err)
+{
+    (void)out;
+    return run(in, O_WRONLY, serve_files, err);
+}

@@ -1,0 +1,158 @@
+/* Programs for BPF that say which devices a control group may use (security.syscalls.intercept.bpf.devices): what runs
+ * services or containers inside one confines them so. Loaded, attached and taken away here with two rights of the host's
+ * root only: without the others the kernel's verifier lets no program see memory of the kernel. A program can only forbid
+ * more than those of the groups above. */
+#include "server/helpers/common/helper.h"
+#include "syscalls.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/bpf.h>
+#include <linux/capability.h>
+#include <seccomp.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <sys/pidfd.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/vfs.h>
+#include <unistd.h>
+
+#define CGROUP2_MAGIC 0x63677270
+#ifndef CAP_BPF
+#define CAP_BPF 39
+#endif
+
+enum {
+    INSTRUCTIONS_MAX = 1000000, /* the kernel's own limit */
+    LOG_BYTES_MAX = 1 << 20,
+    LICENSE_BYTES = 128,
+    STATUS_BYTES = 4 << 10,
+};
+
+static bool keep_rights(void)
+{
+    struct __user_cap_header_struct head = {_LINUX_CAPABILITY_VERSION_3, 0};
+    struct __user_cap_data_struct data[2] = {{0}, {0}};
+    data[0].effective = data[0].permitted = 1u << CAP_NET_ADMIN;
+    data[1].effective = data[1].permitted = 1u << (CAP_BPF - 32);
+    return syscall(SYS_capset, &head, data) == 0;
+}
+
+static int call(int command, union bpf_attr *attributes)
+{
+    return keep_rights() ? (int)syscall(SYS_bpf, command, attributes, sizeof *attributes) : -1;
+}
+
+static bool read_memory(const struct caller_files *files, uint64_t address, void *out, size_t size)
+{
+    return pread(files->memory, out, size, (off_t)address) == (ssize_t)size;
+}
+
+/* What the verifier says, for the caller. */
+static void tell(int memory, uint64_t address, const char *log)
+{
+    size_t length = strlen(log) + 1;
+    if (pwrite(memory, log, length, (off_t)address) != (ssize_t)length) {
+        errno = EFAULT;
+    }
+}
+
+static int load(const struct seccomp_notif *request, const struct caller_files *files, const union bpf_attr *asked,
+                int64_t *value)
+{
+    char license[LICENSE_BYTES];
+    if (asked->prog_type != BPF_PROG_TYPE_CGROUP_DEVICE || asked->insn_cnt == 0 || asked->insn_cnt > INSTRUCTIONS_MAX ||
+        !syscall_read_text(files->memory, asked->license, license, sizeof license)) {
+        return SYSCALL_GO_ON;
+    }
+    const size_t bytes = asked->insn_cnt * sizeof(struct bpf_insn);
+    const uint32_t log_bytes = asked->log_size < LOG_BYTES_MAX ? asked->log_size : LOG_BYTES_MAX;
+    const bool logs = asked->log_level != 0 && asked->log_buf != 0 && log_bytes > 0;
+    struct bpf_insn *instructions = xmalloc(bytes);
+    char *log = xcalloc(1, (size_t)log_bytes + 1);
+    int memory = openat(files->process, "mem", O_WRONLY | O_CLOEXEC);
+    union bpf_attr attributes = {.prog_type = BPF_PROG_TYPE_CGROUP_DEVICE,
+                                 .insn_cnt = asked->insn_cnt,
+                                 .insns = (uint64_t)(uintptr_t)instructions,
+                                 .license = (uint64_t)(uintptr_t)license};
+    if (logs) {
+        attributes.log_level = asked->log_level;
+        attributes.log_size = log_bytes;
+        attributes.log_buf = (uint64_t)(uintptr_t)log;
+    }
+    memcpy(attributes.prog_name, asked->prog_name, sizeof attributes.prog_name);
+    int program = read_memory(files, asked->insns, instructions, bytes) ? call(BPF_PROG_LOAD, &attributes) : -1;
+    int why = program < 0 ? -errno : 0;
+    if (logs) {
+        tell(memory, asked->log_buf, log);
+    }
+    free(instructions);
+    free(log);
+    struct seccomp_notif_addfd given = {.id = request->id, .srcfd = (uint32_t)program, .newfd_flags = O_CLOEXEC};
+    if (program >= 0) {
+        *value = ioctl(files->listener, SECCOMP_IOCTL_NOTIF_ADDFD, &given);
+        why = *value < 0 ? -errno : 0;
+    }
+    return why;
+}
+
+/* The group's processes and limits are the container's to decide, as its owner shows. */
+static bool is_own_group(const struct caller_files *files, int group)
+{
+    struct stat st;
+    struct statfs system;
+    return fstat(group, &st) == 0 && fstatfs(group, &system) == 0 && system.f_type == CGROUP2_MAGIC &&
+           syscall_is_mapped(files->process, "uid_map", st.st_uid, NULL);
+}
+
+static int open_process(const struct caller_files *files)
+{
+    char text[STATUS_BYTES];
+    int file = openat(files->process, "status", O_RDONLY | O_CLOEXEC), pid = -1;
+    ssize_t n = file >= 0 ? read(file, text, sizeof text - 1) : 0;
+    text[n > 0 ? n : 0] = '\0';
+    const char *line = strstr(text, "\nTgid:"); /* a thread has the files of its process */
+    return line != NULL && sscanf(line, "\nTgid: %d", &pid) == 1 ? pidfd_open(pid, 0) : -1;
+}
+
+static int attach(const struct seccomp_notif *request, const struct caller_files *files, int command,
+                  const union bpf_attr *asked)
+{
+    if (asked->attach_type != BPF_CGROUP_DEVICE ||
+        (asked->attach_flags & ~(uint32_t)(BPF_F_ALLOW_OVERRIDE | BPF_F_ALLOW_MULTI)) != 0) {
+        return SYSCALL_GO_ON;
+    }
+    int process = open_process(files);
+    if (process < 0 || seccomp_notify_id_valid(files->listener, request->id) < 0) {
+        return -EPERM;
+    }
+    int group = pidfd_getfd(process, (int)asked->target_fd, 0),
+        program = pidfd_getfd(process, (int)asked->attach_bpf_fd, 0);
+    if (group < 0 || program < 0) {
+        return -EBADF;
+    }
+    if (!is_own_group(files, group)) {
+        return -EPERM;
+    }
+    union bpf_attr attributes = {.target_fd = (uint32_t)group,
+                                 .attach_bpf_fd = (uint32_t)program,
+                                 .attach_type = BPF_CGROUP_DEVICE,
+                                 .attach_flags = asked->attach_flags};
+    return call(command, &attributes) < 0 ? -errno : 0;
+}
+
+int syscall_bpf(const struct seccomp_notif *request, const struct caller_files *files, const struct caller *caller,
+                int64_t *value)
+{
+    union bpf_attr asked = {0};
+    const int command = (int)request->data.args[0];
+    const uint64_t address = request->data.args[1], bytes = request->data.args[2];
+    if (!syscall_rules.bpf || !(caller->capabilities >> CAP_SYS_ADMIN & 1) || bytes > sizeof asked ||
+        !read_memory(files, address, &asked, bytes)) {
+        return SYSCALL_GO_ON;
+    }
+    return command == BPF_PROG_LOAD                                   ? load(request, files, &asked, value)
+           : command == BPF_PROG_ATTACH || command == BPF_PROG_DETACH ? attach(request, files, command, &asked)
+                                                                      : SYSCALL_GO_ON;
+}

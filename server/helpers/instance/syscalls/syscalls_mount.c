@@ -1,0 +1,118 @@
+/* File systems of block devices, mounted for a container that may not (security.syscalls.intercept.mount). Both paths are resolved with the caller's rights, and it
+ * must be able to read and write the device. What it brings on the disk is its own: no device nodes there count. Its kernel code is the host's, which is why the
+ * administrator names the types. */
+#include "server/helpers/common/helper.h"
+#include "syscalls.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <linux/capability.h>
+#include <sched.h>
+#include <string.h>
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { TYPE_BYTES = 64, DATA_BYTES = 4096 };
+
+struct syscall_rules syscall_rules = {.mounts = "", .fuse = ""};
+
+/* What a list with commas says of this type: "" for `ext4`, the program for `ext4=fuse2fs`; NULL: it is not there. */
+static const char *find_type(const char *list, const char *type, char value[TYPE_BYTES])
+{
+    const size_t length = strlen(type);
+    for (const char *at = list; *at != '\0'; at += strcspn(at, ","), at += *at == ',') {
+        at += strspn(at, " ");
+        if (length > 0 && strcspn(at, "=, ") == length && strncmp(at, type, length) == 0) {
+            at += length + (at[length] == '=');
+            snprintf(value, TYPE_BYTES, "%.*s", (int)strcspn(at, ", "), at);
+            return value;
+        }
+    }
+    return NULL;
+}
+
+static uint64_t attributes_of(uint64_t flags)
+{
+    static const struct {
+        uint64_t flag, attribute;
+    } kinds[] = {{MS_RDONLY, MOUNT_ATTR_RDONLY},   {MS_NOSUID, MOUNT_ATTR_NOSUID},
+                 {MS_NOEXEC, MOUNT_ATTR_NOEXEC},   {MS_NODIRATIME, MOUNT_ATTR_NODIRATIME},
+                 {MS_NOATIME, MOUNT_ATTR_NOATIME}, {MS_STRICTATIME, MOUNT_ATTR_STRICTATIME}};
+    uint64_t attributes = MOUNT_ATTR_NODEV;
+    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+        attributes |= flags & kinds[i].flag ? kinds[i].attribute : 0;
+    }
+    return attributes;
+}
+
+/* Options of the file system, as mount() has them in its last argument. Cuts `data`. */
+static bool set_options(int context, char *data)
+{
+    char *save = NULL;
+    for (char *option = strtok_r(data, ",", &save); option != NULL; option = strtok_r(NULL, ",", &save)) {
+        char *value = strchr(option, '=');
+        if (value != NULL) {
+            *value++ = '\0';
+        }
+        if (fsconfig(context, value != NULL ? FSCONFIG_SET_STRING : FSCONFIG_SET_FLAG, option, value, 0) < 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* The file system as a mount that is nowhere yet; -1 with errno. */
+static int open_tree_of(int device, const char *type, uint64_t flags, char *data)
+{
+    char source[32];
+    snprintf(source, sizeof source, "/proc/self/fd/%d", device);
+    int context = fsopen(type, FSOPEN_CLOEXEC);
+    if (context < 0 || fsconfig(context, FSCONFIG_SET_STRING, "source", source, 0) < 0 ||
+        (flags & MS_RDONLY && fsconfig(context, FSCONFIG_SET_FLAG, "ro", NULL, 0) < 0) ||
+        (flags & MS_SYNCHRONOUS && fsconfig(context, FSCONFIG_SET_FLAG, "sync", NULL, 0) < 0) ||
+        !set_options(context, data) || fsconfig(context, FSCONFIG_CMD_CREATE, NULL, NULL, 0) < 0) {
+        return -1;
+    }
+    return fsmount(context, FSMOUNT_CLOEXEC, (unsigned)attributes_of(flags));
+}
+
+int syscall_mount(const struct caller_files *files, const struct caller *caller, const uint64_t args[5])
+{
+    char source[PATH_MAX], target[PATH_MAX], type[TYPE_BYTES], value[TYPE_BYTES], data[DATA_BYTES] = "";
+    const char *program = NULL;
+    struct stat st;
+    if (!(caller->capabilities >> CAP_SYS_ADMIN & 1) || args[0] == 0 || args[2] == 0 ||
+        !syscall_read_text(files->memory, args[2], type, sizeof type) ||
+        ((program = find_type(syscall_rules.fuse, type, value)) == NULL &&
+         find_type(syscall_rules.mounts, type, value) == NULL) ||
+        !syscall_read_text(files->memory, args[0], source, sizeof source) ||
+        !syscall_read_text(files->memory, args[1], target, sizeof target) ||
+        (args[4] != 0 && !syscall_read_text(files->memory, args[4], data, sizeof data))) {
+        return SYSCALL_GO_ON;
+    }
+    if (program != NULL) {
+        const struct fuse_mount wanted = {program, source, target, data, args[3]};
+        return syscall_mount_by_program(files, caller, &wanted);
+    }
+    const struct place from = {files->process, AT_FDCWD, source, false, args[3] & MS_RDONLY ? R_OK : R_OK | W_OK},
+                       to = {files->process, AT_FDCWD, target, false, 0};
+    int device = syscall_resolve(&from, caller), place = device < 0 ? device : syscall_resolve(&to, caller);
+    if (place < 0) {
+        return place;
+    }
+    if (fstat(device, &st) < 0 || !S_ISBLK(st.st_mode)) {
+        return -ENOTBLK;
+    }
+    int tree = open_tree_of(device, type, args[3], data),
+        users = openat(files->process, "ns/user", O_RDONLY | O_CLOEXEC),
+        mounts = openat(files->process, "ns/mnt", O_RDONLY | O_CLOEXEC);
+    struct mount_attr shifted = {.attr_set = MOUNT_ATTR_IDMAP, .userns_fd = (uint64_t)users};
+    if (tree < 0 || users < 0 || mounts < 0 ||
+        (syscall_rules.shift && mount_setattr(tree, "", AT_EMPTY_PATH, &shifted, sizeof shifted) < 0) ||
+        setns(mounts, CLONE_NEWNS) < 0 ||
+        move_mount(tree, "", place, "", MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH) < 0) {
+        return -errno;
+    }
+    return 0;
+}

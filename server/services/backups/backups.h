@@ -1,0 +1,92 @@
+/* Between the files of this folder. Everything loaded lives in the arena that was given. */
+#ifndef COVEY_SERVER_BACKUPS_BACKUPS_H
+#define COVEY_SERVER_BACKUPS_BACKUPS_H
+
+#include "covey/internal/v1/backup.pb-c.h"
+#include "covey/v1/backup.pb-c.h"
+#include "server/services/instances/snapshots.h"
+#include "server/services/volumes/backup_rows.h"
+#include "server/services/volumes/volumes.h"
+
+enum {
+    BACKUPS_MAX = 1000, /* of one instance or volume */
+    BACKUP_NAME_BYTES_MAX = 255,
+    BACKUP_SWEEP_S = 20,
+    BACKUPS_KEPT = 3, /* of backups.schedule, unless backups.keep says it */
+};
+
+struct backup_owner { /* what a backup is of: an instance, or else a volume */
+    const char *project, *name;
+    struct instance *instance;
+    struct volume *volume;
+    uint64_t member;
+    const char *uuid; /* of files that are to be removed */
+};
+
+/* ---- show.c ---- */
+/* What the request is about, by its fields "instance" or "pool", "type" and "volume"; inside of a transaction. NOT_FOUND
+ * `Instance not found`. */
+int backup_owner_load(struct sql *sql, const ProtobufCMessage *request, struct arena *arena, struct backup_owner *out,
+                      struct error *err);
+struct backup_filter backup_filter_of(const struct backup_owner *owner);
+/* NOT_FOUND `Instance backup not found`, `Storage volume backup not found`. */
+int backup_find(struct sql *sql, const struct backup_owner *owner, const char *name, struct arena *arena,
+                struct backup **out, struct error *err);
+/* JSON, of what the request names; `name`: of the backup, NULL = none */
+char *backup_resources(const ProtobufCMessage *request, const char *name, struct arena *arena);
+bool backup_of_volume(const ProtobufCMessage *request);
+/* `action`: "created", … */
+void backup_event(const char *action, const struct backup_owner *owner, const char *name,
+                  const struct caller *requestor, const char *context_json);
+
+/* ---- index.c: inside of a transaction ---- */
+/* index.yaml of a backup of the instance, as JSON; in the arena. */
+int backup_index(struct sql *sql, const struct instance *instance, const struct backup *backup,
+                 const struct snapshot *snapshots, size_t count, struct arena *arena, const char **out,
+                 struct error *err);
+/* The same of a custom volume. */
+int backup_volume_index(struct sql *sql, const struct volume *volume, const struct backup *backup,
+                        const struct volume_snapshot *snapshots, size_t count, struct arena *arena, const char **out,
+                        struct error *err);
+
+/* ---- create.c ---- */
+int backup_name_check(const char *name, struct error *err);
+
+/* ---- schedule.c ---- */
+void backups_scheduled(void); /* each round of the sweep */
+/* Of those that a schedule has made; the others' files are for copies_remove(). Inside of a transaction. */
+int backups_keep_newest(struct sql *sql, const struct instance *instance, struct arena *arena, struct error *err);
+
+/* ---- handlers ---- */
+int list_backups(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
+                 void *ud);
+int get_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
+               void *ud);
+int create_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                  struct error *err, void *ud);
+int rename_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                  struct error *err, void *ud);
+int delete_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                  struct error *err, void *ud);
+int export_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                  struct error *err, void *ud);
+int import_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                  struct error *err, void *ud);
+int restore_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                   struct error *err, void *ud);
+int import_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                    struct error *err, void *ud);
+int locate_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                  struct error *err, void *ud);
+int restore_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                     struct error *err, void *ud);
+
+/* ---- at start ---- */
+void backup_create_register(void);
+void backup_change_register(void);
+void backup_holder_register(void);
+void volume_restore_register(void);
+/* Of the noun: on the leader, from time to time. */
+void backups_watch(struct daemon *daemon, bool serves);
+
+#endif

@@ -1,0 +1,194 @@
+/* Files of backups, sent and received by the member that has them (ROUTE_HOLDER): handlers work on their own threads and may wait for the client and for the
+ * disk. */
+#include "backups.h"
+
+#include "server/core/base/ask.h"
+#include "server/core/base/bytes.h"
+#include "server/core/base/project.h"
+#include "server/cluster/members.h"
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { CHUNK_BYTES_MAX = 1 << 20 };
+
+/* ---- where ---- */
+
+struct locating {
+    const Covey__Internal__V1__LocateBackupRequest *request;
+    struct arena *arena;
+    struct backup_owner owner;
+    struct backup *backup;
+};
+
+static int read_place(struct sql *sql, void *ud, struct error *err)
+{
+    struct locating *in = ud;
+    int status = backup_owner_load(sql, &in->request->base, in->arena, &in->owner, err);
+    return status == STATUS_OK ? backup_find(sql, &in->owner, in->request->name, in->arena, &in->backup, err) : status;
+}
+
+/* On the leader. */
+int locate_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                  struct error *err, void *ud)
+{
+    struct locating in = {.request = (const Covey__Internal__V1__LocateBackupRequest *)message,
+                          .arena = rpc_arena(call)};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_place, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!member_online(the_daemon, in.backup->member)) {
+        return error_set(err, STATUS_UNAVAILABLE, "The cluster member that has the backup is offline");
+    }
+    Covey__Internal__V1__LocateBackupResponse *out = arena_alloc(in.arena, sizeof *out);
+    covey__internal__v1__locate_backup_response__init(out);
+    out->member = in.backup->member;
+    out->file = (char *)in.backup->file;
+    *response = &out->base;
+    return STATUS_OK;
+}
+
+static int find_holder(struct rpc_call *call, const ProtobufCMessage *request, uint64_t *member, struct error *err)
+{
+    if (request->descriptor == &covey__v1__import_instance_request__descriptor ||
+        request->descriptor == &covey__v1__import_volume_request__descriptor) {
+        int status = target_resolve(the_daemon, codec_get_string(request, "target"), member, err);
+        return status == STATUS_OK && *member != 0 && !member_online(the_daemon, *member)
+                   ? error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline",
+                               codec_get_string(request, "target"))
+                   : status;
+    }
+    Covey__Internal__V1__LocateBackupRequest question = COVEY__INTERNAL__V1__LOCATE_BACKUP_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    question.project = (char *)project_or_default(codec_get_string(request, "project"));
+    question.instance = (char *)codec_get_string(request, "instance");
+    question.name = (char *)codec_get_string(request, "name");
+    question.pool = (char *)codec_get_string(request, "pool");
+    question.type = (char *)codec_get_string(request, "type");
+    question.volume = (char *)codec_get_string(request, "volume");
+    question.target = (char *)codec_get_string(request, "target");
+    int status =
+        ask_cluster(call, "covey.internal.v1.Backups", "LocateBackup", &question.base, &response, rpc_arena(call), err);
+    if (status == STATUS_OK) {
+        rpc_call_set_object(call, response);
+        *member = ((const Covey__Internal__V1__LocateBackupResponse *)response)->member;
+    }
+    return status;
+}
+
+void backup_holder_register(void)
+{
+    holder_register("covey.v1.Backups", find_holder);
+}
+
+/* ---- out ---- */
+
+int export_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                  struct error *err, void *ud)
+{
+    const Covey__Internal__V1__LocateBackupResponse *found = rpc_call_object(call);
+    Covey__V1__ExportImageResponse head = COVEY__V1__EXPORT_IMAGE_RESPONSE__INIT;
+    Covey__V1__ExportFile file = COVEY__V1__EXPORT_FILE__INIT, *files = &file;
+    int fd = -1;
+    covey_assert(found != NULL);
+    if (host_backup_open(the_daemon->host, found->file, &fd, &file.size, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    file.name = "backup";
+    head.files = &files;
+    head.n_files = 1;
+    int status = rpc_send(call, &head.base, err);
+    status = status == STATUS_OK ? bytes_send(call, fd, file.size, 0, err) : status;
+    close(fd);
+    return status;
+}
+
+/* ---- in ---- */
+
+static const ProtobufCBinaryData *data_of(const ProtobufCMessage *message)
+{
+    return message->descriptor == &covey__v1__import_volume_request__descriptor
+               ? &((const Covey__V1__ImportVolumeRequest *)message)->data
+               : &((const Covey__V1__ImportInstanceRequest *)message)->data;
+}
+
+static int receive(struct rpc_call *call, const ProtobufCMessage *first, struct host_backup_upload *upload,
+                   struct error *err)
+{
+    struct arena arena;
+    int status = host_backup_write(upload, data_of(first)->data, data_of(first)->len, err);
+    arena_init(&arena);
+    while (status == STATUS_OK) {
+        ProtobufCMessage *message = NULL;
+        arena_clear(&arena);
+        status = rpc_recv(call, &message, &arena, err);
+        if (status == STATUS_OK) {
+            const ProtobufCBinaryData *data = data_of(message);
+            status = data->len <= CHUNK_BYTES_MAX
+                         ? host_backup_write(upload, data->data, data->len, err)
+                         : error_set(err, STATUS_INVALID_ARGUMENT, "data is more than %d bytes", CHUNK_BYTES_MAX);
+        }
+        crash_point("import:half");
+    }
+    arena_clear(&arena);
+    if (status == STATUS_OUT_OF_RANGE && !rpc_call_cancelled(call)) { /* a broken connection is no end of the file */
+        return STATUS_OK;
+    }
+    return status == STATUS_OUT_OF_RANGE ? error_set(err, STATUS_CANCELLED, "the upload was broken off") : status;
+}
+
+/* Everything is here: the leader makes something of it. */
+static int restore(struct rpc_call *call, const char *method, const ProtobufCMessage *request, const char *file,
+                   ProtobufCMessage **response, struct error *err)
+{
+    Covey__Internal__V1__RestoreInstanceRequest restore = COVEY__INTERNAL__V1__RESTORE_INSTANCE_REQUEST__INIT;
+    json_t *index = NULL;
+    int status = host_backup_index(the_daemon->host, file, &index, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    json_object_del(index, "header"); /* only who unpacks the file asks for its streams and its layout */
+    json_object_del(index, "layout");
+    restore.project = (char *)project_or_default(codec_get_string(request, "project"));
+    restore.member = daemon_id(the_daemon);
+    restore.file = (char *)file;
+    restore.pool = (char *)codec_get_string(request, "pool");
+    restore.name = (char *)codec_get_string(request, "name");
+    restore.index = json_dumps(index, JSON_COMPACT);
+    json_decref(index);
+    status = ask_cluster(call, "covey.internal.v1.Backups", method, &restore.base, response, rpc_arena(call), err);
+    free(restore.index);
+    return status;
+}
+
+static int import_file(struct rpc_call *call, const char *method, ProtobufCMessage **response, struct error *err)
+{
+    ProtobufCMessage *first = NULL;
+    struct host_backup_upload upload;
+    if (rpc_recv(call, &first, rpc_arena(call), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = host_backup_begin(the_daemon->host, &upload, err);
+    status = status == STATUS_OK ? receive(call, first, &upload, err) : status;
+    host_backup_end(the_daemon->host, &upload, status == STATUS_OK);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    status = restore(call, method, first, upload.id, response, err);
+    if (status != STATUS_OK) { /* an operation that was made all the same says that it has no file */
+        host_backup_remove(the_daemon->host, upload.id);
+    }
+    return status;
+}
+
+int import_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                    struct error *err, void *ud)
+{
+    return import_file(call, "RestoreInstance", response, err);
+}
+
+int import_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                  struct error *err, void *ud)
+{
+    return import_file(call, "RestoreVolume", response, err);
+}

@@ -1,0 +1,251 @@
+/* Renaming and removing backups: rows change with the operation, files are removed behind it. And the leader's sweep of those that have expired or were
+ * never finished. */
+#include "backups.h"
+
+#include "server/core/base/project.h"
+#include <inttypes.h>
+#include <stdatomic.h>
+#include <string.h>
+
+struct change {
+    const ProtobufCMessage *request;
+    struct arena *arena;
+    const char *name, *next;
+    struct backup_owner owner;
+    struct backup *backup;
+};
+
+/* ---- with the operation ---- */
+
+static int find(struct sql *sql, struct change *in, struct error *err)
+{
+    int status = backup_owner_load(sql, in->request, in->arena, &in->owner, err);
+    return status == STATUS_OK ? backup_find(sql, &in->owner, in->name, in->arena, &in->backup, err) : status;
+}
+
+static int rename_prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
+{
+    struct change *in = ud;
+    int status = find(sql, in, err);
+    status = status == STATUS_OK
+                 ? sql_exec(sql, err, "UPDATE backups SET name = ?2 WHERE id = ?1", "is", in->backup->id, in->next)
+                 : status;
+    return status == STATUS_ALREADY_EXISTS
+               ? error_set(err, STATUS_ALREADY_EXISTS, "Backup \"%s/%s\" already exists", in->owner.name, in->next)
+               : status;
+}
+
+static int delete_prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
+{
+    struct change *in = ud;
+    int status = find(sql, in, err);
+    return status == STATUS_OK ? backups_drop(sql, &(struct backup_filter){.id = in->backup->id}, err) : status;
+}
+
+/* ---- the operations ---- */
+
+struct reading {
+    struct op *op;
+    const ProtobufCMessage *request;
+    struct backup_owner owner;
+};
+
+static int read_owner(struct sql *sql, void *ud, struct error *err)
+{
+    struct reading *in = ud;
+    return backup_owner_load(sql, in->request, op_arena(in->op), &in->owner, err);
+}
+
+static int run(struct op *op, const ProtobufCMessageDescriptor *descriptor, struct reading *out, struct error *err)
+{
+    *out = (struct reading){.op = op, .request = op_request(op, descriptor, err)};
+    return out->request != NULL ? daemon_read(the_daemon, DB_LINEARIZABLE, read_owner, out, NULL, err) : (int)err->code;
+}
+
+static int renamed(struct op *op, const ProtobufCMessageDescriptor *descriptor, struct error *err)
+{
+    struct reading in;
+    if (run(op, descriptor, &in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in.owner.volume != NULL) {
+        volume_name_follow(in.owner.volume);
+    }
+    json_t *context = json_pack("{s:s}", "old_name", codec_get_string(in.request, "old_name"));
+    char *text = json_dumps(context, JSON_COMPACT);
+    backup_event("renamed", &in.owner, codec_get_string(in.request, "name"), op_requestor(op), text);
+    json_decref(context);
+    free(text);
+    return STATUS_OK;
+}
+
+static int deleted(struct op *op, const ProtobufCMessageDescriptor *descriptor, struct error *err)
+{
+    struct reading in;
+    if (run(op, descriptor, &in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    copies_remove(in.owner.uuid);
+    backup_event("deleted", &in.owner, codec_get_string(in.request, "name"), op_requestor(op), NULL);
+    return STATUS_OK;
+}
+
+static int rename_run(struct op *op, struct error *err)
+{
+    return renamed(op, &covey__v1__rename_instance_backup_request__descriptor, err);
+}
+
+static int delete_run(struct op *op, struct error *err)
+{
+    return deleted(op, &covey__v1__instance_backup_request__descriptor, err);
+}
+
+static int rename_volume_run(struct op *op, struct error *err)
+{
+    return renamed(op, &covey__v1__rename_volume_backup_request__descriptor, err);
+}
+
+static int delete_volume_run(struct op *op, struct error *err)
+{
+    return deleted(op, &covey__v1__volume_backup_request__descriptor, err);
+}
+
+/* Of an instance's backup, and of a volume's. */
+static const struct op_kind rename_kinds[] = {
+    {.type = KIND_BACKUP_RENAME, .description = "Renaming instance backup", .class = OP_TASK, .run = rename_run},
+    {.type = KIND_VOLUME_BACKUP_RENAME,
+     .description = "Renaming custom volume backup",
+     .class = OP_TASK,
+     .run = rename_volume_run}};
+static const struct op_kind delete_kinds[] = {
+    {.type = KIND_BACKUP_DELETE, .description = "Removing instance backup", .class = OP_TASK, .run = delete_run},
+    {.type = KIND_VOLUME_BACKUP_DELETE,
+     .description = "Deleting custom volume backup",
+     .class = OP_TASK,
+     .run = delete_volume_run}};
+
+/* ---- handlers ---- */
+
+static int read_member(struct sql *sql, void *ud, struct error *err)
+{
+    struct change *in = ud;
+    return backup_owner_load(sql, in->request, in->arena, &in->owner, err);
+}
+
+static int start(struct rpc_call *call, const struct op_kind *kinds, struct change *in, ProtobufCMessage **response,
+                 int (*prepare)(struct sql *sql, void *ud, const char *uuid, struct error *err), struct error *err)
+{
+    Covey__V1__Operation *operation = NULL;
+    int checks = daemon_read(the_daemon, DB_LINEARIZABLE, read_member, in, NULL, err);
+    struct op_spec op = {.kind = &kinds[backup_of_volume(in->request)],
+                         .project = project_or_default(codec_get_string(in->request, "project")),
+                         .member = in->owner.member,
+                         .resources_json = backup_resources(in->request, NULL, in->arena),
+                         .request = in->request,
+                         .prepare = prepare,
+                         .ud = in};
+    int status = instance_op(call, &op, checks, &operation, err);
+    *response = operation != NULL ? &operation->base : NULL;
+    return status;
+}
+
+int rename_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                  struct error *err, void *ud)
+{
+    struct change in = {.request = message,
+                        .arena = rpc_arena(call),
+                        .name = codec_get_string(message, "old_name"),
+                        .next = codec_get_string(message, "name")};
+    int status = in.next[0] != '\0' ? backup_name_check(in.next, err)
+                                    : error_set(err, STATUS_INVALID_ARGUMENT, "name: a backup needs one");
+    return status == STATUS_OK ? start(call, rename_kinds, &in, response, rename_prepare, err) : status;
+}
+
+int delete_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                  struct error *err, void *ud)
+{
+    struct change in = {.request = message, .arena = rpc_arena(call), .name = codec_get_string(message, "name")};
+    return start(call, delete_kinds, &in, response, delete_prepare, err);
+}
+
+void backup_change_register(void)
+{
+    for (size_t i = 0; i < 2; i++) {
+        op_register(&rename_kinds[i]);
+        op_register(&delete_kinds[i]);
+    }
+}
+
+/* ---- the leader's sweep ---- */
+
+static atomic_bool sweeping;
+
+static int write_swept(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct arena *arena = ud;
+    bool known = false;
+    int64_t *gone = NULL;
+    size_t count = 0;
+    if (backups_known(sql, &known, err) != STATUS_OK || !known) {
+        return (int)err->code;
+    }
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT id FROM backups WHERE (operation <> '' AND operation NOT IN (SELECT uuid "
+                                   "FROM operations)) OR (operation = '' AND expiry_date > 0 AND expiry_date <= ?1)",
+                                   "i", time_unix_ns());
+    while (sql_next(s)) {
+        gone = arena_grow(arena, gone, count, sizeof *gone);
+        gone[count++] = sql_int(s, 0);
+    }
+    int status = sql_done(s, err);
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        status = backups_drop(sql, &(struct backup_filter){.id = gone[i]}, err);
+    }
+    return status;
+}
+
+static int look(struct sql *sql, void *ud, struct error *err)
+{
+    int64_t *count = ud;
+    bool known = false;
+    int status = backups_known(sql, &known, err);
+    return status == STATUS_OK && known
+               ? sql_get_int(
+                     sql, count, err,
+                     "SELECT count(*) FROM backups WHERE operation <> '' OR (expiry_date > 0 AND expiry_date <= ?1)",
+                     "i", time_unix_ns())
+               : status;
+}
+
+static void *sweep_main(void *ud)
+{
+    struct error err = ERROR_INIT;
+    struct arena arena;
+    int64_t count = 0;
+    arena_init(&arena);
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, look, &count, NULL, &err);
+    if (status == STATUS_OK && count > 0) { /* an idle cluster writes nothing */
+        status = daemon_write(the_daemon, NULL, write_swept, &arena, NULL, NULL, NULL, &err);
+        copies_sweep();
+    }
+    if (status != STATUS_OK) {
+        log_info("backups.sweep", "error=\"%s\"", err.text); /* again in the next round */
+    }
+    arena_clear(&arena);
+    backups_scheduled();
+    atomic_store(&sweeping, false);
+    return NULL;
+}
+
+void backups_watch(struct daemon *daemon, bool serves)
+{
+    static int64_t due_ms;
+    int64_t now = time_mono_ms();
+    if (!serves || now < due_ms || atomic_exchange(&sweeping, true)) {
+        return;
+    }
+    due_ms = now + (int64_t)BACKUP_SWEEP_S * 1000;
+    if (background_start("backups", sweep_main, NULL) != 0) {
+        atomic_store(&sweeping, false);
+    }
+}

@@ -1,0 +1,468 @@
+/* Making backups. The row is written with the operation; the member makes the file, and the row counts when that is there. Whoever dies meanwhile, the next
+ * run asks for the same file, or the sweep removes it. */
+#include "backups.h"
+
+#include "server/core/base/project.h"
+#include "server/core/base/restrictions.h"
+#include "server/core/base/timestamp.h"
+#include "server/cluster/members.h"
+#include "server/model/compression.h"
+#include "server/services/pools/pools.h"
+#include "server/services/volumes/serving.h"
+#include <stdlib.h>
+#include <string.h>
+
+enum { MAKE_ATTEMPTS_MAX = 3 }; /* for an instance whose volumes are replaced again and again */
+
+struct making {
+    const ProtobufCMessage *request;
+    struct arena *arena;
+    struct backup_owner owner;
+    int64_t expires_ns, now_ns;
+    char name[BACKUP_NAME_BYTES_MAX + 1];
+    bool name_taken;
+    const char *compression;
+    bool without_snapshots, optimized, scheduled;
+};
+
+/* ---- with the operation ---- */
+
+int backup_name_check(const char *name, struct error *err)
+{
+    if (strchr(name, '/') != NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Backup names may not contain slashes");
+    }
+    return strlen(name) <= BACKUP_NAME_BYTES_MAX && strcmp(name, ".") != 0 && strcmp(name, "..") != 0
+               ? STATUS_OK
+               : error_set(err, STATUS_INVALID_ARGUMENT,
+                           "Invalid backup name: at most %d bytes, and not \".\" or \"..\"", BACKUP_NAME_BYTES_MAX);
+}
+
+/* The name is part of the operation from its first answer on, so it is made up before there is one. */
+static int read_name(struct sql *sql, void *ud, struct error *err)
+{
+    struct making *in = ud;
+    struct backup *list = NULL;
+    size_t count = 0;
+    int64_t next = 0, number = 0;
+    if (backup_owner_load(sql, in->request, in->arena, &in->owner, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct backup_filter filter = backup_filter_of(&in->owner);
+    filter.operation = NULL;
+    int status = backups_load(sql, &filter, in->arena, &list, &count, err);
+    for (size_t i = 0; i < count; i++) {
+        if (str_prefix(list[i].name, "backup") && parse_i64(list[i].name + 6, 0, INT64_MAX - 1, &number) == 0 &&
+            number >= next) {
+            next = number + 1;
+        }
+    }
+    snprintf(in->name, sizeof in->name, "backup%lld", (long long)next);
+    return status;
+}
+
+static int check_project(struct sql *sql, const char *project, struct error *err)
+{
+    int64_t id = 0;
+    bool blocked = false;
+    if (project_id(sql, project, &id, err) != STATUS_OK ||
+        project_blocks(sql, id, "restricted.backups", &blocked, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return blocked
+               ? error_set(err, STATUS_PERMISSION_DENIED, "Project \"%s\" doesn't allow for backup creation", project)
+               : STATUS_OK;
+}
+
+/* Only a driver with streams of its own has another form than files. Others make an ordinary backup, as in LXD. */
+static int choose_format(struct sql *sql, struct making *in, struct error *err)
+{
+    Covey__Internal__V1__PoolSpec *pool = NULL;
+    const struct volume *volume = in->owner.volume;
+    int status = volume != NULL ? pool_spec_of(sql, volume->pool_id, volume->member, &pool, in->arena, err)
+                                : instance_pool(sql, in->owner.instance, in->arena, &pool, err);
+    in->optimized = pool != NULL && str_eq(pool->driver, "btrfs");
+    return status;
+}
+
+static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
+{
+    struct making *in = ud;
+    int64_t count = 0;
+    char file[37];
+    bool known = false;
+    if (backup_owner_load(sql, in->request, in->arena, &in->owner, err) != STATUS_OK ||
+        check_project(sql, in->owner.project, err) != STATUS_OK ||
+        (in->owner.volume != NULL && volume_check_copy(sql, in->owner.volume, err) != STATUS_OK) ||
+        backups_known(sql, &known, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!known) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+    }
+    const struct instance *instance = in->owner.instance;
+    if (instance != NULL && instance->phase != PHASE_CREATED) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is busy running a \"%s\" operation",
+                         instance->phase == PHASE_CREATING ? "create" : "delete");
+    }
+    if (in->optimized && choose_format(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct backup_filter owner = backup_filter_of(&in->owner);
+    if (sql_get_int(sql, &count, err, "SELECT count(*) FROM backups WHERE instance_id = ?1 OR storage_volume_id = ?2",
+                    "ii", owner.instance, owner.volume) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (count >= BACKUPS_MAX) {
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d backups of one instance or volume", BACKUPS_MAX);
+    }
+    uuid_new(file);
+    int status = sql_exec(sql, err,
+                          "INSERT INTO backups (instance_id, storage_volume_id, node_id, file, name, creation_date, "
+                          "expiry_date, without_snapshots, optimized_storage, scheduled, operation)"
+                          " VALUES (nullif(?1, 0), nullif(?2, 0), ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)",
+                          "iiissiiooos", owner.instance, owner.volume, (int64_t)in->owner.member, file, in->name,
+                          in->now_ns, in->expires_ns, in->without_snapshots, in->optimized, in->scheduled, uuid);
+    in->name_taken = status == STATUS_ALREADY_EXISTS;
+    return in->name_taken
+               ? error_set(err, STATUS_ALREADY_EXISTS, "Backup \"%s/%s\" already exists", in->owner.name, in->name)
+               : status;
+}
+
+/* ---- the operation ---- */
+
+struct run {
+    struct op *op;
+    const ProtobufCMessage *asked;
+    struct arena *arena;
+    struct backup *backup;
+    size_t count;
+    struct backup_owner owner;
+    Covey__Internal__V1__MakeBackupRequest request;
+    int64_t size;
+};
+
+static void add_volume(struct run *run, Covey__Internal__V1__VolumeSpec *volume, const char *prefix, bool custom)
+{
+    Covey__Internal__V1__BackupVolume *one = arena_alloc(run->arena, sizeof *one);
+    covey__internal__v1__backup_volume__init(one);
+    one->volume = volume;
+    one->prefix = (char *)prefix;
+    one->custom = custom;
+    run->request.volumes = arena_grow(run->arena, run->request.volumes, run->request.n_volumes, sizeof(void *));
+    run->request.volumes[run->request.n_volumes++] = one;
+}
+
+static int read_volume(struct sql *sql, struct run *run, struct error *err)
+{
+    const struct volume_snapshot_filter all = {.volume = run->backup->volume, .operation = ""};
+    struct volume_snapshot *snapshots = NULL;
+    Covey__Internal__V1__VolumeSpec *spec = NULL;
+    const char *index = NULL;
+    size_t count = 0;
+    if (volume_load(sql, run->backup->volume, run->arena, &run->owner.volume, err) != STATUS_OK ||
+        volume_spec(sql, run->owner.volume, run->arena, &spec, err) != STATUS_OK ||
+        (!run->backup->without_snapshots &&
+         volume_snapshots_load(sql, &all, run->arena, &snapshots, &count, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    const struct volume *volume = run->owner.volume;
+    run->owner = (struct backup_owner){.project = volume->project,
+                                       .name = volume->name,
+                                       .volume = run->owner.volume,
+                                       .member = volume->member,
+                                       .uuid = volume->volume};
+    for (size_t i = 0; i < count; i++) {
+        add_volume(run, volume_snapshot_spec(&snapshots[i], spec, run->arena),
+                   arena_printf(run->arena, "backup/volume-snapshots/%s", snapshots[i].name), true);
+    }
+    add_volume(run, spec, "backup/volume", true);
+    int status = backup_volume_index(sql, volume, run->backup, snapshots, count, run->arena, &index, err);
+    run->request.index = (char *)index;
+    return status;
+}
+
+static int read_instance(struct sql *sql, struct run *run, struct error *err)
+{
+    struct snapshot *snapshots = NULL;
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    size_t count = 0;
+    struct snapshot_filter all = {.instance = run->backup->instance, .operation = ""};
+    struct instance *instance = NULL;
+    if (instance_load_id(sql, run->backup->instance, run->arena, &instance, err) != STATUS_OK ||
+        instance_agent_spec(sql, instance, run->arena, &spec, err) != STATUS_OK ||
+        (!run->backup->without_snapshots &&
+         snapshots_load(sql, &all, run->arena, &snapshots, &count, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    run->owner = (struct backup_owner){.project = instance->project,
+                                       .name = instance->name,
+                                       .instance = instance,
+                                       .member = instance->member,
+                                       .uuid = instance_uuid(instance)};
+    for (size_t i = 0; i < count; i++) {
+        add_volume(run, snapshot_volume(snapshots[i].volume, spec, run->arena),
+                   arena_printf(run->arena, "backup/snapshots/%s", snapshots[i].name), false);
+    }
+    add_volume(run, root_volume(spec, run->arena), "backup/container", false);
+    run->request.config_path = "backup/container/backup.yaml";
+    const char *index = NULL;
+    int status = backup_index(sql, instance, run->backup, snapshots, count, run->arena, &index, err);
+    run->request.index = (char *)index;
+    return status;
+}
+
+static int read_run(struct sql *sql, void *ud, struct error *err)
+{
+    struct run *run = ud;
+    struct backup_filter filter = {.operation = op_uuid(run->op)};
+    covey__internal__v1__make_backup_request__init(&run->request);
+    int status = backups_load(sql, &filter, run->arena, &run->backup, &run->count, err);
+    if (status != STATUS_OK || run->count == 0) {
+        return status;
+    }
+    run->request.id = (char *)run->backup->file;
+    run->request.compression = arena_printf(run->arena, "%s%s", run->backup->optimized ? BACKUP_AS_STREAMS : "",
+                                            codec_get_string(run->asked, "compression_algorithm"));
+    return run->backup->volume != 0 ? read_volume(sql, run, err) : read_instance(sql, run, err);
+}
+
+static int write_made(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct run *run = ud;
+    int status = sql_exec(sql, err, "UPDATE backups SET operation = '', size = ?2 WHERE operation = ?1", "si",
+                          op_uuid(run->op), run->size);
+    return status == STATUS_OK && run->backup->scheduled
+               ? backups_keep_newest(sql, run->owner.instance, run->arena, err)
+               : status;
+}
+
+/* The file will be made where the instance is now. A failed attempt has left none. */
+static int write_member(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct run *run = ud;
+    return sql_exec(sql, err,
+                    "UPDATE backups SET node_id = (SELECT node_id FROM instances WHERE id = backups.instance_id)"
+                    " WHERE operation = ?1",
+                    "s", op_uuid(run->op));
+}
+
+static int write_given_up(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    return backups_drop(sql, &(struct backup_filter){.operation = ud}, err);
+}
+
+/* "12.34MB", as LXD shows sizes. */
+static void size_text(int64_t bytes, char *out, size_t size)
+{
+    static const char *const units[] = {"kB", "MB", "GB", "TB", "PB"};
+    double value = (double)bytes / 1000;
+    size_t unit = 0;
+    while (value >= 1000 && unit + 1 < sizeof units / sizeof *units) {
+        value /= 1000;
+        unit++;
+    }
+    if (bytes < 1000) {
+        snprintf(out, size, "%lldB", (long long)bytes);
+    } else {
+        snprintf(out, size, "%.2f%s", value, units[unit]);
+    }
+}
+
+static void tell(struct op *op, int64_t bytes, int64_t since_ms)
+{
+    char done[32], speed[32];
+    int64_t ms = time_mono_ms() - since_ms;
+    size_text(bytes, done, sizeof done);
+    size_text(ms > 0 ? bytes * 1000 / ms : 0, speed, sizeof speed);
+    op_set_metadata(op, "create_backup_progress", json_sprintf("%s (%s/s)", done, speed));
+}
+
+static int make(struct run *run, struct error *err)
+{
+    int64_t since = time_mono_ms();
+    for (;;) {
+        struct arena arena;
+        ProtobufCMessage *answer = NULL;
+        arena_init(&arena);
+        int status = leads_still(err);
+        if (status == STATUS_OK && op_cancelled(run->op)) {
+            status = error_set(err, STATUS_CANCELLED, "The backup was cancelled");
+        }
+        status = status != STATUS_OK ? status
+                                     : agent_call_leading(the_daemon, run->backup->member, "MakeBackup",
+                                                          &run->request.base, &answer, &arena, 0, err);
+        const Covey__Internal__V1__MakeBackupResponse *made = (const Covey__Internal__V1__MakeBackupResponse *)answer;
+        bool done = status != STATUS_OK || made->done;
+        run->size = status == STATUS_OK ? made->size : 0;
+        arena_clear(&arena);
+        if (done) {
+            return status;
+        }
+        tell(run->op, run->size, since);
+    }
+}
+
+/* A backup does not hold its instance, which may be moved, rebuilt or renamed between reading the rows and reading the
+ * volumes; a new leader takes up all such operations at the same time. Waits for that to end and reads the rows again. */
+static int follow_instance(struct run *run, struct error *err)
+{
+    const int64_t instance = run->backup->instance;
+    char id[37], step[48];
+    if (instance_enter(instance, "backup", false, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    uuid_new(id);
+    snprintf(step, sizeof step, "follow-%s", id); /* each run and attempt has its own */
+    int status = op_write(run->op, step, write_member, run, NULL, err);
+    if (status == STATUS_OK) {
+        status = daemon_read(the_daemon, DB_LINEARIZABLE, read_run, run, NULL, err);
+    }
+    instance_leave(instance);
+    return status != STATUS_OK || run->count > 0 ? status : error_set(err, STATUS_NOT_FOUND, "Instance not found");
+}
+
+static int make_following(struct run *run, struct error *err)
+{
+    /* A root disk that is being shrunk must not be read. */
+    if (busy_with(BUSY_INSTANCE, run->backup->instance, "update") && follow_instance(run, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (unsigned attempt = 1;; attempt++) {
+        const int status = make(run, err);
+        if (status != STATUS_NOT_FOUND || run->backup->instance == 0 || attempt == MAKE_ATTEMPTS_MAX) {
+            return status;
+        }
+        *err = (struct error)ERROR_INIT;
+        if (follow_instance(run, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+}
+
+static int create(struct op *op, const ProtobufCMessageDescriptor *descriptor, struct error *err)
+{
+    struct run run = {.op = op, .arena = op_arena(op), .asked = op_request(op, descriptor, err)};
+    if (run.asked == NULL || daemon_read(the_daemon, DB_LINEARIZABLE, read_run, &run, NULL, err) != STATUS_OK ||
+        run.count == 0) {
+        return (int)err->code; /* without a row: done by an earlier run */
+    }
+    int status = make_following(&run, err);
+    crash_point("backup:made");
+    status = status == STATUS_OK ? op_write(op, "made", write_made, &run, NULL, err) : status;
+    if (status == STATUS_OK) {
+        backup_event("created", &run.owner, run.backup->name, op_requestor(op), NULL);
+        if (run.owner.volume != NULL) {
+            volume_name_follow(run.owner.volume);
+        }
+        if (run.backup->scheduled) {
+            copies_remove_later(run.owner.uuid);
+        }
+    } else if (status != STATUS_UNKNOWN && !err->not_leader) {
+        struct error undone = ERROR_INIT;
+        if (op_write(op, "undo", write_given_up, (void *)op_uuid(op), NULL, &undone) != STATUS_OK) {
+            log_warn("backup.create", "error=\"%s\"", undone.text); /* the sweep finds it without its operation */
+        }
+        copies_remove(run.owner.uuid);
+    }
+    return status;
+}
+
+static int instance_run(struct op *op, struct error *err)
+{
+    return create(op, &covey__v1__create_instance_backup_request__descriptor, err);
+}
+
+static int volume_run(struct op *op, struct error *err)
+{
+    return create(op, &covey__v1__create_volume_backup_request__descriptor, err);
+}
+
+/* Of an instance, and of a volume. */
+static const struct op_kind kinds[] = {{.type = KIND_BACKUP_CREATE,
+                                        .description = "Backing up instance",
+                                        .class = OP_TASK,
+                                        .may_cancel = true,
+                                        .run = instance_run},
+                                       {.type = KIND_VOLUME_BACKUP_CREATE,
+                                        .description = "Creating custom volume backup",
+                                        .class = OP_TASK,
+                                        .may_cancel = true,
+                                        .run = volume_run}};
+
+static int choose_compression(struct making *in, struct error *err)
+{
+    in->compression = codec_get_string(in->request, "compression_algorithm");
+    if (in->compression[0] == '\0') {
+        char usual[256];
+        if (project_setting(project_or_default(codec_get_string(in->request, "project")),
+                            "backups.compression_algorithm", usual, sizeof usual, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        in->compression = arena_strdup(in->arena, usual);
+    }
+    return compression_check(in->compression, err);
+}
+
+/* Everything that can be judged before there is an operation. */
+static int judge(struct making *in, ProtobufCMessage *stored, struct error *err)
+{
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_name, in, NULL, err) != STATUS_OK ||
+        choose_compression(in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!member_online(the_daemon, in->owner.member)) {
+        return error_set(err, STATUS_UNAVAILABLE, "The cluster member that has \"%s\" is offline", in->owner.name);
+    }
+    return codec_set_text(stored, "compression_algorithm", in->compression, in->arena, err);
+}
+
+int create_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                  struct error *err, void *ud)
+{
+    struct arena *arena = rpc_arena(call);
+    ProtobufCMessage *stored = codec_copy(message, arena);
+    const bool volume = backup_of_volume(message);
+    const char *name = codec_get_string(message, "name");
+    const Google__Protobuf__Timestamp *expires =
+        volume ? ((const Covey__V1__CreateVolumeBackupRequest *)message)->expires_at
+               : ((const Covey__V1__CreateInstanceBackupRequest *)message)->expires_at;
+    struct making in = {.request = message,
+                        .arena = arena,
+                        .now_ns = time_unix_ns(),
+                        .without_snapshots = codec_get_int(message, "instance_only") != 0 ||
+                                             codec_get_int(message, "container_only") != 0 ||
+                                             codec_get_int(message, "volume_only") != 0,
+                        .optimized = codec_get_int(message, "optimized_storage") != 0,
+                        .scheduled = codec_get_int(message, "scheduled") != 0};
+    Covey__V1__Operation *operation = NULL;
+    if (timestamp_read(expires, "expires_at", &in.expires_ns, err) != STATUS_OK ||
+        backup_name_check(name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    unsigned tries = 0;
+    int status;
+    do {
+        int checks = judge(&in, stored, err);
+        if (name[0] != '\0') {
+            snprintf(in.name, sizeof in.name, "%s", name);
+        }
+        struct op_spec op = {.kind = &kinds[volume],
+                             .project = project_or_default(codec_get_string(message, "project")),
+                             .member = in.owner.member,
+                             .resources_json = backup_resources(message, in.name, arena),
+                             .request = stored,
+                             .prepare = prepare,
+                             .ud = &in};
+        in.name_taken = false;
+        status = instance_op(call, &op, checks, &operation, err);
+    } while (in.name_taken && name[0] == '\0' && ++tries < NAME_TRIES_MAX);
+    *response = operation != NULL ? &operation->base : NULL;
+    return status;
+}
+
+void backup_create_register(void)
+{
+    op_register(&kinds[0]);
+    op_register(&kinds[1]);
+}

@@ -1,0 +1,145 @@
+/* What a backup says of itself: what LXD 5.0 writes and reads there. */
+#include "about.h"
+#include "backups.h"
+
+#include "server/core/base/timestamp.h"
+#include "server/services/pools/pools.h"
+#include <jansson.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* The ids of the host that the files have: in the archive they are the instance's own. */
+#define DISK_IDS "volatile.last_state.idmap"
+
+static json_t *as_json(const ProtobufCMessage *message)
+{
+    struct buf text = {0};
+    codec_to_json(message, &text);
+    json_t *out = json_loadb(text.data, text.len, 0, NULL);
+    buf_free(&text);
+    return out;
+}
+
+/* An instance, or a snapshot of one. */
+static json_t *describe(const ProtobufCMessage *message)
+{
+    json_t *out = as_json(message);
+    json_object_set_new(json_object_get(out, "config"), DISK_IDS, json_string("[]"));
+    json_object_set_new(json_object_get(out, "expanded_config"), DISK_IDS, json_string("[]"));
+    return out;
+}
+
+/* `snapshot`: NULL for the instance's own. */
+static json_t *describe_volume(struct sql *sql, const struct instance *instance, const char *snapshot,
+                               struct arena *arena)
+{
+    struct settings set = {0};
+    const char *description = "";
+    json_t *config = json_object();
+    if (volume_settings_read(sql, instance->id, snapshot, arena, &set, &description, ERROR_IGNORED) != STATUS_OK) {
+        set.count = 0; /* the transaction fails with the next question */
+    }
+    for (size_t i = 0; i < set.count; i++) {
+        json_object_set_new(config, set.items[i].key, json_string(set.items[i].value));
+    }
+    return json_pack("{s:s, s:s, s:s, s:s, s:o, s:[]}", "name", snapshot != NULL ? snapshot : instance->name,
+                     "description", description, "type", "container", "content_type", "filesystem", "config", config,
+                     "used_by");
+}
+
+json_t *about_pool(const Covey__Internal__V1__PoolSpec *pool)
+{
+    json_t *config = json_object();
+    for (size_t i = 0; i < pool->n_config; i++) {
+        json_object_set_new(config, pool->config[i]->key, json_string(pool->config[i]->value));
+    }
+    return json_pack("{s:s, s:s, s:s, s:s, s:o, s:[], s:[s]}", "name", pool->name, "driver", pool->driver,
+                     "description", "", "status", "Created", "config", config, "used_by", "locations", "none");
+}
+
+/* Takes `config`. */
+static int finish(const char *type, const char *name, const struct backup *backup,
+                  const Covey__Internal__V1__PoolSpec *pool, json_t *names, json_t *config, struct arena *arena,
+                  const char **out, struct error *err)
+{
+    json_t *index = json_pack("{s:s, s:s, s:s, s:s, s:b, s:b, s:o, s:o}", "name", name, "backend", pool->driver, "pool",
+                              pool->name, "type", type, "optimized", backup->optimized, "optimized_header",
+                              backup->optimized, "snapshots", names, "config", config);
+    char *text = index != NULL ? json_dumps(index, JSON_COMPACT) : NULL;
+    *out = text != NULL ? arena_strdup(arena, text) : NULL;
+    json_decref(index);
+    free(text);
+    return *out != NULL ? STATUS_OK : error_set(err, STATUS_INTERNAL, "Failed to describe what is in the backup");
+}
+
+static json_t *describe_volume_snapshot(const struct volume *volume, const struct volume_snapshot *snapshot,
+                                        struct arena *arena)
+{
+    Covey__V1__StorageVolumeSnapshot out = COVEY__V1__STORAGE_VOLUME_SNAPSHOT__INIT;
+    out.name = (char *)snapshot->name;
+    out.description = (char *)snapshot->description;
+    out.content_type = (char *)volume_content(volume);
+    out.config = settings_to_map(&snapshot->config, &covey__v1__storage_volume_snapshot__config_entry__descriptor,
+                                 &out.n_config, arena);
+    out.created_at = timestamp_make(snapshot->created_ns, arena);
+    out.expires_at = timestamp_make(snapshot->expires_ns, arena);
+    return as_json(&out.base);
+}
+
+json_t *about_volume(const struct volume *volume, const struct volume_snapshot *snapshots, size_t count,
+                     struct arena *arena)
+{
+    json_t *were = json_array();
+    for (size_t i = 0; i < count; i++) {
+        json_array_append_new(were, describe_volume_snapshot(volume, &snapshots[i], arena));
+    }
+    return json_pack("{s:o, s:o}", "volume", as_json(&volume_show(volume, NULL, 0, arena)->base), "volume_snapshots",
+                     were);
+}
+
+int backup_volume_index(struct sql *sql, const struct volume *volume, const struct backup *backup,
+                        const struct volume_snapshot *snapshots, size_t count, struct arena *arena, const char **out,
+                        struct error *err)
+{
+    Covey__Internal__V1__PoolSpec *pool = NULL;
+    if (pool_spec_of(sql, volume->pool_id, volume->member, &pool, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *names = json_array();
+    for (size_t i = 0; i < count; i++) {
+        json_array_append_new(names, json_string(snapshots[i].name));
+    }
+    return finish("custom", volume->name, backup, pool, names, about_volume(volume, snapshots, count, arena), arena,
+                  out, err);
+}
+
+json_t *about_instance(struct sql *sql, const struct instance *instance, const Covey__Internal__V1__PoolSpec *pool,
+                       const struct snapshot *snapshots, size_t count, struct arena *arena)
+{
+    json_t *were = json_array(), *volumes = json_array();
+    for (size_t i = 0; i < count; i++) {
+        json_array_append_new(were, describe(&snapshot_show(&snapshots[i], arena)->base));
+        json_array_append_new(volumes, describe_volume(sql, instance, snapshots[i].name, arena));
+    }
+    return json_pack("{s:o, s:o, s:o, s:o, s:o}", "container", describe(&instance_show(instance, arena)->base),
+                     "snapshots", were, "pool", about_pool(pool), "volume", describe_volume(sql, instance, NULL, arena),
+                     "volume_snapshots", volumes);
+}
+
+int backup_index(struct sql *sql, const struct instance *instance, const struct backup *backup,
+                 const struct snapshot *snapshots, size_t count, struct arena *arena, const char **out,
+                 struct error *err)
+{
+    Covey__Internal__V1__PoolSpec *pool = NULL;
+    int status = instance_pool(sql, instance, arena, &pool, err);
+    if (status != STATUS_OK || pool == NULL) {
+        return status != STATUS_OK ? status
+                                   : error_set(err, STATUS_FAILED_PRECONDITION, "The instance has no root disk");
+    }
+    json_t *names = json_array();
+    for (size_t i = 0; i < count; i++) {
+        json_array_append_new(names, json_string(snapshots[i].name));
+    }
+    return finish("container", instance->name, backup, pool, names,
+                  about_instance(sql, instance, pool, snapshots, count, arena), arena, out, err);
+}

@@ -1,0 +1,198 @@
+/* What callers see of backups, and what requests are about. */
+#include "backups.h"
+
+#include "server/core/base/project.h"
+#include "server/core/base/timestamp.h"
+#include "server/cluster/members.h"
+#include <string.h>
+
+bool backup_of_volume(const ProtobufCMessage *request)
+{
+    return codec_get_string(request, "volume")[0] != '\0';
+}
+
+static int load_volume(struct sql *sql, const ProtobufCMessage *request, struct arena *arena, struct backup_owner *out,
+                       struct error *err)
+{
+    struct volume_filter filter = {
+        .pool = codec_get_string(request, "pool"), .project = out->project, .name = out->name};
+    if (strcmp(codec_get_string(request, "type"), "custom") != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Invalid storage volume type \"%.64s\": only custom volumes have backups",
+                         codec_get_string(request, "type"));
+    }
+    if (target_resolve(the_daemon, codec_get_string(request, "target"), &filter.member, err) != STATUS_OK ||
+        volume_find(sql, &filter, arena, &out->volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    out->member = out->volume->member;
+    out->uuid = out->volume->volume;
+    return STATUS_OK;
+}
+
+int backup_owner_load(struct sql *sql, const ProtobufCMessage *request, struct arena *arena, struct backup_owner *out,
+                      struct error *err)
+{
+    const bool volume = backup_of_volume(request);
+    *out = (struct backup_owner){.project = project_or_default(codec_get_string(request, "project")),
+                                 .name = codec_get_string(request, volume ? "volume" : "instance"),
+                                 .uuid = ""};
+    if (volume) {
+        return load_volume(sql, request, arena, out, err);
+    }
+    if (instance_load(sql, out->project, out->name, arena, &out->instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    out->member = out->instance->member;
+    out->uuid = instance_uuid(out->instance);
+    return STATUS_OK;
+}
+
+struct backup_filter backup_filter_of(const struct backup_owner *owner)
+{
+    return (struct backup_filter){.instance = owner->instance != NULL ? owner->instance->id : 0,
+                                  .volume = owner->volume != NULL ? owner->volume->id : 0,
+                                  .operation = ""};
+}
+
+int backup_find(struct sql *sql, const struct backup_owner *owner, const char *name, struct arena *arena,
+                struct backup **out, struct error *err)
+{
+    struct backup_filter filter = backup_filter_of(owner);
+    size_t count = 0;
+    filter.name = name;
+    int status = backups_load(sql, &filter, arena, out, &count, err);
+    return status == STATUS_OK && count == 0
+               ? error_set(err, STATUS_NOT_FOUND,
+                           owner->volume != NULL ? "Storage volume backup not found"
+                                                 : "Load backup from database: Instance backup not found")
+               : status;
+}
+
+static char *url_of(const struct backup_owner *owner, const char *name, struct arena *arena)
+{
+    if (owner->instance != NULL) {
+        return instance_url(arena, "instances", owner->project,
+                            arena_printf(arena, "%s/backups/%s", owner->name, name));
+    }
+    struct volume place = *owner->volume;
+    place.name = arena_printf(arena, "%s/backups/%s", owner->name, name);
+    return volume_url(&place, "custom", arena);
+}
+
+/* Clients take the last part of the first URL of "backups" for the name that was made up. */
+char *backup_resources(const ProtobufCMessage *request, const char *name, struct arena *arena)
+{
+    const char *project = project_or_default(codec_get_string(request, "project"));
+    struct buf text = {0};
+    if (backup_of_volume(request)) {
+        const char *path = arena_printf(arena, "/1.0/storage-pools/%s/volumes/custom/%s",
+                                        codec_get_string(request, "pool"), codec_get_string(request, "volume"));
+        buf_puts(&text, "{\"storage_volumes\":[");
+        buf_json_string(&text, project_url(arena, path, project));
+        buf_puts(&text, "]");
+    } else {
+        const char *instance = instance_resources(arena, project, codec_get_string(request, "instance"));
+        buf_add(&text, instance, strlen(instance) - 1);
+    }
+    if (name != NULL) {
+        buf_puts(&text, ",\"backups\":[");
+        buf_json_string(&text, arena_printf(arena, "/1.0/backups/%s", name));
+        buf_puts(&text, "]");
+    }
+    buf_puts(&text, "}");
+    char *out = arena_strdup(arena, text.data);
+    buf_free(&text);
+    return out;
+}
+
+void backup_event(const char *action, const struct backup_owner *owner, const char *name,
+                  const struct caller *requestor, const char *context_json)
+{
+    struct arena arena;
+    arena_init(&arena);
+    char *whole = arena_printf(&arena, "%s-backup-%s", owner->instance != NULL ? "instance" : "storage-volume", action);
+    events_lifecycle(whole, url_of(owner, name, &arena), owner->project, requestor, context_json,
+                     owner->instance != NULL ? owner->instance->member_name : owner->volume->member_name);
+    arena_clear(&arena);
+}
+
+static Covey__V1__Backup *show(const struct backup *backup, struct arena *arena)
+{
+    Covey__V1__Backup *out = arena_alloc(arena, sizeof *out);
+    covey__v1__backup__init(out);
+    out->name = (char *)backup->name;
+    out->created_at = timestamp_make(backup->created_ns, arena);
+    out->expires_at = timestamp_make(backup->expires_ns, arena);
+    out->optimized_storage = backup->optimized;
+    if (backup->volume != 0) {
+        out->volume = arena_alloc(arena, sizeof *out->volume);
+        covey__v1__volume_backup__init(out->volume);
+        out->volume->volume_only = backup->without_snapshots;
+        return out;
+    }
+    out->instance = arena_alloc(arena, sizeof *out->instance);
+    covey__v1__instance_backup__init(out->instance);
+    out->instance->instance_only = out->instance->container_only = backup->without_snapshots;
+    return out;
+}
+
+struct lookup {
+    const ProtobufCMessage *request;
+    struct arena *arena;
+    struct backup_owner owner;
+    struct backup *list;
+    size_t count;
+};
+
+static int read_all(struct sql *sql, void *ud, struct error *err)
+{
+    struct lookup *in = ud;
+    if (backup_owner_load(sql, in->request, in->arena, &in->owner, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct backup_filter filter = backup_filter_of(&in->owner);
+    return backups_load(sql, &filter, in->arena, &in->list, &in->count, err);
+}
+
+int list_backups(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
+                 void *ud)
+{
+    struct lookup in = {.request = message, .arena = rpc_arena(call)};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_all, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    Covey__V1__ListBackupsResponse *out = arena_alloc(in.arena, sizeof *out);
+    covey__v1__list_backups_response__init(out);
+    out->urls = arena_alloc(in.arena, (in.count + 1) * sizeof *out->urls);
+    out->backups = arena_alloc(in.arena, (in.count + 1) * sizeof(void *));
+    for (size_t i = 0; i < in.count; i++) {
+        if (codec_get_int(message, "recursion") != 0) {
+            out->backups[out->n_backups++] = show(&in.list[i], in.arena);
+        } else {
+            out->urls[out->n_urls++] = url_of(&in.owner, in.list[i].name, in.arena);
+        }
+    }
+    *response = &out->base;
+    return STATUS_OK;
+}
+
+static int read_one(struct sql *sql, void *ud, struct error *err)
+{
+    struct lookup *in = ud;
+    int status = backup_owner_load(sql, in->request, in->arena, &in->owner, err);
+    return status == STATUS_OK
+               ? backup_find(sql, &in->owner, codec_get_string(in->request, "name"), in->arena, &in->list, err)
+               : status;
+}
+
+int get_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
+               void *ud)
+{
+    struct lookup in = {.request = message, .arena = rpc_arena(call)};
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_one, &in, NULL, err);
+    if (status == STATUS_OK) {
+        *response = &show(in.list, in.arena)->base;
+    }
+    return status;
+}

@@ -1,0 +1,58 @@
+/* covey.v1.Server and covey.internal.v1.Control: what a server is and how it is configured. */
+#ifndef COVEY_SERVER_CONFIG_SERVER_H
+#define COVEY_SERVER_CONFIG_SERVER_H
+
+#include "covey/v1/server.pb-c.h"
+#include "server/core/base/daemon.h"
+#include <jansson.h>
+
+/* Addresses where clients reach this member, as a new JSON array of "host:port"; wildcards expanded; empty when not listening. */
+json_t *server_addresses(void);
+/* The promises of this version: names of spec/api.md 3.2. */
+const char *const *api_extensions(size_t *count);
+
+/* ---- between the files of this folder ---- */
+
+json_t *server__kernel_features(void); /* name to bool, a new object */
+Covey__V1__Environment *server__environment(struct arena *arena, const char *project);
+/* The configuration as GET /1.0 shows it: global keys from `global` (name to value, hidden ones already "true") and local ones, without defaults. New reference. */
+json_t *server__visible_config(const json_t *global, const json_t *local);
+/* Clients of Incus take no value but texts: a hidden key, which shows as the boolean `true` otherwise, is the text "true" for them, and keeps its value when
+ * they send that back. `client`: what it calls itself (User-Agent). */
+bool server__reads_texts_only(const char *client);
+void server__texts_only(json_t *visible);
+void server__keep_shown(Google__Protobuf__Struct *config, const json_t *now); /* `now`: with booleans */
+/* ETag over visible configuration, in arena. */
+char *server__config_etag(struct arena *arena, const json_t *visible);
+Google__Protobuf__Struct *server__struct(const json_t *object, struct arena *arena);
+/* This member's local keys as stored, as a new object. */
+json_t *server__local_config(void);
+
+/* One at a time changes local keys, or brings the host to what they say. FAILED_PRECONDITION while that moves images or backups, which may take hours. */
+int server__update_begin(struct error *err);
+void server__update_end(void);
+
+/* Custom volumes that hold this member's images and backups, as POOL/VOLUME; "" = none (own_volumes.c). */
+struct own_volumes {
+    const char *images, *backups;
+};
+/* The files are on `after` when this returns, or still on `before`; to be followed by server__own_placed() when the keys say the same. */
+int server__place_own(const struct own_volumes *before, const struct own_volumes *after, struct error *err);
+void server__own_placed(void);
+void server__own_volumes_ready(struct daemon *daemon);
+
+/* A change as the request asks for it (change.c, pure). */
+struct config_change {
+    json_t *global, *local; /* key to text, "" = unset */
+    json_t *keep;           /* array of hidden keys that stay */
+    json_t *written;        /* address key to text as the request has it: refusals quote that, what is stored is canonical */
+    bool replace;           /* keys that are not named are unset */
+};
+/* Reads and checks a request's `config`; all errors in one text. Free by config_change_clear, also after an error. Values that stand in `now` (as
+ * server__visible_config() makes it, or NULL) are taken as they are: a full update brings all keys, and an older version may have stored what is refused now. */
+int config_change_read(const Google__Protobuf__Struct *config, const json_t *now, bool replace, struct config_change *out, struct error *err);
+void config_change_clear(struct config_change *change);
+
+void control__bind(void);
+
+#endif

@@ -1,0 +1,56 @@
+/* Whose process asks: compares its PID namespace with those of the running containers' inits. Runs on the member; reads /proc only. */
+#include "covey/internal/v1/guest.pb-c.h"
+#include "guest.h"
+#include "server/core/base/daemon.h"
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+
+enum { UID_MAP_BYTES_MAX = 64 << 10 };
+
+static bool is_root_of(int64_t pid, uint32_t uid)
+{
+    char path[64];
+    struct buf map = {0};
+    uint32_t root = 0;
+    snprintf(path, sizeof path, "/proc/%" PRId64 "/uid_map", pid);
+    bool known = file_read(path, UID_MAP_BYTES_MAX, &map, ERROR_IGNORED) == STATUS_OK && map.len > 0 &&
+                 guest_root_uid(map.data, &root);
+    buf_free(&map);
+    return known && root == uid;
+}
+
+static bool has_namespace(int64_t pid, uint64_t wanted)
+{
+    char path[64];
+    struct stat st;
+    snprintf(path, sizeof path, "/proc/%" PRId64 "/ns/pid", pid);
+    return pid > 0 && stat(path, &st) == 0 && st.st_ino == wanted;
+}
+
+int find_guest(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
+               void *ud)
+{
+    const Covey__Internal__V1__FindGuestRequest *request = (const Covey__Internal__V1__FindGuestRequest *)message;
+    Covey__Internal__V1__InstanceStatus **list = NULL;
+    size_t count = 0;
+    (void)ud;
+    host_instances(the_daemon->host, rpc_arena(call), &list, &count);
+    for (size_t i = 0; i < count; i++) {
+        if (!has_namespace(list[i]->pid, request->pid_namespace)) {
+            continue;
+        }
+        if (!is_root_of(list[i]->pid, request->uid)) {
+            return error_set(err, STATUS_PERMISSION_DENIED, "Access denied for non-root user");
+        }
+        Covey__Internal__V1__GuestName *out = arena_alloc(rpc_arena(call), sizeof *out);
+        covey__internal__v1__guest_name__init(out);
+        out->project = list[i]->project;
+        out->name = list[i]->name;
+        *response = &out->base;
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_NOT_FOUND, "pid not in container?");
+}

@@ -1,0 +1,113 @@
+/* covey.internal.v1.Guests: what a container is told about itself. GetGuest and SetGuestState run on the leader, the others on the container's member. */
+#include "covey/internal/v1/guest.pb-c.h"
+#include "guest.h"
+#include "server/core/base/project.h"
+#include "server/cluster/noun.h"
+#include "server/core/events/events.h"
+#include "server/services/instances/guest_changes.h"
+#include "server/services/instances/instance.h"
+#include "server/services/instances/ready.h"
+#include <string.h>
+
+static bool is_told(const char *key)
+{
+    return str_prefix(key, "user.") || str_prefix(key, "cloud-init.");
+}
+
+/* Inside, a NIC may have another name than its device: cloud-init knows it by its address. */
+static void add_addresses(struct instance *instance, struct arena *arena)
+{
+    for (size_t i = 0; i < instance->expanded.devices.count; i++) {
+        struct device_settings *device = &instance->expanded.devices.items[i];
+        const char *key = arena_printf(arena, "volatile.%s.hwaddr", device->name);
+        const char *address = settings_get(&instance->own.config, key);
+        if (str_eq(settings_get(&device->options, "type"), "nic") && settings_get(&device->options, "hwaddr") == NULL &&
+            address != NULL) {
+            settings_set(&device->options, "hwaddr", address, arena);
+        }
+    }
+}
+
+static int get_guest(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                     struct error *err, void *ud)
+{
+    const Covey__Internal__V1__GuestName *request = (const Covey__Internal__V1__GuestName *)message;
+    struct arena *arena = rpc_arena(call);
+    struct instance *instance = NULL;
+    struct settings told = {0};
+    (void)ud;
+    if (instance_find(request->project, request->name, arena, &instance, NULL, err) != STATUS_OK) {
+        return err->code;
+    }
+    const struct settings *config = &instance->expanded.config;
+    if (!config_flag(config, "security.devlxd", true)) {
+        return error_set(err, STATUS_PERMISSION_DENIED, "not authorized");
+    }
+    for (size_t i = 0; i < config->count; i++) {
+        if (is_told(config->items[i].key)) {
+            settings_set(&told, config->items[i].key, config->items[i].value, arena);
+        }
+    }
+    add_addresses(instance, arena);
+    const char *id = settings_get(&instance->own.config, GUEST_ID_KEY);
+    Covey__Internal__V1__Guest *out = arena_alloc(arena, sizeof *out);
+    covey__internal__v1__guest__init(out);
+    out->name = (char *)instance->name;
+    out->location = daemon_clustered(the_daemon) ? (char *)instance->member_name : "none";
+    out->instance_id = id != NULL ? (char *)id : (char *)instance->name;
+    out->config = settings_to_map(&told, &covey__internal__v1__guest__config_entry__descriptor, &out->n_config, arena);
+    out->devices = devices_to_map(&instance->expanded.devices, &covey__internal__v1__guest__devices_entry__descriptor,
+                                  &out->n_devices, arena);
+    out->images = config_flag(config, "security.devlxd.images", false) != 0;
+    out->state = instance_is_ready(instance) ? "Ready" : "Started";
+    *response = &out->base;
+    return STATUS_OK;
+}
+
+static int set_guest_state(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                           struct error *err, void *ud)
+{
+    const Covey__Internal__V1__SetGuestStateRequest *request = (const void *)message;
+    struct instance *instance = NULL;
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    if (request->guest == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "guest.name is missing");
+    }
+    if (instance_find(request->guest->project, request->guest->name, rpc_arena(call), &instance, &spec, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!config_flag(&instance->expanded.config, "security.devlxd", true)) {
+        return error_set(err, STATUS_PERMISSION_DENIED, "not authorized");
+    }
+    if (!str_eq(request->state, "Ready") && !str_eq(request->state, "Started")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid state \"%.64s\": use \"Started\" or \"Ready\"",
+                         request->state);
+    }
+    return instance_set_ready(call, instance, spec, str_eq(request->state, "Ready"), err);
+}
+
+static int watch_guest(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                       struct error *err, void *ud)
+{
+    const Covey__Internal__V1__WatchGuestRequest *request = (const Covey__Internal__V1__WatchGuestRequest *)message;
+    (void)response;
+    (void)ud;
+    if (request->guest == NULL || str_empty(request->guest->name)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "guest.name is missing");
+    }
+    return events_watch_guest(call, project_or_default(request->guest->project), request->guest->name, request->type,
+                              err);
+}
+
+static const struct rpc_binding bindings[] = {{"FindGuest", find_guest},
+                                              {"GetGuest", get_guest},
+                                              {"SetGuestState", set_guest_state},
+                                              {"WatchGuest", watch_guest}};
+
+static void bind(struct daemon *daemon)
+{
+    rpc_bind("covey.internal.v1.Guests", bindings, sizeof bindings / sizeof *bindings, NULL);
+}
+
+const struct noun guest_noun = {.bind = bind};

@@ -1,0 +1,324 @@
+/* Images that this cluster makes or fetches: POST /1.0/images with a JSON body. The leader decides, the member that has or gets the bytes works, and then
+ * the record and the copies are made as after an upload. An operation that the next leader takes up begins anew: the same work gives the same file. */
+#include "admission.h"
+
+#include "server/core/base/keys.h"
+#include "server/core/base/project.h"
+#include "server/cluster/members.h"
+#include "server/model/compression.h"
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { MAKE_MS_MAX = 24 * 3600 * 1000, LOOK_MS = 500 };
+
+static const struct image_publisher *the_publisher;
+
+void image_publisher_register(const struct image_publisher *publisher)
+{
+    the_publisher = publisher;
+}
+
+/* ---- the work of a member ---- */
+
+static void tell_progress(struct op *op, const struct image_work *work, int64_t bytes, int64_t began_ms)
+{
+    const int64_t ms = time_mono_ms() - began_ms;
+    const double rate = ms > 0 ? (double)bytes / 1e3 / (double)ms : 0; /* MB/s */
+    char text[128];
+    if (work->size > bytes && rate > 0) {
+        const int64_t left_s = (int64_t)((double)(work->size - bytes) / 1e6 / rate);
+        snprintf(text, sizeof text, "%s: %" PRId64 "%% (%.2fMB/s, %" PRId64 "m%02" PRId64 "s left)", work->label,
+                 bytes * 100 / work->size, rate, left_s / 60, left_s % 60);
+    } else {
+        snprintf(text, sizeof text, "%s: %.2fMB (%.2fMB/s)", work->label, (double)bytes / 1e6, rate);
+    }
+    op_set_metadata(op, "download_progress", json_string(text));
+}
+
+/* Until the image is there, the member gives up, or nobody wants it any more. */
+static int follow(struct op *op, struct rpc_call *stream, const struct image_work *work,
+                  const Covey__Internal__V1__ImageFacts **facts, struct error *err)
+{
+    struct arena arena;
+    int64_t began_ms = time_mono_ms();
+    int status = STATUS_OK;
+    arena_init(&arena);
+    while (status == STATUS_OK) {
+        ProtobufCMessage *message = NULL;
+        arena_clear(&arena);
+        status = rpc_recv(stream, &message, &arena, err);
+        const Covey__Internal__V1__ImageProgress *progress = (const Covey__Internal__V1__ImageProgress *)message;
+        if (status != STATUS_OK) {
+            break;
+        }
+        if (progress->made != NULL) {
+            *facts = (const Covey__Internal__V1__ImageFacts *)codec_copy(&progress->made->base, op_arena(op));
+        } else if (progress->bytes > 0) {
+            tell_progress(op, work, progress->bytes, began_ms);
+        }
+        if (op_cancelled(op)) {
+            status = error_set(err, STATUS_CANCELLED, "Operation was cancelled");
+        } else if (!daemon_leads(the_daemon)) {
+            status = error_not_leader(err, daemon_leader_id(the_daemon));
+        }
+    }
+    arena_clear(&arena);
+    if (status != STATUS_OUT_OF_RANGE) {
+        return status;
+    }
+    status = rpc_status(stream, err);
+    return status == STATUS_OK && *facts == NULL ? error_set(err, STATUS_DATA_LOSS, "The member made no image")
+                                                 : status;
+}
+
+int image_make(struct op *op, uint64_t member, const struct image_work *work, const ProtobufCMessage *request,
+               const Covey__Internal__V1__ImageFacts **facts, struct error *err)
+{
+    *facts = NULL;
+    if (!member_online(the_daemon, member)) {
+        return error_set(err, STATUS_UNAVAILABLE, "The cluster member that is to make the image is offline");
+    }
+    struct rpc_channel *channel = member_channel(the_daemon, member, err);
+    if (channel == NULL) {
+        return (int)err->code;
+    }
+    struct rpc_options options = {.timeout_ms = MAKE_MS_MAX};
+    struct rpc_call *stream = rpc_open(channel, "covey.internal.v1.Agent", work->method, request, &options, err);
+    int status = stream != NULL ? follow(op, stream, work, facts, err) : (int)err->code;
+    if (stream != NULL) {
+        rpc_cancel(stream); /* nothing happens when it has ended */
+        rpc_call_unref(stream);
+    }
+    rpc_channel_unref(channel);
+    return status;
+}
+
+struct asking { /* lives as long as the function that waits */
+    pthread_mutex_t lock;
+    pthread_cond_t changed; /* CLOCK_MONOTONIC */
+    struct arena *arena;
+    bool done;
+    ProtobufCMessage *answer;
+    struct error err;
+};
+
+static void answered(int status, const ProtobufCMessage *response, const struct error *err, void *ud)
+{
+    struct asking *in = ud;
+    pthread_mutex_lock(&in->lock);
+    in->answer = status == STATUS_OK && response != NULL ? codec_copy(response, in->arena) : NULL;
+    in->err = status == STATUS_OK ? (struct error)ERROR_INIT : *err;
+    in->done = true;
+    pthread_cond_signal(&in->changed);
+    pthread_mutex_unlock(&in->lock);
+}
+
+static void wait_for_answer(struct op *op, struct asking *in, struct rpc_unary *call)
+{
+    pthread_mutex_lock(&in->lock);
+    while (!in->done) {
+        struct timespec until;
+        time_deadline(&until, LOOK_MS);
+        pthread_cond_timedwait(&in->changed, &in->lock, &until);
+        if (!in->done && (op_cancelled(op) || !daemon_leads(the_daemon))) {
+            pthread_mutex_unlock(&in->lock); /* the answer to this comes on another thread */
+            rpc_unary_cancel(call);
+            pthread_mutex_lock(&in->lock);
+        }
+    }
+    pthread_mutex_unlock(&in->lock);
+}
+
+int image_ask(struct op *op, uint64_t member, const char *method, const ProtobufCMessage *request,
+              ProtobufCMessage **answer, struct error *err)
+{
+    struct asking in = {.lock = PTHREAD_MUTEX_INITIALIZER, .arena = op_arena(op)};
+    pthread_condattr_t monotonic;
+    struct rpc_channel *channel = member_channel(the_daemon, member, err);
+    if (channel == NULL) {
+        return (int)err->code;
+    }
+    pthread_condattr_init(&monotonic);
+    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
+    pthread_cond_init(&in.changed, &monotonic);
+    struct rpc_options options = {.timeout_ms = MAKE_MS_MAX};
+    struct rpc_unary *call = rpc_unary_start(channel, registry_method_by_name("covey.internal.v1.Agent", method),
+                                             request, &options, answered, &in);
+    wait_for_answer(op, &in, call);
+    rpc_unary_free(call);
+    rpc_channel_unref(channel);
+    pthread_cond_destroy(&in.changed);
+    pthread_condattr_destroy(&monotonic);
+    *answer = in.answer;
+    if (op_cancelled(op)) {
+        return error_set(err, STATUS_CANCELLED, "Operation was cancelled");
+    }
+    if (!daemon_leads(the_daemon)) {
+        return error_not_leader(err, daemon_leader_id(the_daemon));
+    }
+    if (in.err.code != STATUS_OK) {
+        *err = in.err;
+    }
+    return (int)in.err.code;
+}
+
+/* ---- the operation ---- */
+
+static int register_request(struct op *op, const Covey__V1__CreateImageRequest *request, uint64_t member,
+                            const Covey__Internal__V1__ImageFacts *facts,
+                            Covey__Internal__V1__RegisterImageRequest *out, struct error *err)
+{
+    struct arena *arena = op_arena(op);
+    covey__internal__v1__register_image_request__init(out);
+    out->project = request->project;
+    out->member = member;
+    out->fingerprint = facts->fingerprint;
+    out->size = facts->size;
+    out->architecture = facts->architecture;
+    out->filename = str_empty(request->filename) ? facts->filename : request->filename;
+    out->public_ = request->public_;
+    out->auto_update = request->auto_update;
+    out->created_at = time_unix_ns();
+    out->aliases = request->aliases;
+    out->n_aliases = request->n_aliases;
+    out->profiles = request->profiles;
+    if (image_expiry(facts->expires_at, &out->expires_at, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    out->properties = arena_alloc(arena, (facts->n_properties + 1) * sizeof(void *));
+    for (size_t i = 0; i < facts->n_properties; i++) {
+        Covey__Internal__V1__RegisterImageRequest__PropertiesEntry *entry = arena_alloc(arena, sizeof *entry);
+        covey__internal__v1__register_image_request__properties_entry__init(entry);
+        entry->key = facts->properties[i]->key;
+        entry->value = facts->properties[i]->value;
+        out->properties[out->n_properties++] = entry;
+    }
+    return STATUS_OK;
+}
+
+static bool is_remote(const Covey__V1__ImageSource *source)
+{
+    return strcmp(source->type, "image") == 0 || strcmp(source->type, "url") == 0;
+}
+
+static int bring(struct op *op, const Covey__V1__CreateImageRequest *request, struct error *err)
+{
+    struct image_wish wish = {
+        .project = request->project, .source = request->source, .member = op_member(op), .options = request};
+    char fingerprint[65];
+    return image_bring(op, &wish, fingerprint, err);
+}
+
+static int create_run(struct op *op, struct error *err)
+{
+    const Covey__V1__CreateImageRequest *request =
+        (const Covey__V1__CreateImageRequest *)op_request(op, &covey__v1__create_image_request__descriptor, err);
+    const Covey__Internal__V1__ImageFacts *facts = NULL;
+    Covey__Internal__V1__RegisterImageRequest record;
+    uint64_t member = 0;
+    if (request == NULL) {
+        return (int)err->code;
+    }
+    if (is_remote(request->source)) {
+        return bring(op, request, err);
+    }
+    int status = the_publisher->publish(op, request, &member, &facts, err);
+    status = status == STATUS_OK ? register_request(op, request, member, facts, &record, err) : status;
+    return status == STATUS_OK ? image_keep(op, "record", &record, err) : status;
+}
+
+static const struct op_kind create_kind = {.type = KIND_IMAGE_CREATE,
+                                           .description = "Downloading image",
+                                           .class = OP_TASK,
+                                           .may_cancel = true,
+                                           .run = create_run};
+
+/* ---- the handler ---- */
+
+struct creation {
+    const Covey__V1__CreateImageRequest *request;
+    struct op_spec *op;
+};
+
+static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
+{
+    const struct creation *in = ud;
+    const struct image_admission admission = image_admission_of(in->request);
+    int status = image_admit(sql, &admission, err);
+    if (status == STATUS_OK && !is_remote(in->request->source)) {
+        status = the_publisher->check(sql, in->request, &in->op->member, err);
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return sql_exec(sql, err, "UPDATE operations SET node_id = ?2 WHERE uuid = ?1", "si", uuid,
+                    (int64_t)in->op->member);
+}
+
+uint64_t image_member(uint64_t wanted)
+{
+    const struct view *view = view_get();
+    const Covey__Internal__V1__ViewMember *one = view_member_by_id(view, wanted);
+    uint64_t member = one != NULL && one->state == MEMBER_CREATED && member_online(the_daemon, wanted) ? wanted : 0;
+    for (size_t i = 0; i < view->message->n_members && member == 0; i++) {
+        one = view->message->members[i];
+        member = one->state == MEMBER_CREATED && member_online(the_daemon, one->id) ? one->id : 0;
+    }
+    view_unref(view);
+    return member != 0 ? member : daemon_id(the_daemon);
+}
+
+static int check_request(const Covey__V1__CreateImageRequest *request, struct error *err)
+{
+    const char *type = request->source != NULL ? request->source->type : "";
+    const bool remote = request->source != NULL && is_remote(request->source);
+    if (remote && image_source_check(request->source, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!remote && strcmp(type, "instance") != 0 && strcmp(type, "container") != 0 && strcmp(type, "snapshot") != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid images JSON");
+    }
+    if (request->auto_update && !remote) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "auto_update: only images of other servers can be updated");
+    }
+    const struct image_admission admission = image_admission_of(request);
+    return image_admit_values(&admission, err);
+}
+
+int image_create(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
+                 void *ud)
+{
+    Covey__V1__CreateImageRequest request = *(const Covey__V1__CreateImageRequest *)message;
+    struct compression compression;
+    Covey__V1__Operation *operation = NULL;
+    char configured[256];
+    request.project = (char *)(uintptr_t)project_or_default(request.project);
+    if (request.source != NULL && strcmp(request.source->mode, "push") == 0) {
+        const int expected = image_expect(call, &request, &operation, err);
+        *response = operation != NULL ? &operation->base : NULL;
+        return expected;
+    }
+    int status = check_request(&request, err);
+    if (status == STATUS_OK && str_empty(request.compression_algorithm)) {
+        status = project_setting(request.project, "images.compression_algorithm", configured, sizeof configured, err);
+        request.compression_algorithm = configured;
+    }
+    if (status != STATUS_OK ||
+        (status = compression_read(request.compression_algorithm, &compression, err)) != STATUS_OK) {
+        return status;
+    }
+    struct op_spec spec = {
+        .kind = &create_kind, .project = request.project, .request = &request.base, .prepare = prepare};
+    struct creation creation = {.request = &request, .op = &spec};
+    spec.member = image_member(member_asked(call));
+    spec.ud = &creation;
+    status = op_create(call, &spec, &operation, err);
+    *response = operation != NULL ? &operation->base : NULL;
+    return status;
+}
+
+void image_create_register(void)
+{
+    op_register(&create_kind);
+}

@@ -1,0 +1,146 @@
+#include "holders.h"
+
+#include "server/cluster/members.h"
+#include "server/services/pools/pools.h"
+#include "server/services/pools/remote.h"
+#include "server/services/pools/rules.h"
+#include <stdlib.h>
+
+enum { COPY_TIMEOUT_MS = 2 * 60 * 60 * 1000 };
+
+static int read_holders(struct sql *sql, void *ud, struct error *err)
+{
+    struct holders *in = ud;
+    in->count = 0;
+    int status =
+        sql_get_int(sql, &in->records, err, "SELECT count(*) FROM images WHERE fingerprint = ?1", "s", in->fingerprint);
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT DISTINCT node_id FROM images_nodes JOIN images ON images.id = image_id"
+                                   " WHERE images.fingerprint = ?1 ORDER BY 1",
+                                   "s", in->fingerprint);
+    while (status == STATUS_OK && sql_next(s)) {
+        if (in->count == IMAGE_HOLDERS_MAX) {
+            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d members hold an image", IMAGE_HOLDERS_MAX);
+            break;
+        }
+        in->members[in->count++] = (uint64_t)sql_int(s, 0);
+    }
+    int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
+    return status == STATUS_OK ? done : status;
+}
+
+int image_holders_read(const char *fingerprint, struct holders *out, struct error *err)
+{
+    out->fingerprint = fingerprint;
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_holders, out, NULL, err);
+}
+
+int image_holder(const char *fingerprint, uint64_t *member, int64_t *records, struct error *err)
+{
+    struct holders *holders = xcalloc(1, sizeof *holders);
+    int status = image_holders_read(fingerprint, holders, err);
+    *member = 0;
+    *records = holders->records;
+    for (size_t i = 0; i < holders->count && *member == 0; i++) {
+        *member = member_online(the_daemon, holders->members[i]) ? holders->members[i] : 0;
+    }
+    free(holders);
+    return status;
+}
+
+bool image_holds(const struct holders *in, uint64_t member)
+{
+    for (size_t i = 0; i < in->count; i++) {
+        if (in->members[i] == member) {
+            return true;
+        }
+    }
+    return false;
+}
+
+struct hold {
+    const char *fingerprint;
+    uint64_t member;
+};
+
+/* The member holds the file for every project's record. */
+static int hold_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct hold *in = ud;
+    int64_t records = 0;
+    int status =
+        sql_get_int(sql, &records, err, "SELECT count(*) FROM images WHERE fingerprint = ?1", "s", in->fingerprint);
+    if (status == STATUS_OK && records == 0) {
+        return error_set(err, STATUS_NOT_FOUND, "Image not found");
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return sql_exec(
+        sql, err,
+        "INSERT OR IGNORE INTO images_nodes (image_id, node_id) SELECT images.id, nodes.id FROM images, nodes"
+        " WHERE images.fingerprint = ?1 AND nodes.id = ?2",
+        "si", in->fingerprint, in->member);
+}
+
+int image_file_remove(const char *fingerprint, uint64_t member, struct error *err)
+{
+    struct arena arena;
+    ProtobufCMessage *response = NULL;
+    Covey__Internal__V1__DeleteImageRequest request = COVEY__INTERNAL__V1__DELETE_IMAGE_REQUEST__INIT;
+    request.fingerprint = (char *)fingerprint;
+    arena_init(&arena);
+    int status = agent_call(the_daemon, member, "DeleteImage", &request.base, &response, &arena, 0, err);
+    arena_clear(&arena);
+    return status;
+}
+
+struct pool_list {
+    struct arena *arena;
+    Covey__Internal__V1__PoolSpec **items;
+    size_t count;
+};
+
+static int read_pools(struct sql *sql, void *ud, struct error *err)
+{
+    struct pool_list *in = ud;
+    return pools_of_member(sql, daemon_id(the_daemon), &in->items, &in->count, in->arena, err);
+}
+
+int image_unpacked_remove(const char *fingerprint, struct error *err)
+{
+    struct arena arena;
+    arena_init(&arena);
+    struct pool_list pools = {.arena = &arena};
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_pools, &pools, NULL, err);
+    for (size_t i = 0; i < pools.count && status == STATUS_OK; i++) {
+        ProtobufCMessage *response = NULL;
+        if (pool_driver_remote(pools.items[i]->driver)) {
+            pool_spec_tell(pools.items[i], "volatile.ceph.image", fingerprint, &arena);
+            status = agent_call(the_daemon, daemon_id(the_daemon), "UpdatePool", &pools.items[i]->base, &response,
+                                &arena, 0, err);
+        }
+    }
+    arena_clear(&arena);
+    return status;
+}
+
+int image_hold(const char *fingerprint, uint64_t member, struct error *err)
+{
+    struct hold hold = {.fingerprint = fingerprint, .member = member};
+    return daemon_write(the_daemon, NULL, hold_write, &hold, NULL, NULL, NULL, err);
+}
+
+int image_file_fetch(const char *fingerprint, uint64_t member, char **addresses, size_t count, struct error *err)
+{
+    struct arena arena;
+    ProtobufCMessage *response = NULL;
+    Covey__Internal__V1__PullImageRequest request = COVEY__INTERNAL__V1__PULL_IMAGE_REQUEST__INIT;
+    request.fingerprint = (char *)fingerprint;
+    request.addresses = addresses;
+    request.n_addresses = count;
+    arena_init(&arena);
+    int status = agent_call(the_daemon, member, "PullImage", &request.base, &response, &arena, COPY_TIMEOUT_MS, err);
+    arena_clear(&arena);
+    return status;
+}

@@ -1,0 +1,359 @@
+/*
+ * The leader's operations "Downloading image" and "Deleting image": the record of a file that a member has, its
+ * copies, and the end of both. Every step may be repeated by a next leader.
+ */
+#include "admission.h"
+#include "holders.h"
+
+#include "server/core/base/keys.h"
+#include "server/core/base/names.h"
+#include "server/core/base/project.h"
+#include "server/cluster/members.h"
+#include "server/core/events/events.h"
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* ---- upload: record, then copies ---- */
+
+struct record {
+    const Covey__Internal__V1__RegisterImageRequest *request;
+    int64_t now;
+};
+
+static struct image_admission admission_of(const Covey__Internal__V1__RegisterImageRequest *request)
+{
+    return (struct image_admission){.project = project_or_default(request->project),
+                                    .properties = (const void *)request->properties,
+                                    .property_count = request->n_properties,
+                                    .aliases = request->aliases,
+                                    .alias_count = request->n_aliases,
+                                    .profiles = request->profiles != NULL ? request->profiles->values : NULL,
+                                    .profile_count = request->profiles != NULL ? request->profiles->n_values : 0,
+                                    .size = request->size,
+                                    .replaces = request->replaces};
+}
+
+static int insert_parts(struct sql *sql, const Covey__Internal__V1__RegisterImageRequest *request, int64_t project,
+                        int64_t image, struct error *err)
+{
+    int status = image_store_source(sql, image, request->source, err);
+    for (size_t i = 0; i < request->n_properties && status == STATUS_OK; i++) {
+        status = image_store_property(sql, image, request->properties[i]->key, request->properties[i]->value, err);
+    }
+    for (size_t i = 0; i < request->n_aliases && status == STATUS_OK; i++) {
+        status =
+            image_alias_insert(sql, project, image, request->aliases[i]->name, request->aliases[i]->description, err);
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (request->profiles == NULL) {
+        return image_store_profiles(sql, image, request->project, (char *[]){"default"}, 1, err);
+    }
+    return image_store_profiles(sql, image, request->project, request->profiles->values, request->profiles->n_values,
+                                err);
+}
+
+static int record_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct record *in = ud;
+    const Covey__Internal__V1__RegisterImageRequest *request = in->request;
+    int64_t project = 0, taken = 0;
+    if (project_using(sql, request->project, "features.images", &project, err) != STATUS_OK ||
+        sql_get_int(sql, &taken, err, "SELECT count(*) FROM images WHERE project_id = ?1 AND fingerprint = ?2", "is",
+                    project, request->fingerprint) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (taken > 0) {
+        return error_set(err, STATUS_ALREADY_EXISTS, "Image with same fingerprint already exists");
+    }
+    const struct image_admission admission = admission_of(request);
+    if (image_admit(sql, &admission, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (sql_exec(
+            sql, err,
+            "INSERT INTO images (project_id, fingerprint, filename, size, public, auto_update, architecture,"
+            " creation_date, expiry_date, upload_date, cached) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)",
+            "issioosiiio", project, request->fingerprint, request->filename, request->size, request->public_,
+            request->auto_update, request->architecture, request->created_at, request->expires_at, in->now,
+            request->cached) != STATUS_OK ||
+        insert_parts(sql, request, project, sql_last_id(sql), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* Files are shared by projects: who holds one holds it for this record, too. */
+    return sql_exec(
+        sql, err,
+        "INSERT OR IGNORE INTO images_nodes (image_id, node_id) SELECT i.id, n.id FROM images AS i, nodes AS n"
+        " WHERE i.fingerprint = ?1 AND (n.id = ?2 OR n.id IN"
+        " (SELECT node_id FROM images_nodes JOIN images ON images.id = image_id WHERE images.fingerprint = ?1))",
+        "si", request->fingerprint, request->member);
+}
+
+/* With the lock: row and file together. sql_last_id is of the image because nothing was inserted after it. */
+static int record_locked(struct op *op, const char *step, const Covey__Internal__V1__RegisterImageRequest *request,
+                         struct error *err)
+{
+    struct record in = {.request = request, .now = time_unix_ns()};
+    int status = image_file_fetch(request->fingerprint, request->member, NULL, 0,
+                                  err); /* still there? A deletion may have been quicker. */
+    status = status == STATUS_OK ? op_write(op, step, record_write, &in, NULL, err) : status;
+    if (status == STATUS_OK || status == STATUS_UNAVAILABLE || status == STATUS_UNKNOWN) {
+        return status;
+    }
+    struct error ignored = ERROR_INIT;
+    struct holders *holders = xcalloc(1, sizeof *holders);
+    if (image_holders_read(request->fingerprint, holders, &ignored) == STATUS_OK && holders->records == 0) {
+        image_file_remove(request->fingerprint, request->member, &ignored); /* nobody's: a failure is only logged */
+    } else if (ignored.code == STATUS_OK && !image_holds(holders, request->member)) {
+        image_hold(request->fingerprint, request->member, &ignored); /* the known image is on one more member now */
+    }
+    if (ignored.code != STATUS_OK) {
+        log_warn("image.orphan", "fingerprint=%.12s member=%" PRIu64 " error=\"%s\"", request->fingerprint,
+                 request->member, ignored.text);
+    }
+    free(holders);
+    return status;
+}
+
+int image_keep(struct op *op, const char *step, const Covey__Internal__V1__RegisterImageRequest *request,
+               struct error *err)
+{
+    char size[24];
+    snprintf(size, sizeof size, "%" PRId64, request->size);
+    op_set_metadata(op, "fingerprint", json_string(request->fingerprint));
+    op_set_metadata(op, "size", json_string(size));
+    int status = name_lock(IMAGE_LOCK, request->fingerprint, err);
+    if (status == STATUS_OK) {
+        status = record_locked(op, step, request, err);
+        name_unlock(IMAGE_LOCK, request->fingerprint);
+    }
+    /* An instance waits for a newly cached image, whose copies are left to the next synchronization. */
+    if (status == STATUS_OK && (!request->cached || !str_empty(request->replaces))) {
+        status = image_replicate(request->fingerprint, err);
+    }
+    if (status == STATUS_OK) {
+        const char *project = project_or_default(request->project);
+        events_lifecycle("image-created", image_url(op_arena(op), "images", request->fingerprint, project), project,
+                         op_requestor(op), "{\"type\":\"container\"}", NULL);
+    }
+    return status;
+}
+
+static int upload_run(struct op *op, struct error *err)
+{
+    const Covey__Internal__V1__RegisterImageRequest *request =
+        (const Covey__Internal__V1__RegisterImageRequest *)op_request(
+            op, &covey__internal__v1__register_image_request__descriptor, err);
+    return request != NULL ? image_keep(op, "record", request, err) : (int)err->code;
+}
+
+static const struct op_kind upload_kind = {
+    .type = KIND_IMAGE_UPLOAD, .description = "Downloading image", .class = OP_TASK, .run = upload_run};
+
+static int upload_prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
+{
+    int64_t project = 0;
+    return project_using(sql, ud, "features.images", &project, err);
+}
+
+int image_register(struct rpc_call *call, const Covey__Internal__V1__RegisterImageRequest *request,
+                   Covey__V1__Operation **out, struct error *err)
+{
+    char *metadata =
+        !str_empty(request->secret) ? arena_printf(rpc_arena(call), "{\"secret\":\"%s\"}", request->secret) : NULL;
+    const struct image_admission admission = admission_of(request);
+    if (image_admit_values(&admission, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct op_spec spec = {.kind = &upload_kind,
+                           .project = project_or_default(request->project),
+                           .member = request->member,
+                           .request = &request->base,
+                           .metadata_json = metadata,
+                           .prepare = upload_prepare,
+                           .ud = (void *)project_or_default(request->project)};
+    return op_create(call, &spec, out, err);
+}
+
+int image_record(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
+                 void *ud)
+{
+    Covey__V1__Operation *operation = NULL;
+    int status = image_register(call, (const Covey__Internal__V1__RegisterImageRequest *)message, &operation, err);
+    *response = operation != NULL ? &operation->base : NULL;
+    return status;
+}
+
+/* ---- delete ---- */
+
+struct removal {
+    struct arena *arena;
+    const char *project, *fingerprint;
+    bool last; /* no other project has it */
+    bool only_if_expired;
+    int64_t cache_days; /* images.remote_cache_expiry of the server */
+    Covey__V1__Image *image;
+};
+
+static int removal_find(struct sql *sql, struct removal *in, int64_t *id, struct error *err)
+{
+    int64_t project = 0, records = 0;
+    if (project_using(sql, in->project, "features.images", &project, err) != STATUS_OK ||
+        image_row_find(sql, project, in->fingerprint, false, id, err) != STATUS_OK ||
+        image_load(sql, *id, &in->image, in->arena, err) != STATUS_OK ||
+        sql_get_int(sql, &records, err, "SELECT count(*) FROM images WHERE fingerprint = ?1", "s",
+                    in->image->fingerprint) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->last = records == 1;
+    bool due = true;
+    if (in->only_if_expired && image_has_expired(sql, *id, in->cache_days, &due, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return due ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "The image has not expired");
+}
+
+static int removal_read(struct sql *sql, void *ud, struct error *err)
+{
+    int64_t id = 0;
+    return removal_find(sql, ud, &id, err);
+}
+
+/* The result is the list of members whose files go: a repeated step must know it after the rows went. */
+static int removal_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct removal *in = ud;
+    int64_t id = 0;
+    if (removal_find(sql, in, &id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct sql_stmt *s = sql_query(sql, "SELECT node_id FROM images_nodes WHERE image_id = ?1", "i", id);
+    while (in->last && sql_next(s)) {
+        buf_printf(result, "%" PRId64 " ", sql_int(s, 0));
+    }
+    int status = sql_done(s, err);
+    return status == STATUS_OK ? sql_exec(sql, err, "DELETE FROM images WHERE id = ?1", "i", id) : status;
+}
+
+static int holders_online(const char *fingerprint, struct error *err)
+{
+    struct holders *holders = xcalloc(1, sizeof *holders);
+    int status = image_holders_read(fingerprint, holders, err);
+    const struct view *view = view_get();
+    for (size_t i = 0; i < holders->count && status == STATUS_OK; i++) {
+        const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, holders->members[i]);
+        if (!member_online(the_daemon, holders->members[i])) {
+            status = error_set(err, STATUS_UNAVAILABLE, "peer node %s is down",
+                               member != NULL ? member->address : "(unknown)");
+        }
+    }
+    view_unref(view);
+    free(holders);
+    return status;
+}
+
+static int delete_locked(struct op *op, const char *step, struct removal *in, struct error *err)
+{
+    struct buf members = {0};
+    struct error why = ERROR_INIT;
+    bool gone = false;
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, removal_read, in, NULL, err);
+    if (status == STATUS_OK && in->last) {
+        status = holders_online(in->fingerprint, err);
+    }
+    if (status == STATUS_OK ||
+        status == STATUS_NOT_FOUND) { /* not found: unless this operation itself removed the rows before */
+        status = op_write(op, step, removal_write, in, &members, err);
+    }
+    for (char *at = members.data; status == STATUS_OK && at != NULL && *at != '\0';) {
+        uint64_t member = strtoull(at, &at, 10);
+        struct holders *now = xcalloc(1, sizeof *now);
+        status = image_holders_read(in->fingerprint, now, err);
+        if (status == STATUS_OK && now->records == 0) { /* after an interruption it may have been uploaded again */
+            status = image_file_remove(in->fingerprint, member, err);
+            gone = true;
+        }
+        free(now);
+        at += strspn(at, " ");
+    }
+    if (status == STATUS_OK && gone && image_unpacked_remove(in->fingerprint, &why) != STATUS_OK) {
+        log_warn("image.unpacked", "fingerprint=%.12s error=\"%s\"", in->fingerprint, why.text);
+    }
+    buf_free(&members);
+    return status;
+}
+
+static int remove_image(struct op *op, const char *step, struct removal in, struct error *err)
+{
+    int status = name_lock(IMAGE_LOCK, in.fingerprint, err);
+    if (status == STATUS_OK) {
+        status = delete_locked(op, step, &in, err);
+        name_unlock(IMAGE_LOCK, in.fingerprint);
+    }
+    if (status == STATUS_OK) {
+        events_lifecycle("image-deleted", image_url(in.arena, "images", in.fingerprint, in.project), in.project,
+                         op_requestor(op), NULL, NULL);
+    }
+    return status;
+}
+
+int image_remove(struct op *op, const char *step, const char *project, const char *fingerprint, struct error *err)
+{
+    const struct removal in = {.arena = op_arena(op), .project = project, .fingerprint = fingerprint};
+    return remove_image(op, step, in, err);
+}
+
+int image_remove_expired(struct op *op, const char *step, const char *project, const char *fingerprint,
+                         struct error *err)
+{
+    const struct removal in = {.arena = op_arena(op),
+                               .project = project,
+                               .fingerprint = fingerprint,
+                               .only_if_expired = true,
+                               .cache_days = config_int("images.remote_cache_expiry")};
+    return remove_image(op, step, in, err);
+}
+
+static int delete_run(struct op *op, struct error *err)
+{
+    const Covey__V1__DeleteImageRequest *request =
+        (const Covey__V1__DeleteImageRequest *)op_request(op, &covey__v1__delete_image_request__descriptor, err);
+    if (request == NULL) {
+        return err->code;
+    }
+    return image_remove(op, "delete", project_or_default(request->project), request->fingerprint, err);
+}
+
+static const struct op_kind delete_kind = {
+    .type = KIND_IMAGE_DELETE, .description = "Deleting image", .class = OP_TASK, .run = delete_run};
+
+int image_delete(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
+                 void *ud)
+{
+    const Covey__V1__DeleteImageRequest *request = (const Covey__V1__DeleteImageRequest *)message;
+    struct removal in = {
+        .arena = rpc_arena(call), .project = project_or_default(request->project), .fingerprint = request->fingerprint};
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, removal_read, &in, NULL, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    Covey__V1__DeleteImageRequest full = COVEY__V1__DELETE_IMAGE_REQUEST__INIT;
+    full.fingerprint = in.image->fingerprint;
+    full.project = (char *)in.project;
+    char *resources =
+        arena_printf(in.arena, "{\"images\":[\"%s\"]}", image_url(in.arena, "images", full.fingerprint, in.project));
+    struct op_spec spec = {
+        .kind = &delete_kind, .project = in.project, .resources_json = resources, .request = &full.base};
+    Covey__V1__Operation *operation = NULL;
+    status = op_create(call, &spec, &operation, err);
+    *response = operation != NULL ? &operation->base : NULL;
+    return status;
+}
+
+void image_keep_register(void)
+{
+    op_register(&upload_kind);
+    op_register(&delete_kind);
+}

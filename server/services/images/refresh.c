@@ -1,0 +1,433 @@
+/* Images that are kept up to date, and those that go by themselves. Both are operations of the leader over all projects, begun when something is due and
+ * there is something to do: an idle cluster writes nothing. One image's failure does not keep the others from their turn. */
+#include "images.h"
+
+#include "server/core/base/keys.h"
+#include "server/core/base/project.h"
+#include "server/cluster/members.h"
+#include "server/core/events/events.h"
+#include <inttypes.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { EXPIRY_INTERVAL_S = 3600, WAIT_PAUSE_MS = 100, MAINTAIN_CALL_MS = 20000 };
+#define DAY_NS (INT64_C(24) * 3600 * 1000000000)
+
+struct named {
+    char *project, *fingerprint;
+};
+struct list {
+    struct arena *arena;
+    int64_t now_ns, cache_days;
+    struct named *items;
+    size_t count;
+};
+
+static int read_named(struct sql_stmt *s, struct list *out, struct error *err)
+{
+    out->items = NULL;
+    out->count = 0;
+    while (sql_next(s)) {
+        out->items = arena_grow(out->arena, out->items, out->count, sizeof *out->items);
+        out->items[out->count++] =
+            (struct named){arena_strdup(out->arena, sql_text(s, 0)), arena_strdup(out->arena, sql_text(s, 1))};
+    }
+    return sql_done(s, err);
+}
+
+static int read_updatable(struct sql *sql, void *ud, struct error *err)
+{
+    bool known = false;
+    if (image_sources_known(sql, &known, err) != STATUS_OK || !known) {
+        return (int)err->code;
+    }
+    return read_named(sql_query(sql,
+                                "SELECT projects.name, fingerprint FROM images JOIN projects ON projects.id = "
+                                "project_id JOIN images_source ON image_id = images.id"
+                                " WHERE auto_update = 1 AND NOT EXISTS (SELECT 1 FROM projects_config AS own WHERE"
+                                " own.project_id = images.project_id AND key = 'images.auto_update_interval' AND"
+                                " CAST(value AS INTEGER) = 0) ORDER BY images.id",
+                                ""),
+                      ud, err);
+}
+
+/* Cached ones that no instance was made of for so long, and those whose own time is over; not what was over before it came. */
+#define EXPIRED_IMAGES                                                                                                 \
+    " FROM images JOIN projects ON projects.id = images.project_id"                                                    \
+    " LEFT JOIN projects_config AS own ON own.project_id = images.project_id"                                          \
+    " AND own.key = 'images.remote_cache_expiry' WHERE"                                                                \
+    " ((cached = 1 AND coalesce(CAST(own.value AS INTEGER), ?2) > 0 AND"                                               \
+    " CASE WHEN last_use_date > 0 THEN last_use_date + 0 ELSE upload_date END"                                         \
+    " + coalesce(CAST(own.value AS INTEGER), ?2) * ?3 <= ?1)"                                                          \
+    " OR (expiry_date > 0 AND expiry_date <= ?1 AND expiry_date > upload_date))"
+
+static int read_expired(struct sql *sql, void *ud, struct error *err)
+{
+    struct list *in = ud;
+    return read_named(sql_query(sql, "SELECT projects.name, fingerprint" EXPIRED_IMAGES " ORDER BY images.id", "iii",
+                                in->now_ns, in->cache_days, DAY_NS),
+                      ud, err);
+}
+
+int image_has_expired(struct sql *sql, int64_t image, int64_t cache_days, bool *expired, struct error *err)
+{
+    int64_t count = 0;
+    const int status = sql_get_int(sql, &count, err, "SELECT count(*)" EXPIRED_IMAGES " AND images.id = ?4", "iiii",
+                                   time_unix_ns(), cache_days, DAY_NS, image);
+    *expired = count > 0;
+    return status;
+}
+
+static void prepare_list(struct list *out, struct arena *arena)
+{
+    *out =
+        (struct list){.arena = arena, .now_ns = time_unix_ns(), .cache_days = config_int("images.remote_cache_expiry")};
+}
+
+/* ---- one image ---- */
+
+struct change {
+    struct arena *arena;
+    const char *project, *fingerprint;
+    const char *next; /* fingerprint of the newer one */
+    Covey__V1__Image *image;
+};
+
+static int read_image(struct sql *sql, void *ud, struct error *err)
+{
+    struct change *in = ud;
+    int64_t project = 0, id = 0;
+    int status = project_using(sql, in->project, "features.images", &project, err);
+    status = status == STATUS_OK ? image_row_find(sql, project, in->fingerprint, false, &id, err) : status;
+    return status == STATUS_OK ? image_load(sql, id, &in->image, in->arena, err) : status;
+}
+
+/* The newer image takes the place of the former one. If the project had it already as a user's copy, it does not become
+ * a cached image, nor one that is updated, and so removed, because of a cached one. */
+static int change_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct change *in = ud;
+    int64_t project = 0, former = 0, next = 0;
+    int status = project_using(sql, in->project, "features.images", &project, err);
+    status = status == STATUS_OK ? image_row_find(sql, project, in->fingerprint, false, &former, err) : status;
+    status = status == STATUS_OK ? image_row_find(sql, project, in->next, false, &next, err) : status;
+    status = status == STATUS_OK
+                 ? sql_exec(sql, err, "UPDATE images_aliases SET image_id = ?2 WHERE image_id = ?1", "ii", former, next)
+                 : status;
+    status = status == STATUS_OK
+                 ? sql_exec(sql, err,
+                            "UPDATE images SET cached = images.cached AND f.cached,"
+                            " auto_update = images.auto_update OR (f.auto_update AND (images.cached OR NOT f.cached)),"
+                            " last_use_date = max(images.last_use_date, f.last_use_date)"
+                            " FROM (SELECT * FROM images WHERE id = ?1) AS f WHERE images.id = ?2",
+                            "ii", former, next)
+                 : status;
+    return status == STATUS_OK
+               ? sql_exec(sql, err,
+                          "INSERT OR IGNORE INTO images_source (image_id, server, protocol, certificate, alias)"
+                          " SELECT ?2, server, protocol, certificate, alias FROM images_source WHERE image_id = ?1",
+                          "ii", former, next)
+               : status;
+}
+
+static Covey__V1__ImageSource *source_of(const Covey__V1__ImageUpdateSource *from, struct arena *arena)
+{
+    Covey__V1__ImageSource *out = arena_alloc(arena, sizeof *out);
+    covey__v1__image_source__init(out);
+    out->type = arena_strdup(arena, "image");
+    out->server = from->server;
+    out->protocol = from->protocol;
+    out->certificate = from->certificate;
+    out->alias = from->alias;
+    return out;
+}
+
+/* What the record of the newer one gets of the former one's. */
+static void keep_options(const Covey__V1__Image *image, Covey__V1__CreateImageRequest *out, struct arena *arena)
+{
+    Covey__V1__StringList *profiles = arena_alloc(arena, sizeof *profiles);
+    covey__v1__create_image_request__init(out);
+    covey__v1__string_list__init(profiles);
+    profiles->values = image->profiles;
+    profiles->n_values = image->n_profiles;
+    out->public_ = image->public_;
+    out->auto_update = image->auto_update;
+    out->profiles = profiles;
+}
+
+static void make_step(char out[17], const char *project, const char *fingerprint)
+{
+    char hash[65];
+    char *text = xasprintf("%s/%s", project, fingerprint);
+    sha256_hex(text, strlen(text), hash);
+    snprintf(out, 17, "%.16s", hash);
+    free(text);
+}
+
+static int update_one(struct op *op, const char *project, const char *fingerprint, bool *updated, struct error *err)
+{
+    struct arena *arena = op_arena(op);
+    struct change change = {.arena = arena, .project = project, .fingerprint = fingerprint};
+    char step[17], next[65], write[32], removal[32];
+    uint64_t holder = 0;
+    int64_t records = 0;
+    *updated = false;
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_image, &change, NULL, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (change.image->update_source == NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "The image was not fetched by a name: nothing tells whether there is a newer one");
+    }
+    if ((status = image_holder(fingerprint, &holder, &records, err)) != STATUS_OK) {
+        return status;
+    }
+    make_step(step, project, fingerprint);
+    Covey__V1__CreateImageRequest options;
+    keep_options(change.image, &options, arena);
+    struct image_wish wish = {.project = project,
+                              .source = source_of(change.image->update_source, arena),
+                              .member = image_member(holder),
+                              .options = &options,
+                              .step = step,
+                              .replaces = change.image};
+    if ((status = image_bring(op, &wish, next, err)) != STATUS_OK || strcmp(next, fingerprint) == 0) {
+        return status;
+    }
+    change.next = next;
+    snprintf(write, sizeof write, "change-%s", step);
+    snprintf(removal, sizeof removal, "remove-%s", step);
+    status = op_write(op, write, change_write, &change, NULL, err);
+    *updated = status == STATUS_OK;
+    if (*updated) {
+        events_lifecycle("image-refreshed", image_url(arena, "images", fingerprint, project), project, op_requestor(op),
+                         NULL, NULL);
+    }
+    return status == STATUS_OK ? image_remove(op, removal, project, fingerprint, err) : status;
+}
+
+/* ---- on request ---- */
+
+static int refresh_run(struct op *op, struct error *err)
+{
+    const Covey__V1__RefreshImageRequest *request =
+        (const Covey__V1__RefreshImageRequest *)op_request(op, &covey__v1__refresh_image_request__descriptor, err);
+    bool updated = false;
+    int status =
+        request != NULL ? update_one(op, request->project, request->fingerprint, &updated, err) : (int)err->code;
+    if (status == STATUS_OK) {
+        op_set_metadata(op, "refreshed", json_boolean(updated));
+    }
+    return status;
+}
+
+static const struct op_kind refresh_kind = {.type = KIND_IMAGE_REFRESH,
+                                            .description = "Refreshing image",
+                                            .class = OP_TASK,
+                                            .may_cancel = true,
+                                            .run = refresh_run};
+
+int image_refresh(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                  struct error *err, void *ud)
+{
+    const Covey__V1__RefreshImageRequest *request = (const Covey__V1__RefreshImageRequest *)message;
+    struct change in = {
+        .arena = rpc_arena(call), .project = project_or_default(request->project), .fingerprint = request->fingerprint};
+    Covey__V1__RefreshImageRequest full = COVEY__V1__REFRESH_IMAGE_REQUEST__INIT;
+    Covey__V1__Operation *operation = NULL;
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_image, &in, NULL, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    full.project = (char *)(uintptr_t)in.project;
+    full.fingerprint = in.image->fingerprint;
+    char *resources =
+        arena_printf(in.arena, "{\"images\":[\"%s\"]}", image_url(in.arena, "images", full.fingerprint, in.project));
+    struct op_spec spec = {
+        .kind = &refresh_kind, .project = in.project, .resources_json = resources, .request = &full.base};
+    status = op_create(call, &spec, &operation, err);
+    *response = operation != NULL ? &operation->base : NULL;
+    return status;
+}
+
+/* ---- all that are due ---- */
+
+static int for_each(struct op *op, db_read_fn find,
+                    int (*work)(struct op *op, const struct named *image, struct error *err), struct error *err)
+{
+    struct list list;
+    prepare_list(&list, op_arena(op));
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, find, &list, NULL, err);
+    for (size_t i = 0; i < list.count && status == STATUS_OK && !op_cancelled(op); i++) {
+        struct error one = ERROR_INIT;
+        const int failed = work(op, &list.items[i], &one);
+        if (one.not_leader) {
+            *err = one;
+            return failed;
+        }
+        if (failed != STATUS_OK && failed != STATUS_NOT_FOUND) { /* not found: deleted meanwhile */
+            log_warn("images.maintain", "project=%s fingerprint=%.12s error=\"%s\"", list.items[i].project,
+                     list.items[i].fingerprint, one.text);
+        }
+    }
+    return status;
+}
+
+static int update_due(struct op *op, const struct named *image, struct error *err)
+{
+    bool updated = false;
+    return update_one(op, image->project, image->fingerprint, &updated, err);
+}
+
+static int remove_due(struct op *op, const struct named *image, struct error *err)
+{
+    char suffix[17], step[32];
+    make_step(suffix, image->project, image->fingerprint);
+    snprintf(step, sizeof step, "expire-%s", suffix);
+    return image_remove_expired(op, step, image->project, image->fingerprint, err);
+}
+
+static int update_run(struct op *op, struct error *err)
+{
+    return for_each(op, read_updatable, update_due, err);
+}
+
+static int expire_run(struct op *op, struct error *err)
+{
+    return for_each(op, read_expired, remove_due, err);
+}
+
+static const struct op_kind update_kind = {.type = KIND_IMAGES_UPDATE,
+                                           .description = "Updating images",
+                                           .class = OP_TASK,
+                                           .may_cancel = true,
+                                           .run = update_run};
+static const struct op_kind expire_kind = {.type = KIND_IMAGES_EXPIRE,
+                                           .description = "Cleaning up expired images",
+                                           .class = OP_TASK,
+                                           .may_cancel = true,
+                                           .run = expire_run};
+
+static int count_running(struct sql *sql, const struct op_kind *kind, const char *but, int64_t *count,
+                         struct error *err)
+{
+    return sql_get_int(sql, count, err,
+                       "SELECT count(*) FROM operations WHERE type = ?1 AND status IN (?2, ?3) AND uuid <> ?4", "iiis",
+                       (int64_t)kind->type, (int64_t)OP_PENDING, (int64_t)OP_RUNNING, but);
+}
+
+static int alone(struct sql *sql, void *ud, const char *uuid, struct error *err)
+{
+    int64_t running = 0;
+    const int status = count_running(sql, ud, uuid, &running, err);
+    return status == STATUS_OK && running > 0 ? error_set(err, STATUS_ALREADY_EXISTS, "It runs already") : status;
+}
+
+static int begin(struct rpc_call *call, const struct op_kind *kind, struct error *err)
+{
+    struct op_spec spec = {.kind = kind, .prepare = alone, .ud = (void *)(uintptr_t)kind};
+    Covey__V1__Operation *operation = NULL;
+    const int status = op_create(call, &spec, &operation, err);
+    return status == STATUS_ALREADY_EXISTS ? STATUS_OK : status;
+}
+
+int image_maintain(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                   struct error *err, void *ud)
+{
+    const Covey__Internal__V1__MaintainImagesRequest *request =
+        (const Covey__Internal__V1__MaintainImagesRequest *)message;
+    return begin(call, request->expire ? &expire_kind : &update_kind, err);
+}
+
+static int read_running(struct sql *sql, void *ud, struct error *err)
+{
+    return count_running(sql, &update_kind, "", ud, err);
+}
+
+int images_refresh_all(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                       struct error *err, void *ud)
+{
+    int64_t running = 1;
+    int status = begin(call, &update_kind, err);
+    while (status == STATUS_OK && running > 0 && !rpc_call_cancelled(call) && background_pause(WAIT_PAUSE_MS)) {
+        status = daemon_read(the_daemon, DB_LOCAL, read_running, &running, NULL, err);
+    }
+    return status;
+}
+
+/* ---- when ---- */
+
+static atomic_bool looking;
+
+struct look {
+    bool update, expire;
+};
+
+static void ask_for(bool expire)
+{
+    struct arena arena;
+    struct error err = ERROR_INIT;
+    ProtobufCMessage *response = NULL;
+    Covey__Internal__V1__MaintainImagesRequest request = COVEY__INTERNAL__V1__MAINTAIN_IMAGES_REQUEST__INIT;
+    struct list list;
+    arena_init(&arena);
+    prepare_list(&list, &arena);
+    request.expire = expire;
+    int status = daemon_read(the_daemon, DB_LOCAL, expire ? read_expired : read_updatable, &list, NULL, &err);
+    struct rpc_channel *channel =
+        status == STATUS_OK && list.count > 0 ? member_channel(the_daemon, daemon_id(the_daemon), &err) : NULL;
+    if (channel != NULL) {
+        struct rpc_options options = {.timeout_ms = MAINTAIN_CALL_MS};
+        rpc_unary(channel, "covey.internal.v1.Images", "MaintainImages", &request.base, &response, &arena, &options,
+                  &err);
+        rpc_channel_unref(channel);
+    }
+    if (err.code != STATUS_OK) {
+        log_warn("images.maintain", "error=\"%s\"", err.text);
+    }
+    arena_clear(&arena);
+}
+
+static void *look_main(void *ud)
+{
+    struct look *in = ud;
+    if (in->expire) {
+        ask_for(true);
+    }
+    if (in->update) {
+        ask_for(false);
+    }
+    free(in);
+    atomic_store(&looking, false);
+    return NULL;
+}
+
+void images_keep_fresh(void)
+{
+    static int64_t update_ms, expire_ms, days = -1; /* 0: since this daemon's start none was looked for */
+    const int64_t now = time_mono_ms(), now_days = config_int("images.remote_cache_expiry"),
+                  hours = config_int("images.auto_update_interval");
+    const bool update = hours > 0 && (update_ms == 0 || now - update_ms >= hours * 3600 * 1000);
+    const bool expire = now_days != days || now - expire_ms >= (int64_t)EXPIRY_INTERVAL_S * 1000;
+    if ((!update && !expire) || atomic_exchange(&looking, true)) {
+        return;
+    }
+    struct look *look = xcalloc(1, sizeof *look);
+    *look = (struct look){.update = update, .expire = expire};
+    update_ms = update ? now : update_ms;
+    expire_ms = expire ? now : expire_ms;
+    days = now_days;
+    if (background_start("image care", look_main, look) != 0) {
+        free(look);
+        atomic_store(&looking, false);
+    }
+}
+
+void image_refresh_register(void)
+{
+    op_register(&refresh_kind);
+    op_register(&update_kind);
+    op_register(&expire_kind);
+}

@@ -1,0 +1,378 @@
+/* Images of other servers. The leader decides which member asks and keeps the file; that member does so (server/agent/images/download.c), the others get their copies
+ * from it. What is here already is not fetched again, whichever project has it. In operations; every step may be repeated. */
+#include "admission.h"
+
+#include "server/core/base/keys.h"
+#include "server/core/base/names.h"
+#include "server/core/base/project.h"
+#include "server/cluster/members.h"
+#include <stdlib.h>
+#include <string.h>
+
+#define LOCK_NOUN "Image download"
+
+/* ---- the other server ---- */
+
+/* Incus calls the same protocol by its own name. */
+static char *protocol_of(const Covey__V1__ImageSource *source)
+{
+    return str_empty(source->protocol) || str_eq(source->protocol, "incus") ? "lxd" : source->protocol;
+}
+
+int image_source_check(const Covey__V1__ImageSource *source, struct error *err)
+{
+    const bool url = strcmp(source->type, "url") == 0;
+    const char *protocol = protocol_of(source), *server = url ? source->url : source->server;
+    if (!str_empty(source->mode) && strcmp(source->mode, "pull") != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid mode \"%.64s\" of an image of another server",
+                         source->mode);
+    }
+    if (!str_empty(source->image_type) && strcmp(source->image_type, "container") != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid image type \"%.32s\": only \"container\" is supported",
+                         source->image_type);
+    }
+    if (!str_prefix(server, "https://")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         url ? "Only https:// is supported for remote image import"
+                             : "Image servers must be https:// URLs");
+    }
+    if (!url && strcmp(protocol, "lxd") != 0 && strcmp(protocol, "simplestreams") != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Unsupported protocol: %.64s", protocol);
+    }
+    if (!url && str_empty(source->alias) && str_empty(source->fingerprint)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "must specify one of alias or fingerprint for init from image");
+    }
+    return STATUS_OK;
+}
+
+static const char *name_of(const Covey__V1__ImageSource *source)
+{
+    return !str_empty(source->fingerprint) ? source->fingerprint : source->alias;
+}
+
+static char *configured(const struct view *view, const char *key, struct arena *arena)
+{
+    const char *value = view_config(view, key);
+    return arena_strdup(arena, value != NULL ? value : "");
+}
+
+Covey__Internal__V1__RemoteServer *image_server(const Covey__V1__ImageSource *source, struct arena *arena)
+{
+    Covey__Internal__V1__RemoteServer *out = arena_alloc(arena, sizeof *out);
+    const bool url = strcmp(source->type, "url") == 0;
+    const struct view *view = view_get();
+    covey__internal__v1__remote_server__init(out);
+    out->url = url ? source->url : source->server;
+    out->protocol = url ? "direct" : protocol_of(source);
+    out->certificate = source->certificate;
+    out->proxy = configured(view, "core.proxy_https", arena);
+    out->proxy_ignore = configured(view, "core.proxy_ignore_hosts", arena);
+    view_unref(view);
+    return out;
+}
+
+int image_resolve(struct op *op, const char *project, const Covey__V1__ImageSource *source, uint64_t member,
+                  Covey__Internal__V1__RemoteImage **out, struct error *err)
+{
+    char architecture[32];
+    struct arena *arena = op_arena(op);
+    Covey__Internal__V1__ResolveImageRequest request = COVEY__INTERNAL__V1__RESOLVE_IMAGE_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    request.server = image_server(source, arena);
+    request.alias = (char *)(uintptr_t)name_of(source);
+    request.project = source->remote_project;
+    request.secret = source->secret;
+    request.architecture = architecture;
+    int status = project_setting(project, "images.default_architecture", architecture, sizeof architecture, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    status = image_ask(op, member, "ResolveImage", &request.base, &answer, err);
+    *out = (Covey__Internal__V1__RemoteImage *)answer;
+    return status == STATUS_OK ? STATUS_OK : error_prefix(err, "Failed getting remote image info");
+}
+
+/* ---- what is here ---- */
+
+struct lookup {
+    const struct image_wish *wish;
+    const char *fingerprint; /* NULL: by the name that it was fetched by */
+    char found[65];          /* "" = the project has none */
+};
+
+/* Of those that came by the same name and are kept up to date, the newest one. */
+static int read_cached(struct sql *sql, int64_t project, struct lookup *in, struct error *err)
+{
+    const Covey__V1__ImageSource *source = in->wish->source;
+    bool known = false;
+    if (image_sources_known(sql, &known, err) != STATUS_OK || !known) {
+        return (int)err->code;
+    }
+    struct sql_stmt *s =
+        sql_query(sql,
+                  "SELECT fingerprint FROM images JOIN images_source ON image_id = images.id WHERE project_id = ?1 AND "
+                  "auto_update = 1 AND server = ?2"
+                  " AND protocol = ?3 AND alias = ?4 ORDER BY creation_date DESC, images.id DESC LIMIT 1",
+                  "isss", project, source->server, protocol_of(source), name_of(source));
+    while (sql_next(s)) {
+        snprintf(in->found, sizeof in->found, "%s", sql_text(s, 0));
+    }
+    return sql_done(s, err);
+}
+
+static int read_here(struct sql *sql, void *ud, struct error *err)
+{
+    struct lookup *in = ud;
+    int64_t project = 0, count = 0;
+    int status = project_using(sql, in->wish->project, "features.images", &project, err);
+    in->found[0] = '\0';
+    if (status != STATUS_OK || in->fingerprint == NULL) {
+        return status == STATUS_OK ? read_cached(sql, project, in, err) : status;
+    }
+    status = sql_get_int(sql, &count, err, "SELECT count(*) FROM images WHERE project_id = ?1 AND fingerprint = ?2",
+                         "is", project, in->fingerprint);
+    if (status == STATUS_OK && count > 0) {
+        snprintf(in->found, sizeof in->found, "%s", in->fingerprint);
+    }
+    return status;
+}
+
+static bool updates_cached(const char *project)
+{
+    char text[16];
+    bool on = false;
+    return project_setting(project, "images.auto_update_cached", text, sizeof text, ERROR_IGNORED) == STATUS_OK &&
+           parse_bool(text, &on) == 0 && on;
+}
+
+static bool keeps_up_to_date(const char *project)
+{
+    char text[24];
+    int64_t hours = 0;
+    return project_setting(project, "images.auto_update_interval", text, sizeof text, ERROR_IGNORED) == STATUS_OK &&
+           parse_i64(text, 0, INT64_MAX, &hours) == 0 && hours > 0;
+}
+
+/* ---- the record ---- */
+
+struct adoption {
+    const struct image_wish *wish;
+    const char *fingerprint;
+    const Covey__V1__ImageUpdateSource *source;
+};
+
+/* The project has the image already: it gets what was asked for, and stays when it was only cached. */
+static int adopt_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct adoption *in = ud;
+    const Covey__V1__CreateImageRequest *options = in->wish->options;
+    int64_t project = 0, image = 0;
+    int status = project_using(sql, in->wish->project, "features.images", &project, err);
+    status = status == STATUS_OK ? image_row_find(sql, project, in->fingerprint, false, &image, err) : status;
+    if (status != STATUS_OK || options == NULL) {
+        return status;
+    }
+    const struct image_admission admission = image_admission_of(options);
+    if (image_admit(sql, &admission, err) != STATUS_OK ||
+        (options->profiles != NULL && image_store_profiles(sql, image, in->wish->project, admission.profiles,
+                                                           admission.profile_count, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    status = sql_exec(
+        sql, err, "UPDATE images SET cached = 0, public = public OR ?2, auto_update = auto_update OR ?3 WHERE id = ?1",
+        "ioo", image, options->public_, options->auto_update && in->source != NULL);
+    status = status == STATUS_OK ? image_store_source(sql, image, in->source, err) : status;
+    for (size_t i = 0; i < options->n_properties && status == STATUS_OK; i++) {
+        status = image_store_property(sql, image, options->properties[i]->key, options->properties[i]->value, err);
+    }
+    for (size_t i = 0; i < options->n_aliases && status == STATUS_OK; i++) {
+        const char *name = options->aliases[i]->name;
+        int64_t own = 0; /* an earlier run has recorded the image with it */
+        status = sql_get_int(sql, &own, err, "SELECT count(*) FROM images_aliases WHERE name = ?1 AND image_id = ?2",
+                             "si", name, image);
+        if (status == STATUS_OK && own == 0) {
+            status = image_alias_insert(sql, project, image, name, options->aliases[i]->description, err);
+        }
+    }
+    return status == STATUS_OK ? image_check_property_count(sql, image, err) : status;
+}
+
+typedef Covey__Internal__V1__RegisterImageRequest__PropertiesEntry Property;
+
+/* `out->properties` has room for it. */
+static void set_property(Covey__Internal__V1__RegisterImageRequest *out, char *key, char *value, struct arena *arena)
+{
+    for (size_t i = 0; i < out->n_properties; i++) {
+        if (strcmp(out->properties[i]->key, key) == 0) {
+            out->properties[i]->value = value;
+            return;
+        }
+    }
+    Property *entry = arena_alloc(arena, sizeof *entry);
+    covey__internal__v1__register_image_request__properties_entry__init(entry);
+    entry->key = key;
+    entry->value = value;
+    out->properties[out->n_properties++] = entry;
+}
+
+/* `told`: by the other server; `made`: what the file itself says, of an image that came from there. */
+static int describe(struct op *op, const struct image_wish *wish, const Covey__Internal__V1__ImageFacts *told,
+                    const Covey__Internal__V1__ImageFacts *made, Covey__Internal__V1__RegisterImageRequest *out,
+                    struct error *err)
+{
+    const Covey__V1__CreateImageRequest *options = wish->options;
+    const Covey__Internal__V1__ImageFacts *from = told->n_properties > 0 ? told : made;
+    covey__internal__v1__register_image_request__init(out);
+    out->project = (char *)(uintptr_t)wish->project;
+    out->fingerprint = made->fingerprint;
+    out->size = made->size;
+    out->architecture = made->architecture;
+    out->filename = !str_empty(told->filename) ? told->filename : made->filename;
+    if ((told->created_at <= 0 || image_expiry(told->created_at, &out->created_at, ERROR_IGNORED) != STATUS_OK) &&
+        image_expiry(made->created_at, &out->created_at, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (image_expiry(told->expires_at, &out->expires_at, ERROR_IGNORED) != STATUS_OK) {
+        out->expires_at = 0;
+    }
+    out->cached = wish->replaces != NULL ? wish->replaces->cached : wish->cached;
+    out->replaces = wish->replaces != NULL ? wish->replaces->fingerprint : "";
+    const size_t added = options != NULL ? options->n_properties : 0;
+    out->properties = arena_alloc(op_arena(op), (from->n_properties + added + 1) * sizeof(void *));
+    for (size_t i = 0; i < from->n_properties; i++) {
+        set_property(out, from->properties[i]->key, from->properties[i]->value, op_arena(op));
+    }
+    if (options == NULL) {
+        return STATUS_OK;
+    }
+    for (size_t i = 0; i < added; i++) {
+        set_property(out, options->properties[i]->key, options->properties[i]->value, op_arena(op));
+    }
+    out->public_ = options->public_;
+    out->auto_update = options->auto_update;
+    out->aliases = options->aliases;
+    out->n_aliases = options->n_aliases;
+    out->profiles = options->profiles;
+    out->filename = !str_empty(options->filename) ? options->filename : out->filename;
+    return STATUS_OK;
+}
+
+/* What a later look at the same name needs; NULL when the name is a fingerprint, or works once only. */
+static Covey__V1__ImageUpdateSource *update_source(const struct image_wish *wish, const char *fingerprint,
+                                                   struct arena *arena)
+{
+    const Covey__V1__ImageSource *source = wish->source;
+    const char *name = name_of(source);
+    if (!str_empty(source->secret) || strcmp(source->type, "url") == 0 ||
+        strncmp(name, fingerprint, strlen(name)) == 0) {
+        return NULL;
+    }
+    Covey__V1__ImageUpdateSource *out = arena_alloc(arena, sizeof *out);
+    covey__v1__image_update_source__init(out);
+    out->server = source->server;
+    out->protocol = protocol_of(source);
+    out->certificate = source->certificate;
+    out->alias = (char *)(uintptr_t)name;
+    return out;
+}
+
+static const char *step_of(const struct image_wish *wish, const char *name, char out[32])
+{
+    snprintf(out, 32, "%s%s%.16s", name, wish->step != NULL ? "-" : "", wish->step != NULL ? wish->step : "");
+    return out;
+}
+
+static int read_admitted(struct sql *sql, void *ud, struct error *err)
+{
+    return image_admit(sql, ud, err);
+}
+
+/* By what the other server says about the image, so that one that would be refused is not downloaded. */
+static int admit_download(const struct image_wish *wish, const Covey__Internal__V1__ImageFacts *told, struct error *err)
+{
+    struct image_admission admission = {.project = wish->project,
+                                        .properties = (const void *)told->properties,
+                                        .property_count = told->n_properties,
+                                        .size = told->size,
+                                        .replaces = wish->replaces != NULL ? wish->replaces->fingerprint : NULL};
+    if (image_admit_values(&admission, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_admitted, &admission, NULL, err);
+}
+
+/* With the lock of this download. */
+static int bring_locked(struct op *op, const struct image_wish *wish, const Covey__Internal__V1__RemoteImage *remote,
+                        struct error *err)
+{
+    struct arena *arena = op_arena(op);
+    struct lookup here = {.wish = wish, .fingerprint = remote->facts->fingerprint};
+    struct adoption adoption = {
+        .wish = wish, .fingerprint = here.fingerprint, .source = update_source(wish, here.fingerprint, arena)};
+    Covey__Internal__V1__DownloadImageRequest request = COVEY__INTERNAL__V1__DOWNLOAD_IMAGE_REQUEST__INIT;
+    Covey__Internal__V1__RegisterImageRequest record;
+    const Covey__Internal__V1__ImageFacts *made = NULL;
+    char step[32];
+    uint64_t holder = 0;
+    int64_t records = 0;
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_here, &here, NULL, err);
+    if (status != STATUS_OK || here.found[0] != '\0') {
+        op_set_metadata(op, "fingerprint", json_string(here.fingerprint));
+        if (wish->step != NULL) { /* a look for a newer one: there is none, or it takes over what the former one had */
+            return status;
+        }
+        return status == STATUS_OK ? op_write(op, step_of(wish, "adopt", step), adopt_write, &adoption, NULL, err)
+                                   : status;
+    }
+    if (admit_download(wish, remote->facts, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    status = image_holder(here.fingerprint, &holder, &records,
+                          err); /* of another project: that member only tells what it has */
+    if (status != STATUS_OK) {
+        return status;
+    }
+    holder = holder != 0 ? holder : wish->member;
+    request.server = image_server(wish->source, arena);
+    request.image = (Covey__Internal__V1__RemoteImage *)(uintptr_t)remote;
+    const struct image_work work = {.method = "DownloadImage", .label = "rootfs", .size = remote->facts->size};
+    status = image_make(op, holder, &work, &request.base, &made, err);
+    status = status == STATUS_OK ? describe(op, wish, remote->facts, made, &record, err) : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    record.member = holder;
+    record.source = (Covey__V1__ImageUpdateSource *)(uintptr_t)adoption.source;
+    record.auto_update =
+        adoption.source != NULL && (wish->options != NULL ? record.auto_update : updates_cached(wish->project));
+    return image_keep(op, step_of(wish, "record", step), &record, err);
+}
+
+int image_bring(struct op *op, const struct image_wish *wish, char fingerprint[65], struct error *err)
+{
+    struct lookup cached = {.wish = wish};
+    Covey__Internal__V1__RemoteImage *remote = NULL;
+    if (wish->cached && str_empty(wish->source->secret) && keeps_up_to_date(wish->project)) {
+        int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_here, &cached, NULL, err);
+        if (status != STATUS_OK || cached.found[0] != '\0') {
+            memcpy(fingerprint, cached.found, sizeof cached.found);
+            return status;
+        }
+    }
+    int status = image_resolve(op, wish->project, wish->source, wish->member, &remote, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    snprintf(fingerprint, 65, "%s", remote->facts->fingerprint);
+    /* Who wants the same image meanwhile waits for it. */
+    while ((status = name_lock(LOCK_NOUN, fingerprint, err)) == STATUS_UNAVAILABLE && !op_cancelled(op) &&
+           daemon_leads(the_daemon)) {
+        *err = (struct error)ERROR_INIT;
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    status = bring_locked(op, wish, remote, err);
+    name_unlock(LOCK_NOUN, fingerprint);
+    return status;
+}

@@ -1,0 +1,281 @@
+/* covey.v1.Images: records as clients see them. Handlers run on the leader; upload.c has those of the receiving member, keep.c and copies.c the
+ * operations, aliases.c the aliases. */
+#include "admission.h"
+
+#include "server/core/base/change.h"
+#include "server/core/base/etag.h"
+#include "server/core/base/filter.h"
+#include "server/core/base/mask.h"
+#include "server/core/base/project.h"
+#include "server/cluster/noun.h"
+#include "server/core/events/events.h"
+#include <stdlib.h>
+#include <string.h>
+
+char *image_url(struct arena *arena, const char *noun, const char *name, const char *project)
+{
+    struct buf url = {0};
+    buf_printf(&url, "/1.0/%s/", noun);
+    for (const char *c = name; *c != '\0'; c++) {
+        bool plain = (*c >= 'a' && *c <= 'z') || (*c >= 'A' && *c <= 'Z') || (*c >= '0' && *c <= '9') ||
+                     strchr("-_.~", *c) != NULL;
+        buf_printf(&url, plain ? "%c" : "%%%02X", (unsigned char)*c);
+    }
+    if (strcmp(project, "default") != 0) {
+        buf_printf(&url, "?project=%s", project);
+    }
+    char *copy = arena_strdup(arena, url.data);
+    buf_free(&url);
+    return copy;
+}
+
+/* ---- reading ---- */
+
+struct lookup {
+    struct arena *arena;
+    const char *project;
+    const struct caller *caller;
+    const char *prefix; /* one image */
+    const char *secret; /* opens one that is not public */
+    bool public_only, full;
+    bool everywhere; /* in all projects that the caller sees */
+    Covey__V1__Image **images;
+    size_t count;
+};
+
+static int read_one(struct sql *sql, void *ud, struct error *err)
+{
+    struct lookup *in = ud;
+    int64_t project = 0, id = 0;
+    int status = project_using(sql, in->project, "features.images", &project, err);
+    in->images = arena_alloc(in->arena, sizeof *in->images);
+    const bool secret = !str_empty(in->secret);
+    status = status == STATUS_OK ? image_row_find(sql, project, in->prefix, in->public_only && !secret, &id, err) : status;
+    status = status == STATUS_OK ? image_load(sql, id, &in->images[0], in->arena, err) : status;
+    if (status != STATUS_OK || !in->public_only || !secret || in->images[0]->public_) {
+        return status;
+    }
+    bool good = false;
+    status = image_secret_check(sql, in->images[0]->fingerprint, in->secret, &good, err);
+    return status == STATUS_OK && !good ? error_set(err, STATUS_NOT_FOUND, "Image not found") : status;
+}
+
+static int read_project(struct sql *sql, void *ud, int64_t project, struct error *err)
+{
+    struct lookup *in = ud;
+    int status = STATUS_OK;
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT images.id, fingerprint, projects.name FROM images JOIN projects ON"
+                                   " projects.id = project_id WHERE project_id = ?1 AND (?2 = 0 OR public = 1)"
+                                   " ORDER BY fingerprint",
+                                   "io", project, in->public_only);
+    while (status == STATUS_OK && sql_next(s)) {
+        Covey__V1__Image *image = NULL;
+        if (in->full) {
+            status = image_load(sql, sql_int(s, 0), &image, in->arena, err);
+        } else {
+            image = arena_alloc(in->arena, sizeof *image);
+            covey__v1__image__init(image);
+            image->fingerprint = arena_strdup(in->arena, sql_text(s, 1));
+        }
+        if (image != NULL && in->everywhere) {
+            image->project = arena_strdup(in->arena, sql_text(s, 2));
+        }
+        in->images = arena_grow(in->arena, in->images, in->count, sizeof *in->images);
+        in->images[in->count++] = image;
+    }
+    int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
+    return status == STATUS_OK ? done : status;
+}
+
+static int read_all(struct sql *sql, void *ud, struct error *err)
+{
+    struct lookup *in = ud;
+    int64_t project = 0;
+    if (in->everywhere) {
+        return project_each(sql, in->caller, "features.images", read_project, in, err);
+    }
+    int status = project_using(sql, in->project, "features.images", &project, err);
+    return status == STATUS_OK ? read_project(sql, in, project, err) : status;
+}
+
+static int list_images(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                       struct error *err, void *ud)
+{
+    const Covey__V1__ListImagesRequest *request = (const Covey__V1__ListImagesRequest *)message;
+    struct lookup in = {.arena = rpc_arena(call),
+                        .project = project_or_default(request->project),
+                        .caller = rpc_caller(call),
+                        .full = request->recursion != 0 || !str_empty(request->filter),
+                        .everywhere = request->all_projects};
+    if (in.everywhere && in.caller->class == CALLER_NONE) {
+        return error_set(err, STATUS_PERMISSION_DENIED, "Untrusted callers see the public images of one project");
+    }
+    in.public_only = !in.everywhere && !rpc_sees(in.caller, in.project);
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_all, &in, NULL, err);
+    status = status == STATUS_OK ? filter_keep(request->filter, in.images, &in.count, err) : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    Covey__V1__ListImagesResponse *out = arena_alloc(in.arena, sizeof *out);
+    covey__v1__list_images_response__init(out);
+    if (request->recursion != 0) {
+        out->images = in.images;
+        out->n_images = in.count;
+    } else {
+        out->urls = arena_alloc(in.arena, (in.count + 1) * sizeof *out->urls);
+        for (size_t i = 0; i < in.count; i++) {
+            out->urls[out->n_urls++] = image_url(in.arena, "images", in.images[i]->fingerprint,
+                                                  in.everywhere ? in.images[i]->project : in.project);
+        }
+    }
+    *response = &out->base;
+    return STATUS_OK;
+}
+
+static int get_image(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                     struct error *err, void *ud)
+{
+    const Covey__V1__GetImageRequest *request = (const Covey__V1__GetImageRequest *)message;
+    struct lookup in = {
+        .arena = rpc_arena(call), .project = project_or_default(request->project), .prefix = request->fingerprint, .secret = request->secret};
+    in.public_only = !rpc_sees(rpc_caller(call), in.project);
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_one, &in, NULL, err);
+    if (status == STATUS_OK) {
+        *response = &in.images[0]->base;
+    }
+    return status;
+}
+
+/* ---- update ---- */
+
+struct update {
+    const Covey__V1__UpdateImageRequest *request;
+    struct arena *arena;
+    const char *project;
+    bool patch;
+    int64_t expires_ns;
+    char *fingerprint; /* out: in full */
+};
+
+/* PUT: exactly these; PATCH: on top of what is there. */
+static int store_properties(struct sql *sql, const struct update *in, int64_t id, const Covey__V1__Image *now,
+                            struct error *err)
+{
+    const Covey__V1__UpdateImageRequest *request = in->request;
+    int status = STATUS_OK;
+    for (size_t i = 0; i < now->n_properties && !in->patch && status == STATUS_OK; i++) {
+        bool kept = false;
+        for (size_t k = 0; k < request->n_properties && !kept; k++) {
+            kept = strcmp(request->properties[k]->key, now->properties[i]->key) == 0;
+        }
+        status = kept ? STATUS_OK : image_store_property(sql, id, now->properties[i]->key, NULL, err);
+    }
+    for (size_t k = 0; k < request->n_properties && status == STATUS_OK; k++) {
+        status = image_store_property(sql, id, request->properties[k]->key, request->properties[k]->value, err);
+    }
+    return status == STATUS_OK ? image_check_property_count(sql, id, err) : status;
+}
+
+static struct image_admission admission_of(const struct update *in)
+{
+    const Covey__V1__UpdateImageRequest *request = in->request;
+    return (struct image_admission){.project = in->project,
+                                    .properties = (const void *)request->properties,
+                                    .property_count = request->n_properties,
+                                    .profiles = request->profiles,
+                                    .profile_count = mask_has(request->update_mask, "profiles") ? request->n_profiles : 0,
+                                    .expires_at = request->expires_at};
+}
+
+static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct update *in = ud;
+    const Covey__V1__UpdateImageRequest *request = in->request;
+    int64_t project = 0, id = 0;
+    Covey__V1__Image *now = NULL;
+    int status = project_using(sql, in->project, "features.images", &project, err);
+    status = status == STATUS_OK ? image_row_find(sql, project, request->fingerprint, false, &id, err) : status;
+    status = status == STATUS_OK ? image_load(sql, id, &now, in->arena, err) : status;
+    status = status == STATUS_OK ? etag_check(request->if_match, now->etag, err) : status;
+    const struct image_admission admission = admission_of(in);
+    if (status != STATUS_OK || image_admit(sql, &admission, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    buf_puts(result, now->fingerprint);
+    if (mask_has(request->update_mask, "auto_update")) {
+        status = sql_exec(sql, err, "UPDATE images SET auto_update = ?2 WHERE id = ?1", "io", id, request->auto_update);
+    }
+    if (status == STATUS_OK && mask_has(request->update_mask, "public")) {
+        status = sql_exec(sql, err, "UPDATE images SET public = ?2 WHERE id = ?1", "io", id, request->public_);
+    }
+    if (status == STATUS_OK && mask_has(request->update_mask, "expires_at")) {
+        status = sql_exec(sql, err, "UPDATE images SET expiry_date = ?2 WHERE id = ?1", "ii", id, in->expires_ns);
+    }
+    if (status == STATUS_OK && mask_has(request->update_mask, "properties")) {
+        status = store_properties(sql, in, id, now, err);
+    }
+    if (status != STATUS_OK || !mask_has(request->update_mask, "profiles")) {
+        return status;
+    }
+    return image_store_profiles(sql, id, in->project, request->profiles, request->n_profiles, err);
+}
+
+static void updated(struct rpc_call *call, const void *ud, const struct buf *result)
+{
+    const struct update *in = ud;
+    const struct buf *fingerprint = result;
+    events_lifecycle("image-updated", image_url(in->arena, "images", fingerprint->len > 0 ? fingerprint->data : in->request->fingerprint, in->project), in->project,
+        rpc_caller(call), NULL, NULL);
+}
+
+static int update_image(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                        struct error *err, void *ud)
+{
+    const Covey__V1__UpdateImageRequest *request = (const Covey__V1__UpdateImageRequest *)message;
+    struct update in = {.request = request,
+                        .arena = rpc_arena(call),
+                        .project = project_or_default(request->project),
+                        .patch = request->update_mask != NULL};
+    const struct image_admission admission = admission_of(&in);
+    if (image_admit_values(&admission, err) != STATUS_OK ||
+        image_expiry_read(request->expires_at, &in.expires_ns, err) != STATUS_OK) {
+        return err->code;
+    }
+    static const struct change_kind change = {.step = "update", .write = update_write, .tell = updated};
+    return change_start(call, &change, &in, sizeof in, err);
+}
+
+static struct rpc_binding bindings[] = {
+    {"ListImages", list_images},
+    {"GetImage", get_image},
+    {"UploadImage", NULL},
+    {"CreateImage", image_create},
+    {"RefreshImage", image_refresh},
+    {"RefreshImages", images_refresh_all},
+    {"UpdateImage", update_image, .brief = true},
+    {"DeleteImage", image_delete},
+    {"ExportImage", NULL},
+    {"CreateImageSecret", image_secret_create},
+    {"SendImage", image_send},
+    {"ListImageAliases", alias_list},
+    {"GetImageAlias", alias_get},
+    {"CreateImageAlias", alias_create, .brief = true},
+    {"UpdateImageAlias", alias_update, .brief = true},
+    {"RenameImageAlias", alias_rename, .brief = true},
+    {"DeleteImageAlias", alias_delete, .brief = true},
+};
+
+static void bind(struct daemon *daemon)
+{
+    enum { UPLOAD = 2, EXPORT = 8 };
+    bindings[UPLOAD].handler = image_upload_handler();
+    bindings[EXPORT].handler = image_export_handler();
+    rpc_bind("covey.v1.Images", bindings, sizeof bindings / sizeof *bindings, NULL);
+    image_copies_bind();
+    image_create_register();
+    image_refresh_register();
+    image_secret_register();
+}
+
+const struct noun images_noun = {.bind = bind, .tick = images_watch, .secure = images_secure};

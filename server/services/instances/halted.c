@@ -1,0 +1,309 @@
+/* See halted.h. Members report each exit once, and all of them again to a new leader. Thread: the sweep's, or one that
+ * is started for a report. */
+#include "halted.h"
+
+#include "lifecycle.h"
+#include "ready.h"
+#include "server/core/base/ask.h"
+#include "server/cluster/cluster.h"
+#include "server/cluster/members.h"
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <uthash.h>
+
+enum {
+    RESTARTS_MAX = 10, /* of one instance by boot.autorestart within the window; then it stays stopped */
+    RESTART_WINDOW_MS = 60 * 1000,
+    RETRY_MS = 250, /* for a busy instance; after INSTANCE_SWEEP_MS only the sweep retries */
+};
+
+struct report { /* at most one per instance */
+    char *key;  /* "project/name" */
+    char *project, *name;
+    int64_t id;     /* 0: there is no such instance */
+    bool has_run;   /* the database says that it runs */
+    bool seen_idle; /* no operation held it in the round before */
+    bool seen_busy; /* an operation held it in some round, and may have stopped it on purpose */
+    UT_hash_handle hh;
+};
+
+struct restarts {
+    int64_t id;
+    int64_t times_ms[RESTARTS_MAX]; /* a ring */
+    size_t count;
+    UT_hash_handle hh;
+};
+
+static struct {
+    pthread_mutex_t lock; /* held for a whole round; protects the tables */
+    struct report *reports;
+    struct restarts *restarts;
+    atomic_bool thread_runs, has_news;
+} halted = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+/* ---- boot.autorestart ---- */
+
+/* Counts a restart; false when the instance has had too many. */
+static bool count_restart(int64_t id)
+{
+    const int64_t now_ms = time_mono_ms();
+    struct restarts *one = NULL;
+    HASH_FIND(hh, halted.restarts, &id, sizeof id, one);
+    if (one == NULL) {
+        one = xcalloc(1, sizeof *one);
+        one->id = id;
+        HASH_ADD(hh, halted.restarts, id, sizeof one->id, one);
+    }
+    int64_t *oldest_ms = &one->times_ms[one->count % RESTARTS_MAX];
+    if (one->count >= RESTARTS_MAX && now_ms - *oldest_ms < RESTART_WINDOW_MS) {
+        return false;
+    }
+    *oldest_ms = now_ms;
+    one->count++;
+    return true;
+}
+
+static void forget_old_restarts(void)
+{
+    struct restarts *one = NULL, *next = NULL;
+    HASH_ITER(hh, halted.restarts, one, next)
+    {
+        if (time_mono_ms() - one->times_ms[(one->count - 1) % RESTARTS_MAX] >= RESTART_WINDOW_MS) {
+            HASH_DEL(halted.restarts, one); // NOLINT(clang-analyzer-unix.Malloc): it misreads uthash
+            free(one);
+        }
+    }
+}
+
+/* Does not wait for the operation. */
+static int request_start(const struct report *report, struct arena *arena, struct error *err)
+{
+    Covey__V1__UpdateInstanceStateRequest request = COVEY__V1__UPDATE_INSTANCE_STATE_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    request.project = report->project;
+    request.name = report->name;
+    request.action = "start";
+    log_info("instance.autorestart", "instance=%s project=%s", report->name, report->project);
+    return ask_cluster(NULL, "covey.v1.Instances", "UpdateInstanceState", &request.base, &answer, arena, err);
+}
+
+/* ---- one instance ---- */
+
+/* Whether the host saw the container exit although nobody had asked it to. */
+static int exited_by_itself(const struct instance *instance, struct arena *arena, bool *out, struct error *err)
+{
+    Covey__Internal__V1__ListInstancesRequest request = COVEY__INTERNAL__V1__LIST_INSTANCES_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    if (agent_call(the_daemon, instance->member, "ListInstances", &request.base, &answer, arena, INSTANCE_STATE_WAIT_MS,
+                   err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const Covey__Internal__V1__ListInstancesResponse *list = (const void *)answer;
+    *out = false;
+    for (size_t i = 0; i < list->n_instances; i++) {
+        if (str_eq(list->instances[i]->name, instance->name) &&
+            str_eq(list->instances[i]->project, instance->project)) {
+            *out = list->instances[i]->halted;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int handle_exit(const struct report *report, const struct instance *instance,
+                       const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, bool *restart,
+                       struct error *err)
+{
+    const bool autorestart = config_flag(&instance->expanded.config, "boot.autorestart", false) != 0;
+    /* Members of older versions do not say why a container stopped. That is enough to record it, unless an operation
+     * was at work: an evacuation, for example, relies on the record that the instance ran. */
+    const bool needs_proof = instance->ephemeral || report->seen_busy;
+    bool by_itself = false;
+    if ((autorestart || needs_proof) && exited_by_itself(instance, arena, &by_itself, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (by_itself && autorestart) {
+        *restart = count_restart(instance->id);
+        if (*restart) {
+            return STATUS_OK;
+        }
+        log_warn("instance.autorestart", "instance=%s project=%s error=\"exited %d times within a minute: giving up\"",
+                 instance->name, instance->project, RESTARTS_MAX + 1);
+    }
+    if (needs_proof && !by_itself) {
+        return STATUS_OK;
+    }
+    log_info("instance.halted", "instance=%s project=%s", instance->name, instance->project);
+    if (instance_record_stop(NULL, instance, instance->ephemeral, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return instance->ephemeral ? instance_remove_ephemeral(NULL, instance, spec, err) : STATUS_OK;
+}
+
+/* With the instance locked. */
+static int examine(const struct report *report, struct arena *arena, bool *restart, struct error *err)
+{
+    struct instance *instance = NULL;
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    ProtobufCMessage *answer = NULL;
+    if (instance_find(report->project, report->name, arena, &instance, &spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* What stopped on an evacuated member is to run again there. A member that returns reports its exits again. */
+    if (instance->id != report->id || instance->phase != PHASE_CREATED || instance->member_state == MEMBER_EVACUATED ||
+        !str_eq(settings_get(&instance->own.config, "volatile.last_state.power"), "RUNNING") ||
+        !member_online(the_daemon, instance->member) || attach_member_stopping(instance->member)) {
+        return STATUS_OK;
+    }
+    if (agent_call(the_daemon, instance->member, "GetInstanceState", &spec->base, &answer, arena,
+                   INSTANCE_STATE_WAIT_MS, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const Covey__V1__InstanceState *state = (const void *)answer;
+    if (state->status_code != CODE_STOPPED) {
+        return state->pid > 0 ? instance_check_ready(instance, state->pid, err) : STATUS_OK;
+    }
+    /* The report of an early exit may have arrived before the start noted the instance as running. */
+    instance_status_note(the_daemon, instance->member, instance->project, instance->name, CODE_STOPPED);
+    return handle_exit(report, instance, spec, arena, restart, err);
+}
+
+/* False: the report has to wait. */
+static bool settle(struct report *report)
+{
+    const bool was_idle = report->seen_idle;
+    if (report->id == 0) {
+        return true;
+    }
+    report->seen_idle = !instance_busy(report->id);
+    report->seen_busy = report->seen_busy || !report->seen_idle;
+    if (!report->seen_idle || !report->has_run) {
+        return was_idle && report->seen_idle; /* a start may have ended after the row was read */
+    }
+    struct arena arena;
+    struct error err = ERROR_INIT;
+    bool restart = false;
+    if (instance_enter(report->id, HALTED_ACTION, false, &err) != STATUS_OK) {
+        return false;
+    }
+    arena_init(&arena);
+    int status = examine(report, &arena, &restart, &err);
+    instance_leave(report->id);
+    if (status == STATUS_OK && restart) {
+        status = request_start(report, &arena, &err);
+    }
+    arena_clear(&arena);
+    if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
+        log_info("instance.halted", "instance=%s project=%s error=\"%s\"", report->name, report->project, err.text);
+    }
+    return status == STATUS_OK || status == STATUS_NOT_FOUND;
+}
+
+/* ---- rounds; halted.lock is held ---- */
+
+static void take_reports(void)
+{
+    struct arena arena;
+    struct attach_halted *list = NULL;
+    arena_init(&arena);
+    const size_t count = attach_take_halted(&list, &arena);
+    for (size_t i = 0; i < count; i++) {
+        const char *key = arena_printf(&arena, "%s/%s", list[i].project, list[i].name);
+        struct report *report = NULL;
+        HASH_FIND_STR(halted.reports, key, report);
+        if (report == NULL) {
+            report = xcalloc(1, sizeof *report);
+            *report = (struct report){
+                .key = xstrdup(key), .project = xstrdup(list[i].project), .name = xstrdup(list[i].name)};
+            HASH_ADD_KEYPTR(hh, halted.reports, report->key, strlen(report->key), report);
+        }
+        report->seen_idle = false;
+    }
+    arena_clear(&arena);
+}
+
+static int read_rows(struct sql *sql, void *ud, struct error *err)
+{
+    for (struct report *report = halted.reports; report != NULL; report = report->hh.next) {
+        struct sql_stmt *s =
+            sql_query(sql,
+                      "SELECT i.id, EXISTS (SELECT 1 FROM instances_config c WHERE c.instance_id = i.id"
+                      " AND c.key = 'volatile.last_state.power' AND c.value = 'RUNNING')"
+                      " FROM projects p JOIN instances i ON i.project_id = p.id"
+                      " WHERE p.name = ?1 AND i.name = ?2",
+                      "ss", report->project, report->name);
+        const bool found = sql_next(s);
+        report->id = found ? sql_int(s, 0) : 0;
+        report->has_run = found && sql_int(s, 1) != 0;
+        if (sql_done(s, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* Returns whether reports are left. */
+static bool run_round(void)
+{
+    struct error err = ERROR_INIT;
+    struct report *report = NULL, *next = NULL;
+    const bool leads = daemon_leads(the_daemon);
+    take_reports();
+    forget_old_restarts();
+    if (leads && halted.reports != NULL &&
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_rows, NULL, NULL, &err) != STATUS_OK) {
+        log_info("instance.halted", "error=\"%s\"", err.text);
+        return true;
+    }
+    HASH_ITER(hh, halted.reports, report, next)
+    {
+        if (!leads || (background_pause(0) && settle(report))) {
+            HASH_DEL(halted.reports, report); // NOLINT(clang-analyzer-unix.Malloc): it misreads uthash
+            free(report->key);
+            free(report->project);
+            free(report->name);
+            free(report);
+        }
+    }
+    return halted.reports != NULL;
+}
+
+void instances_settle_halted(void)
+{
+    if (pthread_mutex_trylock(&halted.lock) == 0) { /* otherwise a round is under way */
+        run_round();
+        pthread_mutex_unlock(&halted.lock);
+    }
+}
+
+static void *reports_main(void *ud)
+{
+    int64_t until_ms = 0;
+    bool waiting = false;
+    do {
+        if (atomic_exchange(&halted.has_news, false)) {
+            until_ms = time_mono_ms() + INSTANCE_SWEEP_MS;
+        }
+        pthread_mutex_lock(&halted.lock);
+        waiting = run_round() && time_mono_ms() < until_ms;
+        pthread_mutex_unlock(&halted.lock);
+    } while ((waiting || atomic_load(&halted.has_news)) && background_pause(RETRY_MS));
+    atomic_store(&halted.thread_runs, false); /* the sweep takes a report that arrives just now */
+    return NULL;
+}
+
+static void on_report(void)
+{
+    atomic_store(&halted.has_news, true);
+    if (background_pause(0) && !atomic_exchange(&halted.thread_runs, true) &&
+        background_start("halted", reports_main, NULL) != 0) {
+        atomic_store(&halted.thread_runs, false);
+    }
+}
+
+void instances_watch_halted(void)
+{
+    attach_on_halt(on_report);
+}

@@ -1,0 +1,219 @@
+/* Between the files of this folder: an instance as the leader's controllers see it, the lock against two operations on one instance, and the steps of
+ * operations. Everything loaded lives in the arena that was given. */
+#ifndef COVEY_SERVER_INSTANCES_INSTANCE_H
+#define COVEY_SERVER_INSTANCES_INSTANCE_H
+
+#include "covey/internal/v1/agent.pb-c.h"
+#include "covey/v1/instance.pb-c.h"
+#include "server/core/base/project.h"
+#include "server/core/events/events.h"
+#include "server/core/operations/busy.h"
+#include "server/core/operations/operations.h"
+#include "server/core/base/settings.h"
+#include "server/services/volumes/copies.h"
+
+enum {
+    INSTANCE_PROFILES_MAX = 64,
+    INSTANCE_STATE_WAIT_MS = 3000,   /* for the live state, per member */
+    INSTANCE_STATE_PARALLEL = 4,     /* questions to one member at a time */
+    INSTANCE_START_MS = 180000,
+    INSTANCE_STOP_SLACK_MS = 60000,  /* beyond the clean stop's own timeout */
+    INSTANCE_CREATE_MS = 1800000,    /* unpacking, fetching an image */
+    INSTANCE_DELETE_MS = 600000,
+    INSTANCE_MOVE_MS = 24 * 3600 * 1000, /* a volume to another member */
+    INSTANCE_BULK_PARALLEL = 8,      /* state changes of one bulk operation at a time */
+    INSTANCE_PATIENT_MS = 3000,      /* a stop without time limit is waited for on its member so long, then here, where it costs no worker of the agent */
+    INSTANCE_PATIENT_POLL_MS = 200,
+    INSTANCE_SWEEP_MS = 5000,
+    NAME_TRIES_MAX = 32,             /* made-up names, MAC addresses */
+};
+
+enum instance_code { CODE_STOPPED = 102, CODE_RUNNING = 103, CODE_FROZEN = 110, CODE_ERROR = 112 };
+enum instance_phase { PHASE_CREATED = 0, PHASE_CREATING = 1, PHASE_DELETING = 2 };
+
+struct instance {
+    int64_t id, project_id, pool_id;
+    uint64_t member;
+    int64_t member_state; /* enum member_state */
+    const char *member_name, *project, *name, *description, *operation;
+    const char *volume; /* id of its root volume, "" = its uuid; NULL: volumes have no ids yet (storage/schema/004) */
+    int64_t architecture, created_ns, used_ns, phase;
+    bool ephemeral, stateful;
+    char **profiles;
+    int64_t *profile_ids;
+    size_t profile_count;
+    struct spec own, expanded;
+    bool follows; /* its host is being given devices that the database does not have yet (update.c) */
+};
+
+/* ---- load.c ---- */
+struct instance_filter {
+    const char *project; /* NULL = all */
+    const char *name;    /* NULL = all; with a project only */
+    int64_t profile;     /* 0 = all; without the two above: those that use this profile */
+    const struct spec *profile_as; /* it is taken to be this; NULL: as it is stored */
+};
+/* One pass per table. Sorted by name, then project. `specs`: configuration, devices and profiles too. */
+int instances_load(struct sql *sql, const struct instance_filter *filter, bool specs, struct arena *arena, struct instance **out, size_t *count, struct error *err);
+/* NOT_FOUND `Instance not found`; unknown project: `Project not found`. Inside a transaction. */
+int instance_load(struct sql *sql, const char *project, const char *name, struct arena *arena, struct instance **out, struct error *err);
+int instance_load_id(struct sql *sql, int64_t id, struct arena *arena, struct instance **out, struct error *err);
+/* Whether volumes have ids: all members know them. Inside a transaction. */
+int volume_ids(struct sql *sql, bool *known, struct error *err);
+const char *instance_uuid(const struct instance *instance); /* every instance has one since it was created */
+struct copy_owner instance_owner(const struct instance *instance); /* of volumes that no row names */
+/* What the agent needs; inside a transaction. */
+int instance_agent_spec(struct sql *sql, const struct instance *instance, struct arena *arena, Covey__Internal__V1__InstanceSpec **out, struct error *err);
+/* The pool of its root disk as its member knows it; NULL without one. Inside a transaction. */
+int instance_pool(struct sql *sql, const struct instance *instance, struct arena *arena, Covey__Internal__V1__PoolSpec **out, struct error *err);
+/* The pool that the root disk among expanded devices names; it must be made. Inside a transaction. */
+int instance_no_root(struct error *err); /* of a new one, with what to do about it */
+int instance_find_pool(struct sql *sql, const struct device_set *devices, int64_t *id, struct error *err);
+/* Both, linearizable, for handlers and runs. `spec` may be NULL. */
+int instance_find(const char *project, const char *name, struct arena *arena, struct instance **out, Covey__Internal__V1__InstanceSpec **spec, struct error *err);
+/* For runs, between two calls to an agent: a leader that slept meanwhile must not start or kill what the next one has stopped or started. Fails with not_leader. */
+int leads_still(struct error *err);
+/* Own settings on top of the profiles, in the given order. */
+int instance_expand(struct sql *sql, const int64_t *profile_ids, size_t count, const struct spec *own, struct spec *expanded, struct arena *arena, struct error *err);
+/* Profile ids by name, in order: `Requested profile "x" doesn't exist`. */
+int profiles_resolve(struct sql *sql, int64_t project, char *const *names, size_t count, int64_t *ids, struct error *err);
+int config_put(struct sql *sql, int64_t instance, const char *key, const char *value, struct error *err); /* NULL removes */
+/* It does not run any more: volatile keys that name interfaces of its host go. */
+int instance_forget_interfaces(struct sql *sql, int64_t id, struct error *err);
+#define TEMPLATE_TRIGGER "volatile.apply_template"
+#define FOLLOWS_KEY "volatile.devices.follow" /* struct instance, follows */
+/* The next start applies the templates of its image that are for this: "copy", "rename" (a creation sets "create" by itself). */
+int instance_defer_template(struct sql *sql, int64_t id, const char *trigger, struct error *err);
+int config_flag(const struct settings *config, const char *key, bool fallback);
+
+/* ---- service.c: what handlers share ---- */
+char *instance_url(struct arena *arena, const char *noun, const char *project, const char *name);
+char *instance_resources(struct arena *arena, const char *project, const char *name); /* JSON */
+/* UNAVAILABLE when the member is offline. */
+int instance_reachable(const struct instance *instance, struct error *err);
+/* The live status; what looks stopped is asked of the member itself, because a new leader has not heard of everything yet. */
+int64_t instance_live_status(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena);
+bool code_alive(int64_t code);
+
+/* ---- for operations on one instance or on many; the caller holds the instance ---- */
+/* Starts it and records that. */
+int instance_start(struct op *op, const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, struct error *err); /* lifecycle.c */
+/* Clean stop, by force when that fails or timeout_s is 0. Records nothing. `leads`: asked for as the leader, and not by a member that stops its own. */
+int instance_shut_down(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, bool leads, struct error *err); /* sweep.c */
+int64_t instance_shutdown_s(const struct settings *config); /* the time limit that its configuration gives a stop of the host */
+static inline int instance_op(struct rpc_call *call, const struct op_spec *spec, int checks, Covey__V1__Operation **out, struct error *err)
+{
+    return op_create_checked(call, spec, checks, out, err);
+}
+void instance_event(const char *action, const struct instance *instance, const struct caller *requestor, const char *context_json);
+void instance_event_renamed(const struct instance *instance, const char *former, const struct caller *requestor);
+
+/* ---- one operation at a time on an instance, on this leader (server/core/operations/busy.h); a forced stop may join a stop ---- */
+static inline int instance_enter(int64_t id, const char *action, bool forced_stop, struct error *err)
+{
+    return busy_enter(BUSY_INSTANCE, id, action, forced_stop ? "stop" : NULL, err);
+}
+static inline void instance_leave(int64_t id)
+{
+    busy_leave(BUSY_INSTANCE, id);
+}
+static inline bool instance_busy(int64_t id)
+{
+    return busy_is(BUSY_INSTANCE, id);
+}
+
+/* ---- list.c, create.c, lifecycle.c, update.c, exec.c: handlers ---- */
+int list_instances(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int get_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int get_instance_state(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int create_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int update_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int rename_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int delete_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int update_instance_state(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int update_instances_state(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int exec_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+/* relocate.c */
+int get_instance_placement(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+/* sftp.c */
+int serve_instance_files(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+/* console.c */
+int console_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int get_instance_console_log(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int delete_instance_console_log(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+/* logs.c */
+int list_instance_logs(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int get_instance_log(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int delete_instance_log(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+/* files.c */
+int get_instance_file(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int write_instance_file(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int delete_instance_file(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+/* metadata.c */
+int get_instance_metadata(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int update_instance_metadata(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int list_instance_templates(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int get_instance_template(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int write_instance_template(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+int delete_instance_template(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+/* rebuild.c */
+int rebuild_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+void rebuild_register(void);
+/* Its member has the image's files afterwards. */
+int instance_fetch_image(struct op *op, const struct instance *instance, const char *fingerprint, struct error *err); /* create.c */
+void create_register(void);
+void publish_register(void); /* publish.c */
+void update_register(void);
+void rename_register(void);
+void lifecycle_register(void);
+void delete_register(void);
+void exec_register(void);
+void console_register(void);
+/* What is known of it without its member. */
+Covey__V1__Instance *instance_show(const struct instance *instance, struct arena *arena);
+char *instance_etag(const struct instance *instance, struct arena *arena);
+/* The identity and the ids of a container are not the user's to lose or change: programs that know no volatile keys send configurations without them. */
+/* A running instance gets the devices that are stored for it by now: all of them, or it keeps those that it has until its next start. May block. */
+int instance_follow_devices(const char *project, const char *name, struct arena *arena, struct error *err);
+/* Whether its NICs can be in one network with each other, and with those of its member's other instances (nics.c). Those that it had `before` stay. Of `who`
+ * project, name and member count. Inside a transaction. */
+int instance_check_nics(struct sql *sql, const struct instance *who, const struct device_set *before, const struct device_set *devices,
+                        struct arena *arena, struct error *err);
+/* The same of an instance that comes to another member as it is: only beside those that are there. */
+int instance_check_neighbours(struct sql *sql, const struct instance *who, struct arena *arena, struct error *err);
+/* On a new leader: hosts that were given devices which the former one did not store any more take them back. */
+void instances_settle_devices(void);
+void instance_keep_volatile(const struct settings *old, struct settings *next, struct arena *arena);
+int instance_store_profiles(struct sql *sql, const struct instance *instance, const int64_t *ids, size_t count, struct error *err);
+/* MAC addresses for NICs without one, as volatile keys of `own`. Inside a transaction. */
+int instance_fill_volatile(struct sql *sql, struct spec *own, const struct device_set *expanded, struct arena *arena, struct error *err);
+/* Removes volume and row of an instance that is being deleted (phase 2). `op` NULL: by the sweep. */
+int instance_remove(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct op *op, struct error *err);
+/* The same of one whose creation has failed. It stays when that had ended well once: a restored database may be older than the instance. */
+int instance_remove_failed(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct op *op, struct error *err);
+/* Whether its member has no root of it any more. False with an error: that member does not tell. */
+bool instance_is_gone(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct error *err);
+
+/* ---- move.c ---- */
+/* Moves a stopped instance (root volume, record, log files) to member `target`, within a running operation on the leader. The caller holds the instance
+ * (instance_enter), has stopped it and starts it afterwards; `instance` is as loaded before, its `member` is the old one: load it again after success.
+ * May be called again at any time with the same target, by a new leader too: it goes on where it was, and a finished move is a success. Success: the
+ * row names the target, and the source's copy is being removed, or will be when the source can be reached again. Failure: the instance is as it was, on its
+ * old member, startable; FAILED_PRECONDITION names what forbids the move. Whoever dies at any moment: the member of the row has the complete volume. */
+int instance_move(struct op *op, const struct instance *instance, uint64_t target, struct error *err);
+/* The same for a member, a pool or both, with everything else that the destination says (destination.h). Nothing is done when member and pool are right. */
+struct destination;
+int instance_move_to(struct op *op, const struct instance *instance, const struct destination *to, struct error *err);
+/* In the write by which it is on `member`: it does not belong there as one that is away from home any more. */
+int instance_came_home(struct sql *sql, int64_t instance, uint64_t member, struct error *err);
+
+/* ---- sweep.c ---- */
+/* Instances of this member whose configuration or last state says so are started (asynchronously, through the leader). */
+void instances_autostart(struct daemon *daemon);
+/* Some of these are still to be started: who waits for the daemon waits for them, too, but not for ever (delays, no leader). */
+bool instances_starting(void);
+/* Clean stop of all containers on this member (shutdown): in parallel, bounded, killed after their timeout; works without a leader. */
+void instances_stop_all(struct daemon *daemon);
+void instances_sweep_start(struct daemon *daemon);
+
+#endif

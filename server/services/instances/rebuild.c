@@ -1,0 +1,271 @@
+/* Rebuilding a stopped instance: it gets the root of an image, or an empty one, and keeps its name, settings and devices. The new root is a volume of its own;
+ * one transaction lets the instance change over, so whoever dies leaves the former or the new one, whole. Handler and run on the leader. */
+#include "admission.h"
+#include "snapshots.h"
+#include "source.h"
+
+#include "server/core/base/project.h"
+#include "server/cluster/members.h"
+#include <string.h>
+
+enum { ARG_PROJECT, ARG_NAME, ARG_IMAGE, ARG_VOLUME, ARG_COUNT }; /* of the stored request; image "": an empty root */
+
+struct rebuild {
+    struct arena *arena;
+    struct op *op;
+    const char *image, *volume;
+    const struct instance *instance;
+    const Covey__Internal__V1__InstanceSpec *spec; /* as it was */
+    const Covey__Internal__V1__InstanceKeys *keys; /* what its host has decided */
+    const Covey__V1__InstanceSource *source;
+};
+
+/* ---- steps ---- */
+
+static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct rebuild *in = ud;
+    bool known = false;
+    (void)result;
+    if (volume_ids(sql, &known, err) != STATUS_OK) {
+        return err->code;
+    }
+    if (!known) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+    }
+    return copy_add(sql, instance_owner(in->instance), VOLUME_ROOT, in->instance->member, in->volume, op_uuid(in->op),
+                    err);
+}
+
+/* The instance's own configuration with the image.* keys of the new image, admitted. */
+static int compose_config(struct sql *sql, const struct rebuild *in, struct instance **now, struct settings *config,
+                          struct error *err)
+{
+    struct image_record image = {0};
+    Covey__V1__InstanceSource source = COVEY__V1__INSTANCE_SOURCE__INIT;
+    source.fingerprint = (char *)in->image;
+    if (instance_load_id(sql, in->instance->id, in->arena, now, err) != STATUS_OK ||
+        (*in->image != '\0' && image_find(sql, (*now)->project_id, &source, in->arena, &image, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    struct instance next = **now;
+    next.own.config = (struct settings){0};
+    for (size_t i = 0; i < (*now)->own.config.count; i++) {
+        const struct setting *setting = &(*now)->own.config.items[i];
+        if (!str_prefix(setting->key, "image.")) {
+            settings_set(&next.own.config, setting->key, setting->value, in->arena);
+        }
+    }
+    for (size_t i = 0; i < image.properties.count; i++) {
+        const struct setting *property = &image.properties.items[i];
+        char *key = arena_printf(in->arena, "image.%s", property->key);
+        if (strlen(key) <= SETTING_KEY_MAX) {
+            settings_set(&next.own.config, key, property->value, in->arena);
+        }
+    }
+    settings_set(&next.own.config, "volatile.base_image", in->image, in->arena);
+    const struct admission admission = {.change = "instance rebuild", .now = *now, .next = &next};
+    if (admission_check(sql, &admission, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *config = next.own.config;
+    return STATUS_OK;
+}
+
+static int store_image(struct sql *sql, const struct rebuild *in, struct error *err)
+{
+    struct instance *now = NULL;
+    struct settings config = {0};
+    if (compose_config(sql, in, &now, &config, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return spec_replace(sql, "instance", now->id, &now->own, &(struct spec){config, now->own.devices}, err);
+}
+
+static int write_over(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct rebuild *in = ud;
+    const int64_t id = in->instance->id;
+    (void)result;
+    /* It has never run with this root: its templates are applied as to a new one. */
+    if (sql_exec(sql, err, "UPDATE instances SET volume = ?2, last_use_date = 0 WHERE id = ?1 AND phase = 0", "is", id,
+                 in->volume) != STATUS_OK) {
+        return err->code;
+    }
+    if (sql_changes(sql) != 1) {
+        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+    }
+    if (store_image(sql, in, err) != STATUS_OK ||
+        config_put(sql, id, "volatile.apply_template", *in->image != '\0' ? "create" : NULL, err) != STATUS_OK) {
+        return err->code;
+    }
+    for (size_t i = 0; in->keys != NULL && i < in->keys->n_volatile_; i++) {
+        if (config_put(sql, id, in->keys->volatile_[i]->key, in->keys->volatile_[i]->value, err) != STATUS_OK) {
+            return err->code;
+        }
+    }
+    return copy_swap(sql, in->volume, op_uuid(in->op), in->instance->member, in->spec->volume, err);
+}
+
+static int write_give_up(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    (void)result;
+    return copies_give_up(sql, instance_uuid(((const struct rebuild *)ud)->instance), err);
+}
+
+/* ---- the run; the instance is held ---- */
+
+static int make_root(struct rebuild *in, struct error *err)
+{
+    struct arena *arena = in->arena;
+    Covey__Internal__V1__CreateInstanceRequest create = COVEY__INTERNAL__V1__CREATE_INSTANCE_REQUEST__INIT;
+    Covey__Internal__V1__InstanceSpec next = *in->spec;
+    ProtobufCMessage *answer = NULL;
+    if (op_write(in->op, "rebuild", write_begin, in, NULL, err) != STATUS_OK ||
+        (*in->image != '\0' && instance_fetch_image(in->op, in->instance, in->image, err) != STATUS_OK)) {
+        return err->code;
+    }
+    next.volume = (char *)in->volume;
+    next.operation = (char *)op_uuid(in->op);
+    create.spec = &next;
+    create.image = (char *)in->image;
+    if (agent_call(the_daemon, in->instance->member, "CreateInstance", &create.base, &answer, arena, INSTANCE_CREATE_MS,
+                   err) != STATUS_OK) {
+        return err->code;
+    }
+    in->keys = (const Covey__Internal__V1__InstanceKeys *)answer;
+    crash_point("rebuild:made");
+    return op_write(in->op, "rebuilt", write_over, in, NULL, err);
+}
+
+static int rebuild_held(struct rebuild *in, struct error *err)
+{
+    if (str_eq(in->spec->volume, in->volume)) {
+        return STATUS_OK; /* an earlier run came this far */
+    }
+    if (in->instance->phase != PHASE_CREATED || code_alive(instance_live_status(in->instance, in->spec, in->arena))) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance must be stopped to be rebuilt");
+    }
+    int status = make_root(in, err);
+    if (status == STATUS_OK) {
+        instance_event("instance-rebuilt", in->instance, op_requestor(in->op), NULL);
+    } else if (status != STATUS_UNKNOWN && !err->not_leader) { /* else the next run goes on */
+        op_write(in->op, "rebuild-not", write_give_up, in, NULL, ERROR_IGNORED);
+    }
+    copies_remove_later(instance_uuid(in->instance));
+    return status;
+}
+
+static int rebuild_run(struct op *op, struct error *err)
+{
+    const Covey__V1__StringList *list =
+        (const Covey__V1__StringList *)op_request(op, &covey__v1__string_list__descriptor, err);
+    struct instance *instance = NULL;
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    if (list == NULL) {
+        return err->code;
+    }
+    if (list->n_values != ARG_COUNT) {
+        return error_set(err, STATUS_INTERNAL, "stored request of a rebuild is not valid");
+    }
+    const char *project = list->values[ARG_PROJECT], *name = list->values[ARG_NAME];
+    if (instance_find(project, name, op_arena(op), &instance, NULL, err) != STATUS_OK ||
+        instance_enter(instance->id, "rebuild", false, err) != STATUS_OK) {
+        return err->code;
+    }
+    const int64_t id = instance->id;
+    int status =
+        instance_find(project, name, op_arena(op), &instance, &spec, err); /* whoever held it may have changed it */
+    if (status == STATUS_OK && instance->id != id) {                       /* another one has the name by now */
+        status = error_set(err, STATUS_NOT_FOUND, "Instance not found");
+    }
+    if (status == STATUS_OK) {
+        struct rebuild in = {.arena = op_arena(op),
+                             .op = op,
+                             .image = list->values[ARG_IMAGE],
+                             .volume = list->values[ARG_VOLUME],
+                             .instance = instance,
+                             .spec = spec};
+        status = rebuild_held(&in, err);
+    }
+    instance_leave(id);
+    return status;
+}
+
+static const struct op_kind rebuild_kind = {
+    .type = KIND_REBUILD, .description = "Rebuilding instance", .class = OP_TASK, .run = rebuild_run};
+
+/* ---- the handler ---- */
+
+static int judge(struct sql *sql, void *ud, struct error *err)
+{
+    struct rebuild *in = ud;
+    struct image_record image = {0};
+    int64_t snapshots = 0;
+    if (sql_get_int(sql, &snapshots, err, "SELECT count(*) FROM instances_snapshots WHERE instance_id = ?1", "i",
+                    in->instance->id) != STATUS_OK) {
+        return err->code;
+    }
+    if (snapshots > 0) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot rebuild an instance with snapshots");
+    }
+    in->image = "";
+    if (source_is_image(in->source)) {
+        if (image_find(sql, in->instance->project_id, in->source, in->arena, &image, err) != STATUS_OK) {
+            return err->code;
+        }
+        in->image = arena_strdup(in->arena, image.fingerprint);
+    }
+    struct instance *now = NULL;
+    struct settings config = {0};
+    return compose_config(sql, in, &now, &config, err);
+}
+
+int rebuild_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                     struct error *err, void *ud)
+{
+    const Covey__V1__RebuildInstanceRequest *request = (const Covey__V1__RebuildInstanceRequest *)message;
+    struct arena *arena = rpc_arena(call);
+    const char *project = project_or_default(request->project);
+    struct instance *instance = NULL;
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    Covey__V1__Operation *operation = NULL;
+    struct rebuild in = {.arena = arena, .source = request->source, .image = ""};
+    char volume[37];
+    (void)ud;
+    if (source_check(request->source, err) != STATUS_OK) {
+        return err->code;
+    }
+    if (!source_is_image(request->source) && !str_eq(request->source->type, "none")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "An instance can be rebuilt from an image, or empty");
+    }
+    int checks = instance_find(project, request->name, arena, &instance, &spec, err);
+    if (checks == STATUS_OK) {
+        checks = instance_reachable(instance, err);
+    }
+    if (checks == STATUS_OK && code_alive(instance_live_status(instance, spec, arena))) {
+        checks = error_set(err, STATUS_FAILED_PRECONDITION, "Instance must be stopped to be rebuilt");
+    }
+    if (checks == STATUS_OK) {
+        in.instance = instance;
+        checks = daemon_read(the_daemon, DB_LINEARIZABLE, judge, &in, NULL, err);
+    }
+    uuid_new(volume);
+    Covey__V1__StringList stored = COVEY__V1__STRING_LIST__INIT;
+    char *values[ARG_COUNT] = {(char *)project, request->name, (char *)in.image, volume};
+    stored.values = values;
+    stored.n_values = ARG_COUNT;
+    struct op_spec op = {.kind = &rebuild_kind,
+                         .project = project,
+                         .member = instance != NULL ? instance->member : 0,
+                         .resources_json = instance_resources(arena, project, request->name),
+                         .request = &stored.base};
+    int status = instance_op(call, &op, checks, &operation, err);
+    *response = operation != NULL ? &operation->base : NULL;
+    return status;
+}
+
+void rebuild_register(void)
+{
+    op_register(&rebuild_kind);
+}

@@ -1,0 +1,72 @@
+/* Figures of running instances as samples of named families. A set belongs to its caller; nothing here is shared between
+ * threads. */
+#ifndef COVEY_SERVER_METRICS_H
+#define COVEY_SERVER_METRICS_H
+
+#include "server/agent/host.h"
+
+enum family { /* in the order in which they are written */
+              CPU_SECONDS,
+              DISK_READ_BYTES,
+              DISK_READS,
+              DISK_WRITTEN_BYTES,
+              DISK_WRITES,
+              FILESYSTEM_AVAIL,
+              FILESYSTEM_FREE,
+              FILESYSTEM_SIZE,
+              MEMORY_ACTIVE_ANON,
+              MEMORY_ACTIVE_FILE,
+              MEMORY_ACTIVE,
+              MEMORY_CACHED,
+              MEMORY_DIRTY,
+              MEMORY_INACTIVE_ANON,
+              MEMORY_INACTIVE_FILE,
+              MEMORY_INACTIVE,
+              MEMORY_MAPPED,
+              MEMORY_AVAILABLE,
+              MEMORY_FREE,
+              MEMORY_TOTAL,
+              MEMORY_RSS,
+              MEMORY_SHMEM,
+              MEMORY_SWAP,
+              MEMORY_UNEVICTABLE,
+              MEMORY_WRITEBACK,
+              NETWORK_RECEIVE_BYTES,
+              NETWORK_RECEIVE_DROP,
+              NETWORK_RECEIVE_ERRORS,
+              NETWORK_RECEIVE_PACKETS,
+              NETWORK_TRANSMIT_BYTES,
+              NETWORK_TRANSMIT_DROP,
+              NETWORK_TRANSMIT_ERRORS,
+              NETWORK_TRANSMIT_PACKETS,
+              PROCESSES,
+              FAMILIES
+};
+
+struct metrics { /* zero-initialise */
+    struct buf samples[FAMILIES];
+};
+struct metrics_owner { /* whose figures they are */
+    const char *project, *name;
+};
+
+/* ---- families.c: pure ---- */
+/* labels: names and values in turn, ended by NULL; those of the owner are added. */
+void metrics_add(struct metrics *metrics, const struct metrics_owner *owner, enum family family,
+                 const char *const *labels, uint64_t value);
+/* Nanoseconds, told in seconds. */
+void metrics_add_time(struct metrics *metrics, const struct metrics_owner *owner, const char *const *labels,
+                      uint64_t ns);
+/* All samples of some sets; a family without any is left out. Names begin with `prefix`. */
+void metrics_write(const struct metrics *const *sets, size_t count, const char *prefix, struct buf *out);
+void metrics_free(struct metrics *metrics);
+
+/* ---- measure.c ---- */
+struct mounts; /* of this host, read once for many instances */
+struct mounts *mounts_read(struct arena *arena);
+/* Adds what the instance uses. One that ends meanwhile leaves out some of it. Reads files of the kernel, never waits for
+ * the instance. */
+void metrics_measure(struct host *host, const Covey__Internal__V1__InstanceStatus *instance,
+                     const struct mounts *mounts, struct arena *arena, struct metrics *out);
+
+#endif

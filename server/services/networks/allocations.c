@@ -1,0 +1,228 @@
+/* GET /1.0/network-allocations: which addresses are in use in managed networks, and by what. Runs on the leader. */
+#include "networks.h"
+#include "rules.h"
+#include "server/core/base/project.h"
+#include "server/cluster/members.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+static const char *const address_keys[] = {"ipv4.address", "ipv6.address"};
+
+struct nic {
+    const char *hwaddr, *url;
+    const char *fixed[2]; /* by address_keys; NULL: none */
+};
+
+struct listed_network {
+    struct phased_row row;
+    struct settings config;
+    struct nic *nics; /* sorted by hwaddr */
+    size_t nic_count;
+    struct phased_task *members;
+    size_t member_count;
+};
+
+struct listing {
+    struct arena *arena;
+    const struct caller *caller;
+    const char *project; /* NULL: all that the caller may see */
+    struct listed_network *networks;
+    size_t count;
+    Covey__V1__ListNetworkAllocationsResponse *out;
+};
+
+/* Adds nothing for what is no address, such as "none". */
+static void add_allocation(const struct listing *listing, const struct listed_network *network, const char *type,
+                           const char *address, const char *url, const char *hwaddr)
+{
+    struct subnet parsed;
+    char text[SUBNET_TEXT_MAX];
+    if (address == NULL || (subnet_parse(address, &parsed) != 0 && address_parse(address, &parsed) != 0)) {
+        return;
+    }
+    subnet_text(&parsed, true, text);
+    Covey__V1__NetworkAllocation *one = arena_alloc(listing->arena, sizeof *one);
+    covey__v1__network_allocation__init(one);
+    one->addresses = arena_strdup(listing->arena, text);
+    one->used_by = (char *)url;
+    one->type = (char *)type;
+    one->hwaddr = (char *)hwaddr;
+    one->network = (char *)network->row.name;
+    one->nat = !str_eq(type, "network-forward") &&
+               network_get_bool((const struct device_option *)network->config.items, network->config.count,
+                                strchr(text, ':') != NULL ? "ipv6.nat" : "ipv4.nat");
+    Covey__V1__ListNetworkAllocationsResponse *out = listing->out;
+    out->allocations = arena_grow(listing->arena, out->allocations, out->n_allocations, sizeof(void *));
+    out->allocations[out->n_allocations++] = one;
+}
+
+static int add_forwards(struct sql *sql, const struct listing *listing, const struct listed_network *network,
+                        struct error *err)
+{
+    bool known = false;
+    if (rules_known(sql, &known, err) != STATUS_OK || !known) {
+        return (int)err->code;
+    }
+    struct sql_stmt *rows =
+        sql_query(sql, "SELECT DISTINCT listen_address FROM networks_forwards WHERE network_id = ?1 ORDER BY 1", "i",
+                  network->row.id);
+    while (sql_next(rows)) {
+        const char *address = sql_text(rows, 0);
+        add_allocation(listing, network, "network-forward", address,
+                       arena_printf(listing->arena, "/1.0/networks/%s/forwards/%s", network->row.name, address), "");
+    }
+    return sql_done(rows, err);
+}
+
+static int compare_nics(const void *a, const void *b)
+{
+    return strcasecmp(((const struct nic *)a)->hwaddr, ((const struct nic *)b)->hwaddr);
+}
+
+static const char *copy_column(const struct listing *listing, struct sql_stmt *rows, int column)
+{
+    return arena_strdup(listing->arena, sql_text(rows, column));
+}
+
+/* The NICs of instances in the network: their own devices, and those of their profiles that nothing overrides. */
+static const char nics_query[] =
+    "WITH own AS (SELECT instance_id, d.name, key, value FROM instances_devices AS d"
+    "  JOIN instances_devices_config ON instance_device_id = d.id),"
+    " inherited AS (SELECT u.instance_id, d.name, key, value FROM profiles_devices AS d"
+    "  JOIN profiles_devices_config ON profile_device_id = d.id"
+    "  JOIN instances_profiles AS u ON u.profile_id = d.profile_id"
+    "  WHERE NOT EXISTS (SELECT 1 FROM instances_devices WHERE instance_id = u.instance_id AND name = d.name)"
+    "  AND NOT EXISTS (SELECT 1 FROM instances_profiles AS later JOIN profiles_devices AS other"
+    "   ON other.profile_id = later.profile_id AND other.name = d.name"
+    "   WHERE later.instance_id = u.instance_id AND later.apply_order > u.apply_order))"
+    " SELECT i.name, p.name, coalesce(max(iif(key = 'hwaddr', value, NULL)), (SELECT c.value FROM instances_config AS c"
+    "  WHERE c.instance_id = i.id AND c.key = 'volatile.' || o.name || '.hwaddr'), ''),"
+    "  max(iif(key = 'ipv4.address', value, '')), max(iif(key = 'ipv6.address', value, ''))"
+    " FROM (SELECT * FROM own UNION ALL SELECT * FROM inherited) AS o JOIN instances AS i ON i.id = o.instance_id"
+    " JOIN projects AS p ON p.id = i.project_id WHERE ?2 IS NULL OR p.name = ?2 GROUP BY i.id, o.name"
+    " HAVING max(key IN ('network', 'parent') AND value = ?1) ORDER BY 2, 1";
+
+static int add_nics(struct sql *sql, const struct listing *listing, struct listed_network *network, struct error *err)
+{
+    struct sql_stmt *rows = sql_query(sql, nics_query, "ss", network->row.name, listing->project);
+    while (sql_next(rows)) {
+        if (!rpc_sees(listing->caller, sql_text(rows, 1))) {
+            continue;
+        }
+        const char *path = arena_printf(listing->arena, "/1.0/instances/%s", sql_text(rows, 0));
+        const struct nic nic = {.hwaddr = copy_column(listing, rows, 2),
+                                .url = project_url(listing->arena, path, sql_text(rows, 1)),
+                                .fixed = {copy_column(listing, rows, 3), copy_column(listing, rows, 4)}};
+        for (size_t i = 0; i < sizeof nic.fixed / sizeof *nic.fixed; i++) {
+            add_allocation(listing, network, "instance", nic.fixed[i], nic.url, nic.hwaddr);
+        }
+        network->nics = arena_grow(listing->arena, network->nics, network->nic_count, sizeof *network->nics);
+        network->nics[network->nic_count++] = nic;
+    }
+    if (network->nic_count > 0) {
+        qsort(network->nics, network->nic_count, sizeof *network->nics, compare_nics);
+    }
+    return sql_done(rows, err);
+}
+
+static int add_network(struct sql *sql, const struct listing *listing, struct listed_network *network,
+                       struct error *err)
+{
+    const char *name = network->row.name;
+    bool hidden = listing->project == NULL && !rpc_sees(listing->caller, "default");
+    if (phased_load(sql, &network_kind, name, &network->row, listing->arena, err) != STATUS_OK ||
+        phased_load_config(sql, &network_kind, network->row.id, 0, &network->config, listing->arena, err) !=
+            STATUS_OK ||
+        phased_tasks_load(sql, &network_kind, &network->row, PHASED_CREATED, &network->members, &network->member_count,
+                          listing->arena, err) != STATUS_OK ||
+        (listing->project != NULL && network_hidden(sql, listing->project, name, &hidden, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    /* As in the list of leases, a restricted client does not learn the network's own addresses. */
+    for (size_t i = 0; !hidden && !listing->caller->restricted && i < sizeof address_keys / sizeof *address_keys; i++) {
+        add_allocation(listing, network, "network", settings_get(&network->config, address_keys[i]),
+                       arena_printf(listing->arena, "/1.0/networks/%s", name), "");
+    }
+    if (!hidden && add_forwards(sql, listing, network, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return add_nics(sql, listing, network, err);
+}
+
+static int read_networks(struct sql *sql, void *ud, struct error *err)
+{
+    struct listing *listing = ud;
+    bool own_networks = false;
+    listing->count = 0;
+    listing->networks = NULL;
+    covey__v1__list_network_allocations_response__init(listing->out);
+    if (listing->project != NULL &&
+        (network_project(sql, listing->project, &own_networks, err) != STATUS_OK || own_networks)) {
+        return (int)err->code;
+    }
+    struct sql_stmt *rows =
+        sql_query(sql, "SELECT name FROM networks WHERE state = ?1 ORDER BY name", "i", (int64_t)PHASED_CREATED);
+    while (sql_next(rows)) {
+        listing->networks = arena_grow(listing->arena, listing->networks, listing->count, sizeof *listing->networks);
+        listing->networks[listing->count++] = (struct listed_network){.row.name = copy_column(listing, rows, 0)};
+    }
+    int status = sql_done(rows, err);
+    for (size_t i = 0; i < listing->count && status == STATUS_OK; i++) {
+        status = add_network(sql, listing, &listing->networks[i], err);
+    }
+    return status;
+}
+
+static void add_lease(const struct listing *listing, const struct listed_network *network,
+                      const Covey__V1__NetworkLease *lease)
+{
+    const struct nic wanted = {.hwaddr = lease->hwaddr};
+    const struct nic *nic = bsearch(&wanted, network->nics, network->nic_count, sizeof *network->nics, compare_nics);
+    struct subnet leased;
+    struct subnet fixed;
+    if (nic == NULL || str_empty(lease->hwaddr) || address_parse(lease->address, &leased) != 0) {
+        return;
+    }
+    if (address_parse(nic->fixed[strchr(lease->address, ':') != NULL], &fixed) != 0 ||
+        !subnet_contains(&fixed, &leased)) {
+        add_allocation(listing, network, "instance", lease->address, nic->url, nic->hwaddr);
+    }
+}
+
+/* The leases of a member that does not answer are left out, as in the list of leases. */
+static void add_leases(const struct listing *listing, const struct listed_network *network)
+{
+    struct agent_question *questions = arena_alloc(listing->arena, (network->member_count + 1) * sizeof *questions);
+    for (size_t i = 0; i < network->member_count; i++) {
+        questions[i] =
+            (struct agent_question){.member = network->members[i].member, .request = network->members[i].spec};
+    }
+    agent_ask_each(questions, network->member_count, "GetNetworkLeases", 0, listing->arena);
+    for (size_t i = 0; i < network->member_count; i++) {
+        const Covey__V1__ListNetworkLeasesResponse *answer = (const void *)questions[i].answer;
+        for (size_t k = 0; answer != NULL && k < answer->n_leases; k++) {
+            add_lease(listing, network, answer->leases[k]);
+        }
+    }
+}
+
+int network_list_allocations(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                             struct error *err, void *ud)
+{
+    const Covey__V1__ListNetworkAllocationsRequest *request = (const void *)message;
+    struct listing listing = {.arena = rpc_arena(call),
+                              .caller = rpc_caller(call),
+                              .project = request->all_projects ? NULL : project_or_default(request->project)};
+    listing.out = arena_alloc(listing.arena, sizeof *listing.out);
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_networks, &listing, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < listing.count; i++) {
+        if (listing.networks[i].row.type_id == NETWORK_BRIDGE && listing.networks[i].nic_count > 0) {
+            add_leases(&listing, &listing.networks[i]);
+        }
+    }
+    *response = &listing.out->base;
+    return STATUS_OK;
+}

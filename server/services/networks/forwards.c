@@ -1,0 +1,289 @@
+/* covey.v1.NetworkForwards. All handlers run on the leader. */
+#include "rules.h"
+#include "server/core/base/change.h"
+#include "server/core/base/etag.h"
+#include "server/core/base/mask.h"
+#include "server/core/base/project.h"
+#include "server/cluster/members.h"
+#include "server/core/events/events.h"
+#include "server/agent/network/nat_rules.h"
+#include <string.h>
+
+typedef Covey__V1__NetworkForward Forward;
+
+struct work {
+    struct arena *arena;
+    const char *project, *network, *address, *if_match;
+    const Google__Protobuf__FieldMask *mask;
+    uint64_t target;
+    Forward *forward; /* what is written */
+    Forward **forwards;
+    size_t count;
+    int64_t id; /* of the network */
+    struct settings config;
+};
+
+/* One way to write an address, so that each is there once. */
+static const char *usual_address(const char *text, struct arena *arena)
+{
+    struct subnet address;
+    char out[SUBNET_TEXT_MAX];
+    if (packet_address_parse(text, &address) != 0) {
+        return text;
+    }
+    subnet_text(&address, false, out);
+    return arena_strdup(arena, out);
+}
+
+/* ---- reading ---- */
+
+static int find_network(struct sql *sql, struct work *work, struct error *err)
+{
+    struct phased_row row = {0};
+    int status = network_check_seen(sql, work->project, work->network, err);
+    status = status == STATUS_OK ? phased_load(sql, &network_kind, work->network, &row, work->arena, err) : status;
+    if (status == STATUS_OK && row.type_id != NETWORK_BRIDGE) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Network driver \"%s\" does not support forwards",
+                         network_type_name(row.type_id));
+    }
+    work->id = row.id;
+    return status == STATUS_OK ? phased_load_config(sql, &network_kind, row.id, 0, &work->config, work->arena, err)
+                               : status;
+}
+
+static int read_forwards(struct sql *sql, void *ud, struct error *err)
+{
+    struct work *work = ud;
+    bool known = false;
+    work->count = 0;
+    work->forwards = NULL;
+    if (find_network(sql, work, err) != STATUS_OK || rules_known(sql, &known, err) != STATUS_OK || !known) {
+        return (int)err->code;
+    }
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT listen_address, content, coalesce(nodes.name, '') FROM networks_forwards f "
+                                   "LEFT JOIN nodes ON nodes.id = f.node_id"
+                                   " WHERE network_id = ?1 AND (?2 IS NULL OR listen_address = ?2) ORDER BY 1",
+                                   "is", work->id, work->address);
+    while (err->code == STATUS_OK && sql_next(s)) {
+        Forward *forward = forward_read(sql_text(s, 0), sql_text(s, 1), work->arena, err);
+        if (forward != NULL) {
+            forward->location = arena_strdup(work->arena, sql_text(s, 2));
+            forward->etag = etag_make(work->arena, &forward->base, "config,description,ports");
+            work->forwards = arena_grow(work->arena, work->forwards, work->count, sizeof(void *));
+            work->forwards[work->count++] = forward;
+        }
+    }
+    sql_done(s, err->code == STATUS_OK ? err : ERROR_IGNORED);
+    return (int)err->code;
+}
+
+static int list_forwards(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                         struct error *err, void *ud)
+{
+    const Covey__V1__ListNetworkForwardsRequest *request = (const Covey__V1__ListNetworkForwardsRequest *)message;
+    struct work work = {
+        .arena = rpc_arena(call), .project = project_or_default(request->project), .network = request->network};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_forwards, &work, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    Covey__V1__ListNetworkForwardsResponse *out = arena_alloc(work.arena, sizeof *out);
+    covey__v1__list_network_forwards_response__init(out);
+    *response = &out->base;
+    if (request->recursion != 0) {
+        out->forwards = work.forwards;
+        out->n_forwards = work.count;
+        return STATUS_OK;
+    }
+    out->urls = arena_alloc(work.arena, (work.count + 1) * sizeof *out->urls);
+    for (size_t i = 0; i < work.count; i++) {
+        out->urls[out->n_urls++] =
+            arena_printf(work.arena, "/1.0/networks/%s/forwards/%s", work.network, work.forwards[i]->listen_address);
+    }
+    return STATUS_OK;
+}
+
+static int not_found(struct error *err)
+{
+    return error_set(err, STATUS_NOT_FOUND, "Network forward not found");
+}
+
+static int get_forward(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                       struct error *err, void *ud)
+{
+    const Covey__V1__GetNetworkForwardRequest *request = (const Covey__V1__GetNetworkForwardRequest *)message;
+    struct work work = {.arena = rpc_arena(call),
+                        .project = project_or_default(request->project),
+                        .network = request->network,
+                        .address = usual_address(request->listen_address, rpc_arena(call))};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_forwards, &work, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (work.count == 0) {
+        return not_found(err);
+    }
+    *response = &work.forwards[0]->base;
+    return STATUS_OK;
+}
+
+/* ---- writing ---- */
+
+static void lifecycle(struct rpc_call *call, const char *action, const struct work *work)
+{
+    const char *source = arena_printf(work->arena, "/1.0/networks/%s/forwards/%s", work->network, work->address);
+    events_lifecycle(action, source, "default", rpc_caller(call), NULL, NULL);
+}
+
+/* Against the network as it is in this transaction. */
+static int check(const struct work *work, Forward *forward, struct error *err)
+{
+    return forward_check(forward, settings_get(&work->config, "ipv4.address"),
+                         settings_get(&work->config, "ipv6.address"), work->arena, err);
+}
+
+static int create_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct work *work = ud;
+    int64_t count = 0;
+    if (rules_need(sql, err) != STATUS_OK || find_network(sql, work, err) != STATUS_OK ||
+        check(work, work->forward, err) != STATUS_OK ||
+        sql_get_int(sql, &count, err, "SELECT count(*) FROM networks_forwards", "") != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (count >= FORWARDS_MAX) {
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d forwards", FORWARDS_MAX);
+    }
+    int status =
+        sql_exec(sql, err,
+                 "INSERT INTO networks_forwards (network_id, node_id, listen_address, content) VALUES (?1, nullif(?2, "
+                 "0), ?3, ?4)",
+                 "iiss", work->id, (int64_t)work->target, work->address, forward_content(work->forward, work->arena));
+    return status == STATUS_ALREADY_EXISTS
+               ? error_set(err, STATUS_ALREADY_EXISTS, "A forward for that listen address already exists")
+               : status;
+}
+
+static void created(struct rpc_call *call, const void *work, const struct buf *result)
+{
+    lifecycle(call, "network-forward-created", work);
+}
+
+static int create_forward(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                          struct error *err, void *ud)
+{
+    static const struct change_kind kind = {
+        .step = "create", .write = create_write, .tell = created, .then = rules_then, .then_blocks = true};
+    const Covey__V1__CreateNetworkForwardRequest *request = (const Covey__V1__CreateNetworkForwardRequest *)message;
+    struct work work = {
+        .arena = rpc_arena(call), .project = project_or_default(request->project), .network = request->network};
+    work.address = usual_address(request->listen_address, work.arena);
+    work.forward = arena_alloc(work.arena, sizeof *work.forward);
+    covey__v1__network_forward__init(work.forward);
+    work.forward->listen_address = (char *)work.address;
+    work.forward->description = request->description;
+    work.forward->config = (Covey__V1__NetworkForward__ConfigEntry **)request->config;
+    work.forward->n_config = request->n_config;
+    work.forward->ports = request->ports;
+    work.forward->n_ports = request->n_ports;
+    return target_resolve(the_daemon, request->target, &work.target, err) == STATUS_OK
+               ? change_start(call, &kind, &work, sizeof work, err)
+               : (int)err->code;
+}
+
+static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct work *work = ud;
+    if (rules_need(sql, err) != STATUS_OK || read_forwards(sql, work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (work->count == 0) {
+        return not_found(err);
+    }
+    Forward *now = work->forwards[0], *given = work->forward;
+    if (etag_check(work->if_match != NULL ? work->if_match : "", now->etag, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct settings config = {0};
+    if (work->mask != NULL) {
+        settings_from_map(&config, now->config, now->n_config, work->arena);
+    }
+    for (size_t i = 0; i < given->n_config; i++) {
+        settings_set(&config, given->config[i]->key, given->config[i]->value, work->arena);
+    }
+    now->config =
+        settings_to_map(&config, &covey__v1__network_forward__config_entry__descriptor, &now->n_config, work->arena);
+    if (mask_has(work->mask, "description")) {
+        now->description = given->description;
+    }
+    if (mask_has(work->mask, "ports")) {
+        now->ports = given->ports;
+        now->n_ports = given->n_ports;
+    }
+    return check(work, now, err) == STATUS_OK
+               ? sql_exec(sql, err,
+                          "UPDATE networks_forwards SET content = ?3 WHERE network_id = ?1 AND listen_address = ?2",
+                          "iss", work->id, work->address, forward_content(now, work->arena))
+               : (int)err->code;
+}
+
+static void updated(struct rpc_call *call, const void *work, const struct buf *result)
+{
+    lifecycle(call, "network-forward-updated", work);
+}
+
+static int update_forward(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                          struct error *err, void *ud)
+{
+    static const struct change_kind kind = {
+        .step = "update", .write = update_write, .tell = updated, .then = rules_then, .then_blocks = true};
+    const Covey__V1__UpdateNetworkForwardRequest *request = (const Covey__V1__UpdateNetworkForwardRequest *)message;
+    struct work work = {.arena = rpc_arena(call),
+                        .project = project_or_default(request->project),
+                        .network = request->network,
+                        .if_match = request->if_match,
+                        .mask = request->update_mask};
+    work.address = usual_address(request->listen_address, work.arena);
+    work.forward = arena_alloc(work.arena, sizeof *work.forward);
+    covey__v1__network_forward__init(work.forward);
+    work.forward->description = request->description;
+    work.forward->config = (Covey__V1__NetworkForward__ConfigEntry **)request->config;
+    work.forward->n_config = request->n_config;
+    work.forward->ports = request->ports;
+    work.forward->n_ports = request->n_ports;
+    return change_start(call, &kind, &work, sizeof work, err);
+}
+
+static int delete_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct work *work = ud;
+    if (rules_need(sql, err) != STATUS_OK || read_forwards(sql, work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return work->count == 0
+               ? not_found(err)
+               : sql_exec(sql, err, "DELETE FROM networks_forwards WHERE network_id = ?1 AND listen_address = ?2", "is",
+                          work->id, work->address);
+}
+
+static void deleted(struct rpc_call *call, const void *work, const struct buf *result)
+{
+    lifecycle(call, "network-forward-deleted", work);
+}
+
+static int delete_forward(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                          struct error *err, void *ud)
+{
+    static const struct change_kind kind = {
+        .step = "delete", .write = delete_write, .tell = deleted, .then = rules_then, .then_blocks = true};
+    const Covey__V1__DeleteNetworkForwardRequest *request = (const Covey__V1__DeleteNetworkForwardRequest *)message;
+    struct work work = {
+        .arena = rpc_arena(call), .project = project_or_default(request->project), .network = request->network};
+    work.address = usual_address(request->listen_address, work.arena);
+    return change_start(call, &kind, &work, sizeof work, err);
+}
+
+const struct rpc_binding forward_bindings[5] = {{"ListNetworkForwards", list_forwards},
+                                                {"GetNetworkForward", get_forward},
+                                                {"CreateNetworkForward", create_forward},
+                                                {"UpdateNetworkForward", update_forward},
+                                                {"DeleteNetworkForward", delete_forward}};

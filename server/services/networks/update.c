@@ -1,0 +1,378 @@
+/* Changing and renaming networks. The members are brought to the new configuration first, then it is stored; when one of them fails the others are brought
+ * back. Repeating is harmless: members take the same configuration twice. On the leader, one thread per network name. */
+#include "networks.h"
+#include "networks_member.h"
+#include "rules.h"
+
+#include "server/core/base/change.h"
+#include "server/core/base/etag.h"
+#include "server/core/base/mask.h"
+#include "server/cluster/members.h"
+#include <string.h>
+
+struct update {
+    const Covey__V1__UpdateNetworkRequest *request;
+    struct arena *arena;
+    const struct caller *caller;
+    uint64_t target, member; /* member: whose own keys are changed, 0 = nobody's */
+    bool patch, has_config, has_description;
+    struct error unreachable;      /* a member that is down, when the call came */
+    struct phased_row row;
+    int64_t local_state;
+    struct settings shared, local;           /* as they are */
+    struct settings next_shared, next_local; /* as they will be */
+    struct phased_task *tasks;
+    size_t count;
+};
+
+static void copy(struct settings *to, const struct settings *from, struct arena *arena)
+{
+    for (size_t i = 0; i < from->count; i++) {
+        settings_set(to, from->items[i].key, from->items[i].value, arena);
+    }
+}
+
+static bool same(const struct settings *a, const struct settings *b)
+{
+    bool equal = a->count == b->count;
+    for (size_t i = 0; i < a->count && equal; i++) {
+        equal = strcmp(a->items[i].key, b->items[i].key) == 0 && strcmp(a->items[i].value, b->items[i].value) == 0;
+    }
+    return equal;
+}
+
+/* What may be changed here, key by key (spec/api.md 9.3, last paragraph), and what comes out. */
+static int compose(struct update *in, struct error *err)
+{
+    bool standalone = !daemon_clustered(the_daemon);
+    bool shared_too = in->target == 0, local_too = in->member != 0;
+    if (in->patch || !shared_too) {
+        copy(&in->next_shared, &in->shared, in->arena);
+    }
+    if (in->patch || !local_too) {
+        copy(&in->next_local, &in->local, in->arena);
+    }
+    for (size_t i = 0; i < in->request->n_config; i++) {
+        const char *key = in->request->config[i]->key, *value = in->request->config[i]->value;
+        bool local = network_key_member(key);
+        if (network_key_check(in->row.type_id, in->row.name, key, value, err) != STATUS_OK) {
+            return err->code;
+        }
+        if (local && !local_too) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Config key \"%s\" is cluster member specific", key);
+        }
+        if (!local && !shared_too && !standalone && !str_eq(settings_get(&in->shared, key), value)) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Config key \"%s\" may not be used as cluster member specific key", key);
+        }
+        settings_set(local ? &in->next_local : &in->next_shared, key, value, in->arena);
+    }
+    return STATUS_OK;
+}
+
+static char *etag_now(const struct update *in)
+{
+    Covey__V1__Network network = COVEY__V1__NETWORK__INIT;
+    struct settings shown = {0};
+    copy(&shown, &in->shared, in->arena);
+    if (in->member != 0) {
+        copy(&shown, &in->local, in->arena);
+    }
+    network.description = (char *)in->row.description;
+    network.config = settings_to_map(&shown, &covey__v1__network__config_entry__descriptor, &network.n_config, in->arena);
+    return etag_make(in->arena, &network.base, "config,description");
+}
+
+static int load(struct sql *sql, void *ud, struct error *err)
+{
+    struct update *in = ud;
+    int status = network_check_seen(sql, in->request->project, in->request->name, err);
+    status = status == STATUS_OK ? phased_load(sql, &network_kind, in->request->name, &in->row, in->arena, err) : status;
+    if (status == STATUS_OK && in->target == 0 && in->row.state != PHASED_CREATED) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot update network global config when not in created state");
+    }
+    status = status == STATUS_OK ? phased_load_config(sql, &network_kind, in->row.id, 0, &in->shared, in->arena, err) : status;
+    if (status == STATUS_OK && in->member != 0) {
+        status = sql_get_int(sql, &in->local_state, err, "SELECT state FROM networks_nodes WHERE network_id = ?1 AND node_id = ?2", "ii", in->row.id, (int64_t)in->member);
+        if (status == STATUS_NOT_FOUND) {
+            return error_set(err, STATUS_NOT_FOUND, "Network is not defined on this member");
+        }
+        status = status == STATUS_OK ? phased_load_config(sql, &network_kind, in->row.id, (int64_t)in->member, &in->local, in->arena, err) : status;
+    }
+    return status == STATUS_OK ? phased_tasks_load(sql, &network_kind, &in->row, PHASED_CREATED, &in->tasks, &in->count, in->arena, err) : status;
+}
+
+/* A step of its own, so that a repeated call whose first try came through is not measured by what that one changed. */
+static int match_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct update seen = *(struct update *)ud;
+    int status = load(sql, &seen, err);
+    return status == STATUS_OK ? etag_check(seen.request->if_match, etag_now(&seen), err) : status;
+}
+
+/* Stores the differences of one level. */
+static int store_level(struct sql *sql, const struct update *in, uint64_t member, struct error *err)
+{
+    const struct settings *now = member != 0 ? &in->local : &in->shared, *next = member != 0 ? &in->next_local : &in->next_shared;
+    int status = STATUS_OK;
+    for (size_t i = 0; i < now->count && status == STATUS_OK; i++) {
+        if (settings_get(next, now->items[i].key) == NULL) {
+            status = phased_store_key(sql, &network_kind, in->row.id, (int64_t)member, now->items[i].key, NULL, err);
+        }
+    }
+    for (size_t i = 0; i < next->count && status == STATUS_OK; i++) {
+        if (!str_eq(settings_get(now, next->items[i].key), next->items[i].value)) {
+            status = phased_store_key(sql, &network_kind, in->row.id, (int64_t)member, next->items[i].key, next->items[i].value, err);
+        }
+    }
+    return status;
+}
+
+static int store_description(struct sql *sql, const struct update *in, struct error *err)
+{
+    return in->has_description
+               ? sql_exec(sql, err, "UPDATE networks SET description = ?2 WHERE id = ?1 AND description <> ?2", "is", in->row.id, in->request->description)
+               : STATUS_OK;
+}
+
+static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct update *in = ud;
+    int status = in->target == 0 ? acls_check(sql, &in->next_shared, err) : STATUS_OK; /* one may have gone meanwhile */
+    status = status == STATUS_OK && in->target == 0 ? store_level(sql, in, 0, err) : status;
+    status = status == STATUS_OK && in->member != 0 ? store_level(sql, in, in->member, err) : status;
+    return status == STATUS_OK && in->target == 0 ? store_description(sql, in, err) : status;
+}
+
+/* Each member's task with the new keys; the tasks with the old ones stay in `before`. Members that are not concerned are left out. */
+static int plan(struct update *in, struct phased_task **before, struct error *err)
+{
+    struct phased_task *old = arena_alloc(in->arena, (in->count + 1) * sizeof *old);
+    size_t kept = 0;
+    for (size_t i = 0; i < in->count; i++) {
+        struct phased_task task = in->tasks[i];
+        struct settings next = {0};
+        if (in->target != 0 && task.member != in->target) {
+            continue;
+        }
+        copy(&next, &in->next_shared, in->arena);
+        copy(&next, task.member == in->member ? &in->next_local : &task.local, in->arena);
+        if (network_settings_check(in->row.type_id, &next, true, err) != STATUS_OK) {
+            return err->code;
+        }
+        old[kept] = task;
+        task.spec = &network_spec(&in->row, &next, in->arena)->base;
+        in->tasks[kept++] = task;
+    }
+    in->count = kept;
+    *before = old;
+    return STATUS_OK;
+}
+
+static void take_back(const struct update *in, struct phased_task *before)
+{
+    struct error err = ERROR_INIT;
+    size_t count = 0;
+    for (size_t i = 0; i < in->count; i++) {
+        if (in->tasks[i].status == STATUS_OK) {
+            before[count++] = before[i];
+        }
+    }
+    if (phased_tasks_run(before, count, network_apply_on_member, &err) != STATUS_OK) {
+        log_warn("network.take_back", "network=%s error=\"%s\"", in->row.name, err.text);
+    }
+}
+
+static void updated(struct rpc_call *call, const void *work, const struct buf *result)
+{
+    network_lifecycle(call, "network-updated", ((const struct update *)work)->request->name, NULL);
+}
+
+static int check_acls(struct sql *sql, void *ud, struct error *err)
+{
+    return acls_check(sql, &((const struct update *)ud)->next_shared, err);
+}
+
+static int update_locked(struct rpc_call *call, struct update *in, struct error *err)
+{
+    struct network_auto pick;
+    struct phased_task *before = NULL;
+    int status = !str_empty(in->request->if_match) ? daemon_write_call(call, "match", match_write, in, NULL, NULL, err) : STATUS_OK;
+    status = status == STATUS_OK ? daemon_read(the_daemon, DB_LINEARIZABLE, load, in, NULL, err) : status;
+    if (status == STATUS_OK && in->has_config) {
+        status = compose(in, err);
+    } else if (status == STATUS_OK) {
+        copy(&in->next_shared, &in->shared, in->arena);
+        copy(&in->next_local, &in->local, in->arena);
+    }
+    if (status == STATUS_OK && (str_eq(settings_get(&in->next_shared, "ipv4.address"), "auto") || str_eq(settings_get(&in->next_shared, "ipv6.address"), "auto"))) {
+        status = network_auto_pick(&pick, in->arena, err);
+        network_auto_fill(&pick, in->row.type_id, false, &in->next_shared, in->arena);
+    }
+    if (status == STATUS_OK && settings_get(&in->next_shared, "security.acls") != NULL) {
+        status = daemon_read(the_daemon, DB_LINEARIZABLE, check_acls, in, NULL, err);
+    }
+    status = status == STATUS_OK ? plan(in, &before, err) : status;
+    status = status == STATUS_OK && in->target == 0 ? members_all_up(err) : status;
+    bool changed = !same(&in->shared, &in->next_shared) || !same(&in->local, &in->next_local);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    status = changed ? phased_tasks_run(in->tasks, in->count, network_apply_on_member, err) : STATUS_OK;
+    const bool applied = status == STATUS_OK;
+    if (applied) {
+        crash_point("network:changed");
+        static const struct change_kind change = {.step = "update", .write = update_write, .tell = updated};
+        status = change_write(call, &change, in, NULL, NULL, err);
+    }
+    if (status == STATUS_OK || !changed) {
+        return status;
+    }
+    if (!applied || status != STATUS_UNKNOWN) { /* UNKNOWN: it may be stored after all */
+        take_back(in, before);
+    }
+    /* Taking back can fail as well, and a member that did not answer may have made the change. */
+    for (size_t i = 0; i < in->count; i++) {
+        networks_sync_member(the_daemon, in->tasks[i].member);
+    }
+    return status;
+}
+
+/* Hosts have a part in it. */
+static int update_with_hosts(struct rpc_call *call, void *ud, ProtobufCMessage **response, struct error *err)
+{
+    struct update *in = ud;
+    if (phased_lock(&network_kind, in->request->name, err) != STATUS_OK) {
+        return err->code;
+    }
+    int status = update_locked(call, in, err);
+    phased_unlock(&network_kind, in->request->name);
+    if (status == STATUS_OK) {
+        view_propagate(the_daemon);
+    }
+    return status;
+}
+
+/* Changes the description if nothing else is asked for. */
+static int describe_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct update in = *(const struct update *)ud; /* others read it anew */
+    if (in.target != 0) {
+        return CHANGE_BLOCKS;
+    }
+    if (load(sql, &in, err) != STATUS_OK ||
+        (!str_empty(in.request->if_match) && etag_check(in.request->if_match, etag_now(&in), err) != STATUS_OK) ||
+        (in.has_config && compose(&in, err) != STATUS_OK)) {
+        return err->code;
+    }
+    if (in.has_config && (!same(&in.shared, &in.next_shared) || !same(&in.local, &in.next_local))) {
+        return CHANGE_BLOCKS;
+    }
+    if (in.unreachable.code != STATUS_OK) {
+        *err = in.unreachable;
+        return err->code;
+    }
+    return store_description(sql, &in, err);
+}
+
+int network_update(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+{
+    static const struct change_kind change = {.step = "update", .write = describe_write, .tell = updated, .then = view_propagated, .then_blocks = true,
+        .detour = update_with_hosts};
+    const Covey__V1__UpdateNetworkRequest *request = (const Covey__V1__UpdateNetworkRequest *)message;
+    struct update in = {.request = request, .arena = rpc_arena(call), .caller = rpc_caller(call), .patch = request->update_mask != NULL,
+        .has_config = mask_has(request->update_mask, "config"), .has_description = mask_has(request->update_mask, "description")};
+    if (target_resolve(the_daemon, request->target, &in.target, err) != STATUS_OK) {
+        return err->code;
+    }
+    in.member = in.target != 0 ? in.target : daemon_clustered(the_daemon) ? 0 : daemon_id(the_daemon);
+    members_all_up(&in.unreachable);
+    return change_start(call, &change, &in, sizeof in, err);
+}
+
+/* ---- rename ---- */
+
+struct renaming {
+    struct arena *arena;
+    const Covey__V1__RenameNetworkRequest *request;
+    struct phased_row row;
+    struct phased_task *tasks;
+    size_t count;
+};
+
+static int rename_load(struct sql *sql, void *ud, struct error *err)
+{
+    struct renaming *in = ud;
+    int64_t taken = 0;
+    int status = network_check_seen(sql, in->request->project, in->request->old_name, err);
+    status = status == STATUS_OK ? phased_load(sql, &network_kind, in->request->old_name, &in->row, in->arena, err) : status;
+    if (status == STATUS_OK && in->row.state != PHASED_CREATED) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot rename network when not in created state");
+    }
+    status = status == STATUS_OK ? network_unused_check(sql, in->row.name, err) : status;
+    status = status == STATUS_OK ? sql_get_int(sql, &taken, err, "SELECT count(*) FROM networks WHERE name = ?1", "s", in->request->name) : status;
+    if (status == STATUS_OK && taken > 0) {
+        return error_set(err, STATUS_ALREADY_EXISTS, "Network \"%s\" already exists", in->request->name);
+    }
+    return status == STATUS_OK ? phased_tasks_load(sql, &network_kind, &in->row, PHASED_CREATED, &in->tasks, &in->count, in->arena, err) : status;
+}
+
+static int rename_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct renaming *in = ud;
+    int status = network_unused_check(sql, in->row.name, err);
+    return status == STATUS_OK ? sql_exec(sql, err, "UPDATE networks SET name = ?2 WHERE id = ?1", "is", in->row.id, in->request->name) : status;
+}
+
+static void renamed_event(struct rpc_call *call, const void *work, const struct buf *result)
+{
+    const struct renaming *in = work;
+    network_lifecycle(call, "network-renamed", in->request->name, in->request->old_name);
+}
+
+/* The host's network `from` becomes `to`. */
+static int rename_on_members(const struct renaming *in, const char *from, const char *to, struct error *err)
+{
+    struct phased_task *renamed = arena_alloc(in->arena, (in->count + 1) * sizeof *renamed);
+    for (size_t i = 0; i < in->count; i++) {
+        renamed[i] = in->tasks[i];
+        Covey__Internal__V1__NetworkSpec *spec = (Covey__Internal__V1__NetworkSpec *)codec_copy(renamed[i].spec, in->arena);
+        spec->name = (char *)to;
+        spec->former = (char *)from;
+        renamed[i].spec = &spec->base;
+    }
+    return phased_tasks_run(renamed, in->count, network_apply_on_member, err);
+}
+
+/* A daemon that dies in between makes what the database says at its next start. */
+static int rename_locked(struct rpc_call *call, struct renaming *in, struct error *err)
+{
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, rename_load, in, NULL, err) != STATUS_OK) {
+        return err->code;
+    }
+    const char *from = in->request->old_name, *to = in->request->name;
+    static const struct change_kind change = {.step = "rename", .write = rename_write, .tell = renamed_event};
+    int status = rename_on_members(in, from, to, err);
+    status = status == STATUS_OK ? change_write(call, &change, in, NULL, NULL, err) : status;
+    struct error back = ERROR_INIT;
+    if (status != STATUS_OK && status != STATUS_UNKNOWN && rename_on_members(in, to, from, &back) != STATUS_OK) {
+        log_warn("network.rename", "network=%s error=\"%s\"", in->row.name, back.text);
+    }
+    return status;
+}
+
+int network_rename(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+{
+    struct renaming in = {.arena = rpc_arena(call), .request = (const Covey__V1__RenameNetworkRequest *)message};
+    if (daemon_clustered(the_daemon)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Renaming clustered network not supported");
+    }
+    if (network_name_check(in.request->name, err) != STATUS_OK || phased_lock(&network_kind, in.request->old_name, err) != STATUS_OK) {
+        return err->code;
+    }
+    int status = rename_locked(call, &in, err);
+    phased_unlock(&network_kind, in.request->old_name);
+    if (status == STATUS_OK) {
+        view_propagate(the_daemon);
+    }
+    return status;
+}

@@ -1,0 +1,320 @@
+/* Making objects that every member has a part of, in two phases. */
+#include "phased_private.h"
+
+#include "server/core/base/change.h"
+#include "server/cluster/members.h"
+#include <stdio.h>
+
+struct create {
+    const struct phased_request *request;
+    struct arena *arena;
+    struct phased_row row;
+    struct phased_task *tasks;
+    size_t count;
+};
+
+void phased__crash_point(const struct phased_kind *kind, const char *point)
+{
+    char name[64];
+    snprintf(name, sizeof name, "%s:%s", kind->crash, point);
+    crash_point(name);
+}
+
+static const char *shown_type(const struct phased_kind *kind, const char *type)
+{
+    int64_t id = 0;
+    return kind->type_name != NULL && parse_i64(type, 0, INT64_MAX, &id) == 0 ? kind->type_name(id) : type;
+}
+
+static int insert(struct sql *sql, struct create *in, enum phased_state state, struct error *err)
+{
+    const struct phased_request *request = in->request;
+    const struct phased_kind *kind = request->kind;
+    int64_t count = 0;
+    if (sql_get_int(sql, &count, err, PHASED_SQL(kind, "SELECT count(*) FROM $T"), "") != STATUS_OK) {
+        return err->code;
+    }
+    if (count >= kind->max) {
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d %ss", kind->max, kind->what);
+    }
+    char *text = arena_printf(in->arena, "INSERT INTO %s (%sname, %s, description, state) VALUES (%s?1, ?2, ?3, ?4)",
+                              kind->table, kind->in_project ? "project_id, " : "", kind->type_column,
+                              kind->in_project ? "1, " : "");
+    int status = sql_exec(sql, err, text, "sssi", request->name, request->type, request->description, (int64_t)state);
+    return status == STATUS_OK ? phased_load(sql, kind, request->name, &in->row, in->arena, err) : status;
+}
+
+static int store(struct sql *sql, const struct create *in, int64_t member, const struct settings *config,
+                 struct error *err)
+{
+    int status = STATUS_OK;
+    for (size_t i = 0; i < config->count && status == STATUS_OK; i++) {
+        status = phased_store_key(sql, in->request->kind, in->row.id, member, config->items[i].key,
+                                  config->items[i].value, err);
+    }
+    return status;
+}
+
+/* The object on one member, not made yet, with that member's keys. */
+static int define(struct sql *sql, struct create *in, int64_t member, struct error *err)
+{
+    int status = sql_exec(sql, err,
+                          PHASED_SQL(in->request->kind, "INSERT INTO $T_nodes ($R, node_id, state) VALUES (?1, ?2, 0)"),
+                          "ii", in->row.id, member);
+    return status == STATUS_OK ? store(sql, in, member, &in->request->local, err) : status;
+}
+
+/* The first time: the keys for all, with those that were left to us. */
+static int store_shared(struct sql *sql, struct create *in, struct error *err)
+{
+    const struct phased_request *request = in->request;
+    struct settings shared = {0};
+    for (size_t i = 0; i < request->shared.count; i++) { /* a transaction may run twice */
+        settings_set(&shared, request->shared.items[i].key, request->shared.items[i].value, in->arena);
+    }
+    if (request->complete != NULL && request->complete(&shared, in->arena, request->ud, err) != STATUS_OK) {
+        return err->code;
+    }
+    return store(sql, in, 0, &shared, err);
+}
+
+/* ---- the first phase ---- */
+
+static int check_defined(struct sql *sql, const struct create *in, struct error *err)
+{
+    const struct phased_request *request = in->request;
+    int64_t defined = 0;
+    const char *text = PHASED_SQL(request->kind, "SELECT count(*) FROM $T_nodes WHERE $R = ?1 AND node_id = ?2");
+    if (sql_get_int(sql, &defined, err, text, "ii", in->row.id, (int64_t)request->target) != STATUS_OK) {
+        return err->code;
+    }
+    if (defined > 0) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "%s on member \"%s\"", request->kind->defined,
+                         request->target_name);
+    }
+    return phased_type_check(request->kind, shown_type(request->kind, request->type),
+                             shown_type(request->kind, in->row.type), err);
+}
+
+static int define_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct create *in = ud;
+    const struct phased_request *request = in->request;
+    int64_t members = 0;
+    if (request->check != NULL && request->check(sql, request->ud, err) != STATUS_OK) {
+        return err->code;
+    }
+    int status = sql_get_int(sql, &members, err, "SELECT count(*) FROM nodes WHERE id = ?1 AND state <> 1", "i",
+                             (int64_t)request->target);
+    if (status == STATUS_OK && members == 0) {
+        return error_set(err, STATUS_NOT_FOUND, "Cluster member not found");
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    status = phased_load(sql, request->kind, request->name, &in->row, in->arena, err);
+    if (status == STATUS_NOT_FOUND) {
+        status = insert(sql, in, PHASED_PENDING, err);
+    } else if (status == STATUS_OK) {
+        status = check_defined(sql, in, err);
+    }
+    return status == STATUS_OK ? define(sql, in, (int64_t)request->target, err) : status;
+}
+
+/* Concerns no host: nobody waits for it, and it waits for nobody who works on the object. */
+static int first_phase(struct rpc_call *call, const struct phased_request *request, struct error *err)
+{
+    static const struct change_kind definition = {.step = "define", .write = define_write};
+    if (request->shared.count > 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Config key \"%.200s\" may not be used as member-specific key",
+                         request->shared.items[0].key);
+    }
+    struct arena *arena = rpc_arena(call);
+    const struct create in = {.request = arena_memdup(arena, request, sizeof *request), .arena = arena};
+    return change_start(call, &definition, &in, sizeof in, err);
+}
+
+/* ---- the second phase ---- */
+
+static int undefined_members(struct sql *sql, const struct create *in, struct buf *out, struct error *err)
+{
+    const char *text = PHASED_SQL(in->request->kind, "SELECT name FROM nodes WHERE state <> 1 AND id NOT IN (SELECT "
+                                                     "node_id FROM $T_nodes WHERE $R = ?1) ORDER BY name");
+    struct sql_stmt *s = sql_query(sql, text, "i", in->row.id);
+    while (sql_next(s)) {
+        buf_printf(out, "%s%s", out->len > 0 ? ", " : "", sql_text(s, 0));
+    }
+    return sql_done(s, err);
+}
+
+static int begin_defined(struct sql *sql, struct create *in, bool exists, struct error *err)
+{
+    const struct phased_request *request = in->request;
+    const struct phased_kind *kind = request->kind;
+    struct buf undefined = {0};
+    bool made = exists && in->row.state == PHASED_CREATED; /* then its keys are not what is wrong */
+    if (request->local.count > 0 && !made) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Config key \"%.200s\" is cluster member specific",
+                         request->local.items[0].key);
+    }
+    int status = exists ? undefined_members(sql, in, &undefined, err) : STATUS_OK;
+    if (status == STATUS_OK) {
+        struct phased_facts facts = {.exists = exists, .state = in->row.state, .undefined = undefined.data};
+        facts.type = exists ? shown_type(kind, in->row.type) : NULL;
+        status = phased_check(kind, &facts, shown_type(kind, request->type), request->shared.count > 0, err);
+    }
+    buf_free(&undefined);
+    if (status == STATUS_OK && in->row.state == PHASED_PENDING) {
+        status = store_shared(sql, in, err);
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    const char *text = PHASED_SQL(
+        kind, "UPDATE $T SET state = ?2, description = CASE ?3 WHEN '' THEN description ELSE ?3 END WHERE id = ?1");
+    return sql_exec(sql, err, text, "iis", in->row.id, (int64_t)PHASED_ERRORED, request->description);
+}
+
+/* Errored until it is made everywhere. The result is "1" for an object that this call brought into being: a repeated
+ * call must know it too. */
+static int begin_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct create *in = ud;
+    const struct phased_request *request = in->request;
+    int64_t members = 0, only = 0;
+    if ((request->check != NULL && request->check(sql, request->ud, err) != STATUS_OK) ||
+        sql_get_int(sql, &members, err, "SELECT count(*) FROM nodes WHERE state <> 1", "") != STATUS_OK) {
+        return err->code;
+    }
+    int status = phased_load(sql, request->kind, request->name, &in->row, in->arena, err);
+    if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
+        return status;
+    }
+    if (status == STATUS_OK || members != 1) {
+        return begin_defined(sql, in, status == STATUS_OK, err);
+    }
+    if (sql_get_int(sql, &only, err, "SELECT id FROM nodes WHERE state <> 1", "") != STATUS_OK ||
+        insert(sql, in, PHASED_ERRORED, err) != STATUS_OK || define(sql, in, only, err) != STATUS_OK) {
+        return err->code;
+    }
+    buf_puts(result, "1");
+    return store_shared(sql, in, err);
+}
+
+static int read_missing(struct sql *sql, void *ud, struct error *err)
+{
+    struct create *in = ud;
+    const struct phased_kind *kind = in->request->kind;
+    int status = phased_load(sql, kind, in->request->name, &in->row, in->arena, err);
+    return status == STATUS_OK
+               ? phased_tasks_load(sql, kind, &in->row, PHASED_PENDING, &in->tasks, &in->count, in->arena, err)
+               : status;
+}
+
+struct made {
+    const struct phased_task *task;
+    struct settings found;
+};
+
+static int made_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct made *made = ud;
+    const struct phased_task *task = made->task;
+    int status =
+        sql_exec(sql, err, PHASED_SQL(task->kind, "UPDATE $T_nodes SET state = 1 WHERE $R = ?1 AND node_id = ?2"), "ii",
+                 task->object, (int64_t)task->member);
+    for (size_t i = 0; i < made->found.count && status == STATUS_OK; i++) {
+        const struct setting *found = &made->found.items[i];
+        if (task->kind->key_member(found->key)) {
+            status =
+                phased_store_key(sql, task->kind, task->object, (int64_t)task->member, found->key, found->value, err);
+        }
+    }
+    return status;
+}
+
+static int make(struct phased_task *task, struct arena *arena, struct error *err)
+{
+    struct made made = {.task = task};
+    int status = task->kind->make(task, &made.found, arena, err);
+    return status == STATUS_OK ? daemon_write(the_daemon, NULL, made_write, &made, NULL, NULL, NULL, err)
+                               : status; /* may be done twice without harm */
+}
+
+static int finish_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct create *in = ud;
+    const char *text = PHASED_SQL(
+        in->request->kind,
+        "UPDATE $T SET state = 1 WHERE id = ?1 AND NOT EXISTS (SELECT 1 FROM $T_nodes WHERE $R = ?1 AND state <> 1)");
+    return sql_exec(sql, err, text, "i", in->row.id);
+}
+
+static void finish_tell(struct rpc_call *call, const void *work, const struct buf *result)
+{
+    const struct phased_request *request = ((const struct create *)work)->request;
+    request->tell(call, request->name);
+}
+
+/* An object of one call that failed: as before. */
+static void take_back(const struct create *in)
+{
+    struct error err = ERROR_INIT;
+    struct phased_object object = {in->request->kind, in->row.id};
+    if (phased_tasks_run(in->tasks, in->count, phased__unmake, &err) != STATUS_OK ||
+        daemon_write(the_daemon, NULL, phased__forget, &object, NULL, NULL, NULL, &err) !=
+            STATUS_OK) { /* stays as errored: can be created again or deleted */
+        log_warn("phased.take_back", "kind=\"%s\" name=%s error=\"%s\"", object.kind->what, in->row.name, err.text);
+    }
+}
+
+/* The member that was asked goes first: when it cannot, nothing is made on the others. */
+static int make_all(const struct rpc_call *call, struct create *in, struct error *err)
+{
+    const uint64_t asked = member_asked(call);
+    size_t first = 0;
+    for (size_t i = 0; i < in->count; i++) {
+        if (in->tasks[i].member == asked) {
+            struct phased_task task = in->tasks[i];
+            in->tasks[i] = in->tasks[0];
+            in->tasks[0] = task;
+            first = 1;
+        }
+    }
+    int status = phased_tasks_run(in->tasks, first, make, err);
+    return status == STATUS_OK ? phased_tasks_run(in->tasks + first, in->count - first, make, err) : status;
+}
+
+static int second_phase(struct rpc_call *call, struct create *in, struct error *err)
+{
+    struct buf result = {0};
+    int status = daemon_write_call(call, "begin", begin_write, in, &result, NULL, err);
+    bool one_call = result.len > 0;
+    buf_free(&result);
+    phased__crash_point(in->request->kind, "begun");
+    if (status != STATUS_OK || members_all_up(err) != STATUS_OK ||
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_missing, in, NULL, err) != STATUS_OK) {
+        return err->code;
+    }
+    status = make_all(call, in, err);
+    if (status != STATUS_OK && one_call && status != STATUS_UNKNOWN && !err->not_leader) {
+        take_back(in);
+    }
+    phased__crash_point(in->request->kind, "made");
+    static const struct change_kind finish = {.step = "finish", .write = finish_write, .tell = finish_tell};
+    return status == STATUS_OK ? change_write(call, &finish, in, NULL, NULL, err) : status;
+}
+
+int phased_create(struct rpc_call *call, const struct phased_request *request, struct error *err)
+{
+    struct create in = {.request = request, .arena = rpc_arena(call)};
+    if (request->target != 0) {
+        return first_phase(call, request, err);
+    }
+    if (phased_lock(request->kind, request->name, err) != STATUS_OK) {
+        return err->code;
+    }
+    int status = second_phase(call, &in, err);
+    phased_unlock(request->kind, request->name);
+    return status;
+}

@@ -1,0 +1,335 @@
+/* Loads what placement chooses from. Thread: any; inside a transaction but for online_members and placement_consult. */
+#include "candidates.h"
+
+#include "server/core/base/levels.h"
+#include "server/core/base/project.h"
+#include "server/core/base/restrictions.h"
+#include "server/cluster/cluster.h"
+#include "server/cluster/members.h"
+#include "server/core/operations/operations.h"
+#include "server/services/volumes/devices.h"
+#include <stdlib.h>
+#include <string.h>
+
+enum { ATTACH_MS = 2000 }; /* the time in which living members find a new leader */
+
+static bool is_lost(uint64_t id)
+{
+    int64_t seen_ns = 0;
+    return !attach_member_ready(id) && (attach_heard(id) || attach_silence_ms(id, &seen_ns) >= ATTACH_MS);
+}
+
+void online_members(struct online_members *out, struct arena *arena)
+{
+    const struct view *view = view_get();
+    size_t n = view->message->n_members;
+    uint64_t self = daemon_id(the_daemon);
+    out->ids = arena_alloc(arena, (n + 1) * sizeof *out->ids);
+    out->lost = arena_alloc(arena, (n + 1) * sizeof *out->lost);
+    out->count = out->lost_count = 0;
+    out->ids[out->count++] = self;
+    for (size_t i = 0; i < n; i++) {
+        uint64_t id = view->message->members[i]->id;
+        if (id != self && member_online(the_daemon, id) && !level_show(view->message, id).blocked) {
+            out->ids[out->count++] = id;
+            if (is_lost(id)) {
+                out->lost[out->lost_count++] = id;
+            }
+        }
+    }
+    view_unref(view);
+}
+
+static bool has_id(const uint64_t *ids, size_t count, uint64_t id)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (ids[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- restrictions of the project ---- */
+
+int restriction_load(struct sql *sql, int64_t project, struct restriction *out, struct arena *arena, struct error *err)
+{
+    *out = (struct restriction){0};
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT key, value FROM projects_config WHERE project_id = ?1 AND key IN"
+                                   " ('restricted', 'restricted.cluster.groups', 'restricted.cluster.target')",
+                                   "i", project);
+    while (sql_next(s)) {
+        if (strcmp(sql_text(s, 0), "restricted") == 0) {
+            out->restricted = parse_bool(sql_text(s, 1), &out->restricted) == 0 && out->restricted;
+        } else if (strcmp(sql_text(s, 0), "restricted.cluster.groups") == 0) {
+            out->groups = arena_strdup(arena, sql_text(s, 1));
+        } else {
+            out->target = arena_strdup(arena, sql_text(s, 1));
+        }
+    }
+    return sql_done(s, err);
+}
+
+int restriction_check_target(struct sql *sql, const struct restriction *limits, const char *group, bool admin,
+                             struct error *err)
+{
+    if (limits->restricted && !admin && (str_empty(limits->target) || strcmp(limits->target, "block") == 0)) {
+        return error_set(err, STATUS_PERMISSION_DENIED, "This project doesn't allow cluster member targeting");
+    }
+    if (group == NULL) {
+        return STATUS_OK;
+    }
+    if (limits->restricted && !str_empty(limits->groups) && !list_names(limits->groups, group)) {
+        return error_set(err, STATUS_PERMISSION_DENIED, "Project isn't allowed to use this cluster group: \"%.128s\"",
+                         group);
+    }
+    int64_t id = 0;
+    int status = sql_get_int(sql, &id, err, "SELECT id FROM cluster_groups WHERE name = ?1", "s", group);
+    return status == STATUS_NOT_FOUND
+               ? error_set(err, STATUS_INVALID_ARGUMENT, "Cluster group \"%.128s\" doesn't exist", group)
+               : status;
+}
+
+/* ---- members ---- */
+
+static int load_members(struct sql *sql, struct placement_query *query, struct arena *arena, struct error *err)
+{
+    bool by_groups = query->limits.restricted && !str_empty(query->limits.groups);
+    query->members = NULL;
+    query->count = 0;
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT n.id, n.name, n.state, n.arch, coalesce(n.failure_domain_id, 0), c.value,"
+                                   " (SELECT count(*) FROM instances i WHERE i.node_id = n.id) FROM nodes n"
+                                   " LEFT JOIN nodes_config c ON c.node_id = n.id AND c.key = 'scheduler.instance'"
+                                   " ORDER BY n.id",
+                                   "");
+    while (sql_next(s)) {
+        query->members = arena_grow(arena, query->members, query->count, sizeof *query->members);
+        struct placement_member *member = &query->members[query->count++];
+        *member = (struct placement_member){
+            .id = (uint64_t)sql_int(s, 0),
+            .name = arena_strdup(arena, sql_text(s, 1)),
+            .state = sql_int(s, 2),
+            .architecture = architecture_name((int)sql_int(s, 3)),
+            .domain = sql_int(s, 4),
+            .instances = sql_int(s, 6),
+            .online = has_id(query->online.ids, query->online.count, (uint64_t)sql_int(s, 0)),
+            .lost = has_id(query->online.lost, query->online.lost_count, (uint64_t)sql_int(s, 0)),
+            .holds = query->leaves == (uint64_t)sql_int(s, 0),
+            .project_may = !by_groups,
+        };
+        placement_mode_parse(sql_text(s, 5), &member->mode);
+    }
+    return sql_done(s, err);
+}
+
+static int load_groups(struct sql *sql, struct placement_query *query, struct error *err)
+{
+    size_t at = 0;
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT node_id, name FROM nodes_cluster_groups"
+                                   " JOIN cluster_groups ON cluster_groups.id = group_id ORDER BY node_id",
+                                   "");
+    while (sql_next(s)) {
+        while (at < query->count && query->members[at].id < (uint64_t)sql_int(s, 0)) {
+            at++;
+        }
+        if (at < query->count && query->members[at].id == (uint64_t)sql_int(s, 0)) {
+            struct placement_member *member = &query->members[at];
+            member->in_group = member->in_group || (query->group != NULL && strcmp(sql_text(s, 1), query->group) == 0);
+            member->project_may = member->project_may || list_names(query->limits.groups, sql_text(s, 1));
+        }
+    }
+    return sql_done(s, err);
+}
+
+/* What is on its way to a member counts there. */
+static int load_arrivals(struct sql *sql, struct placement_query *query, struct error *err)
+{
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT p.node_id, count(*) FROM instances_placements p"
+                                   " JOIN operations o ON o.uuid = p.operation JOIN instances i ON i.id = p.instance_id"
+                                   " WHERE p.operation <> '' AND o.status = ?1 AND i.node_id <> p.node_id"
+                                   " AND i.id <> ?2 GROUP BY 1",
+                                   "ii", (int64_t)OP_RUNNING, query->instance);
+    while (sql_next(s)) {
+        struct placement_member *member = placement_member_of(query, (uint64_t)sql_int(s, 0));
+        if (member != NULL) {
+            member->instances += sql_int(s, 1);
+        }
+    }
+    return sql_done(s, err);
+}
+
+struct placement_member *placement_member_of(const struct placement_query *query, uint64_t id)
+{
+    for (size_t i = 0; i < query->count; i++) {
+        if (query->members[i].id == id) {
+            return &query->members[i];
+        }
+    }
+    return NULL;
+}
+
+/* ---- rules between instances ---- */
+
+/* Those of the project that have any, the instance itself left out. */
+static int load_peers(struct sql *sql, const struct placement_query *query, struct placement_peer **out, size_t *count,
+                      struct arena *arena, struct error *err)
+{
+    /* In the order in which settings come over each other: profiles, then the instance's own. */
+    static const char text[] =
+        "SELECT i.id, i.name, CASE WHEN EXISTS (SELECT 1 FROM instances_config h JOIN nodes n ON n.name = h.value"
+        "  WHERE h.instance_id = i.id AND h.key = 'volatile.evacuate.origin' AND n.id = ?4) THEN ?4"
+        " ELSE coalesce((SELECT p.node_id FROM instances_placements p JOIN operations o"
+        "  ON o.uuid = p.operation WHERE p.instance_id = i.id AND p.node_id <> i.node_id AND o.status = ?3), "
+        "i.node_id) END,"
+        " x.key, x.value FROM"
+        " (SELECT ip.instance_id AS instance, pc.key, pc.value, ip.apply_order AS turn FROM profiles_config pc"
+        "   JOIN instances_profiles ip ON ip.profile_id = pc.profile_id"
+        "   WHERE pc.key >= 'placement.' AND pc.key < 'placement/'"
+        "  UNION ALL SELECT instance_id, key, value, 1 << 30 FROM instances_config"
+        "   WHERE key >= 'placement.' AND key < 'placement/') x"
+        " JOIN instances i ON i.id = x.instance WHERE i.project_id = ?1 AND i.id <> ?2 ORDER BY i.id, x.turn";
+    struct settings config = {0};
+    struct placement_peer *peers = NULL;
+    size_t n = 0;
+    struct sql_stmt *s =
+        sql_query(sql, text, "iiii", query->project, query->instance, (int64_t)OP_RUNNING, (int64_t)query->home);
+    while (sql_next(s)) {
+        if (n == 0 || peers[n - 1].instance != sql_int(s, 0)) {
+            peers = arena_grow(arena, peers, n, sizeof *peers);
+            peers[n++] = (struct placement_peer){.instance = sql_int(s, 0),
+                                                 .name = arena_strdup(arena, sql_text(s, 1)),
+                                                 .member = (uint64_t)sql_int(s, 2)};
+            config = (struct settings){0};
+        }
+        settings_set(&config, sql_text(s, 3), sql_text(s, 4), arena);
+        placement_rules_read(&config, &peers[n - 1].rules);
+    }
+    *out = peers;
+    *count = n;
+    return sql_done(s, err);
+}
+
+static int load_volumes(struct sql *sql, struct placement_query *query, struct arena *arena, struct error *err)
+{
+    int status = STATUS_OK;
+    for (size_t i = 0; i < query->count && query->devices != NULL && status == STATUS_OK; i++) {
+        struct placement_member *member = &query->members[i];
+        status = volumes_lacking(sql, query->project, member->id, query->devices, arena, &member->lacks, err);
+    }
+    return status;
+}
+
+int placement_load(struct sql *sql, struct placement_query *query, struct arena *arena, struct error *err)
+{
+    struct placement_rules rules;
+    struct placement_peer *peers = NULL;
+    size_t count = 0;
+    bool kept = false;
+    int status = restriction_load(sql, query->project, &query->limits, arena, err);
+    if (status != STATUS_OK || (status = load_members(sql, query, arena, err)) != STATUS_OK ||
+        (status = load_groups(sql, query, err)) != STATUS_OK ||
+        (status = load_volumes(sql, query, arena, err)) != STATUS_OK ||
+        (status = placements_kept(sql, &kept, err)) != STATUS_OK || !kept) {
+        return status;
+    }
+    status = load_arrivals(sql, query, err);
+    if (status != STATUS_OK || query->config == NULL) {
+        return status;
+    }
+    placement_rules_read(query->config, &rules);
+    if (!placement_rules_any(&rules)) {
+        return STATUS_OK;
+    }
+    status = load_peers(sql, query, &peers, &count, arena, err);
+    if (status == STATUS_OK) {
+        placement_relate(query->members, query->count, &rules, peers, count);
+    }
+    return status;
+}
+
+/* ---- the decision ---- */
+
+void placement_decide(struct placement_query *query)
+{
+    static _Atomic uint64_t last; /* that had its turn; a new leader begins with the lowest id */
+    const struct placement_wish wish = {.group = query->group != NULL,
+                                        .architecture = query->architecture,
+                                        .named = query->target != 0 ? query->target : query->named,
+                                        .last = last};
+    query->member = placement_choose(query->members, query->count, &wish);
+    if (wish.named == 0 && query->member != 0) {
+        last = query->member;
+    }
+    struct placement_member *target = query->target != 0 ? placement_member_of(query, query->target) : NULL;
+    if (target != NULL) { /* a user's choice stands above what guides the automatic one */
+        target->verdict = VERDICT_CHOSEN;
+        query->member = target->id;
+    }
+}
+
+int placement_check_rules(const struct placement_member *member, struct error *err)
+{
+    if (member->lacks != NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Cluster member \"%s\" does not have the storage volume \"%s\"", member->name, member->lacks);
+    }
+    if (member->together_forbids) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Cluster member \"%s\" is refused by placement.together.strict: \"%s\" is on another one",
+                         member->name, member->peer);
+    }
+    return member->spread_forbids
+               ? error_set(err, STATUS_FAILED_PRECONDITION,
+                           "Cluster member \"%s\" is refused by placement.spread.strict: \"%s\" is too near",
+                           member->name, member->peer)
+               : STATUS_OK;
+}
+
+int placement_none(const struct placement_query *query, struct error *err)
+{
+    bool rules = false;
+    for (size_t i = 0; i < query->count; i++) {
+        rules = rules || query->members[i].verdict == VERDICT_SPREAD || query->members[i].verdict == VERDICT_TOGETHER;
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION, "No suitable cluster member could be found%s",
+                     rules ? ": placement.spread.strict or placement.together.strict leaves none" : "");
+}
+
+static int by_load(const void *a, const void *b)
+{
+    const struct placement_member *x = *(struct placement_member *const *)a, *y = *(struct placement_member *const *)b;
+    if (x->instances != y->instances) {
+        return x->instances < y->instances ? -1 : 1;
+    }
+    return x->id < y->id ? -1 : 1;
+}
+
+size_t placement_offers(const struct placement_query *query, struct scriptlet_candidate **out, struct arena *arena)
+{
+    struct placement_member **order = arena_alloc(arena, (query->count + 1) * sizeof(void *));
+    size_t count = 0;
+    for (size_t i = 0; i < query->count; i++) {
+        if (query->members[i].verdict < VERDICT_REFUSED) {
+            order[count++] = &query->members[i];
+        }
+    }
+    qsort(order, count, sizeof(void *), by_load);
+    *out = arena_alloc(arena, (count + 1) * sizeof **out);
+    for (size_t i = 0; i < count; i++) {
+        (*out)[i] = (struct scriptlet_candidate){.id = order[i]->id, .name = order[i]->name};
+    }
+    return count;
+}
+
+int placement_consult(struct placement_query *query, struct placement_ask *ask, struct arena *arena, struct error *err)
+{
+    struct scriptlet_candidate *candidates = NULL;
+    ask->reason = query->reason;
+    ask->candidate_count = placement_offers(query, &candidates, arena);
+    ask->candidates = candidates;
+    return scriptlet_choose(ask, arena, &query->named, err);
+}

@@ -1,0 +1,126 @@
+/* The choice of a member. Pure; thread: any. */
+#include "placement.h"
+
+#include "server/core/base/daemon.h"
+#include <string.h>
+
+bool architecture_runs(const char *member, const char *wanted)
+{
+    static const char *const also[][2] = {{"x86_64", "i686"},    {"aarch64", "armv6l"}, {"aarch64", "armv7l"},
+                                          {"aarch64", "armv8l"}, {"armv8l", "armv6l"},  {"armv8l", "armv7l"},
+                                          {"armv7l", "armv6l"},  {"ppc64", "ppc"},      {"mips64", "mips"}};
+    if (strcmp(member, wanted) == 0) {
+        return true;
+    }
+    for (size_t i = 0; i < sizeof also / sizeof *also; i++) {
+        if (strcmp(also[i][0], member) == 0 && strcmp(also[i][1], wanted) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int placement_mode_parse(const char *text, enum placement_mode *out)
+{
+    *out = PLACEMENT_ALL;
+    if (str_empty(text) || strcmp(text, "all") == 0) {
+        return 0;
+    }
+    if (strcmp(text, "group") == 0) {
+        *out = PLACEMENT_GROUP;
+        return 0;
+    }
+    *out = PLACEMENT_MANUAL;
+    return strcmp(text, "manual") == 0 ? 0 : -1;
+}
+
+/* Why it may not take the instance; VERDICT_CHOSEN when it may. */
+static enum placement_verdict refusal(const struct placement_member *member, const struct placement_wish *wish)
+{
+    if (member->state != MEMBER_CREATED) {
+        return member->state == MEMBER_PENDING ? VERDICT_PENDING : VERDICT_EVACUATED;
+    }
+    if (!member->online) {
+        return VERDICT_OFFLINE;
+    }
+    if (member->holds) {
+        return VERDICT_HOLDER;
+    }
+    if (member->mode == PLACEMENT_MANUAL) {
+        return VERDICT_MANUAL;
+    }
+    if (wish->group && !member->in_group) {
+        return VERDICT_OTHER_GROUP;
+    }
+    if (!wish->group && member->mode == PLACEMENT_GROUP) {
+        return VERDICT_GROUP_ONLY;
+    }
+    if (!member->project_may) {
+        return VERDICT_PROJECT;
+    }
+    if (!str_empty(wish->architecture) && !architecture_runs(member->architecture, wish->architecture)) {
+        return VERDICT_ARCHITECTURE;
+    }
+    if (member->lacks != NULL) {
+        return VERDICT_VOLUME;
+    }
+    if (member->together_forbids) {
+        return VERDICT_TOGETHER;
+    }
+    return member->spread_forbids ? VERDICT_SPREAD : VERDICT_CHOSEN;
+}
+
+/* What makes `a` worse than `b`: VERDICT_EQUAL when nothing does, VERDICT_CHOSEN when it is better. */
+static enum placement_verdict compare(const struct placement_member *a, const struct placement_member *b)
+{
+    if (a->lost != b->lost) {
+        return a->lost ? VERDICT_OFFLINE : VERDICT_CHOSEN;
+    }
+    if (a->companions != b->companions) {
+        return a->companions < b->companions ? VERDICT_APART : VERDICT_CHOSEN;
+    }
+    if (a->crowd != b->crowd) {
+        return a->crowd > b->crowd ? VERDICT_CROWDED : VERDICT_CHOSEN;
+    }
+    if (a->neighbours != b->neighbours) {
+        return a->neighbours > b->neighbours ? VERDICT_CROWDED : VERDICT_CHOSEN;
+    }
+    if (a->instances != b->instances) {
+        return a->instances > b->instances ? VERDICT_BUSIER : VERDICT_CHOSEN;
+    }
+    return VERDICT_EQUAL;
+}
+
+/* Whose turn comes first: those above the last one that had its turn, then the others, each by id. */
+static bool sooner(uint64_t a, uint64_t b, uint64_t last)
+{
+    return (a > last) != (b > last) ? a > last : a < b;
+}
+
+uint64_t placement_choose(struct placement_member *members, size_t count, const struct placement_wish *wish)
+{
+    struct placement_member *best = NULL;
+    bool named = false;
+    for (size_t i = 0; i < count; i++) {
+        members[i].verdict = refusal(&members[i], wish);
+        if (members[i].verdict != VERDICT_CHOSEN) {
+            continue;
+        }
+        named = named || members[i].id == wish->named;
+        enum placement_verdict order = best != NULL ? compare(&members[i], best) : VERDICT_CHOSEN;
+        if (order == VERDICT_CHOSEN || (order == VERDICT_EQUAL && sooner(members[i].id, best->id, wish->last))) {
+            best = &members[i];
+        }
+    }
+    if (best == NULL) {
+        return 0;
+    }
+    uint64_t chosen = wish->named == 0 ? best->id : named ? wish->named : 0;
+    for (size_t i = 0; i < count; i++) {
+        if (members[i].verdict != VERDICT_CHOSEN || members[i].id == chosen) {
+            continue;
+        }
+        members[i].verdict = wish->named != 0 ? VERDICT_NOT_NAMED : compare(&members[i], best);
+    }
+    return chosen;
+}

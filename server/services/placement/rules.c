@@ -1,0 +1,105 @@
+/* Instances that keep away from each other or stay together: placement.spread, placement.together. Pure; thread: any. */
+#include "placement.h"
+
+#include "server/core/base/daemon.h"
+#include <string.h>
+
+static bool flag(const struct settings *config, const char *key)
+{
+    const char *text = settings_get(config, key);
+    bool value = false;
+    return text != NULL && parse_bool(text, &value) == 0 && value;
+}
+
+void placement_rules_read(const struct settings *expanded, struct placement_rules *out)
+{
+    const char *spread = settings_get(expanded, "placement.spread");
+    const char *among = settings_get(expanded, "placement.spread.among");
+    *out = (struct placement_rules){
+        .among = among != NULL ? among : "",
+        .spread_strict = flag(expanded, "placement.spread.strict"),
+        .together = settings_get(expanded, "placement.together"),
+        .together_strict = flag(expanded, "placement.together.strict"),
+    };
+    if (spread != NULL) {
+        out->spread = strcmp(spread, "failure-domain") == 0 ? DISTANCE_DOMAIN : DISTANCE_MEMBER;
+    }
+}
+
+bool placement_rules_any(const struct placement_rules *rules)
+{
+    return rules->spread != DISTANCE_NONE || rules->together != NULL;
+}
+
+static struct placement_member *find(struct placement_member *members, size_t count, uint64_t id)
+{
+    size_t low = 0;
+    while (low < count) { /* they are in order of ids */
+        size_t middle = low + (count - low) / 2;
+        if (members[middle].id == id) {
+            return &members[middle];
+        }
+        if (members[middle].id < id) {
+            low = middle + 1;
+        } else {
+            count = middle;
+        }
+    }
+    return NULL;
+}
+
+/* Both want the longer of the two distances, and one that insists is enough. */
+static void keep_away(struct placement_member *members, size_t count, struct placement_member *there,
+                      const struct placement_rules *rules, const struct placement_peer *peer)
+{
+    bool strict = rules->spread_strict || peer->rules.spread_strict;
+    there->neighbours++;
+    if (strict && !there->spread_forbids) {
+        there->spread_forbids = true;
+        there->peer = peer->name;
+    }
+    if (rules->spread != DISTANCE_DOMAIN && peer->rules.spread != DISTANCE_DOMAIN) {
+        return;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (members[i].domain != there->domain) {
+            continue;
+        }
+        members[i].crowd++;
+        if (strict && !members[i].spread_forbids) {
+            members[i].spread_forbids = true;
+            members[i].peer = peer->name;
+        }
+    }
+}
+
+void placement_relate(struct placement_member *members, size_t count, const struct placement_rules *rules,
+                      const struct placement_peer *peers, size_t peer_count)
+{
+    const char *companion = NULL;
+    bool strict = rules->together_strict;
+    for (size_t i = 0; i < peer_count; i++) {
+        const struct placement_peer *peer = &peers[i];
+        struct placement_member *there = find(members, count, peer->member);
+        if (there == NULL) {
+            continue;
+        }
+        if (rules->spread != DISTANCE_NONE && peer->rules.spread != DISTANCE_NONE &&
+            strcmp(rules->among, peer->rules.among) == 0) {
+            keep_away(members, count, there, rules, peer);
+        }
+        /* Who is on an evacuated member leaves it, or waits there: the others do not wait for that one. */
+        if (rules->together != NULL && str_eq(rules->together, peer->rules.together) &&
+            there->state != MEMBER_EVACUATED) {
+            there->companions++;
+            strict = strict || peer->rules.together_strict;
+            companion = companion != NULL ? companion : peer->name;
+        }
+    }
+    for (size_t i = 0; strict && companion != NULL && i < count; i++) {
+        if (members[i].companions == 0) {
+            members[i].together_forbids = true;
+            members[i].peer = companion;
+        }
+    }
+}

@@ -1,0 +1,200 @@
+/* Emptying a project for a forced deletion. Each object is deleted through its own API method, so its checks, events and
+ * clean-up are the usual ones. A purge that fails leaves the remaining objects as they are, and can be repeated. On the
+ * leader; blocks. */
+#include "projects.h"
+#include "proto/rpc/registry.h"
+#include "server/core/base/project.h"
+#include "server/services/instances/instance.h"
+#include "server/services/networks/rules.h"
+#include "server/services/volumes/snapshot_schedule.h"
+
+enum { PURGE_FIELDS_MAX = 4 };
+
+struct object_kind {
+    const char *noun, *service, *method;
+    bool has_operation;
+    const char *fields[PURGE_FIELDS_MAX]; /* of the request, for the columns of the query; the first is the name */
+    const char *query;                    /* ?1 is the project */
+    int (*known)(struct sql *sql, bool *known, struct error *err); /* whether its table exists; NULL: always */
+};
+
+/* Users come before what they use. The default profile goes with the project. */
+static const struct object_kind kinds[] = {
+    {"instance",
+     "covey.v1.Instances",
+     "DeleteInstance",
+     true,
+     {"name"},
+     "SELECT name FROM instances WHERE project_id = ?1"},
+    {"image",
+     "covey.v1.Images",
+     "DeleteImage",
+     true,
+     {"fingerprint"},
+     "SELECT fingerprint FROM images WHERE project_id = ?1"},
+    {"profile",
+     "covey.v1.Profiles",
+     "DeleteProfile",
+     false,
+     {"name"},
+     "SELECT name FROM profiles WHERE project_id = ?1 AND name <> 'default'"},
+    /* An update without settings: its devices may attach volumes. */
+    {"profile",
+     "covey.v1.Profiles",
+     "UpdateProfile",
+     false,
+     {"name"},
+     "SELECT name FROM profiles WHERE project_id = ?1"},
+    {"storage volume",
+     "covey.v1.StorageVolumes",
+     "DeleteStorageVolume",
+     false,
+     {"name", "pool", "type", "target"},
+     "SELECT v.name, p.name, 'custom', CASE WHEN (SELECT count(*) FROM nodes) > 1 THEN coalesce(n.name, '') ELSE '' END"
+     " FROM storage_volumes v JOIN storage_pools p ON p.id = v.storage_pool_id LEFT JOIN nodes n ON n.id = v.node_id"
+     " WHERE v.project_id = ?1 AND v.type = 2"},
+    {"network ACL",
+     "covey.v1.NetworkAcls",
+     "DeleteNetworkAcl",
+     false,
+     {"name"},
+     "SELECT name FROM networks_acls WHERE project_id = ?1",
+     rules_known},
+};
+
+struct purge {
+    struct arena *arena;
+    const char *project;
+    struct instance *instances;
+    size_t instance_count;
+    const struct object_kind *kind; /* whose requests are being made */
+    ProtobufCMessage **requests;
+    size_t request_count;
+};
+
+static int call_method(const struct purge *purge, const struct object_kind *kind, const ProtobufCMessage *request,
+                       struct error *err)
+{
+    char id[37];
+    uuid_new(id);
+    const struct snapshot_occasion call = {.service = kind->service,
+                                           .method = kind->method,
+                                           .request = request,
+                                           .occasion = id,
+                                           .wait_ms = kind->has_operation ? INSTANCE_DELETE_MS : 0};
+    const int status = snapshot_ask(&call, purge->arena, err);
+    if (status == STATUS_NOT_FOUND) { /* an ephemeral instance is deleted when it stops */
+        *err = (struct error)ERROR_INIT;
+        return STATUS_OK;
+    }
+    if (status != STATUS_OK) {
+        return error_prefix(err, "Failed deleting %s \"%s\"", kind->noun, codec_get_string(request, kind->fields[0]));
+    }
+    return STATUS_OK;
+}
+
+static int read_instances(struct sql *sql, void *ud, struct error *err)
+{
+    struct purge *purge = ud;
+    return instances_load(sql, &(struct instance_filter){.project = purge->project}, true, purge->arena,
+                          &purge->instances, &purge->instance_count, err);
+}
+
+/* What would stop the purge halfway is refused before anything is deleted. */
+static int check_instances(const struct purge *purge, struct error *err)
+{
+    for (size_t i = 0; i < purge->instance_count; i++) {
+        const struct instance *instance = &purge->instances[i];
+        if (config_flag(&instance->expanded.config, "security.protection.delete", false)) {
+            return error_set(err, STATUS_FAILED_PRECONDITION,
+                             "Instance \"%s\" is protected by security.protection.delete", instance->name);
+        }
+        if (instance_reachable(instance, err) != STATUS_OK) {
+            return error_prefix(err, "Failed deleting instance \"%s\"", instance->name);
+        }
+    }
+    return STATUS_OK;
+}
+
+static int stop_instance(const struct purge *purge, const char *name, struct error *err)
+{
+    static const struct object_kind stop = {"instance", "covey.v1.Instances", "UpdateInstanceState", true, {"name"}};
+    struct instance *instance = NULL;
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    if (instance_find(purge->project, name, purge->arena, &instance, &spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!code_alive(instance_live_status(instance, spec, purge->arena))) {
+        return STATUS_OK;
+    }
+    Covey__V1__UpdateInstanceStateRequest request = COVEY__V1__UPDATE_INSTANCE_STATE_REQUEST__INIT;
+    request.name = (char *)name;
+    request.project = (char *)purge->project;
+    request.action = "stop";
+    request.force = true;
+    return call_method(purge, &stop, &request.base, err);
+}
+
+static int add_request(struct purge *purge, struct sql_stmt *row, struct error *err)
+{
+    const struct object_kind *kind = purge->kind;
+    const ProtobufCMessageDescriptor *descriptor = registry_method_by_name(kind->service, kind->method)->input;
+    ProtobufCMessage *request = arena_alloc(purge->arena, descriptor->sizeof_message);
+    descriptor->message_init(request);
+    for (int i = 0; i < PURGE_FIELDS_MAX && kind->fields[i] != NULL; i++) {
+        if (codec_set_text(request, kind->fields[i], sql_text(row, i), purge->arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    purge->requests = arena_grow(purge->arena, purge->requests, purge->request_count, sizeof(void *));
+    purge->requests[purge->request_count++] = request;
+    return codec_set_text(request, "project", purge->project, purge->arena, err);
+}
+
+static int read_requests(struct sql *sql, void *ud, struct error *err)
+{
+    struct purge *purge = ud;
+    int64_t project = 0;
+    bool known = true;
+    purge->request_count = 0;
+    if (project_id(sql, purge->project, &project, err) != STATUS_OK ||
+        (purge->kind->known != NULL && purge->kind->known(sql, &known, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (!known) {
+        return STATUS_OK;
+    }
+    int status = STATUS_OK;
+    struct sql_stmt *s = sql_query(sql, purge->kind->query, "i", project);
+    while (status == STATUS_OK && sql_next(s)) {
+        status = add_request(purge, s, err);
+    }
+    const int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
+    return status == STATUS_OK ? done : status;
+}
+
+int projects__purge(const char *project, struct arena *arena, struct error *err)
+{
+    struct purge purge = {.arena = arena, .project = project};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_instances, &purge, NULL, err) != STATUS_OK ||
+        check_instances(&purge, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < purge.instance_count; i++) {
+        if (stop_instance(&purge, purge.instances[i].name, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    for (size_t k = 0; k < sizeof kinds / sizeof *kinds; k++) {
+        purge.kind = &kinds[k];
+        if (daemon_read(the_daemon, DB_LINEARIZABLE, read_requests, &purge, NULL, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        for (size_t i = 0; i < purge.request_count; i++) {
+            if (call_method(&purge, purge.kind, purge.requests[i], err) != STATUS_OK) {
+                return (int)err->code;
+            }
+        }
+    }
+    return STATUS_OK;
+}

@@ -1,0 +1,391 @@
+/* Creating, changing, renaming and deleting projects. Handlers run on the leader. */
+#include "projects.h"
+#include "server/core/base/change.h"
+#include "server/core/base/etag.h"
+#include "server/core/base/mask.h"
+#include "server/core/base/project.h"
+#include "server/cluster/members.h"
+#include "server/core/events/events.h"
+#include "server/services/instances/admission.h"
+#include "server/core/operations/operations.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { PROJECT_NAME_MAX = 63 };
+
+struct change {
+    struct arena *arena;
+    const char *name, *new_name, *if_match;
+    const char *description; /* NULL = as it is */
+    bool merge;              /* PATCH: keys that are not named stay */
+    struct settings config;
+};
+
+static int check_name(const char *name, struct error *err)
+{
+    if (str_empty(name)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "No name provided");
+    }
+    if (strpbrk(name, "/ _'\"*") != NULL || !str_plain(name) || strcmp(name, ".") == 0 || strcmp(name, "..") == 0 ||
+        strlen(name) > PROJECT_NAME_MAX) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Invalid project name \"%.128s\": at most %d characters, no slash, space, underscore, quote "
+                         "or asterisk, not \".\" or \"..\"",
+                         name, PROJECT_NAME_MAX);
+    }
+    return STATUS_OK;
+}
+
+static int check_values(const struct settings *config, struct error *err)
+{
+    for (size_t i = 0; i < config->count; i++) {
+        const struct setting *setting = &config->items[i];
+        if (strlen(setting->key) > SETTING_KEY_MAX || strlen(setting->value) > SETTING_VALUE_MAX) {
+            return error_set(err, STATUS_INVALID_ARGUMENT,
+                             "Invalid project configuration key \"%.128s\": keys have at most %d bytes, values %d",
+                             setting->key, SETTING_KEY_MAX, SETTING_VALUE_MAX);
+        }
+    }
+    return projects__check_config(config, err);
+}
+
+/* ---- rows ---- */
+
+/* The project as it is, with its id; STATUS_NOT_FOUND when there is none. */
+static int load(struct sql *sql, const struct change *in, const Covey__V1__Project **project, int64_t *id,
+                struct error *err)
+{
+    struct projects_read read = {.arena = in->arena, .only = in->name};
+    int status = project_id(sql, in->name, id, err);
+    status = status == STATUS_OK ? projects__read(sql, &read, err) : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    covey_assert(read.count == 1);
+    *project = read.list[0];
+    return STATUS_OK;
+}
+
+/* Only the default profile, which comes and goes with the project, may be there. */
+static bool is_empty(const Covey__V1__Project *project)
+{
+    for (size_t i = 0; i < project->n_used_by; i++) {
+        if (!str_prefix(project->used_by[i], "/1.0/profiles/default?")) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Profiles of the default project are not held against the restrictions of others. */
+static int check_profiles(const struct settings *config, struct error *err)
+{
+    bool restricted = false, own = true;
+    const char *value = settings_get(config, "restricted"), *feature = settings_get(config, "features.profiles");
+    restricted = value != NULL && parse_bool(value, &restricted) == 0 && restricted;
+    own = feature == NULL || parse_bool(feature, &own) != 0 || own;
+    return restricted && !own
+               ? error_set(err, STATUS_INVALID_ARGUMENT, "Projects without their own profiles cannot be restricted")
+               : STATUS_OK;
+}
+
+static int store_config(struct sql *sql, int64_t id, const struct settings *before, const struct settings *after,
+                        struct error *err)
+{
+    for (size_t i = 0; i < before->count; i++) {
+        const char *key = before->items[i].key;
+        if (settings_get(after, key) == NULL &&
+            sql_exec(sql, err, "DELETE FROM projects_config WHERE project_id = ?1 AND key = ?2", "is", id, key) !=
+                STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    for (size_t i = 0; i < after->count; i++) {
+        const struct setting *item = &after->items[i];
+        if (!str_eq(settings_get(before, item->key), item->value) &&
+            sql_exec(sql, err,
+                     "INSERT INTO projects_config (project_id, key, value) VALUES (?1, ?2, ?3)"
+                     " ON CONFLICT (project_id, key) DO UPDATE SET value = excluded.value",
+                     "iss", id, item->key, item->value) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* A project with profiles of its own has a default one from its beginning. */
+static int add_default_profile(struct sql *sql, int64_t id, const char *name, struct error *err)
+{
+    char *description = xasprintf("Default LXD profile for project %s", name);
+    int status = sql_exec(sql, err, "INSERT INTO profiles (project_id, name, description) VALUES (?1, ?2, ?3)", "iss",
+                          id, default_project, description);
+    free(description);
+    return status;
+}
+
+static void tell(struct rpc_call *call, const char *action, const char *name)
+{
+    char *source = xasprintf("/1.0/projects/%s", name);
+    events_lifecycle(action, source, name, rpc_caller(call), NULL, NULL);
+    free(source);
+}
+
+/* ---- create ---- */
+
+static int create_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct change *in = ud;
+    static const struct settings none;
+    int status =
+        sql_exec(sql, err, "INSERT INTO projects (name, description) VALUES (?1, ?2)", "ss", in->name, in->description);
+    if (status == STATUS_ALREADY_EXISTS) {
+        return error_set(err, STATUS_ALREADY_EXISTS, "Project \"%s\" already exists", in->name);
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    int64_t id = sql_last_id(sql);
+    if (store_config(sql, id, &none, &in->config, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return projects__feature(&in->config, "features.profiles", false) ? add_default_profile(sql, id, in->name, err)
+                                                                      : STATUS_OK;
+}
+
+static void created(struct rpc_call *call, const void *ud, const struct buf *result)
+{
+    const struct change *in = ud;
+    tell(call, "project-created", in->name);
+}
+
+int projects__create(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                     struct error *err, void *ud)
+{
+    static const char *const written[] = {"features.images", "features.profiles", "features.storage.volumes"};
+    const Covey__V1__CreateProjectRequest *request = (const Covey__V1__CreateProjectRequest *)message;
+    struct change in = {.arena = rpc_arena(call), .name = request->name, .description = request->description};
+    if (admission_check_size(request->n_config, NULL, 0, 0, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    settings_from_map(&in.config, request->config, request->n_config, in.arena);
+    if (check_name(in.name, err) != STATUS_OK || check_values(&in.config, err) != STATUS_OK ||
+        projects__check_new(&(struct settings){0}, &in.config, err) != STATUS_OK ||
+        check_profiles(&in.config, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < sizeof written / sizeof *written; i++) {
+        if (settings_get(&in.config, written[i]) == NULL) {
+            settings_set(&in.config, written[i], "true", in.arena);
+        }
+    }
+    static const struct change_kind creation = {.step = "create", .write = create_write, .tell = created};
+    return change_start(call, &creation, &in, sizeof in, err);
+}
+
+/* ---- update ---- */
+
+/* Which sets a project has of its own decides where its objects are: it must have none when that changes. */
+static int check_features(const Covey__V1__Project *project, const struct settings *before,
+                          const struct settings *after, struct error *err)
+{
+    bool is_default = strcmp(project->name, default_project) == 0;
+    const struct settings *const both[] = {before, after};
+    for (size_t i = 0; i < 2; i++) {
+        for (size_t k = 0; k < both[i]->count; k++) {
+            const char *key = both[i]->items[k].key;
+            if (!str_prefix(key, "features.") ||
+                projects__feature(before, key, is_default) == projects__feature(after, key, is_default)) {
+                continue;
+            }
+            if (is_default) {
+                return error_set(err, STATUS_INVALID_ARGUMENT, "You can't change the features of the default project");
+            }
+            if (!is_empty(project)) {
+                return error_set(err, STATUS_FAILED_PRECONDITION, "Features can only be changed on empty projects");
+            }
+        }
+    }
+    return STATUS_OK;
+}
+
+static int switch_profiles(struct sql *sql, int64_t id, const char *name, bool had, bool has, struct error *err)
+{
+    if (had == has) {
+        return STATUS_OK;
+    }
+    return has ? add_default_profile(sql, id, name, err)
+               : sql_exec(sql, err, "DELETE FROM profiles WHERE project_id = ?1", "i", id);
+}
+
+static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct change *in = ud;
+    const Covey__V1__Project *project = NULL;
+    struct settings before = {0}, after = in->config;
+    int64_t id = 0;
+    if (load(sql, in, &project, &id, err) != STATUS_OK || etag_check(in->if_match, project->etag, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    settings_from_map(&before, project->config, project->n_config, in->arena);
+    if (in->merge) {
+        after = (struct settings){0};
+        settings_from_map(&after, project->config, project->n_config, in->arena);
+        settings_overlay(&after, &in->config, in->arena);
+    }
+    const struct settings changed = settings_changed(&before, &after, in->arena);
+    if (settings_check_count(after.count > before.count ? after.count : 0, 0, err) != STATUS_OK ||
+        check_values(&changed, err) != STATUS_OK || projects__check_new(&before, &after, err) != STATUS_OK ||
+        check_features(project, &before, &after, err) != STATUS_OK || check_profiles(&after, err) != STATUS_OK ||
+        projects__check_limits(sql, id, in->name, &before, &after, err) != STATUS_OK ||
+        switch_profiles(sql, id, in->name, projects__feature(&before, "features.profiles", false),
+                        projects__feature(&after, "features.profiles", false), err) != STATUS_OK ||
+        store_config(sql, id, &before, &after, err) != STATUS_OK ||
+        admission_check_project(sql, in->name, &before, &after, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return in->description == NULL
+               ? STATUS_OK
+               : sql_exec(sql, err, "UPDATE projects SET description = ?2 WHERE id = ?1 AND description <> ?2", "is",
+                          id, in->description);
+}
+
+static void updated(struct rpc_call *call, const void *ud, const struct buf *result)
+{
+    const struct change *in = ud;
+    tell(call, "project-updated", in->name);
+}
+
+int projects__update(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                     struct error *err, void *ud)
+{
+    const Covey__V1__UpdateProjectRequest *request = (const Covey__V1__UpdateProjectRequest *)message;
+    struct change in = {.arena = rpc_arena(call),
+                        .name = request->name,
+                        .if_match = request->if_match,
+                        .merge = request->update_mask != NULL,
+                        .description = mask_has(request->update_mask, "description") ? request->description : NULL};
+    if (admission_check_size(request->n_config, NULL, 0, 0, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    settings_from_map(&in.config, request->config, request->n_config, in.arena);
+    static const struct change_kind update = {.step = "update", .write = update_write, .tell = updated};
+    return change_start(call, &update, &in, sizeof in, err);
+}
+
+/* ---- rename ---- */
+
+/* Renames with the operation: programs ask for the new name as soon as they have its answer. */
+static int rename_now(struct sql *sql, void *ud, const char *uuid, struct error *err)
+{
+    const struct change *in = ud;
+    const Covey__V1__Project *project = NULL;
+    int64_t id = 0, taken = 0;
+    if (load(sql, in, &project, &id, err) != STATUS_OK ||
+        sql_get_int(sql, &taken, err, "SELECT count(*) FROM projects WHERE name = ?1", "s", in->new_name) !=
+            STATUS_OK) {
+        return (int)err->code;
+    }
+    if (taken > 0) {
+        return error_set(err, STATUS_ALREADY_EXISTS, "A project named \"%s\" already exists", in->new_name);
+    }
+    if (!is_empty(project)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Only empty projects can be renamed");
+    }
+    return sql_exec(sql, err, "UPDATE projects SET name = ?2 WHERE id = ?1", "is", id, in->new_name);
+}
+
+/* Operations of older versions come here with their work undone. */
+static int rename_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct change *in = ud;
+    int64_t done = 0;
+    if (sql_get_int(sql, &done, err, "SELECT count(*) FROM projects WHERE name = ?1", "s", in->new_name) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return done > 0 ? STATUS_OK : rename_now(sql, ud, NULL, err);
+}
+
+static int rename_run(struct op *op, struct error *err)
+{
+    const Covey__V1__RenameProjectRequest *request =
+        (const Covey__V1__RenameProjectRequest *)op_request(op, &covey__v1__rename_project_request__descriptor, err);
+    if (request == NULL) {
+        return (int)err->code;
+    }
+    struct change in = {.arena = op_arena(op), .name = request->old_name, .new_name = request->name};
+    int status = op_write(op, "rename", rename_write, &in, NULL, err);
+    if (status == STATUS_OK) {
+        view_propagate(the_daemon); /* the same clients may use it, and nobody what is called as it was */
+        struct buf context = {0};
+        char *source = xasprintf("/1.0/projects/%s", in.new_name);
+        buf_puts(&context, "{\"old_name\":");
+        buf_json_string(&context, in.name);
+        buf_puts(&context, "}");
+        events_lifecycle("project-renamed", source, in.new_name, op_requestor(op), context.data, NULL);
+        buf_free(&context);
+        free(source);
+    }
+    return status;
+}
+
+static const struct op_kind rename_kind = {
+    .type = KIND_PROJECT_RENAME, .description = "Renaming project", .class = OP_TASK, .run = rename_run};
+
+int projects__rename(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                     struct error *err, void *ud)
+{
+    const Covey__V1__RenameProjectRequest *request = (const Covey__V1__RenameProjectRequest *)message;
+    struct change in = {.arena = rpc_arena(call), .name = request->old_name, .new_name = request->name};
+    Covey__V1__Operation *operation = NULL;
+    if (strcmp(in.name, default_project) == 0) {
+        return error_set(err, STATUS_PERMISSION_DENIED, "The 'default' project cannot be renamed");
+    }
+    if (check_name(in.new_name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct op_spec spec = {.kind = &rename_kind, .request = message, .prepare = rename_now, .ud = &in};
+    int status = op_create(call, &spec, &operation, err);
+    *response = operation != NULL ? &operation->base : NULL;
+    return status;
+}
+
+/* ---- delete ---- */
+
+static int delete_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const Covey__V1__Project *project = NULL;
+    int64_t id = 0;
+    if (load(sql, ud, &project, &id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return is_empty(project) ? sql_exec(sql, err, "DELETE FROM projects WHERE id = ?1", "i", id)
+                             : error_set(err, STATUS_FAILED_PRECONDITION, "Only empty projects can be removed");
+}
+
+static void deleted(struct rpc_call *call, const void *ud, const struct buf *result)
+{
+    const struct change *in = ud;
+    tell(call, "project-deleted", in->name);
+}
+
+int projects__delete(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                     struct error *err, void *ud)
+{
+    const Covey__V1__DeleteProjectRequest *request = (const Covey__V1__DeleteProjectRequest *)message;
+    struct change in = {.arena = rpc_arena(call), .name = request->name};
+    if (strcmp(in.name, default_project) == 0) {
+        return error_set(err, STATUS_PERMISSION_DENIED, "The 'default' project cannot be deleted");
+    }
+    if (request->force && projects__purge(in.name, in.arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    static const struct change_kind deletion = {
+        .step = "delete", .write = delete_write, .tell = deleted, .then = view_propagated, .then_blocks = true};
+    return change_start(call, &deletion, &in, sizeof in, err);
+}
+
+void projects__register(void)
+{
+    op_register(&rename_kind);
+}

@@ -1,0 +1,271 @@
+/* Settings and names of custom volumes. On the leader, on worker threads. */
+#include "admission.h"
+
+#include "server/core/base/etag.h"
+#include "server/core/base/mask.h"
+#include "server/core/base/names.h"
+#include "server/core/base/project.h"
+#include "server/cluster/members.h"
+#include <string.h>
+
+struct change {
+    struct arena *arena;
+    const struct caller *requestor;
+    struct volume_filter filter;
+    struct volume *volume;
+    /* update */
+    const Covey__V1__UpdateStorageVolumeRequest *request;
+    struct settings next;
+    Covey__Internal__V1__VolumeSpec *spec;
+    const struct volume *prepared; /* the volume as it was when its host was prepared for the change; or NULL */
+    bool held;                     /* by this request (volume_hold) */
+    /* rename */
+    const char *name;
+};
+
+/* ---- update ---- */
+
+static bool flag_changes(const struct change *in, const char *key)
+{
+    return volume_flag(&in->volume->config, key) != volume_flag(&in->next, key);
+}
+
+static bool sharing_changes(const struct change *in)
+{
+    return flag_changes(in, VOLUME_SHIFTED) || flag_changes(in, VOLUME_UNMAPPED);
+}
+
+static bool concerns_host(const struct change *in)
+{
+    return volume_size(&in->volume->config) != volume_size(&in->next) || sharing_changes(in);
+}
+
+/* A move, a refresh and a restore create the volume's new content by the settings that it had when they began. */
+static int check_content_stays(struct sql *sql, const struct change *in, struct error *err)
+{
+    if (volume_check_not_moving(sql, in->volume, "", in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!in->held && busy_is(BUSY_VOLUME_CONTENT, in->volume->id)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The content of storage volume \"%s\" is being replaced",
+                         in->volume->name);
+    }
+    return STATUS_OK;
+}
+
+/* Loads the volume, computes its next configuration and admits it. */
+static int plan(struct sql *sql, void *ud, struct error *err)
+{
+    struct change *in = ud;
+    const Covey__V1__UpdateStorageVolumeRequest *request = in->request;
+    if (volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK ||
+        volume_spec(sql, in->volume, in->arena, &in->spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!str_empty(request->if_match) &&
+        etag_check(request->if_match, volume_show(in->volume, NULL, 0, in->arena)->etag, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->next = (struct settings){0};
+    for (size_t i = 0; request->update_mask != NULL && i < in->volume->config.count; i++) {
+        settings_set(&in->next, in->volume->config.items[i].key, in->volume->config.items[i].value, in->arena);
+    }
+    settings_from_map(&in->next, request->config, request->n_config, in->arena);
+    struct volume next = *in->volume;
+    next.config = in->next;
+    const struct volume_admission admission = {
+        .next = &next, .current = in->volume, .project = in->filter.project, .caller = in->requestor};
+    if (volume_admit(sql, &admission, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return concerns_host(in) ? check_content_stays(sql, in, err) : STATUS_OK;
+}
+
+static bool host_is_prepared(const struct change *in)
+{
+    return in->prepared != NULL && str_eq(in->prepared->volume, in->volume->volume) &&
+           volume_size(&in->prepared->config) == volume_size(&in->volume->config) && (in->held || !sharing_changes(in));
+}
+
+static int write_update(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct change *in = ud;
+    if (plan(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (concerns_host(in) && !host_is_prepared(in)) {
+        return error_set(err, STATUS_ABORTED, "Storage volume \"%s\" was changed meanwhile: try again",
+                         in->volume->name);
+    }
+    if (volume_store_config(sql, in->volume->id, &in->next, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (mask_has(in->request->update_mask, "description") &&
+        sql_exec(sql, err, "UPDATE storage_volumes SET description = ?2 WHERE id = ?1", "is", in->volume->id,
+                 in->request->description) != STATUS_OK) {
+        return (int)err->code;
+    }
+    volume_lifecycle(in->requestor, "storage-volume-updated", in->volume, NULL, NULL);
+    return STATUS_OK;
+}
+
+static int apply_on_host(const struct change *in, Covey__Internal__V1__VolumeSpec spec, int64_t size, struct error *err)
+{
+    ProtobufCMessage *answer = NULL;
+    spec.size = size;
+    return agent_call(the_daemon, in->prepared->member, "ResizeVolume", &spec.base, &answer, in->arena, 0, err);
+}
+
+/* The host gets the new size before the database, because it may refuse. It learns of security.unmapped afterwards,
+ * because forgetting the UID/GID map of the files cannot be undone. */
+static int update_planned(struct rpc_call *call, struct change *in, struct error *err)
+{
+    Covey__Internal__V1__VolumeSpec spec = *in->spec;
+    const int64_t before = spec.size;
+    const int64_t after = volume_size(&in->next);
+    const bool becomes_unmapped = !spec.unmapped && volume_flag(&in->next, VOLUME_UNMAPPED);
+    struct error why = ERROR_INIT;
+    if (before != after && apply_on_host(in, spec, after, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = daemon_write_call(call, "update", write_update, in, NULL, NULL, err);
+    if (status != STATUS_OK && before != after && !err->not_leader) {
+        apply_on_host(in, spec, before, &why);
+    } else if (status == STATUS_OK && becomes_unmapped) {
+        spec.unmapped = true;
+        apply_on_host(in, spec, after, &why); /* the next attachment does it too */
+    }
+    if (why.code != STATUS_OK) {
+        log_warn("volume.update", "volume=%s error=\"%s\"", in->prepared->name, why.text);
+    }
+    return status;
+}
+
+static int update_locked(struct rpc_call *call, struct change *in, struct error *err)
+{
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, plan, in, NULL, ERROR_IGNORED) != STATUS_OK) {
+        /* The transaction refuses the request, unless an earlier try of it has succeeded. */
+        return daemon_write_call(call, "update", write_update, in, NULL, NULL, err);
+    }
+    in->prepared = in->volume;
+    in->held = sharing_changes(in); /* a running instance would keep the mount that it has */
+    if (in->held && volume_hold(in->prepared, "update", err) != STATUS_OK) {
+        return error_prefix(err, "Cannot change " VOLUME_SHIFTED " or " VOLUME_UNMAPPED);
+    }
+    const int status = update_planned(call, in, err);
+    if (in->held) {
+        volume_release(in->prepared);
+    }
+    return status;
+}
+
+/* Updates of one volume take turns, because a disk that has grown for a refused update cannot shrink again. */
+static int update(struct rpc_call *call, struct change *in, struct error *err)
+{
+    static const char what[] = "Storage volume";
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, plan, in, NULL, ERROR_IGNORED) != STATUS_OK) {
+        return update_locked(call, in, err); /* refused there, with the reason */
+    }
+    const char *id = arena_printf(in->arena, "%lld", (long long)in->volume->id);
+    if (name_lock(what, id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = update_locked(call, in, err);
+    name_unlock(what, id);
+    return status;
+}
+
+/* The request's configuration applies after the restore, but a refused one must leave the content as it is. */
+static int restore_and_update(struct rpc_call *call, struct change *in, struct error *err)
+{
+    const bool updates = in->request->n_config > 0;
+    struct error refusal = ERROR_INIT;
+    if (updates) {
+        daemon_read(the_daemon, DB_LINEARIZABLE, plan, in, NULL, &refusal);
+    }
+    if (volume_restore(call, &in->filter, in->request->restore, &refusal, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return updates ? update(call, in, err) : STATUS_OK;
+}
+
+int update_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                          struct error *err, void *ud)
+{
+    const Covey__V1__UpdateStorageVolumeRequest *request = (const Covey__V1__UpdateStorageVolumeRequest *)message;
+    struct change in = {
+        .arena = rpc_arena(call),
+        .requestor = rpc_caller(call),
+        .request = request,
+        .filter = {.pool = request->pool, .project = project_or_default(request->project), .name = request->name}};
+    bool restores = !str_empty(request->restore);
+    if (volume_admit_counts(request->n_config, 0, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (strcmp(request->type, "container") == 0 && !restores) {
+        return volume_of_instance_update(call, request, err);
+    }
+    if (volume_changeable(request->type, err) != STATUS_OK ||
+        target_resolve(the_daemon, request->target, &in.filter.member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return restores ? restore_and_update(call, &in, err) : update(call, &in, err);
+}
+
+/* ---- rename ---- */
+
+static int write_rename(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct change *in = ud;
+    Covey__Internal__V1__VolumeTask task = COVEY__INTERNAL__V1__VOLUME_TASK__INIT;
+    if (volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK ||
+        volume_check_not_moving(sql, in->volume, "", in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    task.name = (char *)in->name;
+    task.pool = in->volume->pool_id;
+    task.project = in->volume->project_id;
+    task.member = in->volume->member;
+    if (volume_place_change(sql, in->volume, &task, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *former = in->volume->name;
+    in->volume->name = in->name;
+    volume_renamed(in->requestor, "storage-volume-renamed", in->volume, NULL, former);
+    return STATUS_OK;
+}
+
+int rename_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                          struct error *err, void *ud)
+{
+    const Covey__V1__RenameStorageVolumeRequest *request = (const Covey__V1__RenameStorageVolumeRequest *)message;
+    struct change in = {.arena = rpc_arena(call),
+                        .requestor = rpc_caller(call),
+                        .name = request->name,
+                        .filter = {.pool = request->from_pool,
+                                   .project = project_or_default(request->project),
+                                   .name = request->old_name}};
+    Covey__V1__RenameStorageVolumeResponse *out = arena_alloc(in.arena, sizeof *out);
+    covey__v1__rename_storage_volume_response__init(out);
+    *response = &out->base;
+    if (volume_changeable(request->type, err) != STATUS_OK ||
+        target_resolve(the_daemon, request->target, &in.filter.member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (request->migration) {
+        return volume_offer(call, request, &in.filter, &out->operation, err);
+    }
+    if (volume_name_check(request->name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!str_empty(request->pool) || !str_empty(request->to_project) || !str_empty(request->to_member)) {
+        return volume_move(call, request, &in.filter, &out->operation, err);
+    }
+    if (daemon_write_call(call, "rename", write_rename, &in, NULL, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in.volume != NULL) {
+        volume_name_follow(in.volume);
+    }
+    return STATUS_OK;
+}

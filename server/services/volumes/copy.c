@@ -1,0 +1,294 @@
+/* Copies of custom volumes and of their snapshots, to any pool, member and project; with `refresh`, into a volume that
+ * is there. Handlers and runs on the leader, on worker threads. */
+#include "migration.h"
+#include "serving.h"
+#include "transfer.h"
+
+#include "server/core/base/project.h"
+#include "server/cluster/members.h"
+#include "server/services/pools/pools.h"
+#include <string.h>
+
+typedef Covey__V1__CreateStorageVolumeRequest Request;
+typedef Covey__Internal__V1__VolumeTask Task;
+
+/* ---- the request ---- */
+
+struct copying {
+    struct arena *arena;
+    const Request *request;
+    const struct caller *caller;
+    const Covey__V1__StorageVolumeSource *from; /* what it means, when it shows an offer (offer.c) */
+    bool offered;
+    char offer[37]; /* its operation */
+    uint64_t source_member;
+    uint64_t from_member, member; /* 0 = any; 0 = where the source is */
+    uint64_t asked;
+    Task task;
+};
+
+/* Of several of one name that on the new one's member is meant. */
+static int find_source(struct sql *sql, const struct copying *in, const char *name, struct volume **out,
+                       struct error *err)
+{
+    struct volume_filter filter = {
+        .pool = str_empty(in->from->pool) ? in->request->pool : in->from->pool,
+        .project = project_or_default(str_empty(in->from->project) ? in->request->project : in->from->project),
+        .name = name,
+        .member = in->from_member};
+    size_t count = 0;
+    int status = volumes_load(sql, &filter, in->arena, out, &count, err);
+    if (status == STATUS_OK && count > 1) {
+        filter.member = in->member;
+    }
+    return status == STATUS_OK ? volume_find(sql, &filter, in->arena, out, err) : status;
+}
+
+/* Where it is to be, under a name that is free there, unless that volume is to be refreshed. */
+static int find_place(struct sql *sql, struct copying *in, struct error *err)
+{
+    struct phased_row pool = {0};
+    const struct volume_filter filter = {.pool = in->request->pool,
+                                         .project = project_or_default(in->request->project),
+                                         .name = in->request->name,
+                                         .member = in->task.member};
+    struct volume *there = NULL;
+    size_t count = 0;
+    if (phased_load(sql, &pool_kind, in->request->pool, &pool, in->arena, err) != STATUS_OK ||
+        project_using(sql, filter.project, "features.storage.volumes", &in->task.project, err) != STATUS_OK ||
+        volumes_load(sql, &filter, in->arena, &there, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->task.pool = pool.id;
+    if (pool_driver_remote(pool.type)) { /* all see it there */
+        in->task.member = count > 0 ? there->member : in->source_member;
+    }
+    in->task.refreshed = count > 0 ? there->id : 0;
+    if (pool_takes_custom(&pool, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (count > 0 && !in->from->refresh) {
+        return error_set(err, STATUS_ALREADY_EXISTS, "Volume by that name already exists");
+    }
+    return in->task.refreshed != in->task.source
+               ? STATUS_OK
+               : error_set(err, STATUS_INVALID_ARGUMENT, "A volume cannot be a copy of itself");
+}
+
+/* `inherited`: the settings of the source, or of its snapshot. A refresh learns only when it runs which snapshots it
+ * adds. */
+static int admit(struct sql *sql, const struct copying *in, const struct volume *source,
+                 const struct settings *inherited, struct error *err)
+{
+    const struct volume_snapshot_filter all = {.volume = source->id, .operation = ""};
+    struct volume_snapshot *snapshots = NULL;
+    struct volume_admission admission = {.inherited = inherited,
+                                         .project = project_or_default(in->request->project),
+                                         .caller = in->caller,
+                                         .targeted = in->member != 0 && in->member != source->member};
+    admission.external = source->project_id != in->task.project;
+    admission.source_unmapped = admission.external && volume_flag(inherited, VOLUME_UNMAPPED);
+    if (in->task.snapshot == 0 && !in->task.volume_only && in->task.refreshed == 0 &&
+        volume_snapshots_load(sql, &all, in->arena, &snapshots, &admission.snapshot_count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    admission.snapshots = snapshots;
+    return volume_task_admit(sql, &in->task, source->block, admission, in->arena, err);
+}
+
+static int plan_request(struct sql *sql, void *ud, struct error *err)
+{
+    struct copying *in = ud;
+    struct volume *source = NULL;
+    struct volume_snapshot *snapshot = NULL;
+    if (in->offered) {
+        Covey__V1__StorageVolumeSource *meant = NULL;
+        if (volume_offered(sql, in->request->source, in->arena, &meant, err) != STATUS_OK ||
+            (!str_empty(meant->location) && member_find(meant->location, &in->from_member, err) != STATUS_OK)) {
+            return (int)err->code;
+        }
+        in->from = meant;
+    }
+    const char *slash = strchr(in->from->name, '/');
+    const char *name =
+        slash != NULL ? arena_printf(in->arena, "%.*s", (int)(slash - in->from->name), in->from->name) : in->from->name;
+    if (volume_snapshots_ready(sql, err) != STATUS_OK || find_source(sql, in, name, &source, err) != STATUS_OK ||
+        volume_check_copy(sql, source, err) != STATUS_OK ||
+        (slash != NULL && volume_snapshot_load(sql, source->id, slash + 1, in->arena, &snapshot, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    covey__internal__v1__volume_task__init(&in->task);
+    in->task.source = source->id;
+    in->source_member = source->member;
+    in->task.snapshot = snapshot != NULL ? snapshot->id : 0;
+    in->task.volume_only = in->from->volume_only;
+    in->task.member = in->member != 0 ? in->member : source->remote ? in->asked : source->member;
+    in->task.name = in->request->name;
+    /* Clients send the source's settings; who sends none means these. */
+    struct settings config = {0};
+    settings_from_map(&config, in->request->config, in->request->n_config, in->arena);
+    const struct settings *was = snapshot != NULL ? &snapshot->config : &source->config;
+    if (source->block && config.count > 0 && settings_get(&config, "size") == NULL) {
+        settings_set(&config, "size", settings_get(was, "size"), in->arena);
+    }
+    Covey__Internal__V1__VolumeSettings *settings = arena_alloc(in->arena, sizeof *settings);
+    covey__internal__v1__volume_settings__init(settings);
+    settings->config = settings_to_map(config.count > 0 ? &config : was,
+                                       &covey__internal__v1__volume_settings__config_entry__descriptor,
+                                       &settings->n_config, in->arena);
+    settings->description = (char *)(!str_empty(in->request->description) ? in->request->description
+                                     : snapshot != NULL                   ? snapshot->description
+                                                                          : source->description);
+    in->task.settings = settings;
+    if (!str_empty(in->request->content_type) && strcmp(in->request->content_type, volume_content(source)) != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The source is of content type \"%s\"", volume_content(source));
+    }
+    if (find_place(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return admit(sql, in, source, was, err);
+}
+
+static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
+{
+    struct copying *in = ud;
+    int status = find_place(sql, in, err); /* somebody may have been faster */
+    if (status == STATUS_OK && in->offered) {
+        status = volume_offer_take(sql, in->request->source, in->offer, err);
+    }
+    return status == STATUS_OK ? volume_transfer_mark(sql, uuid, in->task.pool, in->task.member, err) : status;
+}
+
+/* ---- the run ---- */
+
+/* What the volume may take; one that is refreshed keeps its settings. */
+static int find_size(struct sql *sql, struct volume_transfer *transfer, struct error *err)
+{
+    const Task *task = transfer->task;
+    struct arena *arena = op_arena(transfer->op);
+    struct volume *refreshed = NULL;
+    struct settings config = {0};
+    if (task->refreshed != 0 && volume_load(sql, task->refreshed, arena, &refreshed, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    settings_from_map(&config, task->settings->config, task->settings->n_config, arena);
+    transfer->size = volume_size(refreshed != NULL ? &refreshed->config : &config);
+    return STATUS_OK;
+}
+
+static int plan_copy(struct sql *sql, struct volume_transfer *transfer, struct error *err)
+{
+    const Task *task = transfer->task;
+    const struct volume_snapshot_filter filter = {
+        .id = task->snapshot, .volume = transfer->source->id, .operation = ""};
+    struct arena *arena = op_arena(transfer->op);
+    struct volume_snapshot *list = NULL;
+    size_t count = 0;
+    if (find_size(sql, transfer, err) != STATUS_OK ||
+        volume_snapshots_load(sql, &filter, arena, &list, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (task->snapshot != 0) {
+        return count > 0 ? volume_transfer_add(sql, transfer, list, err)
+                         : error_set(err, STATUS_ABORTED, "The snapshot was deleted meanwhile");
+    }
+    if (!task->volume_only && volume_transfer_add_snapshots(sql, transfer, list, count, 1, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_transfer_add(sql, transfer, NULL, err);
+}
+
+static int copy_all(struct volume_transfer *transfer, struct error *err)
+{
+    if (volume_transfer_begin(transfer, plan_copy, err) != STATUS_OK || transfer->done ||
+        volume_transfer_run(transfer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return op_write(transfer->op, "copied", volume_transfer_store, transfer, NULL, err);
+}
+
+struct seen {
+    const Task *task;
+    struct arena *arena;
+    struct volume *volume;
+};
+
+static int read_refreshed(struct sql *sql, void *ud, struct error *err)
+{
+    struct seen *in = ud;
+    return volume_load(sql, in->task->refreshed, in->arena, &in->volume, err);
+}
+
+/* With the source held against changes, and what is refreshed against use. */
+static int copy_run(struct op *op, struct error *err)
+{
+    const Task *task = (const Task *)op_request(op, &covey__internal__v1__volume_task__descriptor, err);
+    struct seen refreshed = {.task = task, .arena = op_arena(op)};
+    struct volume_transfer transfer = {.op = op, .task = task};
+    if (task == NULL || volume_transfer_resume(&transfer, err) != STATUS_OK || transfer.done) {
+        return (int)err->code;
+    }
+    int status = task->refreshed != 0 ? daemon_read(the_daemon, DB_LINEARIZABLE, read_refreshed, &refreshed, NULL, err)
+                                      : STATUS_OK;
+    status = status == STATUS_OK ? busy_enter(BUSY_VOLUME, task->source, "copy", "copy", err) : status;
+    if (status == STATUS_OK) {
+        status = refreshed.volume != NULL ? volume_hold(refreshed.volume, "refresh", err) : STATUS_OK;
+        if (status == STATUS_OK) {
+            status = copy_all(&transfer, err);
+            if (refreshed.volume != NULL) {
+                volume_release(refreshed.volume);
+            }
+        }
+        busy_leave(BUSY_VOLUME, task->source);
+    }
+    if (status != STATUS_OK && status != STATUS_UNKNOWN && !err->not_leader) {
+        volume_transfer_give_up(&transfer, err);
+    } else if (status == STATUS_OK && !transfer.done) {
+        volume_transfer_close(&transfer);
+        if (refreshed.volume != NULL) {
+            copies_remove(refreshed.volume->volume); /* snapshots that it has no more */
+        }
+    }
+    return status;
+}
+
+static const struct op_kind copy_kind = {
+    .type = KIND_VOLUME_COPY, .description = "Copying storage volume", .class = OP_TASK, .run = copy_run};
+
+int volume_copy(struct rpc_call *call, const Request *request, Covey__V1__Operation **out, struct error *err)
+{
+    struct copying in = {
+        .arena = rpc_arena(call), .request = request, .caller = rpc_caller(call), .from = request->source};
+    in.offered = strcmp(in.from->type, "migration") == 0;
+    if (str_empty(in.from->name) && !in.offered) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "No source volume name supplied");
+    }
+    if (target_resolve(the_daemon, request->target, &in.member, err) != STATUS_OK ||
+        target_resolve(the_daemon, in.from->location, &in.from_member, err) != STATUS_OK ||
+        volume_default_member(call, request->project, &in.asked, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in.offered && !volume_offer_known(in.from)) {
+        return volume_receive(call, request, in.member, out, err);
+    }
+    int checks = daemon_read(the_daemon, DB_LINEARIZABLE, plan_request, &in, NULL, err);
+    const struct volume_filter made = {
+        .pool = request->pool, .project = project_or_default(request->project), .name = request->name};
+    struct op_spec op = {.kind = &copy_kind,
+                         .project = made.project,
+                         .member = in.task.member,
+                         .resources_json = volume_resources(&made, in.arena),
+                         .request = checks == STATUS_OK ? &in.task.base : NULL,
+                         .prepare = prepare,
+                         .ud = &in};
+    int status = op_create_checked(call, &op, checks, out, err);
+    if (status == STATUS_OK && in.offer[0] != '\0') {
+        migration_cancel(in.source_member, in.offer); /* it waits for another server */
+    }
+    return status;
+}
+
+void volume_copy_register(void)
+{
+    op_register(&copy_kind);
+}

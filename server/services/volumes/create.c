@@ -1,0 +1,464 @@
+/* Making and removing custom volumes. A row stands for the name while the member makes the volume, marked with the
+ * leader's term; the sweep of a later leader removes what was never finished. Handlers run on the leader, on worker
+ * threads. */
+#include "admission.h"
+#include "backup_rows.h"
+
+#include "server/core/base/project.h"
+#include "server/cluster/members.h"
+#include "server/core/events/events.h"
+#include "server/services/pools/pools.h"
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { EARLIER_POLL_MS = 100 };
+
+struct creation {
+    struct arena *arena;
+    const Covey__V1__CreateStorageVolumeRequest *request;
+    struct volume volume;
+    Covey__Internal__V1__VolumeSpec *spec;
+    int64_t term, found; /* `found`: of the row that an earlier try has made; -1 = there is none */
+    bool done;           /* by an earlier try */
+    const struct caller *requestor;
+    const char *request_id;
+};
+
+int volume_store_config(struct sql *sql, int64_t id, const struct settings *config, struct error *err)
+{
+    int status = sql_exec(sql, err,
+                          "DELETE FROM storage_volumes_config WHERE storage_volume_id = ?1 AND key NOT LIKE"
+                          " '" VOLUME_SERVES "%'",
+                          "i", id);
+    for (size_t i = 0; i < config->count && status == STATUS_OK; i++) {
+        status =
+            sql_exec(sql, err, "INSERT INTO storage_volumes_config (storage_volume_id, key, value) VALUES (?1, ?2, ?3)",
+                     "iss", id, config->items[i].key, config->items[i].value);
+    }
+    return status;
+}
+
+/* ---- creation ---- */
+
+static bool default_applies(struct sql *sql, const struct volume *volume, const char *key, const char *driver)
+{
+    if (settings_get(&volume->config, key) != NULL || str_prefix(key, "user.") || !volume_key_supported(key, driver)) {
+        return false;
+    }
+    if (!str_eq(key, VOLUME_SHIFTED) && !str_eq(key, VOLUME_UNMAPPED)) {
+        return true;
+    }
+    return !volume->block && !volume_flag(&volume->config, VOLUME_SHIFTED) &&
+           !volume_flag(&volume->config, VOLUME_UNMAPPED) &&
+           volume_require_level(sql, COVEY_API_SHARING, ERROR_IGNORED) == STATUS_OK;
+}
+
+int volume_add_defaults(struct sql *sql, struct volume *volume, const char *driver, struct arena *arena,
+                        struct settings *defaults, struct error *err)
+{
+    struct settings shared = {0};
+    if (phased_load_config(sql, &pool_kind, volume->pool_id, 0, &shared, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < shared.count; i++) {
+        const struct setting *item = &shared.items[i];
+        const char *key = str_prefix(item->key, "volume.") ? item->key + strlen("volume.") : NULL;
+        if (key != NULL && default_applies(sql, volume, key, driver)) {
+            settings_set(&volume->config, key, item->value, arena);
+            settings_set(defaults, key, item->value, arena);
+        }
+    }
+    if (volume->block && settings_get(&volume->config, "size") == NULL) {
+        settings_set(&volume->config, "size", "10GiB", arena);
+    }
+    return volume_config_check(defaults, err) == STATUS_OK ? STATUS_OK
+                                                           : error_prefix(err, "Default of the storage pool");
+}
+
+static int admit(struct sql *sql, struct creation *in, const struct phased_row *pool, struct error *err)
+{
+    struct settings defaults = {0};
+    int64_t imports = 0; /* an import makes this request itself, with the UUID of its operation as the request ID */
+    if (sql_get_int(sql, &imports, err, "SELECT count(*) FROM operations WHERE uuid = ?1 AND type = ?2", "si",
+                    in->request_id, (int64_t)KIND_VOLUME_BACKUP_RESTORE) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct volume_admission admission = {.next = &in->volume,
+                                               .inherited = &defaults,
+                                               .project = project_or_default(in->request->project),
+                                               .caller = in->requestor,
+                                               .targeted = !str_empty(in->request->target),
+                                               .from_backup = imports > 0};
+    if (volume_add_defaults(sql, &in->volume, pool->type, in->arena, &defaults, err) != STATUS_OK ||
+        volume_name_free(sql, &in->volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_admit(sql, &admission, err);
+}
+
+/* Its row goes, and those of its snapshots; what the member has of them is noted. */
+static int drop(struct sql *sql, const struct volume *volume, struct error *err)
+{
+    const struct copy_owner owner = {volume->volume, volume->project, "", volume->pool_id};
+    int status = backups_drop(sql, &(struct backup_filter){.volume = volume->id}, err);
+    status = status == STATUS_OK
+                 ? volume_snapshots_drop(sql, &(struct volume_snapshot_filter){.volume = volume->id}, NULL, err)
+                 : status;
+    status =
+        status == STATUS_OK ? sql_exec(sql, err, "DELETE FROM storage_volumes WHERE id = ?1", "i", volume->id) : status;
+    return status == STATUS_OK && sql_changes(sql) > 0
+               ? copy_add(sql, owner, VOLUME_CUSTOM, volume->member, volume->volume, "", err)
+               : status;
+}
+
+/* What a former leader was making under this name is nobody's. */
+static int drop_unfinished(struct sql *sql, const struct creation *in, struct error *err)
+{
+    struct volume former = in->volume;
+    struct sql_stmt *s =
+        sql_query(sql,
+                  "SELECT id, volume, node_id FROM storage_volumes WHERE storage_pool_id = ?1 AND (?6 OR node_id = ?2) "
+                  "AND project_id = ?3 AND type = 2 AND name = ?4 AND term <> 0 AND term <> ?5",
+                  "iiisii", former.pool_id, (int64_t)former.member, former.project_id, former.name, in->term,
+                  (int64_t)former.remote);
+    former.id = 0;
+    if (sql_next(s)) {
+        former.id = sql_int(s, 0);
+        former.volume = arena_strdup(in->arena, sql_text(s, 1));
+        former.member = (uint64_t)sql_int(s, 2);
+    }
+    int status = sql_done(s, err);
+    return status == STATUS_OK && former.id != 0 ? drop(sql, &former, err) : status;
+}
+
+static int insert_row(struct sql *sql, struct creation *in, struct error *err)
+{
+    struct volume *volume = &in->volume;
+    char id[37];
+    uuid_new(id);
+    volume->volume = arena_strdup(in->arena, id);
+    volume->created_ns = time_unix_ns();
+    int status = sql_exec(sql, err,
+                          "INSERT INTO storage_volumes (storage_pool_id, node_id, project_id, type, name, description, "
+                          "creation_date, volume, term, content_type) VALUES (?1, ?2, ?3, 2, ?4, ?5, ?6, ?7, ?8, ?9)",
+                          "iiissisii", volume->pool_id, (int64_t)volume->member, volume->project_id, volume->name,
+                          volume->description, volume->created_ns, volume->volume, in->term, (int64_t)volume->block);
+    volume->id = status == STATUS_OK ? sql_last_id(sql) : 0;
+    return status == STATUS_OK ? volume_store_config(sql, volume->id, &volume->config, err) : status;
+}
+
+static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct creation *in = ud;
+    struct phased_row pool = {0};
+    bool known = false;
+    char *project = NULL, *member = NULL;
+    if (phased_load(sql, &pool_kind, in->request->pool, &pool, in->arena, err) != STATUS_OK ||
+        project_using(sql, project_or_default(in->request->project), "features.storage.volumes", &in->volume.project_id,
+                      err) != STATUS_OK ||
+        volumes_known(sql, &known, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!known) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+    }
+    if (pool_takes_custom(&pool, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->volume.pool_id = pool.id;
+    in->volume.remote = pool_driver_remote(pool.type);
+    int status =
+        sql_get_text(sql, &project, err, "SELECT name FROM projects WHERE id = ?1", "i", in->volume.project_id);
+    status = status == STATUS_OK ? sql_get_text(sql, &member, err, "SELECT name FROM nodes WHERE id = ?1", "i",
+                                                (int64_t)in->volume.member)
+                                 : status;
+    in->volume.project = arena_strdup(in->arena, project != NULL ? project : "");
+    in->volume.member_name = arena_strdup(in->arena, member != NULL && !in->volume.remote ? member : "");
+    free(project);
+    free(member);
+    in->volume.id = 0; /* of an earlier try */
+    if (status != STATUS_OK || drop_unfinished(sql, in, err) != STATUS_OK || admit(sql, in, &pool, err) != STATUS_OK ||
+        insert_row(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_spec(sql, &in->volume, in->arena, &in->spec, err);
+}
+
+static int write_made(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct creation *in = ud;
+    int status = sql_exec(sql, err, "UPDATE storage_volumes SET term = 0 WHERE id = ?1 AND term = ?2", "ii",
+                          in->volume.id, in->term);
+    if (status == STATUS_OK && sql_changes(sql) != 1) {
+        return error_set(err, STATUS_ABORTED, "The creation was given up meanwhile");
+    }
+    if (status == STATUS_OK) {
+        volume_lifecycle(in->requestor, "storage-volume-created", &in->volume, NULL, NULL);
+    }
+    return status;
+}
+
+static int write_dropped(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    return drop(sql, ud, err);
+}
+
+static int make(struct creation *in, struct error *err)
+{
+    ProtobufCMessage *answer = NULL;
+    int status = agent_call(the_daemon, in->volume.member, "CreateVolume", &in->spec->base, &answer, in->arena,
+                            VOLUME_MAKE_MS, err);
+    crash_point("volume:made");
+    status = status == STATUS_OK ? daemon_write(the_daemon, NULL, write_made, in, NULL, NULL, NULL, err) : status;
+    if (status == STATUS_OK || err->not_leader) {
+        return status; /* the next leader's sweep removes it */
+    }
+    struct error dropped = ERROR_INIT;
+    if (daemon_write(the_daemon, NULL, write_dropped, &in->volume, NULL, NULL, NULL, &dropped) != STATUS_OK) {
+        log_warn("volume.create", "volume=%s error=\"%s\"", in->volume.name, dropped.text);
+    }
+    copies_remove(in->volume.volume);
+    return status;
+}
+
+static int read_earlier(struct sql *sql, void *ud, struct error *err)
+{
+    struct creation *in = ud;
+    int64_t project = 0;
+    int status =
+        project_using(sql, project_or_default(in->request->project), "features.storage.volumes", &project, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    status = sql_get_int(sql, &in->found, err,
+                         "SELECT v.term FROM storage_volumes v JOIN storage_pools p ON p.id = v.storage_pool_id "
+                         "WHERE p.name = ?1 AND v.name = ?2 AND (v.node_id = ?3 OR p." POOL_REMOTE ") AND v.type = 2"
+                         " AND v.project_id = ?4",
+                         "ssii", in->request->pool, in->volume.name, (int64_t)in->volume.member, project);
+    in->found = status == STATUS_NOT_FOUND ? -1 : in->found;
+    return status == STATUS_NOT_FOUND ? STATUS_OK : status;
+}
+
+/* The row, once for each request and leader: an earlier try of it may have ended, be at it, or have died with its leader.
+ */
+static int begin(struct rpc_call *call, struct creation *in, struct error *err)
+{
+    char step[40];
+    bool again = false;
+    int64_t until = time_mono_ms() + VOLUME_MAKE_MS;
+    int status = daemon_write_call(call, VOLUME_CREATE_STEP, write_begin, in, NULL, &again, err);
+    while (status == STATUS_OK && again) {
+        status = daemon_read(the_daemon, DB_LINEARIZABLE, read_earlier, in, NULL, err);
+        if (status != STATUS_OK || in->found == 0) {
+            in->done = true;
+            return status;
+        }
+        if (in->found == -1 || time_mono_ms() > until) {
+            return error_set(err, STATUS_ABORTED, "The creation of the volume has failed");
+        }
+        if (in->found != in->term) {
+            snprintf(step, sizeof step, "create-%lld", (long long)in->term);
+            status = daemon_write_call(call, step, write_begin, in, NULL, &again, err);
+        } else {
+            usleep(EARLIER_POLL_MS * 1000);
+        }
+    }
+    return status;
+}
+
+static int check_request(const Covey__V1__CreateStorageVolumeRequest *request, struct error *err)
+{
+    if (!str_empty(request->type) && strcmp(request->type, "custom") != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Currently not allowed to create storage volumes of type \"%.64s\"", request->type);
+    }
+    if (!str_empty(request->content_type) && strcmp(request->content_type, "filesystem") != 0 &&
+        strcmp(request->content_type, "block") != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid volume content type: \"%.64s\"", request->content_type);
+    }
+    const char *source = request->source != NULL ? request->source->type : "";
+    if (!str_empty(source) && strcmp(source, "copy") != 0 && strcmp(source, "migration") != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Unknown source type \"%.64s\"", source);
+    }
+    return volume_name_check(request->name, err);
+}
+
+int create_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                          struct error *err, void *ud)
+{
+    const Covey__V1__CreateStorageVolumeRequest *request = (const Covey__V1__CreateStorageVolumeRequest *)message;
+    struct creation in = {.arena = rpc_arena(call),
+                          .request = request,
+                          .volume = {.name = request->name, .pool = request->pool, .description = request->description},
+                          .term = (int64_t)daemon_term(the_daemon),
+                          .requestor = rpc_caller(call),
+                          .request_id = rpc_request_id(call)};
+    Covey__V1__CreateStorageVolumeResponse *out = arena_alloc(in.arena, sizeof *out);
+    covey__v1__create_storage_volume_response__init(out);
+    *response = &out->base;
+    in.volume.block = str_eq(request->content_type, "block");
+    if (volume_admit_counts(request->n_config, 0, err) != STATUS_OK || check_request(request, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    settings_from_map(&in.volume.config, request->config, request->n_config, in.arena);
+    if (request->source != NULL && !str_empty(request->source->type)) {
+        return volume_copy(call, request, &out->operation, err);
+    }
+    if (target_resolve(the_daemon, request->target, &in.volume.member, err) != STATUS_OK ||
+        (in.volume.member == 0 && volume_default_member(call, request->project, &in.volume.member, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (!member_online(the_daemon, in.volume.member)) {
+        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", request->target);
+    }
+    int status = begin(call, &in, err);
+    status = status == STATUS_OK && !in.done ? make(&in, err) : status;
+    if (status == STATUS_OK && !in.done) {
+        volume_describe(volume_url(&in.volume, "custom", in.arena), in.volume.project);
+        volume_name_follow(&in.volume);
+    }
+    return status;
+}
+
+/* ---- removal ---- */
+
+struct removal {
+    struct arena *arena;
+    const struct caller *requestor;
+    struct volume_filter filter;
+    struct volume *volume;
+    Covey__Internal__V1__VolumeSpec *spec;
+};
+
+static int write_removed(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct removal *in = ud;
+    struct volume_user *users = NULL;
+    size_t count = 0;
+    if (volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK ||
+        volume_users(sql, in->volume, in->arena, &users, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (count > 0) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The storage volume is still in use");
+    }
+    int status = drop(sql, in->volume, err);
+    if (status == STATUS_OK) {
+        volume_lifecycle(in->requestor, "storage-volume-deleted", in->volume, NULL, NULL);
+    }
+    return status;
+}
+
+static int read_removal(struct sql *sql, void *ud, struct error *err)
+{
+    struct removal *in = ud;
+    if (volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_spec(sql, in->volume, in->arena, &in->spec, err);
+}
+
+/* Nothing else works on it. One that is not there is for the transaction to refuse, which knows whether this request was
+ * done already. */
+static int delete_held(struct rpc_call *call, struct removal *in, struct error *err)
+{
+    bool there = daemon_read(the_daemon, DB_LINEARIZABLE, read_removal, in, NULL, ERROR_IGNORED) == STATUS_OK;
+    int64_t id = there ? in->volume->id : 0;
+    if (there && volume_check_pool_mounted(in->volume->member, in->spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->volume = NULL;
+    if (there && busy_enter(BUSY_VOLUME, id, "delete", NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = daemon_write_call(call, "delete", write_removed, in, NULL, NULL, err);
+    if (there) {
+        busy_leave(BUSY_VOLUME, id);
+    }
+    return status;
+}
+
+int delete_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                          struct error *err, void *ud)
+{
+    const Covey__V1__StorageVolumeRequest *request = (const Covey__V1__StorageVolumeRequest *)message;
+    struct removal in = {
+        .arena = rpc_arena(call),
+        .requestor = rpc_caller(call),
+        .filter = {.pool = request->pool, .project = project_or_default(request->project), .name = request->name}};
+    if (strcmp(request->type, "custom") != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Storage volumes of type \"%.64s\" cannot be deleted with the storage API", request->type);
+    }
+    if (target_resolve(the_daemon, request->target, &in.filter.member, err) != STATUS_OK ||
+        delete_held(call, &in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in.volume != NULL) { /* else an earlier try has done it */
+        copies_remove(in.volume->volume);
+    }
+    return STATUS_OK;
+}
+
+/* ---- the leader's sweep ---- */
+
+/* The database may be older than the volume, which was made meanwhile: that is looked into before it goes (server/ha/recovery/left.c). */
+static int write_unfinished(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct volume *volume = ud;
+    int status = drop(sql, volume, err);
+    return status == STATUS_OK
+               ? sql_exec(sql, err, "UPDATE volume_copies SET epoch = 0 WHERE volume = ?1", "s", volume->volume)
+               : status;
+}
+
+struct sweep {
+    struct arena *arena;
+    int64_t term;
+    struct volume *list;
+    size_t count;
+};
+
+static int look(struct sql *sql, void *ud, struct error *err)
+{
+    struct sweep *in = ud;
+    bool known = false;
+    in->count = 0;
+    if (volumes_known(sql, &known, err) != STATUS_OK || !known) {
+        return (int)err->code;
+    }
+    struct sql_stmt *s =
+        sql_query(sql,
+                  "SELECT id, storage_pool_id, node_id, volume, name FROM storage_volumes WHERE type = "
+                  "2 AND term <> 0 AND term <> ?1",
+                  "i", in->term);
+    while (sql_next(s)) {
+        in->list = arena_grow(in->arena, in->list, in->count, sizeof *in->list);
+        in->list[in->count++] = (struct volume){.id = sql_int(s, 0),
+                                                .pool_id = sql_int(s, 1),
+                                                .member = (uint64_t)sql_int(s, 2),
+                                                .volume = arena_strdup(in->arena, sql_text(s, 3)),
+                                                .name = arena_strdup(in->arena, sql_text(s, 4)),
+                                                .project = ""};
+    }
+    return sql_done(s, err);
+}
+
+void volumes_sweep(void)
+{
+    struct arena arena;
+    struct error err = ERROR_INIT;
+    struct sweep in = {.arena = &arena, .term = (int64_t)daemon_term(the_daemon)};
+    arena_init(&arena);
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, look, &in, NULL, &err);
+    for (size_t i = 0; i < in.count && status == STATUS_OK; i++) {
+        log_info("volume.unfinished", "volume=%s", in.list[i].name);
+        status = daemon_write(the_daemon, NULL, write_unfinished, &in.list[i], NULL, NULL, NULL, &err);
+    }
+    if (status != STATUS_OK) {
+        log_info("volumes.sweep", "error=\"%s\"", err.text); /* again in the next round */
+    }
+    arena_clear(&arena);
+    volume_snapshots_sweep();
+}

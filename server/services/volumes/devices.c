@@ -1,0 +1,121 @@
+/* See devices.h. */
+#include "devices.h"
+
+#include "server/core/base/project.h"
+#include "volumes.h"
+#include <stdlib.h>
+#include <string.h>
+
+/* The volume's name when the device attaches one. */
+static const char *volume_of(const struct device_settings *device)
+{
+    const struct settings *options = &device->options;
+    const char *source = settings_get(options, "source");
+    bool attaches = str_eq(settings_get(options, "type"), "disk") && settings_get(options, "pool") != NULL &&
+                    source != NULL && !str_eq(settings_get(options, "path"), "/");
+    return attaches ? source : NULL;
+}
+
+/* member 0: wherever it is. NULL: it is not there. */
+static int find(struct sql *sql, int64_t project, uint64_t member, const struct device_settings *device,
+                struct arena *arena, struct volume **out, struct error *err)
+{
+    char *name = NULL;
+    size_t count = 0;
+    *out = NULL;
+    int status = sql_get_text(sql, &name, err, "SELECT name FROM projects WHERE id = ?1", "i", project);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    struct volume_filter filter = {.pool = settings_get(&device->options, "pool"),
+                                   .project = arena_strdup(arena, name),
+                                   .name = volume_of(device),
+                                   .member = member};
+    free(name);
+    status = volumes_load(sql, &filter, arena, out, &count, err);
+    return status == STATUS_NOT_FOUND ? STATUS_OK : status; /* no such pool */
+}
+
+int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
+                          struct error *err)
+{
+    struct arena arena;
+    int status = STATUS_OK;
+    arena_init(&arena);
+    for (size_t i = 0; i < devices->count && status == STATUS_OK; i++) {
+        const struct device_settings *device = &devices->items[i];
+        const char *name = volume_of(device);
+        struct volume *volume = NULL;
+        bool serves = false;
+        status = name != NULL ? find(sql, project, member, device, &arena, &volume, err) : STATUS_OK;
+        if (status == STATUS_OK && name != NULL && volume == NULL) {
+            status =
+                error_set(err, STATUS_INVALID_ARGUMENT,
+                          "Invalid devices: Device validation failed for \"%s\": Storage volume \"%.64s\" not found "
+                          "in pool \"%.64s\"%s",
+                          device->name, name, settings_get(&device->options, "pool"),
+                          member != 0 ? " on the instance's cluster member" : "");
+        } else if (status == STATUS_OK && volume != NULL && member != 0 &&
+                   (status = volume_serves(sql, volume->id, &serves, err)) == STATUS_OK && serves) {
+            status = error_set(err, STATUS_INVALID_ARGUMENT,
+                               "Invalid devices: Device validation failed for \"%s\": Storage volume \"%.64s\" is used"
+                               " by LXD itself",
+                               device->name, name);
+        } else if (status == STATUS_OK && volume != NULL && volume->block) {
+            status = error_set(err, STATUS_INVALID_ARGUMENT,
+                               "Invalid devices: Device validation failed for \"%s\": Custom block volumes cannot be "
+                               "used on containers",
+                               device->name);
+        }
+    }
+    arena_clear(&arena);
+    return status;
+}
+
+int volumes_of_devices(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
+                       struct arena *arena, Covey__Internal__V1__DeviceVolume ***out, size_t *count, struct error *err)
+{
+    int status = STATUS_OK;
+    *out = NULL;
+    *count = 0;
+    for (size_t i = 0; i < devices->count && status == STATUS_OK; i++) {
+        const struct device_settings *device = &devices->items[i];
+        struct volume *volume = NULL;
+        if (volume_of(device) == NULL ||
+            (status = find(sql, project, member, device, arena, &volume, err)) != STATUS_OK || volume == NULL) {
+            continue;
+        }
+        bool serves = false;
+        status = volume_serves(sql, volume->id, &serves, err);
+        Covey__Internal__V1__DeviceVolume *one = arena_alloc(arena, sizeof *one);
+        covey__internal__v1__device_volume__init(one);
+        one->device = (char *)device->name;
+        if (busy_is(BUSY_VOLUME_CONTENT, volume->id)) {
+            one->busy = arena_printf(arena, "The content of storage volume \"%s\" is being replaced", volume->name);
+        }
+        if (serves) {
+            one->busy = arena_printf(arena, "Storage volume \"%s\" is used by LXD itself", volume->name);
+        }
+        volume->member = volume->remote ? member : volume->member; /* comes there before it is used (remote.h) */
+        status = status == STATUS_OK ? volume_spec(sql, volume, arena, &one->volume, err) : status;
+        *out = arena_grow(arena, *out, *count, sizeof(void *));
+        (*out)[(*count)++] = one;
+    }
+    return status;
+}
+
+int volumes_lacking(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
+                    struct arena *arena, const char **name, struct error *err)
+{
+    int status = STATUS_OK;
+    *name = NULL;
+    for (size_t i = 0; i < devices->count && status == STATUS_OK && *name == NULL; i++) {
+        const char *wanted = volume_of(&devices->items[i]);
+        struct volume *volume = NULL;
+        if (wanted != NULL) {
+            status = find(sql, project, member, &devices->items[i], arena, &volume, err);
+            *name = volume == NULL ? wanted : NULL;
+        }
+    }
+    return status;
+}

@@ -1,0 +1,94 @@
+/* Volumes whose content is about to be replaced, or to go elsewhere. An instance that starts takes its own lock and
+ * then looks at its volumes (volumes_of_devices); here the volume is marked first, and then each instance's lock waited
+ * for: one of the two sees the other. What runs is known to the member's host. On the leader, thread: any. */
+#include "volumes.h"
+
+#include "server/cluster/members.h"
+#include "server/services/pools/rules.h"
+#include <string.h>
+
+struct holding {
+    struct arena *arena;
+    const struct volume *volume;
+    struct volume_user *users;
+    size_t count;
+    Covey__Internal__V1__VolumeSpec *spec;
+};
+
+static int read_users(struct sql *sql, void *ud, struct error *err)
+{
+    struct holding *in = ud;
+    int status = volume_users(sql, in->volume, in->arena, &in->users, &in->count, err);
+    return status == STATUS_OK ? volume_spec(sql, in->volume, in->arena, &in->spec, err) : status;
+}
+
+static int check_users(struct holding *in, struct error *err)
+{
+    ProtobufCMessage *answer = NULL;
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_users, in, NULL, err);
+    for (size_t i = 0; i < in->count && status == STATUS_OK; i++) {
+        int64_t instance = in->users[i].instance;
+        if (in->users[i].server) {
+            return error_set(err, STATUS_FAILED_PRECONDITION, "Storage volume \"%s\" is used by LXD itself",
+                             in->volume->name);
+        }
+        status = instance != 0 ? busy_enter(BUSY_INSTANCE, instance, "wait", NULL, err) : STATUS_OK;
+        if (status == STATUS_OK && instance != 0) {
+            busy_leave(BUSY_INSTANCE, instance);
+        }
+    }
+    if (status != STATUS_OK || agent_call(the_daemon, in->volume->member, "GetVolumeUsage", &in->spec->base, &answer,
+                                          in->arena, 0, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *user = ((const Covey__Internal__V1__VolumeUsage *)answer)->user;
+    return str_empty(user)
+               ? STATUS_OK
+               : error_set(err, STATUS_FAILED_PRECONDITION,
+                           "Storage volume \"%s\" is used by the running instance \"%s\"", in->volume->name, user);
+}
+
+int volume_hold(const struct volume *volume, const char *action, struct error *err)
+{
+    struct arena arena;
+    struct holding in = {.arena = &arena, .volume = volume};
+    if (busy_enter(BUSY_VOLUME, volume->id, action, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = busy_enter(BUSY_VOLUME_CONTENT, volume->id, action, NULL, err);
+    if (status != STATUS_OK) {
+        busy_leave(BUSY_VOLUME, volume->id);
+        return status;
+    }
+    arena_init(&arena);
+    status = check_users(&in, err);
+    arena_clear(&arena);
+    if (status != STATUS_OK) {
+        volume_release(volume);
+    }
+    return status;
+}
+
+int volume_check_pool_mounted(uint64_t member, const Covey__Internal__V1__VolumeSpec *volume, struct error *err)
+{
+    if (pool_driver_remote(volume->pool->driver) || !member_online(the_daemon, member)) {
+        return STATUS_OK;
+    }
+    struct arena arena;
+    struct error why = ERROR_INIT;
+    ProtobufCMessage *answer = NULL;
+    arena_init(&arena);
+    const int status = agent_call(the_daemon, member, "GetVolumeUsage", &volume->base, &answer, &arena, 0, &why);
+    arena_clear(&arena);
+    if (status != STATUS_FAILED_PRECONDITION) {
+        return STATUS_OK;
+    }
+    *err = why;
+    return status;
+}
+
+void volume_release(const struct volume *volume)
+{
+    busy_leave(BUSY_VOLUME_CONTENT, volume->id);
+    busy_leave(BUSY_VOLUME, volume->id);
+}

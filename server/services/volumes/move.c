@@ -1,0 +1,301 @@
+/* Custom volumes that go to another pool, member or project, with their snapshots. Devices that name them follow. Copies
+ * are made there (transfer.h), and one transaction lets the volume change over: the former ones are removed. A change of
+ * project alone moves no bytes. */
+#include "transfer.h"
+
+#include "server/core/base/project.h"
+#include "server/cluster/members.h"
+#include "server/services/pools/pools.h"
+#include <string.h>
+
+typedef Covey__V1__RenameStorageVolumeRequest Request;
+typedef Covey__Internal__V1__VolumeTask Task;
+
+/* ---- rules, also for a rename ---- */
+
+/* Instances would lose a volume that goes where they do not see it. */
+static int check_users(struct sql *sql, const struct volume_user *users, size_t count, const struct volume *volume,
+                       const Task *task, struct error *err)
+{
+    bool remote = false;
+    if (count > 0 && users->server) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Volume is used by LXD itself and cannot be renamed");
+    }
+    if (pool_is_remote(sql, task->pool, &remote, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        const char *where = !remote && users[i].member != task->member ? "cluster member"
+                            : task->project != volume->project_id      ? "project"
+                                                                       : NULL;
+        if (where != NULL && !users[i].profile) {
+            return error_set(err, STATUS_FAILED_PRECONDITION,
+                             "The storage volume is used by %s, which stays on its %s: detach it first", users[i].url,
+                             where);
+        }
+    }
+    return STATUS_OK;
+}
+
+int volume_check_not_moving(struct sql *sql, const struct volume *volume, const char *operation, struct arena *arena,
+                            struct error *err)
+{
+    bool moving = false;
+    struct sql_stmt *s =
+        sql_query(sql, "SELECT request FROM operations WHERE type = ?1 AND status IN (?2, ?3) AND uuid <> ?4", "iiis",
+                  (int64_t)KIND_VOLUME_MOVE, (int64_t)OP_PENDING, (int64_t)OP_RUNNING, operation);
+    while (!moving && sql_next(s)) {
+        size_t length = 0;
+        const void *data = sql_blob(s, 0, &length);
+        const Task *task = (const Task *)codec_unpack(&covey__internal__v1__volume_task__descriptor, data, length,
+                                                      arena, ERROR_IGNORED);
+        moving = task != NULL && task->source == volume->id;
+    }
+    if (sql_done(s, err) != STATUS_OK || !moving) {
+        return (int)err->code;
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION, "Storage volume is busy running a \"move\" operation");
+}
+
+/* The caller fills in the fields of `admission` that describe the request. */
+static int admit_place(struct sql *sql, const struct volume *volume, const Task *task,
+                       struct volume_admission admission, struct arena *arena, struct error *err)
+{
+    const struct volume_snapshot_filter all = {.volume = volume->id, .operation = ""};
+    struct volume_snapshot *snapshots = NULL;
+    struct volume next = *volume;
+    next.pool_id = task->pool;
+    next.project_id = task->project;
+    next.member = task->member;
+    next.name = task->name;
+    if (task->project != volume->project_id &&
+        volume_snapshots_load(sql, &all, arena, &snapshots, &admission.snapshot_count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    admission.next = &next;
+    admission.current = volume;
+    admission.snapshots = snapshots;
+    return volume_admit(sql, &admission, err);
+}
+
+int volume_place_change(struct sql *sql, const struct volume *volume, const Task *task, struct arena *arena,
+                        struct error *err)
+{
+    static const char *const follow[] = {
+        "UPDATE instances_devices_config SET value = ?2 WHERE id = ?1",
+        "UPDATE profiles_devices_config SET value = ?2 WHERE id = ?1",
+        "UPDATE instances_devices_config SET value = (SELECT name FROM storage_pools WHERE id = ?2) WHERE key = 'pool'"
+        " AND instance_device_id = (SELECT instance_device_id FROM instances_devices_config WHERE id = ?1)",
+        "UPDATE profiles_devices_config SET value = (SELECT name FROM storage_pools WHERE id = ?2) WHERE key = 'pool'"
+        " AND profile_device_id = (SELECT profile_device_id FROM profiles_devices_config WHERE id = ?1)"};
+    struct volume_user *users = NULL;
+    size_t count = 0;
+    if (volume_users(sql, volume, arena, &users, &count, err) != STATUS_OK ||
+        check_users(sql, users, count, volume, task, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct volume there = {.id = volume->id,
+                                 .pool_id = task->pool,
+                                 .project_id = task->project,
+                                 .name = task->name,
+                                 .member = task->member};
+    if (volume_name_free(sql, &there, err) != STATUS_OK ||
+        admit_place(sql, volume, task, (struct volume_admission){0}, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = sql_exec(
+        sql, err,
+        "UPDATE storage_volumes SET name = ?2, storage_pool_id = ?3, project_id = ?4, node_id = ?5 WHERE id = ?1",
+        "isiii", volume->id, task->name, task->pool, task->project, (int64_t)task->member);
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        if (users[i].source != 0) {
+            status = sql_exec(sql, err, follow[users[i].profile], "is", users[i].source, task->name);
+            status = status == STATUS_OK
+                         ? sql_exec(sql, err, follow[2 + users[i].profile], "ii", users[i].source, task->pool)
+                         : status;
+        }
+    }
+    return status;
+}
+
+/* ---- the request ---- */
+
+struct moving {
+    struct arena *arena;
+    const Request *request;
+    const struct caller *caller;
+    const char *operation; /* "" before it exists */
+    struct volume_filter filter;
+    uint64_t member; /* 0 = the same */
+    uint64_t asked;
+    Task task;
+};
+
+static int plan_request(struct sql *sql, void *ud, struct error *err)
+{
+    struct moving *in = ud;
+    const Request *request = in->request;
+    struct phased_row pool = {0};
+    struct volume *volume = NULL;
+    struct volume_user *users = NULL;
+    size_t count = 0;
+    covey__internal__v1__volume_task__init(&in->task);
+    if (volume_snapshots_ready(sql, err) != STATUS_OK ||
+        volume_find(sql, &in->filter, in->arena, &volume, err) != STATUS_OK ||
+        volume_check_not_moving(sql, volume, in->operation, in->arena, err) != STATUS_OK ||
+        phased_load(sql, &pool_kind, str_empty(request->pool) ? request->from_pool : request->pool, &pool, in->arena,
+                    err) != STATUS_OK ||
+        volume_users(sql, volume, in->arena, &users, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (pool_takes_custom(&pool, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->task.source = volume->id;
+    in->task.pool = pool.id;
+    in->task.project = volume->project_id;
+    in->task.member = pool_driver_remote(pool.type) ? volume->member /* all see it there */
+                      : in->member != 0             ? in->member
+                      : volume->remote              ? in->asked
+                                                    : volume->member;
+    in->task.name = request->name;
+    if ((!str_empty(request->to_project) &&
+         project_using(sql, request->to_project, "features.storage.volumes", &in->task.project, err) != STATUS_OK) ||
+        check_users(sql, users, count, volume, &in->task, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct volume there = {
+        .pool_id = in->task.pool, .project_id = in->task.project, .name = in->task.name, .member = in->task.member};
+    const struct volume_admission admission = {.project = str_empty(request->to_project) ? in->filter.project
+                                                                                         : request->to_project,
+                                               .caller = in->caller,
+                                               .targeted = in->member != 0 && in->member != volume->member};
+    if (volume_name_free(sql, &there, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return admit_place(sql, volume, &in->task, admission, in->arena, err);
+}
+
+static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
+{
+    struct moving *in = ud;
+    in->operation = uuid;
+    int status = plan_request(sql, in, err);
+    return status == STATUS_OK ? volume_transfer_mark(sql, uuid, in->task.pool, in->task.member, err) : status;
+}
+
+/* ---- the run ---- */
+
+static int plan_move(struct sql *sql, struct volume_transfer *transfer, struct error *err)
+{
+    const struct volume_snapshot_filter filter = {.volume = transfer->source->id, .operation = "", .leaving = true};
+    const struct volume *source = transfer->source;
+    struct volume_snapshot *list = NULL;
+    size_t count = 0;
+    if (source->pool_id == transfer->task->pool && source->member == transfer->task->member) {
+        return STATUS_OK; /* only its row changes */
+    }
+    transfer->size = volume_size(&source->config);
+    int status = volume_snapshots_load(sql, &filter, op_arena(transfer->op), &list, &count, err);
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        status = volume_transfer_add(sql, transfer, &list[i], err);
+    }
+    return status == STATUS_OK ? volume_transfer_add(sql, transfer, NULL, err) : status;
+}
+
+static int write_moved(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct volume_transfer *transfer = ud;
+    const struct volume *source = transfer->source;
+    const char *uuid = op_uuid(transfer->op);
+    const struct copy_owner former = {.uuid = uuid, .project = "", .name = "", .pool_id = source->pool_id};
+    int status = volume_transfer_end(sql, transfer, err);
+    for (size_t i = 0; i < transfer->count && status == STATUS_OK; i++) {
+        const struct volume_transfer_part *part = &transfer->parts[i];
+        if (part->snapshot == NULL) {
+            status = volume_replace(sql, source, part->target->id, uuid, err);
+            continue;
+        }
+        status = sql_exec(sql, err, "UPDATE storage_volumes_snapshots SET volume = ?2 WHERE id = ?1", "is",
+                          part->snapshot->id, part->target->id);
+        status = status == STATUS_OK
+                     ? copy_add(sql, former, VOLUME_SNAPSHOT, source->member, part->snapshot->volume, "", err)
+                     : status;
+    }
+    status =
+        status == STATUS_OK ? volume_place_change(sql, source, transfer->task, op_arena(transfer->op), err) : status;
+    transfer->row = transfer->task->source;
+    return status == STATUS_OK ? volume_transfer_tell(sql, transfer, "storage-volume-updated", err) : status;
+}
+
+static int move_all(struct volume_transfer *transfer, struct error *err)
+{
+    if (volume_transfer_begin(transfer, plan_move, err) != STATUS_OK || transfer->done ||
+        volume_transfer_run(transfer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return op_write(transfer->op, "moved", write_moved, transfer, NULL, err);
+}
+
+struct seen {
+    const Task *task;
+    struct arena *arena;
+    struct volume *volume;
+};
+
+static int read_volume(struct sql *sql, void *ud, struct error *err)
+{
+    struct seen *in = ud;
+    return volume_load(sql, in->task->source, in->arena, &in->volume, err);
+}
+
+static int move_run(struct op *op, struct error *err)
+{
+    const Task *task = (const Task *)op_request(op, &covey__internal__v1__volume_task__descriptor, err);
+    struct seen in = {.task = task, .arena = op_arena(op)};
+    struct volume_transfer transfer = {.op = op, .task = task};
+    if (task == NULL || volume_transfer_resume(&transfer, err) != STATUS_OK || transfer.done) {
+        return (int)err->code;
+    }
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_volume, &in, NULL, err);
+    status = status == STATUS_OK ? volume_hold(in.volume, "move", err) : status;
+    if (status == STATUS_OK) {
+        status = move_all(&transfer, err);
+        volume_release(in.volume);
+    }
+    if (status != STATUS_OK && status != STATUS_UNKNOWN && !err->not_leader) {
+        volume_transfer_give_up(&transfer, err);
+    } else if (status == STATUS_OK && !transfer.done) {
+        volume_transfer_close(&transfer);
+    }
+    return status;
+}
+
+static const struct op_kind move_kind = {
+    .type = KIND_VOLUME_MOVE, .description = "Moving storage volume", .class = OP_TASK, .run = move_run};
+
+int volume_move(struct rpc_call *call, const Request *request, const struct volume_filter *filter,
+                Covey__V1__Operation **out, struct error *err)
+{
+    struct moving in = {
+        .arena = rpc_arena(call), .request = request, .caller = rpc_caller(call), .operation = "", .filter = *filter};
+    const char *project = str_empty(request->to_project) ? filter->project : request->to_project;
+    if (target_resolve(the_daemon, request->to_member, &in.member, err) != STATUS_OK ||
+        volume_default_member(call, project, &in.asked, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int checks = daemon_read(the_daemon, DB_LINEARIZABLE, plan_request, &in, NULL, err);
+    struct op_spec op = {.kind = &move_kind,
+                         .project = filter->project,
+                         .member = in.task.member,
+                         .resources_json = volume_resources(filter, in.arena),
+                         .request = checks == STATUS_OK ? &in.task.base : NULL,
+                         .prepare = prepare,
+                         .ud = &in};
+    return op_create_checked(call, &op, checks, out, err);
+}
+
+void volume_move_register(void)
+{
+    op_register(&move_kind);
+}

@@ -1,0 +1,63 @@
+/* Hosts link their volumes by the names that users know (server/agent/storage/links.c). Nothing depends on that: what fails is
+ * logged. On the leader, after the change; may block. */
+#include "backup_rows.h"
+#include "volumes.h"
+
+#include "server/cluster/members.h"
+
+void volume_names_tell(uint64_t member, Covey__Internal__V1__VolumeNames *names, struct arena *arena)
+{
+    struct error err = ERROR_INIT;
+    ProtobufCMessage *answer = NULL;
+    if (agent_call(the_daemon, member, "NameVolumes", &names->base, &answer, arena, 0, &err) != STATUS_OK) {
+        log_info("volume.names", "member=%llu error=\"%s\"", (unsigned long long)member, err.text);
+    }
+}
+
+void volume_name_add(Covey__Internal__V1__VolumeNames *names, Covey__Internal__V1__VolumeKind kind, const char *id,
+                     const char *name, struct arena *arena)
+{
+    Covey__Internal__V1__VolumeName *one = arena_alloc(arena, sizeof *one);
+    covey__internal__v1__volume_name__init(one);
+    one->kind = kind;
+    one->id = (char *)id;
+    one->name = (char *)name;
+    names->names = arena_grow(arena, names->names, names->n_names, sizeof(void *));
+    names->names[names->n_names++] = one;
+}
+
+struct naming {
+    struct arena *arena;
+    const struct volume *volume;
+    Covey__Internal__V1__VolumeSpec *spec;
+    struct backup *backups;
+    size_t backup_count;
+};
+
+static int read_spec(struct sql *sql, void *ud, struct error *err)
+{
+    struct naming *in = ud;
+    const struct backup_filter backups = {.volume = in->volume->id, .operation = ""};
+    int status = backups_load(sql, &backups, in->arena, &in->backups, &in->backup_count, err);
+    return status == STATUS_OK ? volume_spec(sql, in->volume, in->arena, &in->spec, err) : status;
+}
+
+void volume_name_follow(const struct volume *volume)
+{
+    struct arena arena;
+    struct naming in = {.arena = &arena, .volume = volume};
+    Covey__Internal__V1__VolumeNames names = COVEY__INTERNAL__V1__VOLUME_NAMES__INIT;
+    arena_init(&arena);
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_spec, &in, NULL, ERROR_IGNORED) == STATUS_OK) {
+        names.pool = in.spec->pool;
+        volume_name_add(&names, VOLUME_CUSTOM, volume->volume,
+                        arena_printf(&arena, "%s_%s", volume->project, volume->name), &arena);
+        for (size_t i = 0; i < in.backup_count; i++) {
+            volume_name_add(&names, VOLUME_BACKUP, in.backups[i].file,
+                            arena_printf(&arena, "%s_%s/%s", volume->project, volume->name, in.backups[i].name),
+                            &arena);
+        }
+        volume_names_tell(volume->member, &names, &arena);
+    }
+    arena_clear(&arena);
+}

@@ -1,0 +1,226 @@
+/* See remote.h. Whatever a dying leader leaves between the two steps of a change, the pool lets one member alone have a volume. */
+#include "remote.h"
+
+#include "server/cluster/members.h"
+#include "server/services/pools/rules.h"
+#include "volumes.h"
+#include <stdlib.h>
+
+enum { COME_TRIES = 5 };
+
+struct handing {
+    struct arena *arena;
+    int64_t id;
+    uint64_t to;
+    struct volume *volume;
+    Covey__Internal__V1__VolumeSpec *spec;
+    struct volume_snapshot *snapshots;
+    size_t snapshot_count;
+};
+
+static int read_volume(struct sql *sql, void *ud, struct error *err)
+{
+    struct handing *in = ud;
+    const struct volume_snapshot_filter all = {.volume = in->id, .operation = ""};
+    if (volume_load(sql, in->id, in->arena, &in->volume, err) != STATUS_OK ||
+        volume_spec(sql, in->volume, in->arena, &in->spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_snapshots_load(sql, &all, in->arena, &in->snapshots, &in->snapshot_count, err);
+}
+
+static int write_holder(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct handing *in = ud;
+    return sql_exec(sql, err, "UPDATE storage_volumes SET node_id = ?2 WHERE id = ?1", "ii", in->id, (int64_t)in->to);
+}
+
+static int release(const struct handing *in, Covey__Internal__V1__VolumeSpec *spec, struct error *err)
+{
+    ProtobufCMessage *answer = NULL;
+    return agent_call_leading(the_daemon, in->volume->member, "ReleaseVolume", &spec->base, &answer, in->arena,
+                              VOLUME_MAKE_MS, err);
+}
+
+static int hand_held(struct handing *in, struct error *err)
+{
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_volume, in, NULL, err) != STATUS_OK ||
+        in->volume->member == in->to) {
+        return (int)err->code;
+    }
+    int status = release(in, in->spec, err);
+    for (size_t i = 0; i < in->snapshot_count && status == STATUS_OK; i++) {
+        status = release(in, volume_snapshot_spec(&in->snapshots[i], in->spec, in->arena), err);
+    }
+    crash_point("volume:released");
+    if (status != STATUS_OK) {
+        return error_prefix(err, arena_printf(in->arena, "Storage volume \"%s\"", in->volume->name));
+    }
+    return daemon_write(the_daemon, NULL, write_holder, in, NULL, NULL, NULL, err);
+}
+
+/* No other operation works on it meanwhile, and no instance is about to attach it. */
+static int hand(struct handing *in, struct error *err)
+{
+    if (busy_enter(BUSY_VOLUME, in->id, "move", NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = busy_enter(BUSY_VOLUME_PLACE, in->id, "move", NULL, err);
+    if (status == STATUS_OK) {
+        status = hand_held(in, err);
+        busy_leave(BUSY_VOLUME_PLACE, in->id);
+    }
+    busy_leave(BUSY_VOLUME, in->id);
+    return status;
+}
+
+/* ---- for an instance ---- */
+
+static int come(struct handing *in, struct error *err)
+{
+    const char *name = "";
+    for (unsigned tries = 0; tries < COME_TRIES; tries++) {
+        int status = busy_enter(BUSY_VOLUME_PLACE, in->id, "attach", "attach", err);
+        if (status != STATUS_OK) {
+            return status;
+        }
+        status = daemon_read(the_daemon, DB_LINEARIZABLE, read_volume, in, NULL, err);
+        if (status == STATUS_OK && in->volume->member == in->to) {
+            return STATUS_OK;
+        }
+        name = status == STATUS_OK ? in->volume->name : name;
+        busy_leave(BUSY_VOLUME_PLACE, in->id);
+        status = status == STATUS_OK ? hand(in, err) : status;
+        if (status != STATUS_OK) {
+            return status;
+        }
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION, "Other members take storage volume \"%s\" again and again", name);
+}
+
+struct finding {
+    Covey__Internal__V1__DeviceVolume *const *list;
+    size_t count;
+    struct remote_volumes *out;
+    struct arena *arena;
+};
+
+/* In one order for all instances, so that no two wait for each other. */
+static int by_id(const void *a, const void *b)
+{
+    const int64_t x = *(const int64_t *)a, y = *(const int64_t *)b;
+    return x < y ? -1 : x > y;
+}
+
+static bool is_meant(const Covey__Internal__V1__DeviceVolume *one)
+{
+    return str_empty(one->busy) && pool_driver_remote(one->volume->pool->driver); /* else its host refuses it */
+}
+
+static int find_ids(struct sql *sql, void *ud, struct error *err)
+{
+    const struct finding *in = ud;
+    int status = STATUS_OK;
+    in->out->ids = arena_alloc(in->arena, (in->count + 1) * sizeof *in->out->ids);
+    in->out->count = 0;
+    for (size_t i = 0; i < in->count && status == STATUS_OK; i++) {
+        if (is_meant(in->list[i])) {
+            status = sql_get_int(sql, &in->out->ids[in->out->count++], err,
+                                 "SELECT id FROM storage_volumes WHERE volume = ?1", "s", in->list[i]->volume->id);
+        }
+    }
+    qsort(in->out->ids, in->out->count, sizeof *in->out->ids, by_id);
+    return status;
+}
+
+int remote_volumes_come(Covey__Internal__V1__DeviceVolume *const *list, size_t count, uint64_t member,
+                        struct arena *arena, struct remote_volumes *out, struct error *err)
+{
+    struct finding finding = {list, count, out, arena};
+    bool any = false;
+    *out = (struct remote_volumes){0};
+    for (size_t i = 0; i < count; i++) {
+        any = any || is_meant(list[i]);
+    }
+    int status = any ? daemon_read(the_daemon, DB_LINEARIZABLE, find_ids, &finding, NULL, err) : STATUS_OK;
+    const size_t all = out->count;
+    out->count = 0;
+    for (size_t i = 0; i < all && status == STATUS_OK; i++) {
+        struct handing in = {.arena = arena, .id = out->ids[i], .to = member};
+        status = come(&in, err);
+        out->count += status == STATUS_OK;
+    }
+    if (status != STATUS_OK) {
+        remote_volumes_leave(out);
+        out->count = 0;
+    }
+    return status;
+}
+
+void remote_volumes_leave(const struct remote_volumes *volumes)
+{
+    for (size_t i = 0; i < volumes->count; i++) {
+        busy_leave(BUSY_VOLUME_PLACE, volumes->ids[i]);
+    }
+}
+
+/* ---- for a member that goes ---- */
+
+struct leaving {
+    struct arena *arena;
+    uint64_t member;
+    int64_t *ids;
+    size_t count;
+};
+
+static int read_leaving(struct sql *sql, void *ud, struct error *err)
+{
+    struct leaving *in = ud;
+    bool known = false;
+    in->count = 0;
+    if (volumes_known(sql, &known, err) != STATUS_OK || !known) {
+        return (int)err->code;
+    }
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT v.id FROM storage_volumes v JOIN storage_pools o ON o.id = v.storage_pool_id"
+                                   " WHERE v.node_id = ?1 AND v.type = 2 AND v.term = 0 AND o." POOL_REMOTE,
+                                   "i", (int64_t)in->member);
+    while (sql_next(s)) {
+        in->ids = arena_grow(in->arena, in->ids, in->count, sizeof *in->ids);
+        in->ids[in->count++] = sql_int(s, 0);
+    }
+    return sql_done(s, err);
+}
+
+/* One that is there; 0: nobody else. */
+static uint64_t other_than(uint64_t member)
+{
+    const struct view *view = view_get();
+    uint64_t found = daemon_id(the_daemon) != member ? daemon_id(the_daemon) : 0;
+    for (size_t i = 0; i < view->message->n_members && found == 0; i++) {
+        const uint64_t id = view->message->members[i]->id;
+        found = id != member && view->message->members[i]->state != MEMBER_PENDING && member_online(the_daemon, id) ? id
+                                                                                                                    : 0;
+    }
+    view_unref(view);
+    return found;
+}
+
+int remote_volumes_hand_on(uint64_t member, struct error *err)
+{
+    struct arena arena;
+    arena_init(&arena);
+    struct leaving leaving = {.arena = &arena, .member = member};
+    const uint64_t to = other_than(member);
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_leaving, &leaving, NULL, err);
+    for (size_t i = 0; i < leaving.count && status == STATUS_OK && to != 0; i++) {
+        struct handing in = {.arena = &arena, .id = leaving.ids[i], .to = to};
+        status = hand(&in, err);
+        if (status == STATUS_NOT_FOUND) { /* deleted meanwhile */
+            *err = (struct error)ERROR_INIT;
+            status = STATUS_OK;
+        }
+    }
+    arena_clear(&arena);
+    return status;
+}

@@ -1,0 +1,131 @@
+/* What callers see of snapshots: of custom volumes, and of instances' volumes, whose rows are the instances'. */
+#include "volumes.h"
+
+#include "server/core/base/etag.h"
+#include "server/core/base/project.h"
+#include "server/core/base/timestamp.h"
+#include "server/cluster/members.h"
+#include "server/services/pools/pools.h"
+#include <string.h>
+
+typedef Covey__V1__StorageVolumeSnapshot Snapshot;
+
+struct lookup {
+    struct arena *arena;
+    const char *type, *name; /* name NULL = all */
+    struct volume_filter filter;
+    struct volume *volume; /* of instances: name, project, pool and member only */
+    struct volume_snapshot *list;
+    size_t count;
+};
+
+static int custom(struct sql *sql, struct lookup *in, struct error *err)
+{
+    struct volume_snapshot_filter filter = {.name = in->name, .operation = ""};
+    if (volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    filter.volume = in->volume->id;
+    return volume_snapshots_load(sql, &filter, in->arena, &in->list, &in->count, err);
+}
+
+static int of_instance(struct sql *sql, struct lookup *in, struct error *err)
+{
+    int status = volume_find_instance(sql, &in->filter, in->arena, &in->volume, err);
+    if (status != STATUS_OK || volume_snapshots_ready(sql, ERROR_IGNORED) != STATUS_OK) {
+        return status;
+    }
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT name, creation_date, expiry_date, volume_settings FROM instances_snapshots "
+                                   "WHERE instance_id = ?1 AND operation = '' AND (?2 IS NULL OR name = ?2) "
+                                   "ORDER BY creation_date, id",
+                                   "is", in->volume->id, in->name);
+    while (sql_next(s)) {
+        in->list = arena_grow(in->arena, in->list, in->count, sizeof *in->list);
+        struct volume_snapshot *one = &in->list[in->count++];
+        *one = (struct volume_snapshot){
+            .name = arena_strdup(in->arena, sql_text(s, 0)), .created_ns = sql_int(s, 1), .expires_ns = sql_int(s, 2)};
+        volume_settings_unpack(s, 3, in->arena, &one->config, &one->description);
+    }
+    return sql_done(s, err);
+}
+
+static int look(struct sql *sql, void *ud, struct error *err)
+{
+    struct lookup *in = ud;
+    in->list = NULL;
+    in->count = 0;
+    return strcmp(in->type, "custom") == 0 ? custom(sql, in, err) : of_instance(sql, in, err);
+}
+
+static int read_them(struct lookup *in, const char *target, struct error *err)
+{
+    if (volume_has_rows(in->type, err) != STATUS_OK ||
+        target_resolve(the_daemon, target, &in->filter.member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return daemon_read(the_daemon, DB_LINEARIZABLE, look, in, NULL, err);
+}
+
+Snapshot *volume_snapshot_show(const struct volume *volume, const struct volume_snapshot *snapshot, struct arena *arena)
+{
+    Snapshot *out = arena_alloc(arena, sizeof *out);
+    covey__v1__storage_volume_snapshot__init(out);
+    out->name = (char *)snapshot->name;
+    out->description = (char *)snapshot->description;
+    out->config = settings_to_map(&snapshot->config, &covey__v1__storage_volume_snapshot__config_entry__descriptor,
+                                  &out->n_config, arena);
+    out->content_type = (char *)volume_content(volume);
+    out->created_at = timestamp_make(snapshot->created_ns, arena);
+    out->expires_at = timestamp_make(snapshot->expires_ns, arena);
+    out->etag = etag_make(arena, &out->base, "description,expires_at");
+    return out;
+}
+
+int list_storage_volume_snapshots(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                                  struct error *err, void *ud)
+{
+    const Covey__V1__ListStorageVolumeSnapshotsRequest *request =
+        (const Covey__V1__ListStorageVolumeSnapshotsRequest *)message;
+    struct lookup in = {
+        .arena = rpc_arena(call),
+        .type = request->type,
+        .filter = {.pool = request->pool, .project = project_or_default(request->project), .name = request->volume}};
+    if (read_them(&in, request->target, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    Covey__V1__ListStorageVolumeSnapshotsResponse *out = arena_alloc(in.arena, sizeof *out);
+    covey__v1__list_storage_volume_snapshots_response__init(out);
+    out->urls = arena_alloc(in.arena, (in.count + 1) * sizeof(void *));
+    out->snapshots = arena_alloc(in.arena, (in.count + 1) * sizeof(void *));
+    for (size_t i = 0; i < in.count; i++) {
+        if (request->recursion != 0) {
+            Snapshot *one = volume_snapshot_show(in.volume, &in.list[i], in.arena);
+            one->name = arena_printf(in.arena, "%s/%s", in.volume->name, one->name); /* clients cut it there */
+            out->snapshots[out->n_snapshots++] = one;
+        } else {
+            out->urls[out->n_urls++] = volume_snapshot_url(in.volume, in.type, in.list[i].name, in.arena);
+        }
+    }
+    *response = &out->base;
+    return STATUS_OK;
+}
+
+int get_storage_volume_snapshot(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                                struct error *err, void *ud)
+{
+    const Covey__V1__StorageVolumeSnapshotRequest *request = (const Covey__V1__StorageVolumeSnapshotRequest *)message;
+    struct lookup in = {
+        .arena = rpc_arena(call),
+        .type = request->type,
+        .name = request->name,
+        .filter = {.pool = request->pool, .project = project_or_default(request->project), .name = request->volume}};
+    if (read_them(&in, request->target, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in.list == NULL) {
+        return error_set(err, STATUS_NOT_FOUND, "Snapshot not found");
+    }
+    *response = &volume_snapshot_show(in.volume, in.list, in.arena)->base;
+    return STATUS_OK;
+}

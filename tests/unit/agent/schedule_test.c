@@ -1,0 +1,78 @@
+/* Schedules: what is due when, and what is refused. */
+#include "server/model/schedule.h"
+
+#include "proto/core/core.h"
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+/* cmocka wants the three above first */
+#include <cmocka.h>
+
+enum { THURSDAY = 29766240 + 9 * 60 + 30 }; /* 2026-08-06 09:30 UTC, in minutes */
+
+static void due(void **state)
+{
+    static const struct {
+        const char *schedule;
+        bool due;
+    } cases[] = {
+        {"* * * * *", true},
+        {"30 9 * * *", true},
+        {"31 9 * * *", false},
+        {"*/15 * * * *", true},
+        {"*/7 * * * *", false},
+        {"0,30 8-10 * * *", true},
+        {"30 9 6 8 *", true},
+        {"30 9 7 8 *", false},
+        {"30 9 * * thu", true},
+        {"30 9 * * 4", true},
+        {"30 9 * * 1-3", false},
+        {"30 9 1 * thu", true},
+        {"30 9 * aug 0", false},
+        {"@never", false},
+        {"@midnight", false},
+        {"20/10 9 * * *", true},
+        {"@hourly, @never", true},
+        {"@daily", true},
+        {"@DAILY", true},
+        {"30 9 ? * thu", true},
+        {"30 9 1 * ?", false},
+        {"@weekly,@monthly", false},
+        {"  30  9 * * *  ", true},
+        {"@startup", false},
+        {"@startup, 30 5,9 * * *", true},
+        {"5 1,2 * * *, 30 9 * * *", true},
+    };
+    const uint64_t who = 9 * 60 + 30; /* whose minute and hour these are */
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct error err = ERROR_INIT;
+        assert_int_equal(schedule_check(cases[i].schedule, &err), STATUS_OK);
+        if (schedule_due_in(NULL, cases[i].schedule, THURSDAY, who) != cases[i].due) {
+            fail_msg("\"%s\" should%s be due", cases[i].schedule, cases[i].due ? "" : " not");
+        }
+    }
+}
+
+static void at_start(void **state)
+{
+    assert_true(schedule_at_start("@startup") && schedule_at_start("10 5,6 * * *, @startup"));
+    assert_false(schedule_at_start("@daily, 10 5,6 * * *") || schedule_at_start(""));
+}
+
+static void refused(void **state)
+{
+    static const char *const cases[] = {
+        "",          "* * * *",   "* * * * * *", "60 * * * *",  "* 24 * * *", "* * 0 * *",  "* * * 13 *",
+        "* * * * 8", "a * * * *", "5-1 * * * *", "*/0 * * * *", "@often",     "1, * * * *", "@daily,@soon"};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct error err = ERROR_INIT;
+        assert_int_equal(schedule_check(cases[i], &err), STATUS_INVALID_ARGUMENT);
+        assert_false(schedule_due_in(NULL, cases[i], THURSDAY, 0) && cases[i][0] != '@');
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(due), cmocka_unit_test(at_start), cmocka_unit_test(refused)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

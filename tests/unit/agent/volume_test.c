@@ -1,0 +1,765 @@
+/* What volumes do, over every storage driver that this host has: the same tests for each. `btrfs` is on a loop file, as `lxc storage create P btrfs` makes it. */
+#include "server/agent/storage/drivers/ceph.h"
+#include "server/agent/storage/volumes.h"
+#include "world.h"
+#include <sys/mount.h>
+#include <sys/statvfs.h>
+
+typedef Covey__Internal__V1__VolumeSpec Volume;
+typedef Covey__Internal__V1__PoolSpec Pool;
+enum {
+    CUSTOM = COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM,
+    SNAPSHOT = COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT,
+    DRIVERS_MAX = 8
+};
+
+static char drivers[DRIVERS_MAX][16];
+static const char *only; /* the pattern of tests that are wanted; NULL: all */
+
+static bool can(const char *driver)
+{
+    struct host_storage_driver found[HOST_STORAGE_DRIVERS_MAX];
+    size_t count = only && !strstr(only, driver) ? 0 : host_storage_drivers(found);
+    for (size_t i = 0; i < count; i++)
+        if (str_eq(found[i].name, driver))
+            return true;
+    return false;
+}
+
+#define NEEDS(driver)                                                                                                  \
+    do {                                                                                                               \
+        if (geteuid() != 0 || !can(driver))                                                                            \
+            skip();                                                                                                    \
+    } while (0)
+
+static void pool_key(Pool *pool, const char *key, const char *value)
+{
+    Covey__Internal__V1__PoolSpec__ConfigEntry *entry = arena_alloc(&w.arena, sizeof(*entry)),
+                                               **list = arena_alloc(&w.arena, (pool->n_config + 1) * sizeof(void *));
+    covey__internal__v1__pool_spec__config_entry__init(entry);
+    entry->key = arena_strdup(&w.arena, key);
+    entry->value = arena_strdup(&w.arena, value);
+    for (size_t i = 0; i < pool->n_config; i++)
+        list[i] = pool->config[i];
+    list[pool->n_config++] = entry;
+    pool->config = list;
+}
+
+static Pool *pool_of(const char *driver)
+{
+    Pool *pool = pool_spec(arena_printf(&w.arena, "on-%s", driver), driver, NULL);
+    if (str_eq(driver, "ceph")) /* removing an image takes time for its size */
+        pool_key(pool, "volume.size", "200MiB");
+    else if (!str_eq(driver, "dir"))
+        pool_key(pool, "size", str_eq(driver, "btrfs") ? "300MiB" : "1GiB");
+    return pool;
+}
+
+static Volume *volume(Pool *pool, int kind, const char *id)
+{
+    Volume *out = arena_alloc(&w.arena, sizeof(*out));
+    covey__internal__v1__volume_spec__init(out);
+    out->pool = pool;
+    out->kind = (Covey__Internal__V1__VolumeKind)kind;
+    out->id = arena_strdup(&w.arena, id);
+    return out;
+}
+
+static Spec *instance_in(Pool *pool, const char *name)
+{
+    Spec *spec = spec_of("default", name);
+    char id[37];
+    uuid_new(id);
+    spec->volume = arena_strdup(&w.arena, id);
+    spec->pool = pool;
+    return spec;
+}
+
+static Volume *root_of(Spec *spec)
+{
+    Volume *out = volume(spec->pool, 0, spec->volume);
+    out->project = spec->project;
+    out->instance = spec->name;
+    out->uuid = spec->uuid;
+    return out;
+}
+
+static int snapshot(Volume *of, Volume *to)
+{
+    Covey__Internal__V1__SnapshotVolumeRequest request = COVEY__INTERNAL__V1__SNAPSHOT_VOLUME_REQUEST__INIT;
+    request.volume = of;
+    request.snapshot = to;
+    return world_call("SnapshotVolume", &request.base, NULL);
+}
+
+static int restore(Volume *of, Volume *from)
+{
+    Covey__Internal__V1__RestoreVolumeRequest request = COVEY__INTERNAL__V1__RESTORE_VOLUME_REQUEST__INIT;
+    request.volume = of;
+    request.snapshot = from;
+    return world_call("RestoreVolume", &request.base, NULL);
+}
+
+static int copy(Volume *from, Volume *to)
+{
+    Covey__Internal__V1__CopyVolumeRequest request = COVEY__INTERNAL__V1__COPY_VOLUME_REQUEST__INIT;
+    request.source = from;
+    request.target = to;
+    return world_call("CopyVolume", &request.base, NULL);
+}
+
+static int copy_instance(Volume *from, Spec *to)
+{
+    Covey__Internal__V1__CreateInstanceRequest request = COVEY__INTERNAL__V1__CREATE_INSTANCE_REQUEST__INIT;
+    request.spec = to;
+    request.source = from;
+    return world_call("CreateInstance", &request.base, NULL);
+}
+
+static const char *file_of(const Volume *of, const char *file)
+{
+    static const char *const folders[] = {"containers", "custom", "snapshots"};
+    return arena_printf(&w.arena, "%s/storage-pools/%s/%s/%s/rootfs/%s", w.dir, of->pool->name, folders[of->kind],
+                        of->id, file);
+}
+
+static void write_text(const Volume *of, const char *file, const char *text)
+{
+    OK(file_write_atomic(file_of(of, file), text, strlen(text), 0644, &w.err));
+}
+
+static void has_text(const Volume *of, const char *file, const char *text)
+{
+    struct buf found = {0};
+    OK(file_read(file_of(of, file), 4096, &found, &w.err));
+    assert_string_equal(found.data ? found.data : "", text);
+    buf_free(&found);
+}
+
+static size_t count_in(Pool *pool)
+{
+    ProtobufCMessage *response = NULL;
+    OK(world_call("ListVolumes", &pool->base, &response));
+    return ((Covey__Internal__V1__ListVolumesResponse *)response)->n_volumes;
+}
+
+static bool nothing_left(const Pool *pool, const char *folder)
+{
+    char *path = arena_printf(&w.arena, "%s/storage-pools/%s/%s", w.dir, pool->name, folder);
+    return rmdir(path) == 0 && mkdir(path, 0711) == 0;
+}
+
+/* ---- custom volumes ---- */
+
+static void test_custom(void **state)
+{
+    const char *driver = *state;
+    NEEDS(driver);
+    Pool *pool = pool_of(driver);
+    Volume *one = volume(pool, CUSTOM, "v1"), *saved = volume(pool, SNAPSHOT, "s1"),
+           *other = volume(pool, CUSTOM, "v2");
+    for (int i = 0; i < 2; i++) /* a new leader asks again */
+        OK(world_call("CreateVolume", &one->base, NULL));
+    write_text(one, "a", "first");
+    for (int i = 0; i < 2; i++)
+        OK(snapshot(one, saved));
+    write_text(one, "a", "second");
+    has_text(saved, "a", "first");
+    OK(copy(one, other));
+    for (int i = 0; i < 2; i++)
+        OK(restore(one, saved));
+    has_text(one, "a", "first");
+    has_text(other, "a", "second");
+    OK(copy(saved, volume(pool, CUSTOM, "v3")));
+    has_text(volume(pool, CUSTOM, "v3"), "a", "first");
+    assert_int_equal(count_in(pool), 4);
+
+    FAILS(STATUS_NOT_FOUND, "has no volume \"nope\"", copy(volume(pool, CUSTOM, "nope"), volume(pool, CUSTOM, "v4")));
+    FAILS(STATUS_NOT_FOUND, "has no volume \"nope\"", restore(one, volume(pool, SNAPSHOT, "nope")));
+    FAILS(STATUS_INVALID_ARGUMENT, "no snapshot", restore(one, other));
+    FAILS(STATUS_INVALID_ARGUMENT, "no snapshot", snapshot(one, volume(pool, CUSTOM, "v4")));
+    FAILS(STATUS_INVALID_ARGUMENT, "Invalid id", world_call("CreateVolume", &volume(pool, CUSTOM, "../x")->base, NULL));
+    FAILS(STATUS_FAILED_PRECONDITION, "still has volumes", world_call("DeletePool", &pool->base, NULL));
+    assert_int_equal(count_in(pool), 4);
+
+    if (str_eq(driver, "dir")) { /* a volume whose removal fails is of use as before */
+        const char *busy = arena_printf(&w.arena, "%s/storage-pools/%s/custom/v2", w.dir, pool->name);
+        shell(arena_printf(&w.arena, "mount --bind %s %s", busy, busy));
+        assert_int_not_equal(world_call("DeleteVolume", &other->base, NULL), STATUS_OK);
+        shell(arena_printf(&w.arena, "umount %s", busy));
+        OK(restore(other, saved));
+    }
+
+    Volume *all[] = {one, saved, other, volume(pool, CUSTOM, "v3")};
+    for (size_t i = 0; i < 8; i++)
+        OK(world_call("DeleteVolume", &all[i % 4]->base, NULL));
+    FAILS(STATUS_ABORTED, "was removed while it was made", world_call("CreateVolume", &one->base, NULL));
+    assert_int_equal(count_in(pool), 0);
+    WAIT_FOR(nothing_left(pool, "custom") && nothing_left(pool, "snapshots"));
+}
+
+struct reader {
+    Volume *one, *other;
+    int times;
+};
+
+static int read_undisturbed(void *ud, const char *path, struct error *err)
+{
+    struct reader *in = ud;
+    FAILS(STATUS_UNAVAILABLE, "is being read", world_call("DeleteVolume", &in->one->base, NULL));
+    if ((int)in->one->kind == CUSTOM)
+        FAILS(STATUS_FAILED_PRECONDITION, "is being read", restore(in->one, in->other));
+    assert_int_equal(access(path, F_OK), 0);
+    in->times++;
+    return STATUS_OK;
+}
+
+/* What a backup or a copy reads stays until it has been read, whoever wants to remove or restore it meanwhile. */
+static void test_read(void **state)
+{
+    const char *driver = *state;
+    NEEDS(driver);
+    Pool *pool = pool_of(driver);
+    Volume *one = volume(pool, CUSTOM, "read"), *saved = volume(pool, SNAPSHOT, "read-saved");
+    struct reader reader = {one, saved, 0};
+    OK(world_call("CreateVolume", &one->base, NULL));
+    write_text(one, "a", "first");
+    OK(snapshot(one, saved));
+    OK(volumes__read(w.host, one, read_undisturbed, &reader, &w.err));
+    reader = (struct reader){saved, one, reader.times};
+    OK(volumes__still(w.host, saved, read_undisturbed, &reader, &w.err));
+    assert_int_equal(reader.times, 2);
+    has_text(saved, "a", "first");
+    OK(restore(one, saved));
+    OK(world_call("DeleteVolume", &saved->base, NULL));
+    OK(world_call("DeleteVolume", &one->base, NULL));
+    FAILS(STATUS_NOT_FOUND, "has no volume", volumes__read(w.host, one, read_undisturbed, &reader, &w.err));
+}
+
+/* From one pool into another, whatever their drivers are. */
+static void test_other_pool(void **state)
+{
+    const char *driver = *state;
+    NEEDS(driver);
+    Pool *pool = pool_of(driver), *other = pool_spec("default", "dir", NULL);
+    Volume *one = volume(pool, CUSTOM, "here"),
+           *there = volume(other, CUSTOM, arena_printf(&w.arena, "there-%s", driver)), /* ids are used once */
+               *back = volume(pool, CUSTOM, "back");
+    OK(world_call("CreateVolume", &one->base, NULL));
+    write_text(one, "a", "travels");
+    shell(arena_printf(&w.arena, "ln %s %s && mknod %s p && setfattr -n user.k -v v %s", file_of(one, "a"),
+                       file_of(one, "b"), file_of(one, "p"), file_of(one, "a")));
+    OK(copy(one, there));
+    OK(copy(there, back));
+    has_text(back, "b", "travels");
+    shell(arena_printf(&w.arena, "test %s -ef %s && test -p %s && getfattr -n user.k %s", file_of(back, "a"),
+                       file_of(back, "b"), file_of(back, "p"), file_of(back, "b")));
+    FAILS(STATUS_INVALID_ARGUMENT, "in the pool of its volume", snapshot(one, volume(other, SNAPSHOT, "s")));
+    OK(world_call("DeleteVolume", &one->base, NULL));
+    OK(world_call("DeleteVolume", &there->base, NULL));
+    OK(world_call("DeleteVolume", &back->base, NULL));
+}
+
+/* ---- instances ---- */
+
+static void test_instance(void **state)
+{
+    const char *driver = *state;
+    NEEDS(driver);
+    Pool *pool = pool_of(driver);
+    Spec *one = instance_in(pool, "c1"), *second = instance_in(pool, "c2");
+    Volume *root = root_of(one), *saved = volume(pool, SNAPSHOT, "r1");
+    for (int i = 0; i < 2; i++)
+        OK(create(one, w.image));
+    OK(start(one, NULL));
+    write_text(root, "note", "before");
+    OK(snapshot(root, saved)); /* while it runs */
+    assert_int_equal(state_of(one)->status_code, 103);
+    shell(arena_printf(&w.arena, "test ! -e %s/containers/c1/resting", w.dir));
+    write_text(root, "note", "after");
+    FAILS(STATUS_FAILED_PRECONDITION, "Instance is running", restore(root, saved));
+    OK(copy_instance(saved, second));
+    for (int i = 0; i < 2; i++)
+        OK(copy_instance(saved, second));
+    has_text(root_of(second), "note", "before");
+    OK(start(second, NULL));
+    OK(stop(second, true, -1));
+    OK(stop(one, true, -1));
+    OK(restore(root, saved));
+    has_text(root, "note", "before");
+    OK(start(one, NULL));
+    OK(stop(one, true, -1));
+    for (int i = 0; i < 2; i++) {
+        OK(world_call("DeleteInstance", &one->base, NULL));
+        OK(world_call("DeleteInstance", &second->base, NULL));
+    }
+    has_text(saved, "note", "before"); /* it outlives what it was taken of */
+    OK(world_call("DeleteVolume", &saved->base, NULL));
+    WAIT_FOR(nothing_left(pool, "containers"));
+}
+
+/* An instance of an image is a clone where the driver can do that: the image is unpacked once, and goes with its files. */
+static void test_clone_of_image(void **state)
+{
+    const char *driver = *state;
+    NEEDS(driver);
+    Pool *pool = pool_of(driver);
+    struct host_image_info info;
+    Spec *one = instance_in(pool, "c1");
+    bool cheap = driver__find(driver, &w.err)->cheap_snapshots;
+    OK(upload(w.split_meta, w.split_root, NULL, &info));
+    const char *unpacked = arena_printf(&w.arena, "%s/storage-pools/%s/images/%s", w.dir, pool->name, info.fingerprint);
+    OK(create(one, info.fingerprint));
+    assert_int_equal(access(unpacked, F_OK) == 0, cheap);
+    if (cheap) {
+        const char *note = arena_printf(&w.arena, "%s/rootfs/note", unpacked);
+        Spec *second = instance_in(pool, "c2");
+        OK(file_write_atomic(note, "unpacked once", 13, 0644, &w.err));
+        OK(create(second, info.fingerprint));
+        has_text(root_of(second), "note", "unpacked once");
+        OK(world_call("DeleteInstance", &second->base, NULL));
+    }
+    OK(host_image_delete(w.host, info.fingerprint, &w.err));
+    assert_int_equal(access(unpacked, F_OK), -1);
+    OK(world_call("DeleteInstance", &one->base, NULL));
+    host_image_info_free(&info);
+}
+
+/* Volumes are others than unpacked images, and the pool's directory. */
+static void has_images(Pool *pool, const char *fingerprint, int unpacked, int volumes)
+{
+    const char *all =
+        arena_printf(&w.arena, "test \"$(rbd ls %s | grep -vc ^%s)\" = %d", pool->name, CEPH_UNPACKED, volumes + 1);
+    shell(arena_printf(&w.arena, "test \"$(rbd ls %s | grep -c ^%s%.40s)\" = %d", pool->name, CEPH_UNPACKED,
+                       fingerprint, unpacked));
+    WAIT_FOR(system(all) == 0);
+}
+
+/* On ceph all members clone one unpacked image. It goes when it is deleted for all, and what was cloned from it stays. */
+static void test_image_of_all(void **state)
+{
+    const char *driver = *state;
+    NEEDS(driver);
+    Pool *pool = pool_of(driver);
+    struct host_image_info info;
+    Spec *one = instance_in(pool, "c1"), *second = instance_in(pool, "c2");
+    OK(upload(w.split_meta, w.split_root, NULL, &info));
+    const char *path = arena_printf(&w.arena, "%s/storage-pools/%s/images/%s", w.dir, pool->name, info.fingerprint);
+    OK(create(one, info.fingerprint));
+    has_images(pool, info.fingerprint, 1, 1);
+    shell(arena_printf(&w.arena, "rm -r %s", path)); /* as on a member that has not unpacked it */
+    OK(create(second, info.fingerprint));
+    has_images(pool, info.fingerprint, 1, 2);
+    shell(arena_printf(&w.arena, "cd %s/storage-pools/%s/containers && diff -r --exclude='instance.*' %s %s", w.dir,
+                       pool->name, one->volume, second->volume));
+
+    const struct pool at = {.host = w.host, .spec = pool};
+    struct ceph_image unpacked = ceph__unpacked(&at, path, "ext4"), late = unpacked;
+    ceph__name(&late, "covey-late"); /* another member was faster */
+    shell(arena_printf(&w.arena, "rbd create --size 1M %s", late.path));
+    OK(ceph__publish(&late, &unpacked, &w.err));
+    has_images(pool, info.fingerprint, 1, 2);
+
+    Pool *told = pool_of(driver);
+    pool_key(told, "volatile.ceph.image", info.fingerprint);
+    for (int i = 0; i < 2; i++)
+        OK(world_call("UpdatePool", &told->base, NULL));
+    has_images(pool, info.fingerprint, 0, 3); /* kept for its clones */
+    OK(start(second, NULL));
+    OK(stop(second, true, -1));
+    OK(world_call("DeleteInstance", &one->base, NULL));
+    OK(world_call("DeleteInstance", &second->base, NULL));
+    has_images(pool, info.fingerprint, 0, 0);
+    host_image_info_free(&info);
+}
+
+/* ---- limits ---- */
+
+static void test_size(void **state)
+{
+    const char *driver = *state;
+    NEEDS(driver);
+    Pool *pool = pool_of(driver);
+    Volume *one = volume(pool, CUSTOM, "small");
+    one->size = 20 << 20;
+    OK(world_call("CreateVolume", &one->base, NULL));
+    ProtobufCMessage *response = NULL;
+    OK(world_call("GetVolumeUsage", &one->base, &response));
+    if (((const Covey__Internal__V1__VolumeUsage *)(const void *)response)->used < 0) {
+        one->size = 30 << 20; /* `dir` on a file system without project quotas: as at its creation */
+        OK(world_call("ResizeVolume", &one->base, NULL));
+        OK(world_call("DeleteVolume", &one->base, NULL));
+        return;
+    }
+    const char *fill =
+        arena_printf(&w.arena, "dd if=/dev/urandom of=%s bs=1M count=30 conv=fsync 2>/dev/null", file_of(one, "big"));
+    shell(arena_printf(&w.arena, "! %s && sync -f %s", fill, file_of(one, "big")));
+    OK(world_call("GetVolumeUsage", &one->base, &response));
+    const Covey__Internal__V1__VolumeUsage *usage = (const void *)response;
+    assert_in_range(usage->used, 10 << 20, 21 << 20); /* ZFS goes up to a block beyond it */
+    assert_int_equal(usage->total, 20 << 20);
+    one->size = 1 << 20;
+    FAILS(STATUS_FAILED_PRECONDITION, "more than a size of", world_call("ResizeVolume", &one->base, NULL));
+    one->size = 60 << 20;
+    OK(world_call("ResizeVolume", &one->base, NULL));
+    shell(fill);
+    one->size = 0;
+    OK(world_call("ResizeVolume", &one->base, NULL));
+    OK(world_call("DeleteVolume", &one->base, NULL));
+
+    Volume *decimal = volume(pool, CUSTOM, "decimal");
+    decimal->size = 100LL * 1000 * 1000; /* not a multiple of the sector size */
+    OK(world_call("CreateVolume", &decimal->base, NULL));
+    OK(world_call("DeleteVolume", &decimal->base, NULL));
+}
+
+/* ---- pools that are mounted ---- */
+
+/* The host goes down, and is there again. */
+static void start_again(const char *driver, const Pool *pool)
+{
+    host_pools_down(w.host);
+    world_down();
+    shell(arena_printf(&w.arena, "! grep -q %s/storage-pools/%s /proc/mounts", w.dir, pool->name));
+    if (str_eq(driver, "zfs"))
+        shell(arena_printf(&w.arena, "! zpool list %s 2>/dev/null", pool->name));
+    world_up();
+}
+
+static void space(Pool *pool, uint64_t *total)
+{
+    ProtobufCMessage *response = NULL;
+    OK(world_call("GetPoolResources", &pool->base, &response));
+    *total = ((Covey__V1__StoragePoolResources *)response)->space->total;
+}
+
+static void test_mounts(void **state)
+{
+    const char *driver = *state;
+    NEEDS(driver);
+    Pool *pool = pool_of(driver), *bigger = pool_spec(pool->name, driver, NULL);
+    const char *folder = arena_printf(&w.arena, "%s/storage-pools/%s", w.dir, pool->name);
+    Volume *one = volume(pool, CUSTOM, "m1"), *late = volume(pool, CUSTOM, "m2");
+    OK(world_call("CreateVolume", &one->base, NULL));
+    write_text(one, "a", "stays");
+    OK(copy(one, late));
+    const size_t all = count_in(pool); /* with images that tests before left */
+
+    /* Half-made volumes of the last run go; a whole one that had not taken its place yet takes it. */
+    shell(arena_printf(&w.arena, "mkdir %s/custom/.tmp-1234 && mv %s/custom/m2 %s/custom/.next-m2", folder, folder,
+                       folder));
+    start_again(driver, pool);
+    assert_int_equal(count_in(pool), all);
+    has_text(one, "a", "stays");
+    has_text(late, "a", "stays");
+    WAIT_FOR(access(arena_printf(&w.arena, "%s/custom/.tmp-1234", folder), F_OK) < 0);
+
+    uint64_t before, after;
+    space(pool, &before);
+    const bool is_btrfs = str_eq(driver, "btrfs");
+    pool_key(bigger, "size", is_btrfs ? "400MiB" : "1400MiB");
+    for (int i = 0; i < 2; i++)
+        OK(world_call("UpdatePool", &bigger->base, NULL));
+    after = before;
+    WAIT_FOR((space(pool, &after), after > before)); /* ZFS takes the room a moment later */
+    if (is_btrfs) {
+        assert_int_equal(before, 300 << 20);
+        assert_int_equal(after, 400 << 20);
+    } else /* less what the driver needs itself */
+        assert_in_range(after - before, 200 << 20, 400 << 20);
+    FAILS(STATUS_INVALID_ARGUMENT, "can only grow", world_call("UpdatePool", &pool->base, NULL));
+    OK(world_call("DeleteVolume", &one->base, NULL));
+    OK(world_call("DeleteVolume", &late->base, NULL));
+}
+
+/* After a start of the host nothing is mounted, and its lock is still there: another member can have the volume all the same. */
+static void test_release(void **state)
+{
+    const char *driver = *state;
+    NEEDS(driver);
+    Pool *pool = pool_of(driver);
+    Volume *one = volume(pool, CUSTOM, "given");
+    OK(world_call("CreateVolume", &one->base, NULL));
+    write_text(one, "a", "stays");
+    const char *lock =
+        arena_printf(&w.arena, "rbd lock ls %s/$(rbd image-meta get %s/covey-volumes custom/given | cut -d' ' -f1)",
+                     pool->name, pool->name);
+    shell(arena_printf(&w.arena, "%s | grep -q covey- && umount %s", lock, file_of(one, "")));
+    OK(world_call("ReleaseVolume", &one->base, NULL));
+    shell(arena_printf(&w.arena, "! %s | grep covey-", lock));
+    assert_int_equal(access(file_of(one, ""), F_OK), -1);
+    OK(world_call("GetVolumeUsage", &one->base, NULL)); /* who needs it has it */
+    has_text(one, "a", "stays");
+    OK(world_call("DeleteVolume", &one->base, NULL));
+}
+
+/* What a pool without room cannot do leaves nothing behind. */
+static void finds_no_room(int status, Volume *made)
+{
+    if (status) {
+        assert_int_equal(status, STATUS_RESOURCE_EXHAUSTED);
+        assert_non_null(strstr(w.err.text, "No space left"));
+    } else
+        OK(world_call("DeleteVolume", &made->base, NULL));
+}
+
+/* A pool without room says so, loses nothing, and has room again when a file or a volume goes. */
+static void test_full(void **state)
+{
+    const char *driver = *state;
+    NEEDS(driver);
+    Pool *pool = pool_spec("full", driver, NULL);
+    pool_key(pool, "size", "120MiB"); /* half of it is what ZFS keeps for itself */
+    OK(world_call("CreatePool", &pool->base, NULL));
+    Volume *one = volume(pool, CUSTOM, "v1"), *other = volume(pool, CUSTOM, "v2"), *new = volume(pool, CUSTOM, "v3"),
+           *copied = volume(pool, CUSTOM, "v4"), *saved = volume(pool, SNAPSHOT, "s1");
+    Spec *late = instance_in(pool, "c9"), *later = instance_in(pool, "c10");
+    const char *fill = arena_printf(&w.arena, "dd if=/dev/urandom of=%s bs=64k 2>/dev/null; sync -f %s",
+                                    file_of(one, "big"), file_of(one, "")),
+               *settle = arena_printf(&w.arena, str_eq(driver, "btrfs") ? "btrfs filesystem sync %s" : "sync -f %s",
+                                      file_of(one, "")); /* else a btrfs frees a volume's bytes half a minute later */
+    OK(world_call("CreateVolume", &one->base, NULL));
+    OK(world_call("CreateVolume", &other->base, NULL));
+    write_text(one, "a", "stays");
+    shell(arena_printf(&w.arena, "dd if=/dev/urandom of=%s bs=1M count=12 2>/dev/null", file_of(other, "big")));
+    shell(fill);
+    FAILS(STATUS_RESOURCE_EXHAUSTED, "No space left", create(late, w.image));
+    finds_no_room(snapshot(one, saved), saved);
+    finds_no_room(copy(one, copied), copied);
+    finds_no_room(world_call("CreateVolume", &new->base, NULL), new);
+    has_text(one, "a", "stays");
+    assert_int_equal(count_in(pool), 2);
+    OK(world_call("DeleteVolume", &other->base, NULL));
+    WAIT_FOR((shell(settle), create(late, w.image) == STATUS_OK));
+    shell(fill);
+    OK(world_call("DeleteInstance", &late->base, NULL));
+    shell(arena_printf(&w.arena, "rm %s && sync -f %s", file_of(one, "big"), file_of(one, "a")));
+    WAIT_FOR((shell(settle), create(later, w.image) == STATUS_OK));
+    OK(world_call("DeleteInstance", &later->base, NULL));
+    OK(world_call("DeleteVolume", &one->base, NULL));
+    OK(world_call("DeletePool", &pool->base, NULL));
+}
+
+/* Where btrfs pools can be: a device, a folder that is not there yet, a subvolume; with subvolumes in volumes. */
+static void test_places(void **state)
+{
+    const char *driver = "btrfs";
+    NEEDS(driver);
+    char *mounted = arena_printf(&w.arena, "%s-disk", w.dir), *image = arena_printf(&w.arena, "%s.img", mounted);
+    char device[64];
+    struct process_result result;
+    const char *const attach[] = {"losetup", "--find", "--show", image, NULL};
+    shell(arena_printf(&w.arena, "truncate -s 200M %s", image));
+    OK(process_run(attach, NULL, NULL, 4096, 10000, &result, &w.err));
+    snprintf(device, sizeof(device), "%.*s", (int)strcspn(result.out.data, "\n"), result.out.data);
+    process_result_free(&result);
+    Pool *pool = pool_spec("disk", driver, device);
+    ProtobufCMessage *response = NULL;
+    for (int i = 0; i < 2; i++)
+        OK(world_call("CreatePool", &pool->base, &response));
+    const Covey__Internal__V1__PoolResponse *made = (const void *)response;
+    assert_int_equal(strlen(made->config[0]->value), 36); /* its UUID: the device may have another name tomorrow */
+    Pool *kept = pool_spec("disk", driver, made->config[0]->value), *wrong = pool_spec("wrong", driver, device);
+    FAILS(STATUS_FAILED_PRECONDITION, "existing filesystem", world_call("CreatePool", &wrong->base, NULL));
+    Volume *one = volume(kept, CUSTOM, "v1"), *saved = volume(kept, SNAPSHOT, "s1");
+    OK(world_call("CreateVolume", &one->base, NULL));
+    const char *sub = file_of(one, "sub");
+    shell(arena_printf(&w.arena,
+                       "btrfs -q subvolume create %s && btrfs -q subvolume create %s/deeper && echo deep >%s/f &&"
+                       " btrfs property set %s ro true",
+                       sub, sub, sub, sub));
+    OK(snapshot(one, saved));
+    has_text(saved, "sub/f", "deep\n");
+    assert_int_equal(access(file_of(saved, "sub/f"), W_OK), -1);
+    Volume *elsewhere = volume(pool_spec("default", "dir", NULL), CUSTOM, "subs"); /* file by file: nothing is lost */
+    OK(copy(one, elsewhere));
+    has_text(elsewhere, "sub/f", "deep\n");
+    OK(world_call("DeleteVolume", &elsewhere->base, NULL));
+    elsewhere = volume(pool_of(driver), CUSTOM, "subs"); /* and on btrfs it is as it was */
+    OK(copy(saved, elsewhere));
+    has_text(elsewhere, "sub/f", "deep\n");
+    assert_int_equal(access(file_of(elsewhere, "sub/f"), W_OK), -1);
+    shell(arena_printf(&w.arena, "btrfs subvolume show %s >/dev/null", file_of(elsewhere, "sub")));
+    OK(world_call("DeleteVolume", &elsewhere->base, NULL));
+    OK(world_call("DeleteVolume", &one->base, NULL));
+    OK(world_call("DeleteVolume", &saved->base, NULL));
+    OK(world_call("DeletePool", &kept->base, NULL));
+
+    shell(arena_printf(&w.arena, "mkdir %s && mount %s %s && btrfs -q subvolume create %s/given", mounted, device,
+                       mounted, mounted));
+    const char *const places[] = {"given", "new"};
+    for (int i = 0; i < 2; i++) {
+        Pool *folder = pool_spec("folder", driver, arena_printf(&w.arena, "%s/%s", mounted, places[i]));
+        OK(world_call("CreatePool", &folder->base, NULL));
+        Volume *in = volume(folder, CUSTOM, "v1");
+        OK(world_call("CreateVolume", &in->base, NULL));
+        OK(snapshot(in, volume(folder, SNAPSHOT, "s1")));
+        OK(world_call("DeleteVolume", &in->base, NULL));
+        OK(world_call("DeleteVolume", &volume(folder, SNAPSHOT, "s1")->base, NULL));
+        OK(world_call("DeletePool", &folder->base, NULL));
+    }
+    Pool *plain = pool_spec("folder", driver, "/tmp");
+    FAILS(STATUS_INVALID_ARGUMENT, "isn't on a btrfs", world_call("CreatePool", &plain->base, NULL));
+    shell(arena_printf(&w.arena, "umount %s && losetup -d %s && rmdir %s && rm %s", mounted, device, mounted, image));
+
+    /* A disk that is gone does not keep its pool from being deleted. What was on it may come back: it is not "not found". */
+    FAILS(STATUS_FAILED_PRECONDITION, "is missing", world_call("CreateVolume", &one->base, NULL));
+    FAILS(STATUS_FAILED_PRECONDITION, "is missing", world_call("GetVolumeUsage", &one->base, NULL));
+    OK(world_call("DeletePool", &kept->base, NULL));
+    assert_int_equal(access(arena_printf(&w.arena, "%s/storage-pools/disk", w.dir), F_OK), -1);
+}
+
+static const char *loop_device(const char *image)
+{
+    struct process_result result;
+    const char *const attach[] = {"losetup", "--find", "--show", image, NULL};
+    shell(arena_printf(&w.arena, "truncate -s 200M %s", image));
+    OK(process_run(attach, NULL, NULL, 4096, 10000, &result, &w.err));
+    const char *device =
+        arena_printf(&w.arena, "%.*s", (int)strcspn(result.out.data, "\n"), (const char *)result.out.data);
+    process_result_free(&result);
+    return device;
+}
+
+static void use_and_delete(Pool *pool)
+{
+    char id[37], snapshot_id[37]; /* a pool of this name may have been here before: ids are used once */
+    uuid_new(id);
+    uuid_new(snapshot_id);
+    Volume *one = volume(pool, CUSTOM, id), *saved = volume(pool, SNAPSHOT, snapshot_id);
+    for (int i = 0; i < 2; i++)
+        OK(world_call("CreatePool", &pool->base, NULL));
+    OK(world_call("CreateVolume", &one->base, NULL));
+    OK(snapshot(one, saved));
+    OK(world_call("DeleteVolume", &one->base, NULL));
+    OK(world_call("DeleteVolume", &saved->base, NULL));
+    OK(world_call("DeletePool", &pool->base, NULL));
+}
+
+/* The host starts again, and the pool has its volume. */
+static void start_with_volume(Pool *pool)
+{
+    Volume *one = volume(pool, CUSTOM, "stays");
+    OK(world_call("CreateVolume", &one->base, NULL));
+    write_text(one, "a", "stays");
+    start_again(pool->driver, pool);
+    assert_int_equal(count_in(pool), 1);
+    has_text(one, "a", "stays");
+    OK(world_call("DeleteVolume", &one->base, NULL));
+}
+
+/* Where zfs pools can be: a device, a dataset that is there or not, a pool of the administrator's; those stay. */
+static void test_zfs_places(void **state)
+{
+    const char *driver = "zfs", *image = arena_printf(&w.arena, "%s-disk.img", w.dir);
+    NEEDS(driver);
+    const char *device = loop_device(image);
+    Pool *pool = pool_spec("disk", driver, device), *wrong = pool_spec("wrong", driver, device);
+    ProtobufCMessage *response = NULL;
+    OK(world_call("CreatePool", &pool->base, &response));
+    assert_string_equal(((const Covey__Internal__V1__PoolResponse *)response)->config[0]->value, "disk");
+    FAILS(STATUS_FAILED_PRECONDITION, "", world_call("CreatePool", &wrong->base, NULL));
+    pool = pool_spec("disk", driver, "disk"); /* as the answer says */
+    start_with_volume(pool);
+    use_and_delete(pool);
+    shell("! zpool list disk 2>/dev/null");
+
+    shell(arena_printf(&w.arena, "zpool create -f -m none covey-given %s && zfs create covey-given/one", device));
+    wrong = pool_spec("wrong", driver, "covey-given");
+    FAILS(STATUS_FAILED_PRECONDITION, "is not empty", world_call("CreatePool", &wrong->base, NULL));
+    pool = pool_spec("given", driver, "covey-given/one");
+    OK(world_call("CreatePool", &pool->base, NULL));
+    start_with_volume(pool);
+    use_and_delete(pool);
+    use_and_delete(pool_spec("given", driver, "covey-given/new"));
+    shell("zfs list covey-given/one && ! zfs list covey-given/new 2>/dev/null && zfs destroy covey-given/one");
+    use_and_delete(pool_spec("given", driver, "covey-given"));
+    shell("zpool destroy covey-given");
+    wrong = pool_spec("wrong", driver, "covey-given");
+    FAILS(STATUS_INVALID_ARGUMENT, "does not exist", world_call("CreatePool", &wrong->base, NULL));
+    shell(arena_printf(&w.arena, "losetup -d %s && rm %s", device, image));
+}
+
+/* What this member still has on ceph when it leaves its cluster, others can have at once. It clears the host: the last test. */
+static void test_leave(void **state)
+{
+    const char *driver = *state;
+    NEEDS(driver);
+    Pool *pool = pool_spec("left", driver, NULL);
+    Volume *one = volume(pool, CUSTOM, "stays");
+    one->size = 20 << 20;
+    OK(world_call("CreatePool", &pool->base, NULL));
+    OK(world_call("CreateVolume", &one->base, NULL));
+    shell("rbd image-meta set left/covey-volumes member.other 2");
+    Covey__Internal__V1__LeaveRequest request = COVEY__INTERNAL__V1__LEAVE_REQUEST__INIT;
+    request.pools = &pool;
+    request.n_pools = 1;
+    host_clear(w.host, &request);
+    shell("i=$(rbd ls left | grep -v volumes) && test -n \"$i\" && test -z \"$(rbd lock ls left/$i)\" &&"
+          " rbd image-meta get left/covey-volumes custom/stays && ceph osd pool rm left left "
+          "--yes-i-really-really-mean-it");
+    assert_int_equal(access(arena_printf(&w.arena, "%s/storage-pools/left", w.dir), F_OK), -1);
+}
+
+/* ---- set-up ---- */
+
+static int setup(void **state)
+{
+    signal(SIGPIPE, SIG_IGN); /* as in the daemon: a helper that ends early closes its pipe */
+    if (world_setup(state))
+        return -1;
+    for (size_t i = 0; i < DRIVERS_MAX && drivers[i][0] && geteuid() == 0; i++)
+        if (can(drivers[i]))
+            OK(world_call("CreatePool", &pool_of(drivers[i])->base, NULL));
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    for (size_t i = 0; i < DRIVERS_MAX && drivers[i][0] && w.channel; i++)
+        if (can(drivers[i]) && world_call("DeletePool", &pool_of(drivers[i])->base, NULL))
+            print_error("pool of %s: %s\n", drivers[i], w.err.text);
+    if (geteuid() == 0) /* of tests that failed */
+        shell(arena_printf(&w.arena,
+                           "for m in $(awk '$2 ~ \"^%s\" {print $2}' /proc/mounts | sort -r); do umount -l $m; done;"
+                           " for d in $(losetup -n -O NAME,BACK-FILE | awk '$2 ~ \"^%s\" {print $1}'); do losetup -d "
+                           "$d; done; rm -rf %s-disk*",
+                           w.dir, w.dir, w.dir));
+    return world_teardown(state);
+}
+
+#define ON(test, number, driver)                                                                                       \
+    {                                                                                                                  \
+#test ": " driver, test, NULL, NULL, drivers[number]                                                           \
+    }
+#define OVER_OWN(test) ON(test, 0, "dir"), ON(test, 1, "btrfs"), ON(test, 2, "lvm"), ON(test, 3, "zfs")
+#define OVER(test) OVER_OWN(test), ON(test, 4, "ceph")
+
+int main(int argc, char **argv)
+{
+    if (argc > 1) /* a pattern, as "*lvm*" */
+        cmocka_set_test_filter(only = argv[1]);
+    snprintf(drivers[0], sizeof(drivers[0]), "dir");
+    snprintf(drivers[1], sizeof(drivers[1]), "btrfs");
+    snprintf(drivers[2], sizeof(drivers[2]), "lvm");
+    snprintf(drivers[3], sizeof(drivers[3]), "zfs");
+    snprintf(drivers[4], sizeof(drivers[4]), "ceph");
+    const struct CMUnitTest tests[] = {
+        OVER(test_custom),
+        OVER_OWN(test_read),
+        OVER(test_other_pool),
+        OVER(test_instance),
+        OVER_OWN(test_clone_of_image),
+        ON(test_image_of_all, 4, "ceph"),
+        OVER(test_size),
+        ON(test_mounts, 1, "btrfs"),
+        ON(test_mounts, 3, "zfs"),
+        ON(test_release, 4, "ceph"),
+        ON(test_full, 1, "btrfs"),
+        ON(test_full, 3, "zfs"),
+        cmocka_unit_test(test_places),
+        cmocka_unit_test(test_zfs_places),
+        ON(test_leave, 4, "ceph"),
+    };
+    return cmocka_run_group_tests(tests, setup, teardown);
+}
