@@ -320,7 +320,8 @@ static int share(const struct pool *pool, const char *volume, const char *path, 
     return status;
 }
 
-static int forget(const char *volume, struct error *err)
+/* Removes the directory's entry for `path` if it names the image of `volume`. */
+static int remove_entry(const char *volume, const char *path, struct error *err)
 {
     struct ceph_disk disk;
     struct place own;
@@ -328,17 +329,27 @@ static int forget(const char *volume, struct error *err)
         own_mount__free(&disk.mount);
         return STATUS_OK;
     }
-    enter(&own, volume); /* who comes second finds it done */
+    enter(&own, path); /* who comes second finds it done */
     json_t *entries = ceph__directory(&disk.image, err);
     int status = entries ? STATUS_OK : (int)err->code;
     char *gone = xasprintf(CEPH_GONE "%s", disk.owner);
-    if (!json_object_get(entries, gone) && str_eq(ceph__volume_of(entries, &disk.image), key_of(volume)))
-        status = ceph__directory_set(&disk.image, key_of(volume), NULL, err);
+    if (!json_object_get(entries, gone) && str_eq(ceph__volume_of(entries, &disk.image), key_of(path)))
+        status = ceph__directory_set(&disk.image, key_of(path), NULL, err);
     leave(&own);
     json_decref(entries);
     free(gone);
     own_mount__free(&disk.mount);
     return status;
+}
+
+static int forget(const char *volume, struct error *err)
+{
+    return remove_entry(volume, volume, err);
+}
+
+static int unshare_volume(const struct pool *pool, const char *volume, const char *path, struct error *err)
+{
+    return is_here(path) ? share(pool, path, path, err) : remove_entry(volume, path, err);
 }
 
 static int take(const struct pool *pool, const char *path, const char *entry, struct error *err)
@@ -575,6 +586,7 @@ const struct storage_driver driver_ceph = {
     .volume_resize = resize,
     .volume_used = own_mount__used,
     .volume_share = share,
+    .volume_unshare = unshare_volume,
     .volume_forget = forget,
     .volume_find = find,
     .volume_keep = keep,

@@ -71,6 +71,8 @@ struct storage_driver {
     /* Volumes of pools that all members see; all NULL elsewhere. A member has a volume from volume_find to volume_release, and no other one has it then. */
     int (*volume_share)(const struct pool *pool, const char *volume, const char *path,
                         struct error *err); /* `volume` is about to be the one at `path`, for all members */
+    /* Undoes volume_share when `volume` did not become the volume at `path`. */
+    int (*volume_unshare)(const struct pool *pool, const char *volume, const char *path, struct error *err);
     int (*volume_forget)(const char *path, struct error *err); /* it is to be removed: no member finds it any more */
     /* Brings what another member, or this one before its host started, has made; there may be none. */
     int (*volume_find)(const struct pool *pool, const char *path, struct error *err);
