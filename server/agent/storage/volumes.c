@@ -283,6 +283,23 @@ static int put_new(const struct volume_plan *plan, const char *folder, struct er
     return status;
 }
 
+/* Calls put_new. On a shared pool, other members must not find a volume that did not take its place. */
+static int put_shared(const struct volume_plan *plan, const char *folder, struct error *err)
+{
+    const struct storage_driver *driver = plan->pool->driver;
+    const int status = put_new(plan, folder, err);
+    if (!driver->volume_unshare)
+        return status;
+    if (status) {
+        struct error why = ERROR_INIT;
+        if (driver->volume_unshare(plan->pool, folder, plan->path, &why))
+            log_warn("volume.clean", "path=%s text=\"%s\"", folder, why.text);
+        return status;
+    }
+    const bool created_twice = !plan->replace && access(folder, F_OK) == 0;
+    return created_twice ? driver->volume_unshare(plan->pool, folder, plan->path, err) : STATUS_OK;
+}
+
 /* Puts the finished volume where it belongs; then `folder` names what was there, or nothing. */
 static int settle(const struct volume_plan *plan, const char *folder, struct error *err)
 {
@@ -298,10 +315,8 @@ static int settle(const struct volume_plan *plan, const char *folder, struct err
     if (!status && driver->volume_share)
         status = driver->volume_share(plan->pool, folder, plan->path, err);
     crash_point("volume:filled");
-    status = status ? status : put_new(plan, folder, err);
-    if (!status && driver->volume_share && !plan->replace &&
-        access(folder, F_OK) == 0) /* the one that was made meanwhile counts */
-        status = driver->volume_share(plan->pool, plan->path, plan->path, err);
+    if (!status)
+        status = put_shared(plan, folder, err);
     status = status ? status : host__sync_dir(parent, err);
     free(mark);
     free(parent);
