@@ -1,4 +1,4 @@
-/* On the leader: a custom volume of an uploaded backup. Its member unpacks the file into a volume that no object names (server/services/volumes/copies.h); then the
+/* On the leader: a custom volume of an uploaded backup. Its member unpacks the file into a volume that no object names (server/services/transfer/copies.h); then the
  * new volume is made as by any request, and gets that content at once. */
 #include "backups.h"
 

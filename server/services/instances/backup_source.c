@@ -1,4 +1,4 @@
-/* The upload is noted with the rows, as a volume that the operation makes (server/services/volumes/copies.h): so it goes when the
+/* The upload is noted with the rows, as a volume that the operation makes (server/services/transfer/copies.h): so it goes when the
  * instance is there, when it has failed, and when nobody remembers. */
 #include "backup_source.h"
 

@@ -10,7 +10,7 @@
 #include "server/core/operations/busy.h"
 #include "server/core/operations/operations.h"
 #include "server/core/base/settings.h"
-#include "server/services/volumes/copies.h"
+#include "server/services/transfer/copies.h"
 
 enum {
     INSTANCE_PROFILES_MAX = 64,

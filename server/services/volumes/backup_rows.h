@@ -3,7 +3,7 @@
 #ifndef COVEY_SERVER_VOLUMES_BACKUP_ROWS_H
 #define COVEY_SERVER_VOLUMES_BACKUP_ROWS_H
 
-#include "copies.h"
+#include "server/services/transfer/copies.h"
 
 #define VOLUME_BACKUP COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_BACKUP
 

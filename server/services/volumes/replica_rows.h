@@ -3,7 +3,7 @@
 #ifndef COVEY_SERVER_VOLUMES_REPLICA_ROWS_H
 #define COVEY_SERVER_VOLUMES_REPLICA_ROWS_H
 
-#include "copies.h"
+#include "server/services/transfer/copies.h"
 
 struct replica {
     int64_t id, instance, snapshot, pool_id, taken_ns; /* snapshot 0: the instance itself */

@@ -2,7 +2,7 @@
 #include "transfer.h"
 
 #include "bring.h"
-#include "failure.h"
+#include "server/services/transfer/failure.h"
 
 #include "server/cluster/members.h"
 #include "server/services/pools/pools.h"

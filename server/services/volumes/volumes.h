@@ -3,7 +3,7 @@
 #ifndef COVEY_SERVER_VOLUMES_VOLUMES_H
 #define COVEY_SERVER_VOLUMES_VOLUMES_H
 
-#include "copies.h"
+#include "server/services/transfer/copies.h"
 #include "covey/v1/volume.pb-c.h"
 #include "server/core/base/settings.h"
 #include "server/core/operations/busy.h"
