@@ -5,7 +5,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/state.h"
 #include "server/core/operations/kinds.h"
-#include "server/services/volumes/copies.h"
+#include "server/services/transfer/copies.h"
 #include "storage/backup.h"
 #include <inttypes.h>
 #include <jansson.h>

@@ -4,7 +4,7 @@
 
 #include "server/cluster/members.h"
 #include "server/core/events/events.h"
-#include "server/services/volumes/copies.h"
+#include "server/services/transfer/copies.h"
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>

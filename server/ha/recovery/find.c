@@ -6,7 +6,7 @@
 #include "server/cluster/members.h"
 #include "server/services/instances/rules.h"
 #include "server/services/pools/pools.h"
-#include "server/services/volumes/copies.h"
+#include "server/services/transfer/copies.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,7 +1,7 @@
 /* What a new leader does before it makes its first view: its own patch file (it may hold the members' new addresses), and the epoch in the database, which
  * joiners are told. Thread: controller; recovery_failed: main. */
 #include "recovery.h"
-#include "server/services/volumes/copies.h"
+#include "server/services/transfer/copies.h"
 
 #include <pthread.h>
 

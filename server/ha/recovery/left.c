@@ -7,7 +7,7 @@
 #include "server/services/instances/snapshots.h"
 #include "server/services/pools/pools.h"
 #include "server/services/volumes/backup_rows.h"
-#include "server/services/volumes/copies.h"
+#include "server/services/transfer/copies.h"
 #include <string.h>
 
 enum {

@@ -1,5 +1,5 @@
 /* Removing, renaming and changing snapshots of custom volumes. */
-#include "failure.h"
+#include "server/services/transfer/failure.h"
 #include "snapshot_names.h"
 #include "volumes.h"
 

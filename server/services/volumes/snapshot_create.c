@@ -1,7 +1,7 @@
 /* Taking snapshots of custom volumes. The row is written with the operation, the member makes the volume, and the row
  * counts when that is there; whoever dies meanwhile, the next run goes on with the same volume, or the sweep removes it. */
 #include "admission.h"
-#include "failure.h"
+#include "server/services/transfer/failure.h"
 #include "snapshot_names.h"
 
 #include "server/core/base/project.h"
