@@ -34,7 +34,7 @@ void answer_error(struct request *r, int http, const char *text)
 void answer_status(struct request *r, const struct error *err)
 {
     if (err->code == STATUS_OK)
-        answer_error(r, 500, "the daemon gave no answer");
+        answer_error(r, 500, "no response from the daemon");
     else
         answer_error(r, status_http(err->code), err->text[0] != '\0' ? err->text : status_name(err->code));
 }

@@ -1,4 +1,4 @@
-/* What is known about a file in a container, as the headers that LXD's clients send and read. Connection's thread. */
+/* Converts a file's attributes to and from the HTTP headers that LXD's clients use. Runs on the connection's thread. */
 #include "request.h"
 
 #include "google/protobuf/timestamp.pb-c.h"
@@ -44,7 +44,7 @@ void attributes_add(const struct request *r, struct MHD_Response *response)
     }
 }
 
-/* A number of a header; *found false: it is not there, or says "as usual" (-1). */
+/* Parses a numeric header. `*found` is false if the header is absent or -1, which selects the default. */
 static int read_number(const struct request *r, const char *name, int64_t max, int64_t *out, bool *found,
                        struct error *err)
 {

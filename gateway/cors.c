@@ -1,6 +1,6 @@
-/* Which pages of other origins a browser lets use this API: the headers that core.https_allowed_* ask for, in every answer to a request that names its origin,
- * and the refusal of requests from other origins, which would act with the browser's client certificate.
- * The configuration is the daemon's; it is asked again when its count of changes has grown, else once a second. Thread: any; one lock. */
+/* CORS: adds the headers that core.https_allowed_* configure to responses, and refuses requests from other origins,
+ * which would act with the browser's client certificate. The configuration is fetched from the daemon again when its
+ * change counter increases, and otherwise once a second. Any thread may call in; one lock protects the cache. */
 #include "covey/internal/v1/control.pb-c.h"
 #include "origin.h"
 #include "request.h"
@@ -15,7 +15,7 @@ struct cors {
     bool known; /* the daemon has answered */
 };
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* protects the next one */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* protects the cache below */
 static struct cors *last;
 
 static struct cors *cors_ref(struct cors *cors)
@@ -113,10 +113,10 @@ bool cors_ready(struct request *r)
     return false;
 }
 
-static void add(struct MHD_Response *response, const char *name, const char *value)
+static void add_header(struct MHD_Response *response, const char *name, const char *value)
 {
     if (!str_empty(value) && MHD_add_response_header(response, name, value) != MHD_YES)
-        log_warn("gateway.cors", "%s: the configured value is no header", name);
+        log_warn("gateway.cors", "%s: the configured value is not a valid header value", name);
 }
 
 void cors_headers(const struct request *r, struct MHD_Response *response)
@@ -124,8 +124,8 @@ void cors_headers(const struct request *r, struct MHD_Response *response)
     const struct cors *cors = r->cors;
     if (cors == NULL)
         return;
-    add(response, "Access-Control-Allow-Origin", cors->origin);
-    add(response, "Access-Control-Allow-Methods", cors->methods);
-    add(response, "Access-Control-Allow-Headers", cors->headers);
-    add(response, "Access-Control-Allow-Credentials", cors->credentials ? "true" : NULL);
+    add_header(response, "Access-Control-Allow-Origin", cors->origin);
+    add_header(response, "Access-Control-Allow-Methods", cors->methods);
+    add_header(response, "Access-Control-Allow-Headers", cors->headers);
+    add_header(response, "Access-Control-Allow-Credentials", cors->credentials ? "true" : NULL);
 }

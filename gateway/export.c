@@ -343,7 +343,7 @@ static void answer_folder(struct request *r, const struct export *e, struct erro
     if (rpc_status(e->call, err) != STATUS_OK)
         answer_status(r, err);
     else if (e->data.len != e->total || (e->total > 0 && e->data.data[e->total - 1] != '\0'))
-        answer_error(r, 500, "the daemon's answer makes no sense");
+        answer_error(r, 500, "invalid response from the daemon");
     else
         answer_names(r, e->data.data, e->data.len);
 }
@@ -374,7 +374,7 @@ static enum MHD_Result run(struct request *r)
     if (ready && !bad)
         answer_folder(r, e, &err);
     else if (bad || rpc_status(e->call, &err) == STATUS_OK)
-        answer_error(r, 500, "the daemon's answer makes no sense");
+        answer_error(r, 500, "invalid response from the daemon");
     else
         answer_status(r, &err);
     return answer_send(r);

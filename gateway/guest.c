@@ -1,5 +1,6 @@
-/* The guest socket: what LXD serves in its containers as /dev/lxd/sock. Plain texts and JSON without envelopes, for any verb. Who asks is found once per
- * connection, what it may know is asked anew for each request; both are the daemon's to say (covey.internal.v1.Guests). Nothing here blocks. */
+/* Serves the guest socket, which containers see as /dev/lxd/sock. Responses are plain text or JSON without envelopes,
+ * for any HTTP method. The daemon (covey.internal.v1.Guests) identifies the container once per connection and provides
+ * its data for each request. Nothing here blocks. */
 #include "covey/internal/v1/guest.pb-c.h"
 #include "request.h"
 #include <stdlib.h>
@@ -9,7 +10,7 @@ enum { GUEST_SEGMENTS_MAX = 4 };
 enum guest_page { PAGE_ROOT, PAGE_API, PAGE_CONFIG, PAGE_KEY, PAGE_DEVICES, PAGE_METADATA, PAGE_EVENTS, PAGE_IMAGE };
 
 static const struct {
-    const char *path; /* "{}": anything but a slash */
+    const char *path; /* "{}" matches one path segment */
     enum guest_page page;
 } pages[] = {
     {"/", PAGE_ROOT},
@@ -22,7 +23,7 @@ static const struct {
     {"/1.0/images/{}/export", PAGE_IMAGE},
 };
 
-/* ---- answers ---- */
+/* ---- responses ---- */
 
 static void answer_text(struct request *r, int http, const char *text)
 {
@@ -83,7 +84,7 @@ static void answer_guest(struct request *r, const Covey__Internal__V1__Guest *gu
 {
     switch ((enum guest_page)r->guest_page) {
     case PAGE_ROOT:
-        break; /* answered before */
+        break; /* already answered */
     case PAGE_API:
         answer_api(r, guest);
         break;
@@ -110,7 +111,7 @@ static void answer_guest(struct request *r, const Covey__Internal__V1__Guest *gu
     }
 }
 
-/* ---- questions to the daemon ---- */
+/* ---- calls to the daemon ---- */
 
 static void on_guest(int status, const ProtobufCMessage *response, const struct error *err, void *ud)
 {
@@ -138,13 +139,13 @@ static void on_found(int status, const ProtobufCMessage *response, const struct 
     request_unref(r);
 }
 
-/* Without a caller's name: the gateway asks for itself, as the daemon's own part. */
-static enum MHD_Result ask(struct request *r, const char *method, const ProtobufCMessage *message,
-                           void (*done)(int status, const ProtobufCMessage *response, const struct error *err,
-                                        void *ud))
+/* Calls the daemon in the gateway's own name, without a client's identity. */
+static enum MHD_Result call_daemon(struct request *r, const char *method, const ProtobufCMessage *message,
+                                   void (*done)(int status, const ProtobufCMessage *response, const struct error *err,
+                                                void *ud))
 {
     const struct rpc_options options = {0};
-    request_ref(r); /* the call's */
+    request_ref(r); /* the call's reference */
     request_suspend(r);
     rpc_unary_async(gateway_channel(), registry_method_by_name("covey.internal.v1.Guests", method), message, &options,
                     done, r);
@@ -156,7 +157,7 @@ static enum MHD_Result ask_who(struct request *r)
     Covey__Internal__V1__FindGuestRequest message = COVEY__INTERNAL__V1__FIND_GUEST_REQUEST__INIT;
     message.pid_namespace = r->peer->source;
     message.uid = r->peer->uid;
-    return ask(r, "FindGuest", &message.base, on_found);
+    return call_daemon(r, "FindGuest", &message.base, on_found);
 }
 
 static void fill_name(const struct request *r, Covey__Internal__V1__GuestName *name)
@@ -193,7 +194,7 @@ static enum MHD_Result set_state(struct request *r)
     }
     fill_name(r, &name);
     message.guest = &name;
-    return ask(r, "SetGuestState", &message.base, on_state_set);
+    return call_daemon(r, "SetGuestState", &message.base, on_state_set);
 }
 
 struct rpc_call *guest_watch(struct request *r, struct error *err)
@@ -210,7 +211,7 @@ struct rpc_call *guest_watch(struct request *r, struct error *err)
 
 /* ---- requests ---- */
 
-/* The page of a path as it was sent; its segments are decoded into r->match. */
+/* Finds the page for an undecoded path, and decodes its segments into r->match. */
 static bool find_page(struct request *r, const char *path, size_t len)
 {
     for (size_t i = 0; i < sizeof(pages) / sizeof(pages[0]); i++) {
@@ -250,7 +251,7 @@ void guest_route(struct request *r)
     r->discard = r->http != 0 || !sets_state(r);
 }
 
-/* Public images, as strangers get them: the same path and answer as in the daemon's API. */
+/* Serves a public image with the same path and response as the daemon's API gives an untrusted client. */
 static enum MHD_Result export_image(struct request *r)
 {
     struct error err = ERROR_INIT;
@@ -263,7 +264,7 @@ static enum MHD_Result export_image(struct request *r)
     return r->handler->run(r);
 }
 
-static enum MHD_Result run(struct request *r)
+static enum MHD_Result serve_page(struct request *r)
 {
     if (r->http == 0 && r->peer->guest_name == NULL)
         return ask_who(r);
@@ -278,7 +279,7 @@ static enum MHD_Result run(struct request *r)
     if (!r->guest_allowed) {
         Covey__Internal__V1__GuestName name = COVEY__INTERNAL__V1__GUEST_NAME__INIT;
         fill_name(r, &name);
-        return ask(r, "GetGuest", &name.base, on_guest);
+        return call_daemon(r, "GetGuest", &name.base, on_guest);
     }
     if (r->guest_page == PAGE_IMAGE)
         return export_image(r);
@@ -286,4 +287,4 @@ static enum MHD_Result run(struct request *r)
     return r->handler->run(r);
 }
 
-const struct handler handler_guest = {.name = "guest", .run = run};
+const struct handler handler_guest = {.name = "guest", .run = serve_page};

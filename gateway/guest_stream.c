@@ -1,7 +1,7 @@
-/* Events of the guest socket for clients that do not speak WebSocket: an answer without an end, one JSON object a line. A client that does not read is
- * waited for; the daemon ends its watch when too much has gathered.
+/* Streams the guest socket's events to clients without WebSocket, as an endless response with one JSON object per line.
+ * A slow client is waited for; the daemon ends the watch when too many events are pending.
  *
- * Threads: the connection's; the call's callbacks put lines into a bounded queue under the lock. */
+ * Runs on the connection's thread. The call's callbacks add lines to a bounded queue under the lock. */
 #include "covey/v1/event.pb-c.h"
 #include "request.h"
 #include <stdlib.h>
@@ -10,7 +10,7 @@
 enum { STREAM_BLOCK_BYTES = 16 << 10 };
 
 struct stream {
-    atomic_int refs; /* the request, the response, the call's end, its messages */
+    atomic_int refs; /* held by the request, the response, and the call's two callbacks */
     struct rpc_call *call;
 
     pthread_mutex_t lock; /* protects the following */
@@ -48,7 +48,7 @@ static bool on_event(struct rpc_call *call, const ProtobufCMessage *message, voi
         codec_to_json(message, &stream->lines);
         buf_puts(&stream->lines, "\n");
     }
-    stream->stands = true; /* the first message says only that */
+    stream->stands = true; /* the first message only confirms the watch */
     stream->paused = stream->request != NULL && stream->lines.len > GATEWAY_EXPORT_PENDING_MAX;
     bool more = !stream->paused;
     wake_locked(stream);
@@ -114,7 +114,7 @@ static enum MHD_Result send_stream(struct request *r, struct stream *stream)
         MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, STREAM_BLOCK_BYTES, on_read, stream, on_free);
     if (response == NULL)
         core_oom();
-    /* Lines as they are: clients may read them without knowing of chunks. */
+    /* Send the lines without chunked encoding, which simple clients do not understand. */
     bool ok = MHD_set_response_options(response, MHD_RF_HTTP_1_0_COMPATIBLE_STRICT, MHD_RO_END) == MHD_YES &&
               MHD_add_response_header(response, "Content-Type", "application/json") == MHD_YES &&
               MHD_add_response_header(response, "X-Content-Type-Options", "nosniff") == MHD_YES;
@@ -140,7 +140,7 @@ static int open_stream(struct request *r, struct error *err)
     return STATUS_OK;
 }
 
-static enum MHD_Result run(struct request *r)
+static enum MHD_Result open_event_stream(struct request *r)
 {
     struct stream *stream = r->state;
     struct error err = ERROR_INIT;
@@ -182,4 +182,4 @@ static void end(struct request *r)
     stream_unref(stream);
 }
 
-const struct handler handler_guest_stream = {.name = "guest-events", .run = run, .close = end};
+const struct handler handler_guest_stream = {.name = "guest-events", .run = open_event_stream, .close = end};

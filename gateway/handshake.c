@@ -1,8 +1,8 @@
-/* TLS handshakes that wait for their client. libmicrohttpd 0.9.75 does not see that gnutls found nothing to read and calls
- * it again at once, for as long as the client takes: a connection that stops there would use a whole core. So it is
- * suspended for a moment, a longer one each time, and ended when it takes too long.
+/* Pauses TLS handshakes that wait for their client. libmicrohttpd 0.9.75 retries immediately when gnutls has nothing to
+ * read, so a stalled handshake would use a whole core. The connection is suspended for increasing intervals, and closed
+ * when it takes too long.
  *
- * Threads: the connection's, and the hub, which wakes it. What may fail: the client. */
+ * Runs on the connection's thread; the hub thread resumes it. */
 #include "http.h"
 #include "hub.h"
 #include "request.h"
@@ -24,7 +24,7 @@ static void wake(void *ud)
 static void pause_handshake(struct peer *peer)
 {
     atomic_fetch_add(&paused, 1);
-    if (gateway_draining()) { /* handshakes_settle() may have looked already */
+    if (gateway_draining()) { /* handshakes_settle() may already have checked */
         atomic_fetch_sub(&paused, 1);
         return;
     }
@@ -72,6 +72,6 @@ void handshake_watch(struct MHD_Connection *connection, struct peer *peer, void 
 void handshakes_settle(void)
 {
     while (atomic_load(&paused) > 0) {
-        usleep(SETTLE_STEP_US); /* PAUSE_MS_MAX in all */
+        usleep(SETTLE_STEP_US); /* PAUSE_MS_MAX in total */
     }
 }

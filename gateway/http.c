@@ -414,7 +414,7 @@ enum MHD_Result request_on_data(void *cls, struct MHD_Connection *connection, co
         r->verb = arena_strdup(&r->arena, method);
         if (!framing_is_clear(r, version)) {
             r->close_after = true;
-            answer_error(r, 400, "the headers do not say clearly where the request ends");
+            answer_error(r, 400, "the headers give an ambiguous request length");
             return answer_send(r);
         }
         begin(r);

@@ -1,5 +1,5 @@
-/* The two local sockets that the gateway listens on: unix.socket for administrators, which a daemon that supervises it hands over, and the guest socket, whose
- * folder is bound into containers. */
+/* Opens the gateway's two local sockets: unix.socket for administrators, which a supervising daemon passes in, and the
+ * guest socket, whose directory is bind-mounted into containers. */
 #include "http.h"
 #include <stdlib.h>
 #include <string.h>
@@ -9,7 +9,7 @@ int listener_open(struct listener *listener, const char *path, mode_t mode, int6
 {
     int fd = inherited_socket(path);
     if (fd >= 0)
-        return fd; /* and its file is not ours to remove */
+        return fd; /* the daemon owns the socket file */
     fd = local_listen(path, mode, group, GATEWAY_FORMER_MS, err);
     if (fd >= 0 && stat(path, &listener->stat) == 0)
         listener->path = xstrdup(path);
@@ -19,7 +19,7 @@ int listener_open(struct listener *listener, const char *path, mode_t mode, int6
 void listener_close(struct listener *listener)
 {
     struct stat now;
-    /* Not the socket of a successor. */
+    /* Do not remove the socket of a newer gateway. */
     if (listener->path != NULL && stat(listener->path, &now) == 0 && now.st_ino == listener->stat.st_ino &&
         now.st_dev == listener->stat.st_dev)
         unlink(listener->path);

@@ -21,9 +21,9 @@ static const char usage[] =
     "usage: covey-gateway --dir STATE_DIR [--group NAME] [--supervised] [--changes FD]\n"
     "Serves the REST API /1.0 on STATE_DIR/unix.socket and on the connections that the daemon hands over.\n"
     "  --dir STATE_DIR  the daemon's state directory\n"
-    "  --group NAME     this group may use unix.socket, besides root\n"
-    "  --supervised     stdin is a pipe from the daemon: leave when it closes\n"
-    "  --changes FD     memory in which the daemon counts changes: answers are given again while nothing changes\n";
+    "  --group NAME     group that may use unix.socket in addition to root\n"
+    "  --supervised     exit when standard input, a pipe from the daemon, closes\n"
+    "  --changes FD     shared memory with the daemon's change counter, which enables response caching\n";
 
 /* Every connection is a descriptor: take what the system gives. */
 static void raise_file_limit(void)
@@ -33,7 +33,7 @@ static void raise_file_limit(void)
         return;
     limit.rlim_cur = limit.rlim_max;
     if (setrlimit(RLIMIT_NOFILE, &limit) != 0)
-        log_warn("gateway.limit", "open files stay at the default: %s", strerror(errno));
+        log_warn("gateway.limit", "cannot raise the limit on open files: %s", strerror(errno));
 }
 
 /* Until a signal to stop (true) or, supervised, the end of stdin (false). */

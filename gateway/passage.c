@@ -1,5 +1,5 @@
-/* See passage.h. Passages wait in a list under one lock, which is also held while `told` runs: so it never runs for one
- * that is closed. The pipe itself belongs to the thread of its connection once the state says that it is there. */
+/* See passage.h. One lock protects the list of waiting passages and is held while `told` runs, so the callback never
+ * runs for a closed passage. Once the pipe has arrived, the connection's thread owns it. */
 #include "passage.h"
 
 #include <errno.h>
@@ -17,13 +17,13 @@ struct passage {
     int64_t asked_ms;
     enum passage_state state;
     int fd;       /* -1: none */
-    int pause_ms; /* the last one; 0: something has passed since */
+    int pause_ms; /* the last pause; 0 if data has moved since */
     void (*told)(void *ud);
     void *ud;
 };
 
 static pthread_mutex_t lock =
-    PTHREAD_MUTEX_INITIALIZER; /* protects the list, and state and fd until the pipe is there */
+    PTHREAD_MUTEX_INITIALIZER; /* protects the list, and each passage's state and fd until its pipe arrives */
 static struct passage *passages;
 
 struct passage *passage_open(struct call_metadata *metadata, void (*told)(void *ud), void *ud)

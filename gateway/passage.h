@@ -1,6 +1,6 @@
-/* Pipes to the helpers that read and write files of this member's instances: the daemon hands them over when it has
- * checked a call, so that the bytes of a large file do not pass it. What is written on another member goes through a pipe to
- * the daemon. What is read there goes through the call, as all does when no pipe comes in time. */
+/* Pipes to the helpers that read and write files in this member's instances. The daemon passes a pipe after checking
+ * the call, so a large file's data bypasses the daemon. An upload to another member goes through a pipe to the daemon.
+ * A download from another member goes through the call, as does all data if no pipe arrives in time. */
 #ifndef COVEY_GATEWAY_PASSAGE_H
 #define COVEY_GATEWAY_PASSAGE_H
 
@@ -9,25 +9,25 @@
 
 struct passage;
 
-/* For a call that is about to be opened; adds what the daemon must know to its metadata. `told` runs once, on the hub's
- * thread, when the daemon has decided; it must not call back. */
+/* Prepares a passage for a call that is about to be opened, and adds its name to the call's metadata. `told` runs once
+ * on the hub thread when the daemon has decided, and must not call functions of this file. */
 struct passage *passage_open(struct call_metadata *metadata, void (*told)(void *ud), void *ud);
-/* `told` does not run any more after this. Ends the pipe. NULL is fine. */
+/* Closes the pipe; `told` does not run afterwards. Accepts NULL. */
 void passage_close(struct passage *passage);
 
-/* What the daemon has decided. PASSAGE_NONE also when it has said nothing for GATEWAY_PASSAGE_MS, which begin anew with
- * passage_wait(). */
+/* The daemon's decision. It is also PASSAGE_NONE after GATEWAY_PASSAGE_MS without an answer; passage_wait() restarts
+ * that time. */
 enum passage_state { PASSAGE_ASKED, PASSAGE_THERE, PASSAGE_NONE };
 enum passage_state passage_state(struct passage *passage);
 void passage_wait(struct passage *passage);
 
-/* As read and write; -1 with EAGAIN: try again after passage_pause_ms(), which grows while nothing passes. */
+/* Like read and write. After -1 with EAGAIN, retry after passage_pause_ms(), which grows while no data moves. */
 ssize_t passage_read(struct passage *passage, void *data, size_t len);
 ssize_t passage_write(struct passage *passage, const void *data, size_t len);
 int passage_pause_ms(struct passage *passage);
 
 /* ---- feed.c ---- */
-/* The daemon's decision about the passage of this name. Takes the descriptor; -1: there is no pipe. Hub thread. */
+/* Delivers the daemon's decision for the named passage, on the hub thread. Takes the descriptor; -1 means no pipe. */
 void passage_decided(const char *name, int fd);
 
 #endif

@@ -1,4 +1,5 @@
-/* Who is at the other end of a connection: a local user, a TLS client, or a process in a container. Runs on the server's thread. */
+/* Identifies the peer of a connection: a local user, a TLS client, or a process in a container. Runs on the server's
+ * thread. */
 #include "http.h"
 #include "request.h"
 #include <arpa/inet.h>
@@ -17,7 +18,7 @@ enum { USER_NAME_BYTES = 4096, NAMESPACES_DEEP_MAX = 33 /* the kernel allows 32 
 
 static void peer_user(struct peer *peer, const struct ucred *cred)
 {
-    static _Thread_local uid_t last_uid; /* one name is enough: nearly always it is the same user */
+    static _Thread_local uid_t last_uid; /* one cached name is enough, because the user is nearly always the same */
     static _Thread_local char last_name[FINGERPRINT_SIZE];
     if (last_name[0] == '\0' || last_uid != cred->uid) {
         struct passwd entry, *found = NULL;
@@ -25,7 +26,7 @@ static void peer_user(struct peer *peer, const struct ucred *cred)
         bool named = getpwuid_r(cred->uid, &entry, text, sizeof(text), &found) == 0 && found != NULL &&
                      strlen(found->pw_name) < sizeof(last_name);
         for (const char *p = named ? found->pw_name : ""; *p != '\0'; p++)
-            named = named && *p > ' ' && *p < 0x7f; /* it travels as a header */
+            named = named && *p > ' ' && *p < 0x7f; /* the name is sent as a header value */
         if (named)
             snprintf(last_name, sizeof(last_name), "%s", found->pw_name);
         else
@@ -35,7 +36,8 @@ static void peer_user(struct peer *peer, const struct ucred *cred)
     memcpy(peer->user, last_name, sizeof(peer->user));
 }
 
-/* An IPv4 address, or the network part of an IPv6 one: whoever has one address there has them all. Never 0. */
+/* Returns a nonzero key for the source: an IPv4 address, or the prefix of an IPv6 address, since one client controls a
+ * whole prefix. */
 static uint64_t source_of(const struct sockaddr *addr)
 {
     uint32_t words[4] = {0};
@@ -64,7 +66,8 @@ static void peer_address(struct peer *peer, const struct sockaddr *addr)
     }
 }
 
-/* The outermost PID namespace below ours that a process is in: that of its container, however deep it lives there. 0: it is gone, or in none. */
+/* Returns the process's outermost PID namespace below the gateway's, which is its container's at any nesting depth.
+ * Returns 0 if the process has exited or is not in a container. */
 static uint64_t guest_namespace(pid_t pid)
 {
     char path[64];

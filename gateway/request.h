@@ -37,7 +37,7 @@ struct peer { /* one per connection */
     int64_t opened_ms;
     int pause_ms;
     bool shaken; /* the handshake is over */
-    char *room;  /* after an upgrade: upgrade_room.c */
+    char *room;  /* after an upgrade: upgrade_buffers.c */
     /* in the list of its kind (connections.c) */
     enum peer_kind kind;
     struct peer *next, *prev;

@@ -1,4 +1,5 @@
-/* Three libmicrohttpd servers, one epoll thread each: their start, their connections, their end. What they are asked is for http.c. */
+/* Starts and stops the three libmicrohttpd servers, each with one epoll thread, and tracks their connections. http.c
+ * handles the requests. */
 #include "http.h"
 #include "request.h"
 #include "websocket.h"
@@ -19,15 +20,16 @@ enum { HTTP_STACK_BYTES = 256 << 10 };
 #endif
 
 static struct server {
-    enum peer_kind kind; /* of its connections when they come */
+    enum peer_kind kind; /* the initial kind of its connections */
     struct MHD_Daemon *daemon;
     struct listener listener;
 } server_unix = {.kind = PEER_LOCAL}, server_guest = {.kind = PEER_GUEST}, server_tls = {.kind = PEER_STRANGER};
 static struct server *const servers[] = {&server_unix, &server_guest, &server_tls};
 enum { SERVERS = sizeof(servers) / sizeof(servers[0]) };
 static atomic_bool
-    metrics_only[2 * GATEWAY_FILES]; /* by descriptor, from http_take_tls until libmicrohttpd tells of the connection */
-static atomic_uint tls_open; /* connections that libmicrohttpd has of us, those that wait for its thread included */
+    /* indexed by descriptor; valid from http_take_tls until libmicrohttpd reports the connection */
+    metrics_only[2 * GATEWAY_FILES];
+static atomic_uint tls_open; /* connections passed to libmicrohttpd, including those that wait for its thread */
 static atomic_bool draining;
 
 bool gateway_draining(void)
@@ -71,8 +73,8 @@ _Noreturn static void on_panic(void *cls, const char *file, unsigned line, const
     core_panic(file, (int)line, "libmicrohttpd: %s", reason != NULL ? reason : "?");
 }
 
-/* The limit of connections is kept by connections.c and http_take_tls. libmicrohttpd 0.9.75 keeps a mutex locked when a connection that was added from outside
- * passes its own, and the server stands still: that one is never reached. */
+/* connections.c and http_take_tls enforce the connection limit. libmicrohttpd's own limit is set out of reach, because
+ * version 0.9.75 deadlocks when an externally added connection exceeds it. */
 static unsigned connection_limit(enum peer_kind kind)
 {
     unsigned room = kind == PEER_LOCAL ? GATEWAY_LOCAL_MAX : GATEWAY_GUESTS_MAX;
@@ -182,13 +184,14 @@ void http_take_tls(int fd, const char *address, bool metrics)
         close(fd);
         return;
     }
-    if (atomic_fetch_add(&tls_open, 1) >= connections_tls_max()) { /* a burst that comes faster than room can be made */
+    /* connections arrive faster than idle ones can be closed */
+    if (atomic_fetch_add(&tls_open, 1) >= connections_tls_max()) {
         atomic_fetch_sub(&tls_open, 1);
-        log_debug("gateway.feed", "no room for a connection from %s", address);
+        log_debug("gateway.feed", "connection limit reached: refused %s", address);
         close(fd);
         return;
     }
-    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one)); /* a hint: fails on what is not TCP */
+    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one)); /* best effort: fails for sockets other than TCP */
     atomic_store(&metrics_only[fd], metrics);
     if (MHD_add_connection(server_tls.daemon, fd, (struct sockaddr *)&addr, len) == MHD_YES)
         return;

@@ -94,7 +94,7 @@ static int on_certificate(gnutls_session_t session, const struct gnutls_cert_ret
     (void)session;
     (void)info;
     if (!load("cluster") && !load("server"))
-        log_warn("gateway.certificate", "neither cluster.crt nor server.crt is there");
+        log_warn("gateway.certificate", "neither cluster.crt nor server.crt exists");
     if (tls.name == NULL)
         return -1;
     gnutls_datum_t cert_pem = {(unsigned char *)tls.cert.data, (unsigned)tls.cert.len};

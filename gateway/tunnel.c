@@ -1,8 +1,8 @@
-/* A request that is upgraded to another protocol (SFTP): its connection's bytes are passed on as they are, as field `data` of
- * the method's messages. The daemon's first message says that it is ready; errors before that are ordinary envelopes.
+/* Relays a connection that was upgraded to another protocol (SFTP), as the `data` field of the method's messages. The
+ * daemon's first message signals readiness; earlier errors are ordinary error responses.
  *
- * Threads: the connection's until the upgrade; then two of its own, one for each direction, which may block. The call's
- * callbacks put answers into a bounded queue under the lock. */
+ * Runs on the connection's thread until the upgrade, and then on one blocking thread per direction. The call's
+ * callbacks add data to a bounded queue under the lock. */
 #include "request.h"
 #include "websocket.h"
 
@@ -15,29 +15,29 @@
 #include <unistd.h>
 
 enum {
-    TUNNELS_MAX = 200, /* at a time; beyond: 503 */
+    TUNNELS_MAX = 200, /* concurrent tunnels; further requests get 503 */
     TUNNEL_PIECE_BYTES = 256 << 10,
 };
 
 struct tunnel {
-    atomic_int refs; /* the request, the call's end, its messages, the threads */
+    atomic_int refs; /* held by the request, the call's two callbacks, and the threads */
     struct rpc_call *call;
-    int fd, tcp_fd; /* tcp_fd: websocket_release */
+    int fd, tcp_fd; /* tcp_fd is for websocket_release */
     struct MHD_UpgradeResponseHandle *upgrade;
-    struct buf early; /* came with the request's headers */
+    struct buf early; /* data that arrived with the request's headers */
 
     pthread_mutex_t lock; /* protects the following */
     pthread_cond_t changed;
-    struct request *request; /* to wake; NULL after the upgrade or the end of the request */
-    bool ready, done;        /* the daemon's first message is here; there will be no more */
+    struct request *request; /* the request to resume; NULL after the upgrade or the end of the request */
+    bool ready, done;        /* the daemon's first message has arrived; no more messages will arrive */
     bool paused;
     struct buf answers;
 
-    struct tunnel *next; /* in the list; tunnels_lock */
+    struct tunnel *next; /* protected by tunnels_lock */
 };
 
 static pthread_mutex_t tunnels_lock = PTHREAD_MUTEX_INITIALIZER;
-static struct tunnel *tunnels; /* with a socket */
+static struct tunnel *tunnels; /* the tunnels that have a socket */
 static unsigned tunnel_count;
 
 static void tunnel_unref(struct tunnel *t)
@@ -82,7 +82,7 @@ static bool on_message(struct rpc_call *call, const ProtobufCMessage *message, v
         const ProtobufCBinaryData *data = data_of(message);
         buf_add(&t->answers, data->data, data->len);
     }
-    t->paused = !t->ready || t->answers.len > GATEWAY_EXPORT_PENDING_MAX; /* at first until the socket is ours */
+    t->paused = !t->ready || t->answers.len > GATEWAY_EXPORT_PENDING_MAX; /* also paused until the upgrade completes */
     t->ready = t->ready || message != NULL;
     bool more = !t->paused && message != NULL;
     wake_locked(t);
@@ -98,7 +98,7 @@ static void on_done(struct rpc_call *call, void *ud)
     struct tunnel *t = ud;
     (void)call;
     pthread_mutex_lock(&t->lock);
-    t->done = t->done || !t->ready; /* else its last messages may still come */
+    t->done = t->done || !t->ready; /* a ready call may still deliver its last messages */
     wake_locked(t);
     pthread_mutex_unlock(&t->lock);
     tunnel_unref(t);
@@ -106,7 +106,7 @@ static void on_done(struct rpc_call *call, void *ud)
 
 /* ---- the socket ---- */
 
-/* The next answers; false: there are no more. */
+/* Takes the queued data. Returns false when no more will arrive. */
 static bool take_answers(struct tunnel *t, struct buf *out)
 {
     pthread_mutex_lock(&t->lock);
@@ -139,7 +139,7 @@ static void *send_answers(void *ud)
         }
         buf_free(&answers);
         if (!listens) {
-            rpc_cancel(t->call); /* what still comes is thrown away, up to the end */
+            rpc_cancel(t->call); /* later data is discarded until the call ends */
         }
     }
     shutdown(t->fd, SHUT_RDWR); /* ends the other thread */
@@ -184,7 +184,7 @@ static void *tunnel_main(void *ud)
     }
     free(data);
     if (sends) {
-        rpc_half_close(t->call); /* the daemon answers what it has got, and ends the call */
+        rpc_half_close(t->call); /* the daemon answers the pending requests and ends the call */
         pthread_join(sender, NULL);
     } else {
         log_warn("gateway.tunnel", "text=\"no thread could be started\"");
@@ -271,7 +271,7 @@ static int open_call(struct request *r, struct error *err)
     rpc_on_message(call, on_message, t);
     rpc_call_on_done(call, on_done, t);
     if (rpc_try_send(call, first, err) != STATUS_OK) {
-        rpc_cancel(call); /* its status says why */
+        rpc_cancel(call); /* the call's status has the reason */
     }
     return STATUS_OK;
 }
@@ -305,7 +305,7 @@ static enum MHD_Result switch_protocol(struct request *r, struct tunnel *t)
     return result;
 }
 
-static enum MHD_Result run(struct request *r)
+static enum MHD_Result open_tunnel(struct request *r)
 {
     struct error err = ERROR_INIT;
     struct tunnel *t = r->state;
@@ -330,7 +330,7 @@ static enum MHD_Result run(struct request *r)
         return switch_protocol(r, t);
     }
     if (rpc_status(t->call, &err) == STATUS_OK) {
-        answer_error(r, 500, "the stream ended before it began");
+        answer_error(r, 500, "the stream was closed before it was ready");
     } else {
         answer_status(r, &err);
     }
@@ -356,4 +356,4 @@ static void end(struct request *r)
     tunnel_unref(t);
 }
 
-const struct handler handler_sftp = {.name = "sftp", .run = run, .close = end};
+const struct handler handler_sftp = {.name = "sftp", .run = open_tunnel, .close = end};

@@ -226,7 +226,7 @@ static enum MHD_Result run(struct request *r, bool stream)
         if (stream && str_empty(request_param(r, "secret")))
             answer_error(r, 400, "missing secret");
         else if (!wants_upgrade(r))
-            answer_error(r, 400, "this is a WebSocket: the request needs the headers of an upgrade");
+            answer_error(r, 400, "this endpoint is a WebSocket: the request needs upgrade headers");
         else if (open_call(r, stream, &err) != STATUS_OK)
             answer_status(r, &err);
         if (r->http != 0)
@@ -247,7 +247,7 @@ static enum MHD_Result run(struct request *r, bool stream)
         return upgrade(r, ws);
     }
     if (rpc_status(ws->call, &err) == STATUS_OK)
-        answer_error(r, 500, "the stream ended before it began");
+        answer_error(r, 500, "the stream was closed before it was ready");
     else
         answer_status(r, &err);
     return answer_send(r);

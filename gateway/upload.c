@@ -486,7 +486,7 @@ static enum MHD_Result run(struct request *r)
     if (response != NULL)
         answer_message(r, response);
     else
-        answer_error(r, 500, "the daemon gave no answer");
+        answer_error(r, 500, "no response from the daemon");
     return answer_send(r);
 }
 

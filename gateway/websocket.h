@@ -66,7 +66,7 @@ void websocket_pump_locked(struct websocket *ws);
 void websocket_open(void *ws);
 /* Of a TLS connection that is being upgraded: a duplicate of its own socket, for websocket_release; else -1. */
 int websocket_tcp(const struct request *r, struct MHD_Connection *connection);
-/* In the callback of each upgrade: upgrade_room.c. */
+/* In the callback of each upgrade: upgrade_buffers.c. */
 void upgrade_make_room(struct MHD_UpgradeResponseHandle *upgrade, struct peer *peer);
 /* Closes an upgraded socket; takes tcp_fd. */
 void websocket_release(struct MHD_UpgradeResponseHandle *upgrade, int tcp_fd);

@@ -63,7 +63,7 @@ static void on_change(void *ud, sqlite3 *db, int op, const char *schema, const c
     else if (op != SQLITE_INSERT)
         for (size_t i = 0; i < table->key_count; i++) {
             if (sqlite3_preupdate_old(db, table->key_columns[i], &value) != SQLITE_OK)
-                doom(capture, "SQLite did not tell an old value");
+                doom(capture, "SQLite did not report an old value");
             else
                 rowlog_put_value(&capture->ops, value);
         }
@@ -73,7 +73,7 @@ static void on_change(void *ud, sqlite3 *db, int op, const char *schema, const c
     const int *columns = table->without_rowid && op == SQLITE_INSERT ? table->value_columns : table->value_storage;
     for (size_t i = 0; op != SQLITE_DELETE && i < table->value_count; i++) {
         if (sqlite3_preupdate_new(db, columns[i], &value) != SQLITE_OK)
-            doom(capture, "SQLite did not tell a new value");
+            doom(capture, "SQLite did not report a new value");
         else
             rowlog_put_value(&capture->ops, value);
     }

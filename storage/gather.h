@@ -1,10 +1,11 @@
-/* How long a batch waits for more writes. Each entry costs the same work on every voter, however much it holds.
+/* Decides how long a batch waits for more writes. A log entry costs every voter the same whatever its size.
  *
- * A few writers write again sooner than an entry takes: they go together. Of many, half write while the others are on their way: both take processor time.
- * Who writes now and then is not waited for: after a wait in vain the next batches of a few begin at once.
+ * A few fast writers write again before an entry commits, so the batch waits for all of them. With many writers, the
+ * batch waits for half, so that CPU time is used both for new writes and for the entry in flight. Occasional writers
+ * are not waited for: after a fruitless wait, the next small batches start immediately.
  *
- * A few are counted at the end of each batch; many now and then, by a batch that waits until nobody comes any more. Pure: the caller has the clock and the
- * lock. */
+ * A few writers are counted at the end of each batch. Many are counted periodically, by a batch that waits until no
+ * more writes arrive. Pure: the caller provides the clock and the lock. */
 #ifndef COVEY_STORAGE_GATHER_H
 #define COVEY_STORAGE_GATHER_H
 
@@ -15,25 +16,25 @@ enum {
     GATHER_MANY = 16,        /* writers */
     GATHER_COUNT_EVERY = 32, /* batches */
     GATHER_DOUBTS = 8,       /* batches after a wait in vain */
-    GATHER_QUIET_US = 1000,  /* nobody has come for so long: nobody will */
-    GATHER_LONG_US = 2000,   /* a few are not waited for longer, even if they come one by one */
+    GATHER_QUIET_US = 1000,  /* after this long without a write, no more are expected */
+    GATHER_LONG_US = 2000,   /* the longest wait for a few writers, even if their writes keep arriving */
 };
 
-struct gather {              /* zeroed: nobody writes */
-    size_t writers, batches; /* as counted last, and batches since */
+struct gather {              /* zero-initialized means no writers */
+    size_t writers, batches; /* the last count of writers, and the batches since that count */
     size_t under_way;        /* writes of the last batch */
-    size_t doubts;           /* so many batches more do not wait for a few */
+    size_t doubts;           /* this many further batches do not wait for a few writers */
     int64_t began_us;        /* the end of the last batch, or the first write after it */
     int64_t stirred_us;      /* the last write, or the end of the last batch */
 };
 
-/* Writes that the next batch waits for, of at most `max`. */
+/* Returns how many writes the next batch waits for, at most `max`. */
 size_t gather_goal(const struct gather *gather, size_t max);
-/* What is left to wait with so many writes in the queue, at least one; 0 = begin. */
+/* Returns the remaining wait with `queued` writes (at least one); 0 means start the batch. */
 int64_t gather_left_us(const struct gather *gather, size_t queued, size_t max, int64_t now_us);
-void gather_came(struct gather *gather, size_t queued, int64_t now_us); /* a write: so many wait with it */
+void gather_came(struct gather *gather, size_t queued, int64_t now_us); /* a write arrived; `queued` includes it */
 void gather_taken(struct gather *gather, size_t count, size_t max);     /* a batch has begun */
-/* It has ended, and so many wait; its own writers have not been answered yet. */
+/* Records the end of a batch, before its writers are answered. `queued` writes are waiting. */
 void gather_ended(struct gather *gather, size_t queued, int64_t now_us);
 
 #endif

@@ -1,12 +1,12 @@
-/* The one way by which a database becomes an image in memory: snapshots, backups, dumps, restored backups.
+/* Copies a database into an image in memory, for snapshots, backups, dumps and restores.
  *
- * sqlite3_serialize is not it: it leaves out pages that it cannot read, their place in the image is zero, and it succeeds.
- * sqlite3_backup reports them. Thread: whoever has the connection. */
+ * sqlite3_serialize alone is unsafe: it succeeds with zeros in place of unreadable pages, whereas sqlite3_backup
+ * reports them. Runs on the thread that owns the connection. */
 #include "db_private.h"
 
 enum { SQLITE_HEADER_BYTES = 100, HEADER_WRITE_VERSION = 18, HEADER_READ_VERSION = 19 };
 
-/* Bytes of the database as the connection's transaction sees it, 0 when they cannot be known. */
+/* Returns the database's size in bytes as the current transaction sees it, or 0 if unknown. */
 static sqlite3_int64 database_size(sqlite3 *db)
 {
     sqlite3_stmt *stmt = NULL;
@@ -30,7 +30,7 @@ static int copy_pages(sqlite3 *from, sqlite3 *to)
     int rc = sqlite3_backup_finish(backup);
     return rc != SQLITE_OK       ? rc
            : step == SQLITE_DONE ? SQLITE_OK
-                                 : step; /* a busy or locked step is no error of finish */
+                                 : step; /* finish does not report a busy or locked step */
 }
 
 int sql_image(sqlite3 *db, unsigned char **image, size_t *len, struct error *err)
@@ -52,7 +52,7 @@ int sql_image(sqlite3 *db, unsigned char **image, size_t *len, struct error *err
     }
     if (rc == SQLITE_OK) {
         rc = copy_pages(db, memory);
-        pages = sqlite3_serialize(memory, "main", &size, SQLITE_SERIALIZE_NOCOPY); /* where the buffer is now */
+        pages = sqlite3_serialize(memory, "main", &size, SQLITE_SERIALIZE_NOCOPY); /* the buffer may have moved */
     }
     int status = rc == SQLITE_OK
                      ? STATUS_OK
@@ -62,7 +62,7 @@ int sql_image(sqlite3 *db, unsigned char **image, size_t *len, struct error *err
         sqlite3_free(pages);
         return status;
     }
-    /* A plain file, not one with a WAL: an image in memory does not open otherwise. */
+    /* Mark the image as not using a WAL; otherwise it cannot be opened in memory. */
     pages[HEADER_WRITE_VERSION] = pages[HEADER_READ_VERSION] = 1;
     *image = pages;
     *len = (size_t)size;

@@ -10,7 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define CHECK 0x434f564559u /* an empty file is no mark */
+#define CHECK 0x434f564559u /* makes an empty file invalid */
 
 bool raft_end_before(struct raft_end a, struct raft_end b)
 {
@@ -34,7 +34,7 @@ int raft_mark_open(struct raft_mark *mark, const char *dir, struct error *err)
     if (got == (ssize_t)sizeof in && (le64toh(in[0]) ^ ~le64toh(in[1]) ^ CHECK) == le64toh(in[2])) {
         mark->end = (struct raft_end){le64toh(in[0]), le64toh(in[1])};
     } else if (got > 0) {
-        log_warn("raft.mark", "path=\"%s\" error=\"it is damaged and begins anew\"", path);
+        log_warn("raft.mark", "path=\"%s\" error=\"the file is corrupt and is reset\"", path);
     }
     free(path);
     if (status != STATUS_OK) {
@@ -72,7 +72,7 @@ void raft_mark_lower(struct raft_mark *mark, struct raft_end end)
 }
 
 /* Whether an open segment after the given one holds entries. */
-static bool goes_on(const char *dir, unsigned long long segment)
+static bool later_segment_has_entries(const char *dir, unsigned long long segment)
 {
     DIR *stream = opendir(dir);
     bool found = false;
@@ -97,7 +97,7 @@ static bool goes_on(const char *dir, unsigned long long segment)
 void raft_mark_flush(struct raft_mark *mark, uint64_t now_ms)
 {
     if (mark->dirty && now_ms - mark->flushed_ms >= RAFT_MARK_FLUSH_MS) {
-        sync_file_range(mark->fd, 0, 0, SYNC_FILE_RANGE_WRITE); /* begins, and does not wait */
+        sync_file_range(mark->fd, 0, 0, SYNC_FILE_RANGE_WRITE); /* starts the writeback without waiting */
         mark->flushed_ms = now_ms;
         mark->dirty = false;
     }
@@ -107,7 +107,7 @@ void raft_mark_refuse_gap(const char *dir, const char *message)
 {
     unsigned long long segment;
     if (strstr(message, "has non-zero trail") != NULL && sscanf(message, "open-%llu", &segment) == 1 &&
-        goes_on(dir, segment)) {
+        later_segment_has_entries(dir, segment)) {
         core_panic(__FILE__, __LINE__,
                    "raft log: entries in the middle are damaged (%s/open-%llu):"
                    " remove this member from the cluster and let it join again",

@@ -1,9 +1,9 @@
-/* How far a member's Raft log has ever reached on disk: one small file beside the log, "stored".
+/* Records the furthest position that the Raft log has reached on disk, in the file "stored" beside the log.
  *
- * raft_uv drops the damaged end of an open segment in silence. What was there may have been acknowledged, and a voter that
- * has forgotten it could make a leader of a member that never had it. The mark tells at the next start. It is written
- * without waiting for the disk, so that it costs nothing: it survives the end of the process at once, and a power failure
- * after RAFT_MARK_FLUSH_MS. It may lag behind the log, but is never ahead of it. Thread: the Raft loop. */
+ * raft_uv silently drops the damaged end of an open segment. Those entries may have been acknowledged, and a voter that
+ * forgot them could elect a leader that never had them. The mark reveals such a loss at the next start. It is written
+ * without fsync, so it survives a process crash immediately and a power failure after RAFT_MARK_FLUSH_MS. It may lag
+ * behind the log but is never ahead. Used on the Raft loop only. */
 #ifndef COVEY_STORAGE_RAFT_MARK_H
 #define COVEY_STORAGE_RAFT_MARK_H
 
@@ -11,7 +11,7 @@
 
 enum { RAFT_MARK_FLUSH_MS = 200 };
 
-/* Where a log ends. Of two logs the one with the later end holds everything that was committed in the other. */
+/* The end of a log. Of two logs, the one with the later end contains every entry committed in the other. */
 struct raft_end {
     uint64_t term, index;
 };
@@ -20,24 +20,23 @@ bool raft_end_before(struct raft_end a, struct raft_end b);
 struct raft_mark {
     const char *dir; /* borrowed */
     int fd;
-    struct raft_end end; /* zero: nothing is known */
+    struct raft_end end; /* zero if unknown */
     bool dirty;
     uint64_t flushed_ms;
 };
 
-/* Opens the file of a Raft folder, or makes it. */
+/* Opens or creates the mark in a Raft directory. */
 int raft_mark_open(struct raft_mark *mark, const char *dir, struct error *err);
 void raft_mark_close(struct raft_mark *mark);
-/* The log reaches to `end` now; nothing when the mark is there already. */
+/* Records that the log reaches `end`, unless the mark is already there. */
 void raft_mark_raise(struct raft_mark *mark, struct raft_end end);
-/* The log is about to be cut to `end`; durable when it returns. Ends the process when it cannot be written. */
+/* Durably records that the log is about to be truncated to `end`. Exits the process if the write fails. */
 void raft_mark_lower(struct raft_mark *mark, struct raft_end end);
-/* Called often: starts to write out what raise has changed. */
+/* Starts the writeback of a raised mark when it is due. Call this often. */
 void raft_mark_flush(struct raft_mark *mark, uint64_t now_ms);
 
-/* N17: raft_uv drops what follows a damaged batch in a segment and then goes on with the next segment, whose entries get
- * the indexes of those that were dropped. To be given each message of its tracer: ends the process before anything on the
- * disk is changed. */
+/* N17: after a damaged batch, raft_uv drops the rest of the segment and continues with the next one, whose entries then
+ * get the dropped indexes. Pass every tracer message here; this exits the process before anything on disk changes. */
 void raft_mark_refuse_gap(const char *dir, const char *message);
 
 #endif

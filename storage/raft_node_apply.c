@@ -1,7 +1,8 @@
-/* What is proposed to Raft and what it hands on: entries, snapshots. See raft_node.h and raft_node_private.h.
+/* Proposes entries to Raft, and applies committed entries and snapshots; see raft_node.h and raft_node_private.h.
  *
- * Own entries are known by (index, term): libraft tells a request's index at once, and entries are applied in order, so the first pending proposal is
- * compared with each entry that is applied. Whatever cannot become true any more is abandoned before a foreign entry is applied. */
+ * This member's entries are identified by index and term. libraft assigns the index when an entry is proposed and
+ * applies entries in order, so each applied entry is compared with the first pending proposal. Proposals that can no
+ * longer commit are abandoned before another leader's entry is applied. */
 #include "raft_node_private.h"
 
 #include <stdlib.h>
@@ -29,7 +30,7 @@ static void proposals_remove(struct node_proposals *list, struct node_proposal *
     list->count--;
 }
 
-/* The first one, or NULL. */
+/* Removes and returns the first proposal, or NULL. */
 static struct node_proposal *proposals_pop(struct node_proposals *list)
 {
     struct node_proposal *proposal = list->head;
@@ -137,7 +138,7 @@ static void propose_post(struct raft_node *node, void *arg)
         error_set(&err, STATUS_RESOURCE_EXHAUSTED, "too many writes in flight (limit %d)", (int)NODE_PROPOSALS_MAX);
         proposal_refuse(node, proposal, &err);
     } else if (!node->stopping && node->transferring) {
-        proposals_push(&node->held, proposal); /* N11: until the transfer ends, one way or the other */
+        proposals_push(&node->held, proposal); /* N11: held until the leadership transfer succeeds or fails */
     } else {
         proposal_submit(node, proposal);
     }
@@ -145,7 +146,7 @@ static void propose_post(struct raft_node *node, void *arg)
 
 void raft_node_propose(struct raft_node *node, const void *data, size_t len, void *handle)
 {
-    bool fits = len <= RAFT_ENTRY_BYTES_MAX; /* else only the length goes on, to be refused */
+    bool fits = len <= RAFT_ENTRY_BYTES_MAX; /* an oversized entry is passed on as its length only, and refused */
     struct node_proposal *proposal = xcalloc(1, sizeof *proposal + (fits ? len : 0));
     proposal->handle = handle;
     proposal->len = len;
@@ -164,7 +165,7 @@ static int fsm_apply(struct raft_fsm *fsm, const struct raft_buffer *buf, void *
     uint64_t term = raft_shim_term_of(&node->raft, index);
     void *handle = NULL;
     struct node_proposal *head = node->pending.head;
-    while (head != NULL && head->settled) { /* waits for its callback only */
+    while (head != NULL && head->settled) { /* only its callback is outstanding */
         head = head->next;
     }
     if (head != NULL && head->index == index && head->term == term) {
@@ -202,14 +203,14 @@ static int fsm_restore(struct raft_fsm *fsm, struct raft_buffer *buf)
     struct error err = ERROR_INIT;
     uint64_t index = node->shim.restore_index;
     for (struct node_proposal *p = node->pending.head; p != NULL; p = p->next) {
-        proposal_unknown(node, p); /* their place is taken by what the snapshot holds */
+        proposal_unknown(node, p); /* the snapshot replaces these entries */
     }
     int rc = node->config.callbacks.restore(node->config.callbacks.ud, buf->base, buf->len, index, &err);
     if (rc != STATUS_OK) { /* N12: libraft would go on without the state */
         core_panic(__FILE__, __LINE__, "snapshot at index %llu cannot be restored: %s", (unsigned long long)index,
                    err.text);
     }
-    raft_free(buf->base); /* ours by libraft's contract */
+    raft_free(buf->base); /* libraft passes ownership of the buffer */
     return 0;
 }
 

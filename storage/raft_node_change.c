@@ -246,7 +246,7 @@ static int change_do(struct raft_node *node, enum node_change_kind kind, uint64_
         return error_set(err, STATUS_INVALID_ARGUMENT, "raft: member id %llu or role %d is out of range", (unsigned long long)id, (int)role);
     }
     if (pthread_mutex_clocklock(&node->change_mutex, CLOCK_MONOTONIC, &at) != 0) {
-        return error_set(err, STATUS_DEADLINE_EXCEEDED, "another change of the database members takes too long");
+        return error_set(err, STATUS_DEADLINE_EXCEEDED, "timed out waiting for another change of the database members");
     }
     struct node_change *change = xcalloc(1, sizeof *change);
     int64_t left = bound - (time_mono_ms() - start);

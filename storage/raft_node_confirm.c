@@ -145,7 +145,7 @@ static void confirm_post(struct raft_node *node, void *arg)
         node__not_leader(node, &err);
         post->fn(post->ud, err.code, &err);
     } else if (node->confirm_count >= NODE_CONFIRMS_MAX) {
-        error_set(&err, STATUS_RESOURCE_EXHAUSTED, "too many reads wait (limit %d)", (int)NODE_CONFIRMS_MAX);
+        error_set(&err, STATUS_RESOURCE_EXHAUSTED, "too many reads are waiting (limit %d)", (int)NODE_CONFIRMS_MAX);
         post->fn(post->ud, err.code, &err);
     } else {
         struct node_confirm *confirm = xcalloc(1, sizeof *confirm);

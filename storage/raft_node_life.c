@@ -1,4 +1,4 @@
-/* The Raft participant from its start to its end: libraft with its log, the thread, the loop. See raft_node_private.h. */
+/* Starts and stops the Raft node: libraft, its log, the thread and the event loop. See raft_node_private.h. */
 #include "raft_node_private.h"
 #include "raft_tidy.h"
 
@@ -42,7 +42,7 @@ static void closed_cb(struct raft *raft)
     node->running = false;
 }
 
-/* Ends libraft and raft_uv; the loop runs until that is through. */
+/* Closes libraft and raft_uv, running the loop until both have finished. */
 static void raft_down(struct raft_node *node)
 {
     raft_close(&node->raft, closed_cb);
@@ -64,16 +64,14 @@ static int raft_up(struct raft_node *node, int *rv, struct error *err)
     memset(&node->raft, 0, sizeof node->raft);
     memset(&node->io, 0, sizeof node->io);
     node__null_transport(&node->transport);
-    int status = raft_tidy(node->dir, err);
-    status = status == STATUS_OK ? raft_mark_open(&node->mark, node->dir, err) : status;
-    if (status != STATUS_OK) {
+    if (raft_tidy(node->dir, err) != STATUS_OK || raft_mark_open(&node->mark, node->dir, err) != STATUS_OK) {
         *rv = RAFT_IOERR;
-        return status;
+        return err->code;
     }
     *rv = raft_uv_init(&node->io, &node->loop, node->dir, &node->transport);
     if (*rv != 0) {
         raft_mark_close(&node->mark);
-        return error_set(err, STATUS_INTERNAL, "raft folder %s: %s: %s", node->dir, raft_strerror(*rv),
+        return error_set(err, STATUS_INTERNAL, "raft directory %s: %s: %s", node->dir, raft_strerror(*rv),
                          node->io.errmsg);
     }
     raft_shim_attach(&node->shim, &node->raft, &node->io, &node->loop, &hooks,
@@ -82,14 +80,14 @@ static int raft_up(struct raft_node *node, int *rv, struct error *err)
                                                         : NODE_SNAPSHOT_ENTRIES_DEFAULT);
     node->shim.mark = &node->mark;
     node->shim.alone = node->config.alone;
-    raft_uv_set_auto_recovery(&node->io, false); /* G14: a corrupt segment is not to be forgotten silently */
+    raft_uv_set_auto_recovery(&node->io, false); /* G14: never discard a corrupt segment silently */
     raft_uv_set_disk_retry(&node->io, NODE_DISK_RETRY_MS);
     raft_uv_set_tracer(&node->io, &node->shim.uv_tracer);
     node__state_machine(node);
     *rv = raft_init(&node->raft, &node->io, &node->fsm, node->config.id, node->address);
     if (*rv != 0) {
-        int rc =
-            error_set(err, STATUS_INTERNAL, "raft folder %s: %s: %s", node->dir, raft_strerror(*rv), node->raft.errmsg);
+        int rc = error_set(err, STATUS_INTERNAL, "raft directory %s: %s: %s", node->dir, raft_strerror(*rv),
+                           node->raft.errmsg);
         raft_uv_close(&node->io);
         raft_mark_close(&node->mark);
         raft_shim_free(&node->shim);
@@ -102,7 +100,7 @@ static int raft_up(struct raft_node *node, int *rv, struct error *err)
         int rc = error_set(err, STATUS_DATA_LOSS,
                            "The local database (local.db) says that this server is in no cluster, but %s is the log of "
                            "a cluster's member:"
-                           " bring local.db back, or remove both to begin anew",
+                           " restore local.db, or remove both to start again",
                            node->dir);
         node->shim.closing = true;
         raft_down(node);
@@ -169,7 +167,7 @@ static void *node_thread(void *arg)
     for (int attempt = 0; attempt < NODE_START_ATTEMPTS_MAX; attempt++) {
         status = raft_up(node, &rv, &err);
         if (status == STATUS_OK || rv != RAFT_CORRUPT) {
-            break; /* G13: a crash between an install and the removal of old segments looks corrupt once */
+            break; /* G13: a crash between a snapshot install and the removal of old segments fails one load */
         }
         log_warn("raft.corrupt", "attempt=%d error=\"%s\"", attempt + 1, err.text);
     }
@@ -222,7 +220,7 @@ static struct raft_node *node_new(const struct raft_node_config *config)
     pthread_cond_init(&node->cond, &attr);
     pthread_condattr_destroy(&attr);
     if (uv_loop_init(&node->loop) != 0 || uv_async_init(&node->loop, &node->async, node__wake_cb) != 0) {
-        core_oom(); /* descriptors or memory: nothing works without */
+        core_oom(); /* out of descriptors or memory */
     }
     uv_prepare_init(&node->loop, &node->prepare);
     uv_timer_init(&node->loop, &node->pace);
@@ -246,7 +244,7 @@ int raft_node_start(const struct raft_node_config *config, struct raft_node **ou
         return rc;
     }
     struct raft_node *node = node_new(config);
-    *out = node; /* callbacks of the replay may want it */
+    *out = node; /* callbacks during the replay may need the node */
     if (pthread_create(&node->thread, NULL, node_thread, node) != 0) {
         core_oom();
     }

@@ -91,7 +91,7 @@ static int offline_error(struct offline *offline, const char *dir, int rv, struc
 {
     const char *detail = offline->io.errmsg[0] != '\0' ? offline->io.errmsg : raft_strerror(rv);
     return error_set(err, rv == RAFT_CANTBOOTSTRAP ? STATUS_FAILED_PRECONDITION : rv == RAFT_CORRUPT ? STATUS_DATA_LOSS : STATUS_INTERNAL,
-                     "raft folder %s: %s", dir, rv == RAFT_CANTBOOTSTRAP ? "has a log already" : detail);
+                     "raft directory %s: %s", dir, rv == RAFT_CANTBOOTSTRAP ? "has a log already" : detail);
 }
 
 static int offline_run(const char *dir, uint64_t id, int (*fn)(struct offline *offline, void *ud), void *ud, struct error *err)
@@ -247,7 +247,7 @@ static int copy_dir(const char *from, const char *to, struct error *err)
     int rc = STATUS_OK;
     struct dirent *entry;
     if (dir == NULL || to_fd < 0) {
-        rc = error_set(err, errno == ENOENT ? STATUS_NOT_FOUND : STATUS_INTERNAL, "raft folder %s: %s", dir == NULL ? from : to, strerror(errno));
+        rc = error_set(err, errno == ENOENT ? STATUS_NOT_FOUND : STATUS_INTERNAL, "raft directory %s: %s", dir == NULL ? from : to, strerror(errno));
     }
     while (rc == STATUS_OK && (entry = readdir(dir)) != NULL) {
         struct stat st;
@@ -325,7 +325,7 @@ int raft_node_recover(const char *dir, uint64_t id, struct error *err)
         rc = offline_run(dir, id, look_fn, &look, err);
     }
     if (rc == STATUS_OK && look.last_index == 0) {
-        rc = error_set(err, STATUS_FAILED_PRECONDITION, "raft folder %s: has no log to recover", dir);
+        rc = error_set(err, STATUS_FAILED_PRECONDITION, "raft directory %s: has no log to recover", dir);
     }
     return rc != STATUS_OK ? rc : offline_run(dir, id, recover_fn, &look, err);
 }
@@ -410,7 +410,7 @@ static int set_entry_term(const char *dir, uint64_t index, uint64_t term, struct
 static int sync_dir(const char *path, struct error *err)
 {
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int rc = fd < 0 || syncfs(fd) != 0 ? error_set(err, STATUS_INTERNAL, "raft folder %s: %s", path, strerror(errno)) : STATUS_OK;
+    int rc = fd < 0 || syncfs(fd) != 0 ? error_set(err, STATUS_INTERNAL, "raft directory %s: %s", path, strerror(errno)) : STATUS_OK;
     if (fd >= 0) {
         close(fd);
     }
@@ -428,7 +428,7 @@ int raft_node_reconfigure(const char *dir, uint64_t id, const struct raft_node_s
     rc = rc == STATUS_OK ? copy_dir(dir, copy, err) : rc;
     rc = rc == STATUS_OK ? offline_run(copy, id, look_fn, &look, err) : rc;
     if (rc == STATUS_OK && look.last_index == 0) {
-        rc = error_set(err, STATUS_FAILED_PRECONDITION, "raft folder %s: has no log", dir);
+        rc = error_set(err, STATUS_FAILED_PRECONDITION, "raft directory %s: has no log", dir);
     }
     struct reconfigure in = {servers, count, (look.term / EDIT_TERM_STEP + 1) * EDIT_TERM_STEP};
     rc = rc == STATUS_OK ? offline_run(copy, id, reconfigure_fn, &in, err) : rc;
@@ -436,11 +436,11 @@ int raft_node_reconfigure(const char *dir, uint64_t id, const struct raft_node_s
     struct look check = {0};
     rc = rc == STATUS_OK ? offline_run(copy, id, look_fn, &check, err) : rc;
     if (rc == STATUS_OK && (check.last_index != look.last_index + 1 || check.last_term != in.term)) {
-        rc = error_set(err, STATUS_INTERNAL, "raft folder %s: the new configuration was not written", dir);
+        rc = error_set(err, STATUS_INTERNAL, "raft directory %s: the new configuration was not written", dir);
     }
     rc = rc == STATUS_OK ? sync_dir(copy, err) : rc;
     if (rc == STATUS_OK && renameat2(AT_FDCWD, copy, AT_FDCWD, dir, RENAME_EXCHANGE) != 0) {
-        rc = error_set(err, STATUS_INTERNAL, "raft folder %s: %s", dir, strerror(errno));
+        rc = error_set(err, STATUS_INTERNAL, "raft directory %s: %s", dir, strerror(errno));
     }
     if (rc == STATUS_OK) {
         rc = sync_dir(dir, err);

@@ -1,9 +1,9 @@
-/* What the shim sees to when log and metadata are written and loaded (N4, N5, N16, G7, G11); see raft_shim.h. */
+/* The shim's guards for writing and loading the log and the metadata (N4, N5, N16, G7, G11); see raft_shim.h. */
 #include "raft_shim_private.h"
 
 #include <stdlib.h>
 
-/* Log or metadata cannot be written: libraft would go on with a wrong state. */
+/* Exits because the log or the metadata cannot be written; libraft would continue with a wrong state. */
 _Noreturn void shim__disk_failed(struct raft_shim *shim, const char *file, int line, const char *what, int rv)
 {
     struct error err = ERROR_INIT;
@@ -15,7 +15,7 @@ _Noreturn void shim__disk_failed(struct raft_shim *shim, const char *file, int l
 }
 
 struct shim_append {
-    struct raft_io_append request; /* ours; data = this */
+    struct raft_io_append request; /* the shim's request; its `data` points to this struct */
     struct raft_shim *shim;
     struct raft_io_append *original;
     raft_io_append_cb done;
@@ -23,7 +23,7 @@ struct shim_append {
     unsigned cuts;
 };
 
-/* The log on disk reaches to `end`. */
+/* Records that the log on disk reaches `end`. */
 void shim__stored(struct raft_shim *shim, struct raft_end end)
 {
     if (shim->mark != NULL) {
@@ -49,7 +49,7 @@ static void append_done(struct raft_io_append *request, int status)
     free(append);
 }
 
-/* N4: libraft frees entries twice, or its caches diverge, when append or truncate fail at once. */
+/* N4: if append or truncate fails immediately, libraft frees entries twice or its caches diverge. */
 int shim__append(struct raft_io *io, struct raft_io_append *request, const struct raft_entry entries[], unsigned n,
                  raft_io_append_cb done)
 {
@@ -60,7 +60,7 @@ int shim__append(struct raft_io *io, struct raft_io_append *request, const struc
     append->original = request;
     append->done = done;
     for (unsigned i = 0; i < n; i++) {
-        covey_assert(entries[i].buf.len % 8 == 0); /* R5: refused before it can get here */
+        covey_assert(entries[i].buf.len % 8 == 0); /* R5: other lengths are refused earlier */
         raft_sizes_push(&shim->sizes, entries[i].buf.len);
     }
     append->end = (struct raft_end){entries[n - 1].term, shim->sizes.first + shim->sizes.count - 1};
@@ -72,11 +72,12 @@ int shim__append(struct raft_io *io, struct raft_io_append *request, const struc
     return 0;
 }
 
-/* The log is about to end earlier than it did. */
+/* Called before the log is truncated. */
 void shim__cut(struct raft_shim *shim, struct raft_end end)
 {
     shim->cuts++;
-    if (shim->mark != NULL && shim->owed.index == 0) { /* what is owed stays so until the log has grown over it */
+    /* lost entries stay recorded until the log has grown past them */
+    if (shim->mark != NULL && shim->owed.index == 0) {
         raft_mark_lower(shim->mark, end);
     }
 }
@@ -84,18 +85,18 @@ void shim__cut(struct raft_shim *shim, struct raft_end end)
 int shim__truncate(struct raft_io *io, raft_index index)
 {
     struct raft_shim *shim = shim__of(io);
-    if (index < shim->sizes.first + shim->sizes.count) { /* else there is nothing to cut */
+    if (index < shim->sizes.first + shim->sizes.count) { /* otherwise there is nothing to truncate */
         shim__cut(shim, (struct raft_end){raft_shim_term_of(shim->raft, index - 1), index - 1});
     }
     int rv = shim->original.truncate(io, index);
     if (rv != 0) {
         shim__disk_failed(shim, __FILE__, __LINE__, "raft log: truncate failed", rv);
     }
-    raft_sizes_cut_back(&shim->sizes, index); /* called right before every append, too */
+    raft_sizes_cut_back(&shim->sizes, index); /* this also runs before every append */
     return 0;
 }
 
-/* G7: writing the term clears the vote on disk until the vote is written: nothing to do when the term is there already. */
+/* G7: writing the term clears the vote on disk until the vote is written again, so an unchanged term is not written. */
 int shim__set_term(struct raft_io *io, raft_term term)
 {
     struct raft_shim *shim = shim__of(io);
@@ -120,47 +121,48 @@ int shim__set_vote(struct raft_io *io, raft_id id)
     return 0;
 }
 
-/* What the last configuration on disk says. */
-struct company {
-    bool only_voter; /* this member is … */
+/* This member's position in the last configuration on disk. */
+struct membership {
+    bool only_voter; /* this member is the only voter */
     bool others;     /* there are other members, voters or not */
 };
 
-static struct company company_in(const struct raft_configuration *configuration, raft_id id)
+static struct membership company_in(const struct raft_configuration *configuration, raft_id id)
 {
-    struct company company = {false, false};
+    struct membership membership = {false, false};
     bool votes = false, others_vote = false;
     for (unsigned i = 0; i < configuration->n; i++) {
         bool own = configuration->servers[i].id == id, voter = configuration->servers[i].role == RAFT_VOTER;
         votes = votes || (own && voter);
         others_vote = others_vote || (!own && voter);
-        company.others = company.others || !own;
+        membership.others = membership.others || !own;
     }
-    company.only_voter = votes && !others_vote;
-    return company;
+    membership.only_voter = votes && !others_vote;
+    return membership;
 }
 
-static struct company company_of(raft_id id, const struct raft_snapshot *snapshot, const struct raft_entry *entries,
-                                 size_t n)
+static struct membership company_of(raft_id id, const struct raft_snapshot *snapshot, const struct raft_entry *entries,
+                                    size_t n)
 {
-    struct company company = {false, false};
+    struct membership membership = {false, false};
     for (size_t i = n; i > 0; i--) {
         if (entries[i - 1].type == RAFT_CHANGE) {
             struct raft_configuration configuration;
             raft_configuration_init(&configuration);
             if (raft_configuration_decode(&entries[i - 1].buf, &configuration) ==
-                0) { /* else it has freed what it made */
-                company = company_in(&configuration, id);
+                0) { /* on failure it frees its own allocations */
+                membership = company_in(&configuration, id);
                 raft_configuration_close(&configuration);
             }
-            return company;
+            return membership;
         }
     }
-    return snapshot != NULL ? company_in(&snapshot->configuration, id) : company;
+    return snapshot != NULL ? company_in(&snapshot->configuration, id) : membership;
 }
 
-/* G11: an only voter leads at once in the term that it finds on disk, which it, or a lost leader, has led before. What was sent to stand-bys in that
- * term and is not on this disk would be written again, different, under the same index and term. So it starts in a new term. */
+/* G11: an only voter leads immediately in the term that it finds on disk, which already had a leader. Entries that were
+ * sent to stand-bys in that term but are missing here would be replaced by different ones with the same index and term.
+ * The member therefore starts in a new term. */
 static int load_new_term(struct raft_shim *shim, raft_term *term, raft_id *voted_for)
 {
     int rv = shim->original.set_term(shim->io, *term + 1);
@@ -184,8 +186,9 @@ static struct raft_end end_of(const struct raft_snapshot *snapshot, raft_index s
     return raft_end_before(end, last) ? last : end;
 }
 
-/* N16: what the disk holds no more. True when others may have it; an only voter can but go on. */
-static bool forgot(struct raft_shim *shim, struct raft_end end, bool alone)
+/* N16: detects entries that are missing from the disk. Returns true if other voters may have them; an only voter can
+ * only continue. */
+static bool lost_entries(struct raft_shim *shim, struct raft_end end, bool alone)
 {
     if (shim->mark == NULL || !raft_end_before(end, shim->mark->end)) {
         return false;
@@ -208,19 +211,19 @@ int shim__load(struct raft_io *io, raft_term *term, raft_id *voted_for, struct r
 {
     struct raft_shim *shim = shim__of(io);
     int rv = shim->original.load(io, term, voted_for, snapshot, start_index, entries, n_entries);
-    struct company company = {false, false};
+    struct membership membership = {false, false};
     struct raft_end end = {0, 0};
     if (rv == 0) {
-        company = company_of(shim->raft->id, *snapshot, *entries, *n_entries);
+        membership = company_of(shim->raft->id, *snapshot, *entries, *n_entries);
         end = end_of(*snapshot, *start_index, *entries, *n_entries);
     }
-    if (shim->alone && company.others) { /* what was loaded is lost with the process */
+    if (shim->alone && membership.others) { /* the loaded data is freed when the process exits */
         shim->foreign = true;
         return RAFT_BADID;
     }
-    if (rv == 0 && (forgot(shim, end, company.only_voter) || company.only_voter)) {
+    if (rv == 0 && (lost_entries(shim, end, membership.only_voter) || membership.only_voter)) {
         rv = load_new_term(shim, term, voted_for);
-        if (rv != 0) { /* what was loaded is lost with the process */
+        if (rv != 0) { /* the loaded data is freed when the process exits */
             shim__disk_failed(shim, __FILE__, __LINE__, "raft metadata: term not written", rv);
         }
     }

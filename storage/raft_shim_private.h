@@ -1,4 +1,4 @@
-/* What the files of the shim share. */
+/* Declarations shared by the shim's files. */
 #ifndef COVEY_STORAGE_RAFT_SHIM_PRIVATE_H
 #define COVEY_STORAGE_RAFT_SHIM_PRIVATE_H
 

@@ -1,18 +1,18 @@
-/* S5: snapshots that are taken, installed and loaded for others, and when one is due (N6, N7, N15); see raft_shim.h. */
+/* S5: takes, installs and loads snapshots, and decides when one is due (N6, N7, N15); see raft_shim.h. */
 #include "raft_shim_private.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 struct shim_get {
-    struct raft_io_snapshot_get request; /* ours; data = this */
+    struct raft_io_snapshot_get request; /* the shim's request; its `data` points to this struct */
     struct raft_shim *shim;
     struct raft_io_snapshot_get *original;
     raft_io_snapshot_get_cb done;
 };
 
-/* N7: libraft's error path frees memory that was never set. The error stays here (with its small request, which only libraft could free); the leader
- * asks again after its install timeout. */
+/* N7: libraft's error path frees uninitialized memory, so the error is not passed on. This leaks the small request,
+ * which only libraft could free. The leader retries after its install timeout. */
 static void get_done(struct raft_io_snapshot_get *request, struct raft_snapshot *snapshot, int status)
 {
     struct shim_get *get = request->data;
@@ -139,7 +139,7 @@ static void install_put_done(struct raft_io_snapshot_put *request, int status)
 {
     struct raft_shim *shim = request->data;
     struct raft_io_snapshot_put *original = shim->installing.request;
-    if (status != 0 && !shim->closing) { /* N6: the member would ignore entries and snapshots for ever */
+    if (status != 0 && !shim->closing) { /* N6: the member would ignore entries and snapshots forever */
         shim__disk_failed(shim, __FILE__, __LINE__, "raft snapshot: install failed", status);
     }
     if (status == 0) {
@@ -149,7 +149,8 @@ static void install_put_done(struct raft_io_snapshot_put *request, int status)
     shim->installing.done(original, status);
 }
 
-/* A snapshot that is taken: a worker writes the data while the loop goes on, then raft_uv stores it. One that is installed goes straight on. */
+/* For a new snapshot, a worker writes the data while the loop continues, and raft_uv then stores it. A snapshot that is
+ * being installed goes directly to raft_uv. */
 int shim__snapshot_put(struct raft_io *io, unsigned trailing, struct raft_io_snapshot_put *request,
                        const struct raft_snapshot *snapshot, raft_io_snapshot_put_cb done)
 {
@@ -167,7 +168,7 @@ int shim__snapshot_put(struct raft_io *io, unsigned trailing, struct raft_io_sna
         covey_assert(rv == 0);
         return 0;
     }
-    covey_assert(shim->installing.request == NULL && !shim->taking.active); /* N2 sees to it */
+    covey_assert(shim->installing.request == NULL && !shim->taking.active); /* guaranteed by N2 */
     shim->installing.request = request;
     shim->installing.done = done;
     shim->installing.put.data = shim;
@@ -184,7 +185,7 @@ int shim__snapshot_put(struct raft_io *io, unsigned trailing, struct raft_io_sna
     return 0;
 }
 
-/* Bytes of the entries that were applied since the last snapshot; those never change any more. */
+/* Counts the bytes of the entries applied since the last snapshot. Applied entries never change. */
 static void applied_count(struct raft_shim *shim)
 {
     raft_index since = shim->raft->trail.snapshot.index;
@@ -200,7 +201,8 @@ static void applied_count(struct raft_shim *shim)
     }
 }
 
-/* The threshold of libraft counts entries; what matters is memory. So it is opened for one snapshot when bytes or entries say so. */
+/* libraft's threshold counts entries, but the limit that matters is memory. The threshold is therefore lowered for one
+ * snapshot when either bytes or entries exceed their limit. */
 void shim__snapshot_decide(struct raft_shim *shim)
 {
     struct raft *raft = shim->raft;
@@ -218,7 +220,8 @@ void shim__snapshot_decide(struct raft_shim *shim)
         return;
     }
     if (raft->last_applied == 1) {
-        return; /* N15: who has nothing is taken to need no snapshot that ends at 1, and gets empty messages for ever */
+        /* N15: libraft never sends a snapshot that ends at index 1 to an empty member, which would never catch up */
+        return;
     }
     for (uint64_t i = raft->last_applied; i >= shim->sizes.first && i < shim->sizes.first + shim->sizes.count; i--) {
         kept += raft_sizes_at(&shim->sizes, i);

@@ -1,4 +1,5 @@
-/* Bytes of each entry in the in-memory log: libraft counts entries, memory is bytes. Zeroed with first = 1: an empty log. */
+/* The size of each entry in the in-memory log, because libraft only counts entries. An empty log is zero-initialized
+ * with first = 1. */
 #ifndef COVEY_STORAGE_RAFT_SIZES_H
 #define COVEY_STORAGE_RAFT_SIZES_H
 
@@ -13,8 +14,8 @@ struct raft_sizes {
 };
 
 void raft_sizes_push(struct raft_sizes *sizes, size_t bytes);
-uint32_t raft_sizes_at(const struct raft_sizes *sizes, uint64_t index); /* which must be there */
-void raft_sizes_cut_back(struct raft_sizes *sizes, uint64_t index);     /* this one and what follows */
-void raft_sizes_cut_front(struct raft_sizes *sizes, uint64_t first);    /* what is before it */
+uint32_t raft_sizes_at(const struct raft_sizes *sizes, uint64_t index); /* the entry must exist */
+void raft_sizes_cut_back(struct raft_sizes *sizes, uint64_t index);     /* removes this entry and all later ones */
+void raft_sizes_cut_front(struct raft_sizes *sizes, uint64_t first);    /* removes all earlier entries */
 
 #endif

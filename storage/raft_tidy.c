@@ -7,7 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { NAME_BYTES = 33 }; /* of a closed segment: its first and its last index, with 16 digits each */
+enum { NAME_BYTES = 33 }; /* a closed segment's name: first and last index, 16 digits each */
 
 static bool read_name(const char *name, unsigned long long *first, unsigned long long *last)
 {

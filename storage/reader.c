@@ -269,7 +269,7 @@ int db_digest_round(struct db *db, uint64_t *revision, struct error *err)
         ;
     int status = proposal->status;
     if (!proposal->done)
-        status = error_set(err, STATUS_UNKNOWN, db->closing ? "The database is closing" : "The digest was not ordered in time");
+        status = error_set(err, STATUS_UNKNOWN, db->closing ? "The database is closing" : "Timed out waiting for the digest");
     else if (status != STATUS_OK)
         *err = proposal->error;
     else if (revision)

@@ -1,6 +1,6 @@
-/* Rows and index of the request ids: see request_ids.h.
+/* Rows and index of the request IDs; see request_ids.h.
  *
- * The blob of a batch is a list of: length of the key u8, length of the result u32 (little endian), key, result. */
+ * A batch's blob is a list of items: key length (u8), result length (u32, little endian), key, result. */
 #include "request_ids.h"
 #include "db.h"
 
@@ -9,7 +9,7 @@
 #include <uthash.h>
 
 enum {
-    HEAD_BYTES = 5, /* of one key in the list */
+    HEAD_BYTES = 5, /* per item */
     SLOTS_MIN = 1024,
     OLD_ROWS_PURGED_MAX = 4096,
 };
@@ -21,7 +21,7 @@ struct item {
     uint32_t result_len;
 };
 
-/* Takes the next one off the list; false at its end, and with *bad when it is malformed. */
+/* Reads the next item. Returns false at the end of the list, and also sets `*bad` if the list is malformed. */
 static bool item_next(const uint8_t **at, const uint8_t *end, struct item *out, bool *bad)
 {
     size_t left = (size_t)(end - *at);
@@ -67,12 +67,12 @@ static void slot_put(struct request_ids *ids, struct request_slot slot)
     uint32_t at = slot.hash & (ids->size - 1);
     for (; ids->slots[at].hash; at = (at + 1) & (ids->size - 1))
         if (ids->slots[at].hash == slot.hash && ids->slots[at].row == slot.row)
-            return; /* tried again after its batch was rolled back */
+            return; /* a retry after its batch was rolled back */
     ids->slots[at] = slot;
     ids->used++;
 }
 
-/* Makes a table that is at most half full, without the rows that are gone. */
+/* Rebuilds the table so that it is at most half full, dropping purged rows. */
 static int slots_grow(struct request_ids *ids, struct error *err)
 {
     int64_t oldest = ids->last + 1;
@@ -162,11 +162,14 @@ int request_ids_load(struct request_ids *ids, uint64_t revision, int schema, str
             status = load_row(ids, ids->last, list, len, err);
             bytes += len;
         }
-        int done = sql_done(stmt, status == STATUS_OK ? err : ERROR_IGNORED);
-        status = status == STATUS_OK ? done : status;
+        if (status == STATUS_OK) {
+            status = sql_done(stmt, err);
+        } else {
+            sql_done(stmt, ERROR_IGNORED); /* keep the error of the row */
+        }
     }
     if (status != STATUS_OK) {
-        request_ids_reset(ids); /* the row may be taken up in part */
+        request_ids_reset(ids); /* the row may be indexed only in part */
         return status;
     }
     ids->loaded = !more;
@@ -257,7 +260,7 @@ int request_ids_now(struct request_ids *ids, uint64_t term, int64_t *now_ns, str
 {
     int64_t now_ms = time_mono_ms(), newest = 0;
     if (term != ids->clock_term) {
-        /* Marks of patch files (server/ha/recovery/patch.c) lie years ahead and tell no time. */
+        /* The markers of patch files (server/ha/recovery/patch.c) are dated years ahead and must be ignored. */
         int status = sql_get_int(
             ids->sql, &newest, err,
             ids->batches ? "SELECT coalesce((SELECT done_at FROM request_batches ORDER BY id DESC LIMIT 1), 0)"
@@ -274,7 +277,7 @@ int request_ids_now(struct request_ids *ids, uint64_t term, int64_t *now_ns, str
     return STATUS_OK;
 }
 
-/* As schemas before the step want it: a row for each key. */
+/* Writes one row per key, for schemas before REQUEST_BATCHES_STEP. */
 static int write_rows(struct request_ids *ids, int64_t done_at, struct error *err)
 {
     struct item item;
@@ -311,7 +314,7 @@ int request_ids_purge(struct request_ids *ids, int64_t before, bool *more, struc
     *more = sql_changes(ids->sql) == OLD_ROWS_PURGED_MAX;
     if (status != STATUS_OK || !ids->batches)
         return status;
-    /* done_at grows with id: the first young row ends the old ones, and stays. */
+    /* done_at increases with id, so the first recent row marks the end of the expired ones. */
     status = sql_exec(ids->sql, err,
                       "DELETE FROM request_batches WHERE id < min((SELECT id FROM request_batches WHERE done_at >= ?1 "
                       "ORDER BY id LIMIT 1),"

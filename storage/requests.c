@@ -1,17 +1,18 @@
-/* Writes on their way: from db_write_start() to the answer. No thread waits for a write: the callers of db_write() do so by themselves.
+/* Tracks writes from db_write_start() to their answers. No thread here waits for a write; only callers of db_write()
+ * do.
  *
- * A request is in the queue, in the hands of the executor while its batch runs, in the list of a proposal, or among the answers. Answers are given by one
- * thread at a time, in the order of the commits, so that what callers tell others is in that order, too: by the loop when they are few, else by the executor
- * while the next batch is on its way to the other members. */
+ * A request is in the queue, with the executor while its batch runs, in a proposal's list, or among the answers. One
+ * thread at a time delivers answers in commit order, so that the callers' events have that order too. The loop delivers
+ * a few answers itself; the executor delivers more while the next batch is being replicated. */
 #include "db_private.h"
+#include "proto/rpc/defer.h"
 #include "proto/rpc/hold.h"
-#include "proto/rpc/soon.h"
 
 #include <string.h>
 #include <time.h>
 #include <utlist.h>
 
-enum { ANSWERS_OF_LOOP_MAX = 4 }; /* more would hold up the next entry */
+enum { ANSWERS_OF_LOOP_MAX = 4 }; /* more would delay the next entry */
 
 /* ---- outcomes; lock held ---- */
 
@@ -40,7 +41,7 @@ void requests_fail(struct db *db, struct request *list, int status, const struct
     requests_finish(db, list);
 }
 
-/* What changed nothing needs no "unknown": it can be asked again. */
+/* A request that changed nothing is safe to retry, so its outcome is not reported as unknown. */
 void requests_unknown(struct db *db, struct proposal *proposal)
 {
     struct request *request;
@@ -67,7 +68,7 @@ void queue_fail(struct db *db, const struct error *err)
     requests_fail(db, list, err->code, err);
 }
 
-/* Answers the first of the list, which waits too long. */
+/* Fails the first request of the list, whose deadline has passed. */
 static void request_expire(struct db *db, struct request **list, int status, const char *text)
 {
     struct request *request = *list;
@@ -118,7 +119,7 @@ void db__settled(struct db *db, uint64_t revision)
         db->callbacks.settled(db->callbacks.ud, revision);
 }
 
-/* What must be true before anybody hears of the changes, then the word to those who watch them. */
+/* Completes the work that must precede any notification, and then notifies the watchers of the changes. */
 static void answers_prepare(struct db *db, struct request *list)
 {
     uint64_t revision = 0;
@@ -170,7 +171,7 @@ void db__answer(struct db *db)
 void db__answer_few(struct db *db)
 {
     pthread_mutex_lock(&db->lock);
-    bool here = db->answer_count <= ANSWERS_OF_LOOP_MAX || db->closing; /* then there is no executor */
+    bool here = db->answer_count <= ANSWERS_OF_LOOP_MAX || db->closing; /* a closing database has no executor */
     if (!here)
         pthread_cond_signal(&db->work);
     pthread_mutex_unlock(&db->lock);
@@ -187,7 +188,8 @@ int64_t db__now_us(void)
     return now.tv_sec * (int64_t)1000000 + now.tv_nsec / 1000;
 }
 
-/* Lock held. The first in the queue has a deadline; the others count once the executor can begin and does not wait for more. */
+/* The lock must be held. The first queued request sets a deadline. Later ones wake the executor only if it can start
+ * and is not waiting for more writes. */
 static void executor_wake(struct db *db)
 {
     bool idle = db->turn == TURN_FREE && !db->pending;
@@ -195,8 +197,8 @@ static void executor_wake(struct db *db)
         pthread_cond_signal(&db->work);
 }
 
-/* The thread that takes calls in has seen all that came together: they go into one batch. */
-static void arrived(void *ud)
+/* The receiving thread has queued all calls that arrived together, so they can form one batch. */
+static void start_gathered_batch(void *ud)
 {
     struct db *db = ud;
     pthread_mutex_lock(&db->lock);
@@ -209,18 +211,18 @@ static void arrived(void *ud)
 }
 
 /* Lock held. */
-static void executor_tell(struct db *db)
+static void executor_notify(struct db *db)
 {
-    switch (rpc_soon(arrived, db)) {
-    case RPC_SOON_BOOKED:
+    switch (rpc_defer(start_gathered_batch, db)) {
+    case RPC_DEFER_BOOKED:
         db->arriving++;
         db->users++;
         break;
-    case RPC_SOON_NOT:
+    case RPC_DEFER_NOT:
         db->arrived = true;
         executor_wake(db);
         break;
-    case RPC_SOON_ALREADY:
+    case RPC_DEFER_ALREADY:
         break;
     }
 }
@@ -237,7 +239,7 @@ static int request_queue(struct db *db, struct request *request, struct error *e
     db->queued++;
     db->users++;
     gather_came(&db->gather, db->queued, db__now_us());
-    executor_tell(db);
+    executor_notify(db);
     return STATUS_OK;
 }
 
@@ -262,7 +264,7 @@ int db_write_start(struct db *db, const char *key, db_write_fn fn, void *ud, db_
     return status;
 }
 
-struct waiter { /* on the stack of who waits */
+struct waiter { /* on the waiting thread's stack */
     pthread_mutex_t lock;
     pthread_cond_t cond;
     bool over;

@@ -1,11 +1,11 @@
-/* SQL that people give, before SQLite gets it. Pure. */
+/* Scans SQL text from users before SQLite receives it. Pure. */
 #include "sql.h"
 
 #include <ctype.h>
 #include <string.h>
 
-/* The end of the quoted text, comment or white space that begins at `at`; `at` itself when there is none. */
-static char *skip(char *at)
+/* Returns the end of the quoted text, comment or white space that begins at `at`, or `at` if there is none. */
+static char *skip_quoted_or_blank(char *at)
 {
     if (strncmp(at, "--", 2) == 0) {
         return at + strcspn(at, "\n");
@@ -31,7 +31,7 @@ void sql_keep_transaction(char *text)
     static const char rollback[] = "ROLLBACK", instead[] = "ABORT   ";
     bool after_or = false;
     for (char *at = text; *at != '\0';) {
-        char *end = skip(at);
+        char *end = skip_quoted_or_blank(at);
         if (end != at) {
             after_or = after_or && strchr("'\"`[", *at) == NULL;
             at = end;

@@ -1,4 +1,4 @@
-/* See bytes.h. gRPC keeps a message as a row of pieces: they are filled by readv() and emptied by writev(). */
+/* See bytes.h. gRPC stores a message as a sequence of slices, which readv() fills and writev() drains. */
 #include "bytes.h"
 #include "rpc_private.h"
 
@@ -7,14 +7,14 @@
 #include <unistd.h>
 
 enum {
-    PIECE_BYTES = 64 << 10, /* what malloc() has at hand, without asking the kernel for new pages each time */
+    PIECE_BYTES = 64 << 10, /* small enough that malloc() reuses memory instead of mapping new pages each time */
     PIECES_MAX = RPC_BYTES_MAX / PIECE_BYTES,
     WRITE_PIECES_MAX = 64,
     VARINT_BYTES_MAX = 10,
     LENGTH_DELIMITED = 2, /* wire type */
 };
 
-/* ---- the field's head ---- */
+/* ---- field header ---- */
 
 static uint64_t tag_of(const ProtobufCMessageDescriptor *type)
 {
@@ -36,7 +36,7 @@ static size_t put_varint(uint8_t *out, uint64_t value)
     return len;
 }
 
-/* How many bytes it has; 0: it is not whole. */
+/* Returns the varint's length in bytes, or 0 if it is incomplete. */
 static size_t get_varint(const uint8_t *data, size_t len, uint64_t *out)
 {
     *out = 0;
@@ -49,7 +49,7 @@ static size_t get_varint(const uint8_t *data, size_t len, uint64_t *out)
     return 0;
 }
 
-/* The length of the field's head, when the message is nothing but that field; else 0. */
+/* Returns the length of the field header if the message consists of only that field, and 0 otherwise. */
 static size_t head_length(const uint8_t *data, size_t len, size_t message_len, uint64_t wanted)
 {
     uint64_t tag, size;
@@ -75,7 +75,7 @@ static void advance(struct iovec **parts, size_t *count, size_t n)
     }
 }
 
-/* Fills them all, in turn; fewer bytes only at the end. -1 with errno. `parts` is changed. */
+/* Fills all parts in order, changing `parts`. Returns fewer bytes only at end of file, or -1 with errno set. */
 static ssize_t fill_parts(int fd, struct iovec *parts, size_t count)
 {
     size_t done = 0;
@@ -104,7 +104,7 @@ int rpc_send_from(struct rpc_call *call, int fd, size_t max, size_t *sent, struc
         parts[count] = (struct iovec){GRPC_SLICE_START_PTR(pieces[1 + count]), GRPC_SLICE_LENGTH(pieces[1 + count])};
     }
     const ssize_t total = fill_parts(fd, parts, count);
-    int status = total < 0 ? error_errno(err, errno, "Failed to read what is to be sent") : STATUS_OK;
+    int status = total < 0 ? error_errno(err, errno, "Failed to read the data to send") : STATUS_OK;
     *sent = total > 0 ? (size_t)total : 0;
     const size_t full = *sent / PIECE_BYTES, rest = *sent % PIECE_BYTES, used = full + (rest > 0);
     if (rest > 0) {
@@ -127,7 +127,7 @@ int rpc_send_from(struct rpc_call *call, int fd, size_t max, size_t *sent, struc
 
 /* ---- receiving ---- */
 
-/* All of these, in turn. `parts` is changed. */
+/* Writes all parts in order, changing `parts`. */
 static bool write_parts(int fd, struct iovec *parts, size_t count)
 {
     while (count > 0) {
@@ -169,7 +169,7 @@ int rpc_recv_to(struct rpc_call *call, int fd, ProtobufCMessage **message, ssize
     }
     const grpc_slice_buffer *slices = &buffer->data.raw.slice_buffer;
     const size_t len = grpc_byte_buffer_length(buffer);
-    /* The first message of a client is also looked at for what it may ask for. */
+    /* A client's first message must be decoded for the scope check. */
     if ((!call->is_server || call->heard) && buffer->type == GRPC_BB_RAW &&
         buffer->data.raw.compression == GRPC_COMPRESS_NONE && slices->count > 0) {
         head = head_length(GRPC_SLICE_START_PTR(slices->slices[0]), GRPC_SLICE_LENGTH(slices->slices[0]), len,

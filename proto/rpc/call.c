@@ -87,7 +87,7 @@ void rpc_call_unref(struct rpc_call *call)
         /* Nobody can end it any more: a forgotten call must not live on. */
         if (call->is_server) {
             struct error err;
-            error_set(&err, STATUS_UNKNOWN, "the call was given up without an answer");
+            error_set(&err, STATUS_UNKNOWN, "the call was abandoned without a response");
             server__finish_raw(call, NULL, err.code, &err); /* ignored after rpc_finish, as usual */
         } else {
             rpc_cancel(call);
@@ -402,7 +402,7 @@ void server__finish_raw(struct rpc_call *call, grpc_byte_buffer *buffer, int sta
 {
     covey_assert(call->is_server);
     if (call->bunch != NULL) {
-        bunch__answer(call, buffer, status, err);
+        call_batch__answer(call, buffer, status, err);
         return;
     }
     hold__connection(call);

@@ -1,6 +1,7 @@
-/* How messages of a call are read: by who waits for them, or by a callback as they come.
+/* Reads a call's messages, for a waiting thread or for a callback.
  *
- * Threads: as in call.c. gRPC allows one read at a time per call; what has come and was not taken yet is `unread`. */
+ * Threads are as in call.c. gRPC allows one read at a time per call; `unread` holds a message that has not been taken
+ * yet. */
 #include "rpc_private.h"
 
 #include <string.h>
@@ -34,7 +35,7 @@ static const ProtobufCMessageDescriptor *incoming_type(const struct rpc_call *ca
     return call->is_server ? call->method->input : call->method->output;
 }
 
-/* A message that cannot be believed ends the call. */
+/* Ends the call because of an invalid message. */
 static void refuse_message(struct rpc_call *call, const struct error *err)
 {
     if (call->is_server)
@@ -43,7 +44,8 @@ static void refuse_message(struct rpc_call *call, const struct error *err)
         grpc_call_cancel_with_status(call->call, GRPC_STATUS_INTERNAL, err->text, NULL);
 }
 
-/* The message, NULL if it is none or, as the first one of a client's stream, asks for what the client may not see. */
+/* Decodes a message. Returns NULL if it is malformed, or if it is the first of a client stream and fails the scope
+ * check. */
 static ProtobufCMessage *take_message(struct rpc_call *call, grpc_byte_buffer *buffer, struct arena *arena,
                                       struct error *err)
 {
@@ -57,7 +59,7 @@ static ProtobufCMessage *take_message(struct rpc_call *call, grpc_byte_buffer *b
     return scope__check(call, message, err) == STATUS_OK ? message : NULL;
 }
 
-/* Gives one message, or the end (NULL), to the callback; true: read on. */
+/* Passes one message, or NULL at the end, to the callback. Returns whether to continue reading. */
 static bool deliver(struct rpc_call *call, grpc_byte_buffer *buffer)
 {
     if (call->on_raw != NULL)
@@ -72,12 +74,12 @@ static bool deliver(struct rpc_call *call, grpc_byte_buffer *buffer)
     if (message != NULL)
         more = call->on_message(call, message, call->on_message_ud);
     else
-        refuse_message(call, &err); /* the next read gives the end */
+        refuse_message(call, &err); /* the next read reports the end */
     arena_clear(&arena);
     return more;
 }
 
-/* Called with the lock, returns without it. */
+/* Called with the lock held; releases it. */
 static void deliver_and_go_on(struct rpc_call *call, grpc_byte_buffer *buffer)
 {
     bool end = buffer == NULL;
@@ -104,7 +106,7 @@ void call__on_recv(struct tag *tag, bool ok)
     struct rpc_call *call = CALL_OF(tag, recv_tag);
     struct error err = ERROR_INIT;
 
-    /* `incoming` is this thread's until `reading` is cleared. */
+    /* This thread owns `incoming` until `reading` is cleared. */
     if (ok && call->is_server && server__inflate(call, &call->incoming, &err) != STATUS_OK) {
         refuse_message(call, &err);
         ok = false;
@@ -119,7 +121,7 @@ void call__on_recv(struct tag *tag, bool ok)
     }
     if (buffer == NULL) {
         call->read_end = true;
-        /* A cancellation shows here perhaps before the close does: the end must not look like the peer's half close. */
+        /* A cancellation may show here before the call closes, and must not be mistaken for the peer's half close. */
         call->read_failed = call->is_server && (!ok || grpc_call_failed_before_recv_message(call->call) != 0);
     }
     if (call->on_message != NULL || call->on_raw != NULL) {
@@ -174,12 +176,14 @@ void rpc_read_resume(struct rpc_call *call)
     pthread_mutex_unlock(&call->lock);
 }
 
-/* Why nothing more comes: the status of a client call, the end of the peer's messages of a server call. */
+/* Returns why no message follows: the final status for a client call, or the end of input for a server call. */
 static int end_of_messages(struct rpc_call *call, struct error *err)
 {
     if (!call->is_server) {
         int rc = rpc_status(call, err);
-        return rc != STATUS_OK ? rc : error_set(err, STATUS_OUT_OF_RANGE, "end of the stream");
+        if (rc != STATUS_OK)
+            return rc;
+        return error_set(err, STATUS_OUT_OF_RANGE, "end of the stream");
     }
     if (rpc_call_cancelled(call))
         return error_set(err, STATUS_CANCELLED, "the call was cancelled");
@@ -203,7 +207,8 @@ static int take_unread(struct rpc_call *call, int64_t until, grpc_byte_buffer **
     pthread_mutex_unlock(&call->lock);
     if (*buffer != NULL)
         return STATUS_OK;
-    return end ? end_of_messages(call, err) : error_set(err, STATUS_DEADLINE_EXCEEDED, "no message came in time");
+    return end ? end_of_messages(call, err)
+               : error_set(err, STATUS_DEADLINE_EXCEEDED, "timed out waiting for a message");
 }
 
 static int64_t last_wait(const struct rpc_call *call)
@@ -220,7 +225,7 @@ int call__peek(struct rpc_call *call, ProtobufCMessage **message, int64_t wait_m
         return err->code;
     *message = server__unpack_first(call, buffer, &call->arena, err);
     pthread_mutex_lock(&call->lock);
-    call->unread = buffer; /* nobody else reads yet */
+    call->unread = buffer; /* no other thread reads yet */
     pthread_mutex_unlock(&call->lock);
     return *message != NULL ? scope__check(call, *message, err) : (int)err->code;
 }

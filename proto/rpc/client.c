@@ -227,7 +227,7 @@ void rpc_ask_elsewhere(struct rpc_channel *former)
     pthread_mutex_lock(&at_leader.lock);
     DL_FOREACH(at_leader.list, unary) {
         if (unary->channel == former)
-            grpc_call_cancel_with_status(unary->call, GRPC_STATUS_UNAVAILABLE, "another member leads now", NULL);
+            grpc_call_cancel_with_status(unary->call, GRPC_STATUS_UNAVAILABLE, "the leader has changed", NULL);
     }
     pthread_mutex_unlock(&at_leader.lock);
 }

@@ -313,7 +313,7 @@ static int forward(struct rpc_call *call, struct rpc_channel *channel, struct er
     if (call->forwarded >= RPC_FORWARDS_MAX)
         return error_set(err, STATUS_UNAVAILABLE, "the call was forwarded %u times: the members disagree about where it runs", call->forwarded);
     if (!call->method->client_streaming && !call->method->server_streaming) {
-        if (!bunch__take(call, channel))
+        if (!call_batch__take(call, channel))
             forward__alone(call, channel);
         return STATUS_OK;
     }

@@ -1,4 +1,4 @@
-/* Calls of the daemon to itself: the handler runs on the caller's thread, without a connection and without taking a worker. */
+/* Runs the daemon's calls to itself on the caller's thread, without a connection or a worker. */
 #include "rpc_private.h"
 
 int rpc_here(const char *service, const char *name, const ProtobufCMessage *request, ProtobufCMessage **response,
@@ -16,11 +16,11 @@ int rpc_here(const char *service, const char *name, const ProtobufCMessage *requ
     call->caller.arena = &call->arena;
     call->request = request;
     call->deadline_ms = time_mono_ms() + timeout_ms;
-    /* What the handler makes is the caller's. */
+    /* The handler allocates from the caller's arena. */
     call->arena.blocks = arena->blocks;
     call->arena.bytes = arena->bytes;
     int status = binding->adapter ? binding->adapter(binding->typed, call, request, response, err, binding->ud)
-                          : binding->handler(call, request, response, err, binding->ud);
+                                  : binding->handler(call, request, response, err, binding->ud);
     arena->blocks = call->arena.blocks;
     arena->bytes = call->arena.bytes;
     call->arena.blocks = NULL;

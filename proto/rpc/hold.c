@@ -1,12 +1,12 @@
-/* See hold.h. The kernel holds back what gRPC writes (TCP_CORK), so that many answers cost one way through the network
- * instead of one each. Thread: each has its own list. What may fail: a connection that is gone; then nothing is held. */
+/* See hold.h. TCP_CORK makes the kernel collect gRPC's writes, so that many responses share one packet. Each thread has
+ * its own list of connections. A connection that has closed is skipped. */
 #include "hold.h"
 #include "rpc_private.h"
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <sys/socket.h>
 
-enum { CONNECTIONS_HELD_MAX = 16 }; /* answers on others go at once */
+enum { CONNECTIONS_HELD_MAX = 16 }; /* responses on further connections are sent immediately */
 
 static _Thread_local struct {
     bool on;
@@ -43,7 +43,7 @@ void hold__connection(const struct rpc_call *call)
 void rpc_let_answers_go(void)
 {
     int off = 0;
-    for (size_t i = 0; i < held.count; i++) { /* harmless if the number is another connection's by now */
+    for (size_t i = 0; i < held.count; i++) { /* harmless if the descriptor now belongs to another connection */
         setsockopt(held.connections[i].fd, IPPROTO_TCP, TCP_CORK, &off, sizeof off);
     }
     held.on = false;

@@ -7,7 +7,8 @@
 enum {
     INFLATE_STEP_BYTES = 64 << 10,
     INFLATE_WINDOW_BITS = MAX_WBITS + 32, /* both formats, gzip and zlib ("deflate") */
-    /* A later message of an untrusted client's stream has up to 1 MiB of data; its first one is checked afterwards. */
+    /* Later messages of an untrusted stream carry up to 1 MiB of data. The first message's limit is checked afterwards.
+     */
     INFLATE_UNTRUSTED_BYTES_MAX = 2 << 20,
 };
 

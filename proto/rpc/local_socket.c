@@ -1,6 +1,5 @@
-/* The daemon's local socket: who may connect, and a grpc_server for each user.
- *
- * Threads: one accepts. What may fail: listening; a connection, which is then refused. */
+/* The daemon's local socket: checks who may connect, and keeps one grpc_server per user. One thread accepts
+ * connections; a connection that fails the check is refused. */
 #include "rpc_private.h"
 
 #include <errno.h>
@@ -57,7 +56,7 @@ static bool peer_allowed(const struct rpc_server *server, const struct ucred *pe
     return member;
 }
 
-/* A call cannot be traced to its connection, so every user has a grpc_server of its own: the object says who calls. */
+/* gRPC cannot trace a call to its connection, so each user gets a separate grpc_server, which identifies the caller. */
 static struct endpoint *endpoint_of(struct rpc_server *server, uid_t uid, const char *name)
 {
     pthread_mutex_lock(&server->lock);
@@ -73,7 +72,7 @@ static struct endpoint *endpoint_of(struct rpc_server *server, uid_t uid, const 
     pthread_mutex_unlock(&server->lock);
     if (endpoint != NULL)
         return endpoint;
-    endpoint = server__endpoint_new(server, true); /* only this thread adds */
+    endpoint = server__endpoint_new(server, true); /* only this thread adds endpoints */
     endpoint->uid = uid;
     endpoint->shared = shared;
     snprintf(endpoint->username, sizeof(endpoint->username), "%s", shared ? "uid-many" : name);
@@ -97,7 +96,7 @@ static void accept_one(struct rpc_server *server)
         if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
             log_warn("rpc.accept", "path=%s error=\"%m\"", server->path);
             struct pollfd stop = {server->stop_fd, POLLIN, 0};
-            poll(&stop, 1, ACCEPT_PAUSE_MS); /* the connection still waits: do not spin on it */
+            poll(&stop, 1, ACCEPT_PAUSE_MS); /* the connection is still pending: avoid a busy loop */
         }
         return;
     }
@@ -134,7 +133,7 @@ struct rpc_server *rpc_server_listen_unix(const char *path, int64_t group, struc
     server->path = server->listen_fd < 0 || inherited_count() == 0 ? xstrdup(path) : NULL;
     if (server->listen_fd < 0 && (server->listen_fd = local_listen(path, 0660, group, 0, err)) < 0) {
         free(server->path);
-        server->path = NULL; /* another one's */
+        server->path = NULL; /* the socket file belongs to another server */
         rpc_server_destroy(server, 0);
         return NULL;
     }

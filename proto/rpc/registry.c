@@ -87,7 +87,7 @@ static void names_add(struct name_table *table, const char *name, const void *va
     size_t i = name_hash(name) & table->mask;
     for (; table->entries[i].name; i = (i + 1) & table->mask)
         if (strcmp(table->entries[i].name, name) == 0)
-            core_panic(__FILE__, __LINE__, "the contract declares %s twice", name);
+            core_panic(__FILE__, __LINE__, "the API definition declares %s twice", name);
     table->entries[i] = (struct name_entry){name, value};
 }
 
@@ -220,7 +220,7 @@ static void message_fill(const char *scope, const Google__Protobuf__DescriptorPr
         core_panic(__FILE__, __LINE__, "no code is linked for the message %s", name);
     const ProtobufCMessageDescriptor *descriptor = info->descriptor;
     if (info->fields || descriptor->n_fields != proto->n_field)
-        core_panic(__FILE__, __LINE__, "the linked code of %s has other fields than the contract", name);
+        core_panic(__FILE__, __LINE__, "the linked code of %s has other fields than the API definition", name);
     struct field_info *fields = arena_alloc(&registry.arena, (proto->n_field + 1) * sizeof(*fields));
     for (size_t i = 0; i < proto->n_field; i++) {
         const Google__Protobuf__FieldDescriptorProto *field = proto->field[i];
@@ -376,7 +376,7 @@ static void service_fill(const char *package, const Google__Protobuf__ServiceDes
     const char *name = join(package, proto->name);
     const ProtobufCServiceDescriptor *linked = service_linked(name);
     if (linked->n_methods != proto->n_method)
-        core_panic(__FILE__, __LINE__, "the linked code of %s has other methods than the contract", name);
+        core_panic(__FILE__, __LINE__, "the linked code of %s has other methods than the API definition", name);
     registry.services[registry.service_count++] = name;
     const Covey__V1__Service *options =
         proto->options ? extension(&proto->options->base, EXTENSION_SERVICE, &covey__v1__service__descriptor) : NULL;
@@ -538,7 +538,7 @@ static void registry_build(void)
     }
     for (size_t i = 0; i < contract_messages_count; i++)
         if (!registry.messages[i].fields)
-            core_panic(__FILE__, __LINE__, "the contract does not declare the linked message %s", contract_messages[i]->name);
+            core_panic(__FILE__, __LINE__, "the API definition does not declare the linked message %s", contract_messages[i]->name);
     maps_find();
     for (size_t i = 0; i < registry.file_count; i++) {
         const Google__Protobuf__SourceCodeInfo *info = registry.files[i].proto->source_code_info;
@@ -578,7 +578,7 @@ const struct message_info *registry_message(const ProtobufCMessageDescriptor *de
     for (size_t slot = pointer_slot(descriptor);; slot = (slot + 1) & registry.by_descriptor_mask) {
         const struct message_info *info = registry.by_descriptor[slot];
         if (!info)
-            core_panic(__FILE__, __LINE__, "the message %s is not of the contract", descriptor->name);
+            core_panic(__FILE__, __LINE__, "the message %s is not in the API definition", descriptor->name);
         if (info->descriptor == descriptor)
             return info;
     }

@@ -1,11 +1,11 @@
-/* What the contract says about restricted clients: whether it says enough. Pure; asked for every method when a program starts. */
+/* Checks at startup that the API definition declares a sufficient scope for every method. Pure. */
 #include "registry.h"
 
 #include <stdio.h>
 #include <string.h>
 
 enum {
-    MESSAGE_DEPTH = 4,    /* how deep a request may name a project */
+    MESSAGE_DEPTH = 4,    /* maximum nesting of a project field in a request */
     FIELD_PATH_MAX = 256, /* bytes of a dotted name */
 };
 
@@ -19,7 +19,7 @@ static bool is_named(const struct method *method, const char *path)
     return false;
 }
 
-/* Whether the text field `path` is below the message. */
+/* Whether the dotted name `path` is a string field of the message. */
 static bool has_text(const ProtobufCMessageDescriptor *message, const char *path)
 {
     size_t len = strcspn(path, ".");
@@ -37,7 +37,7 @@ static bool has_text(const ProtobufCMessageDescriptor *message, const char *path
     return false;
 }
 
-/* Finds the first field `project`, at whatever depth, that is not among those which the dispatcher looks at. */
+/* Finds the first `project` field, at any depth, that the dispatcher does not check. */
 static bool has_unnamed_project(const struct method *method, const ProtobufCMessageDescriptor *message,
                                 const char *above, int depth)
 {

@@ -2,7 +2,7 @@
  *
  * Threads: the queue threads run tag callbacks only; nothing here blocks on them. What may fail: packing and unpacking. */
 #include "rpc_private.h"
-#include "soon.h"
+#include "defer.h"
 #include <dlfcn.h>
 #include <grpc/slice.h>
 #include <grpc/support/log.h>
@@ -40,18 +40,18 @@ static void *queue_main(void *arg)
     grpc_completion_queue *queue = arg;
 
     rpc__on_queue_thread = true;
-    rpc_soon_gather(true);
+    rpc_defer_enable(true);
     for (;;) {
-        gpr_timespec until = soon__waits() ? gpr_inf_past(GPR_CLOCK_REALTIME) : gpr_inf_future(GPR_CLOCK_REALTIME);
+        gpr_timespec until = defer__waits() ? gpr_inf_past(GPR_CLOCK_REALTIME) : gpr_inf_future(GPR_CLOCK_REALTIME);
         grpc_event event = grpc_completion_queue_next(queue, until, NULL);
         if (event.type == GRPC_OP_COMPLETE) {
             struct tag *tag = event.tag;
             atomic_load_explicit(&tag->posted, memory_order_acquire);
             tag->fn(tag, event.success != 0);
-            soon__event();
+            defer__event();
             continue;
         }
-        soon__run();
+        defer__run();
         if (event.type == GRPC_QUEUE_SHUTDOWN)
             return NULL;
     }
@@ -99,7 +99,7 @@ void rpc_init(void)
     rpc__pool_long = pool__create("rpc-long", RPC_LONG_MAX, 0);
     bindings_init();
     health__init();
-    bunch__init();
+    call_batch__init();
     reflection__init();
     rt.running = true;
 }
@@ -158,7 +158,7 @@ void rpc_bind(const char *service, const struct rpc_binding *bindings, size_t co
     for (size_t i = 0; i < count; i++) {
         const struct method *method = registry_method_by_name(service, bindings[i].method);
         if (method == NULL)
-            core_panic(__FILE__, __LINE__, "no method %s/%s in the contract", service, bindings[i].method);
+            core_panic(__FILE__, __LINE__, "no method %s/%s in the API definition", service, bindings[i].method);
         rt.bindings[method->index].handler = bindings[i].handler;
         rt.bindings[method->index].adapter = bindings[i].adapter;
         rt.bindings[method->index].typed = bindings[i].typed;

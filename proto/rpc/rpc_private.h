@@ -68,10 +68,10 @@ struct task { /* work for a pool; owned by whoever embeds it */
     void (*run)(struct task *task);
 };
 
-struct bunch_kind;
-struct bunched { /* a call that waits for the next bunch, or is in one */
-    struct bunched *next;
-    const struct bunch_kind *kind;
+struct batch_kind;
+struct batched_call { /* a call that waits for the next bunch, or is in one */
+    struct batched_call *next;
+    const struct batch_kind *kind;
     const struct method *method;
     size_t bytes;
 };
@@ -104,8 +104,8 @@ struct rpc_call {
     int (*work)(struct rpc_call *call, void *ud, ProtobufCMessage **response, struct error *err); /* of rpc_work */
     void *work_ud;
     bool confirmed; /* by policy.confirm, set before the task is submitted */
-    struct bunched bunched;      /* on its way to the leader */
-    struct bunch *bunch;         /* it came in one: there is no gRPC call, and the answer goes there */
+    struct batched_call bunched;      /* on its way to the leader */
+    struct call_batch *bunch;         /* it came in one: there is no gRPC call, and the answer goes there */
     size_t bunch_index;
     struct rpc_call *bunch_call; /* … whose memory it uses */
     bool of_stranger; /* it is counted in rpc__stranger_calls */
@@ -159,7 +159,7 @@ struct rpc_channel {
     pthread_mutex_t bunch_lock; /* protects the rest */
     unsigned bunches;           /* under way */
     size_t calls_out;           /* in them */
-    struct bunched *bunch_head, **bunch_tail; /* calls for the next one */
+    struct batched_call *bunch_head, **bunch_tail; /* calls for the next one */
 };
 
 /* ---- rpc.c ---- */
@@ -302,10 +302,10 @@ void handover__destroy(struct handover *handover);
 /* ---- hold.c ---- */
 void hold__connection(const struct rpc_call *call); /* the call is about to be answered */
 
-/* ---- soon.c ---- */
-bool soon__waits(void);          /* something is booked */
-void soon__event(void);          /* the queue had one */
-void soon__run(void);
+/* ---- defer.c ---- */
+bool defer__waits(void);          /* something is booked */
+void defer__event(void);          /* the queue had one */
+void defer__run(void);
 
 /* ---- tls.c ---- */
 void tls_init(void);
@@ -346,13 +346,13 @@ void forward__alone(struct rpc_call *call, struct rpc_channel *channel);
 void forward__answered(void *call, int status, grpc_byte_buffer *response, const struct error *err, bool answered);
 int forward__metadata(const struct rpc_call *call, struct md_list *list, struct error *err); /* for the next hop */
 
-/* ---- bunch.c ---- */
-void bunch__init(void);
+/* ---- call_batch.c ---- */
+void call_batch__init(void);
 /* Passes a brief call on together with others; takes the handler's reference then. */
-bool bunch__take(struct rpc_call *call, struct rpc_channel *channel);
+bool call_batch__take(struct rpc_call *call, struct rpc_channel *channel);
 /* The end of a call that came in a bunch: its answer, or that it is to come alone (gives the handler's reference back). */
-void bunch__answer(struct rpc_call *call, grpc_byte_buffer *buffer, int status, const struct error *err);
-void bunch__send_back(struct rpc_call *call);
+void call_batch__answer(struct rpc_call *call, grpc_byte_buffer *buffer, int status, const struct error *err);
+void call_batch__send_back(struct rpc_call *call);
 
 /* ---- health.c, reflection.c ---- */
 void health__init(void);

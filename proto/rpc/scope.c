@@ -1,4 +1,4 @@
-/* Restricted clients and projects: the one place where a method's scope is held. Runs before a handler sees the request; what may fail: the caller. */
+/* Enforces a method's scope for restricted clients, before the handler sees the request. */
 #include "rpc_private.h"
 
 #include <string.h>

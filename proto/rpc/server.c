@@ -92,7 +92,7 @@ static void run_work(struct task *task)
 int rpc_work(struct rpc_call *call, int (*run)(struct rpc_call *call, void *ud, ProtobufCMessage **response, struct error *err), void *ud)
 {
     if (call->bunch != NULL) { /* the others in it must not wait for this one; what was done already is not done again */
-        bunch__send_back(call);
+        call_batch__send_back(call);
         return RPC_LATER;
     }
     call__watch_end(call);
@@ -434,7 +434,7 @@ struct rpc_server *rpc_server_listen_tls(const char *address, const struct ident
     add_tls_port(server, target, identity);
     free(target);
     if (server->port == 0) {
-        error_set(err, STATUS_UNAVAILABLE, "cannot listen on %s: the address is in use or not of this host, or the certificate is not usable", address);
+        error_set(err, STATUS_UNAVAILABLE, "cannot listen on %s: the address is in use or does not belong to this host, or the certificate is not usable", address);
         grpc_server_start(server->endpoints->server); /* gRPC shuts down only what was started */
         rpc_server_destroy(server, 0);
         return NULL;
@@ -451,7 +451,7 @@ struct rpc_server *rpc_server_tls(const struct identity *identity, struct error 
     server->handover = handover__create();
     add_tls_port(server, HANDOVER_TARGET, identity);
     if (!handover__ready(server->handover)) {
-        error_set(err, STATUS_INTERNAL, "gRPC takes no connections from outside, or the certificate is not usable");
+        error_set(err, STATUS_INTERNAL, "gRPC does not accept passed connections, or the certificate is not usable");
         grpc_server_start(server->endpoints->server);
         rpc_server_destroy(server, 0);
         return NULL;

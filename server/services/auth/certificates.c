@@ -142,9 +142,9 @@ static const char *visible(const struct rpc_call *call)
     return caller->restricted ? caller->fingerprint : NULL;
 }
 
-static int list(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int list(struct rpc_call *call, const Covey__V1__ListCertificatesRequest *request, Covey__V1__ListCertificatesResponse **response,
+    struct error *err, void *ud)
 {
-    const Covey__V1__ListCertificatesRequest *request = (const Covey__V1__ListCertificatesRequest *)message;
     struct read read = {.arena = rpc_arena(call), .only = visible(call)};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_certificates, &read, NULL, err);
     if (status != STATUS_OK) {
@@ -161,19 +161,19 @@ static int list(struct rpc_call *call, const ProtobufCMessage *message, Protobuf
             out->urls[out->n_urls++] = arena_printf(read.arena, "/1.0/certificates/%s", read.list[i]->fingerprint);
         }
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
-static int get(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int get(struct rpc_call *call, const Covey__V1__GetCertificateRequest *request, Covey__V1__Certificate **response,
+    struct error *err, void *ud)
 {
-    const Covey__V1__GetCertificateRequest *request = (const Covey__V1__GetCertificateRequest *)message;
     struct read read = {.arena = rpc_arena(call), .prefix = request->fingerprint, .only = visible(call)};
     int status = check_prefix(request->fingerprint, err);
     status = status == STATUS_OK ? daemon_read(the_daemon, DB_LINEARIZABLE, read_certificates, &read, NULL, err) : status;
     status = status == STATUS_OK ? pick(&read, err) : status;
     if (status == STATUS_OK) {
-        *response = &read.list[0]->base;
+        *response = read.list[0];
     }
     return status;
 }
@@ -234,7 +234,7 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     }
     bool member = strcmp(now->type, "server") == 0;
     if (member != (strcmp(type, "server") == 0) || (member && (strcmp(name, now->name) != 0 || restricted || in->pem != NULL))) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Certificates of cluster members follow their member");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The certificate of a cluster member cannot be changed in the trust store");
     }
     int64_t id = 0, taken = 0;
     status = sql_get_int(sql, &id, err, "SELECT id FROM certificates WHERE fingerprint = ?1", "s", now->fingerprint);
@@ -260,9 +260,9 @@ static void updated(struct rpc_call *call, const void *ud, const struct buf *res
     certificate_event("certificate-updated", result->data, rpc_caller(call));
 }
 
-static int update(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int update(struct rpc_call *call, const Covey__V1__UpdateCertificateRequest *request, Covey__V1__Empty **response,
+    struct error *err, void *ud)
 {
-    const Covey__V1__UpdateCertificateRequest *request = (const Covey__V1__UpdateCertificateRequest *)message;
     char fingerprint[FINGERPRINT_SIZE];
     struct update in = {.request = request, .arena = rpc_arena(call), .own = visible(call)};
     if (check_prefix(request->fingerprint, err) != STATUS_OK) {
@@ -312,9 +312,9 @@ static void deleted(struct rpc_call *call, const void *ud, const struct buf *res
     certificate_event("certificate-deleted", result->data, rpc_caller(call));
 }
 
-static int delete_handler(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int delete_handler(struct rpc_call *call, const Covey__V1__DeleteCertificateRequest *request, Covey__V1__Empty **response,
+    struct error *err, void *ud)
 {
-    const Covey__V1__DeleteCertificateRequest *request = (const Covey__V1__DeleteCertificateRequest *)message;
     struct update in = {.arena = rpc_arena(call), .new_fingerprint = request->fingerprint};
     static const struct change_kind deletion = {.step = "delete", .write = delete_write, .tell = deleted, .then = view_propagated, .then_blocks = true};
     int status = check_prefix(request->fingerprint, err);
@@ -323,10 +323,13 @@ static int delete_handler(struct rpc_call *call, const ProtobufCMessage *message
 
 static void bind(struct daemon *daemon)
 {
-    static struct rpc_binding bindings[] = {
-        {"ListCertificates", list}, {"GetCertificate", get}, {"CreateCertificate", NULL}, {"UpdateCertificate", update}, {"DeleteCertificate", delete_handler},
+    static const struct rpc_binding bindings[] = {
+        RPC_METHOD(Api_Certificates, ListCertificates, list),
+        RPC_METHOD(Api_Certificates, GetCertificate, get),
+        RPC_METHOD(Api_Certificates, CreateCertificate, certificate_create),
+        RPC_METHOD(Api_Certificates, UpdateCertificate, update),
+        RPC_METHOD(Api_Certificates, DeleteCertificate, delete_handler),
     };
-    bindings[2].handler = certificate_create_handler();
     op_register(certificate_token_kind());
     rpc_bind("covey.v1.Certificates", bindings, sizeof bindings / sizeof *bindings, NULL);
 }

@@ -358,10 +358,10 @@ static int judge(struct rpc_call *call, struct add *in, struct error *err)
     return status == STATUS_OK ? cert_check_dates(in->pem, err) : status;
 }
 
-static int create(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int certificate_create(struct rpc_call *call, const Covey__V1__CreateCertificateRequest *request, Covey__V1__CreateCertificateResponse **response,
+    struct error *err, void *ud)
 {
     static const struct change_kind creation = {.step = "create", .write = add_write, .tell = tell_added, .then = added, .then_blocks = true};
-    const Covey__V1__CreateCertificateRequest *request = (const Covey__V1__CreateCertificateRequest *)message;
     const struct caller *caller = rpc_caller(call);
     if (certificate_name_check(request->name, err) != STATUS_OK) {
         return err->code;
@@ -376,9 +376,4 @@ static int create(struct rpc_call *call, const ProtobufCMessage *message, Protob
     struct add in = {.request = with_token, .now_ns = time_unix_ns(), .address = caller->address, .trusted = is_admin(caller)};
     int status = judge(call, &in, err);
     return status == STATUS_OK ? change_start(call, &creation, &in, sizeof in, err) : status;
-}
-
-rpc_handler certificate_create_handler(void)
-{
-    return create;
 }

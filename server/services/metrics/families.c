@@ -1,4 +1,4 @@
-/* The table of families, and the text form: see metrics.h. */
+/* The table of metric families and the Prometheus text format; see metrics.h. */
 #include "metrics.h"
 
 #include <inttypes.h>
@@ -6,7 +6,7 @@
 
 static const struct {
     const char *name;
-    bool counts; /* only grows */
+    bool counts; /* a counter rather than a gauge */
     const char *help;
 } families[FAMILIES] = {
     [CPU_SECONDS] = {"cpu_seconds_total", true, "CPU time used, in seconds."},
@@ -61,7 +61,7 @@ static void add_label(struct buf *out, const char *name, const char *value, cons
     buf_printf(out, "\"%s", after);
 }
 
-/* A line without the family's name, which comes when it is written. */
+/* Starts a sample line. The family's name is prepended on output. */
 static struct buf *begin_sample(struct metrics *metrics, const struct metrics_owner *owner, enum family family,
                                 const char *const *labels)
 {

@@ -1,4 +1,4 @@
-/* One running instance, from its control groups and /proc. Both layouts of control groups are read. See metrics.h. */
+/* Measures one running instance from its cgroups (v1 or v2) and /proc; see metrics.h. */
 #include "metrics.h"
 
 #include <inttypes.h>
@@ -18,30 +18,30 @@ struct target {
     struct metrics *out;
 };
 
-/* False: the instance has ended, or the host does not have this file. */
-static bool read_text(const char *folder, const char *name, struct buf *text)
+/* Returns false if the instance has stopped or the host lacks the file. */
+static bool read_text(const char *directory, const char *name, struct buf *text)
 {
-    char *path = xasprintf("%s/%s", folder, name);
+    char *path = xasprintf("%s/%s", directory, name);
     buf_free(text);
     bool there = file_read(path, FILE_MAX, text, ERROR_IGNORED) == STATUS_OK && text->data != NULL;
     free(path);
     return there;
 }
 
-static uint64_t read_number(const char *folder, const char *name, const char *word)
+static uint64_t read_number(const char *directory, const char *name, const char *word)
 {
     struct buf text = {0};
-    uint64_t number = read_text(folder, name, &text) ? host_number_after(text.data, word) : 0;
+    uint64_t number = read_text(directory, name, &text) ? host_number_after(text.data, word) : 0;
     buf_free(&text);
     return number;
 }
 
-static void add(const struct target *to, enum family family, uint64_t value)
+static void add_sample(const struct target *to, enum family family, uint64_t value)
 {
     metrics_add(to->out, to->owner, family, NULL, value);
 }
 
-/* ---- processors ---- */
+/* ---- CPU ---- */
 
 static void add_cpu(const struct target *to, const char *cpu, const char *mode, uint64_t ns)
 {
@@ -54,14 +54,14 @@ static void measure_cpu(const struct target *to)
     struct buf text = {0};
     bool v2 = false;
     char *group = host_group_of(to->pid, "cpuacct", &v2), *next = NULL;
-    if (group != NULL && v2 && read_text(group, "cpu.stat", &text)) { /* which has no single processors */
+    if (group != NULL && v2 && read_text(group, "cpu.stat", &text)) { /* cgroup v2 has no per-CPU counters */
         add_cpu(to, "0", "system", host_number_after(text.data, "system_usec ") * NS_PER_US);
         add_cpu(to, "0", "user", host_number_after(text.data, "user_usec ") * NS_PER_US);
     } else if (group != NULL && !v2 && read_text(group, "cpuacct.usage_all", &text)) {
         for (char *line = strtok_r(text.data, "\n", &next); line != NULL; line = strtok_r(NULL, "\n", &next)) {
             char cpu[16];
             uint64_t user = 0, system = 0;
-            if (sscanf(line, "%15[0-9] %" SCNu64 " %" SCNu64, cpu, &user, &system) == 3) { /* not the heading */
+            if (sscanf(line, "%15[0-9] %" SCNu64 " %" SCNu64, cpu, &user, &system) == 3) { /* skips the heading */
                 add_cpu(to, cpu, "system", system);
                 add_cpu(to, cpu, "user", user);
             }
@@ -90,17 +90,17 @@ static const struct {
     {MEMORY_WRITEBACK, "total_writeback ", "file_writeback "},
 };
 
-/* The lowest limit of the group and those above it. */
+/* Returns the lowest limit of the cgroup and its ancestors. */
 static uint64_t memory_limit(const char *group, bool v2, const char *stat)
 {
     uint64_t limit = read_number("/proc", "meminfo", "MemTotal:") * KIB;
     uint64_t own = v2 ? 0 : host_number_after(stat, "hierarchical_memory_limit ");
-    char *folder = xstrdup(group);
-    for (char *slash; v2 && (slash = strrchr(folder, '/')) != NULL && slash != folder; *slash = '\0') {
-        uint64_t here = read_number(folder, "memory.max", NULL); /* "max" is 0 */
+    char *directory = xstrdup(group);
+    for (char *slash; v2 && (slash = strrchr(directory, '/')) != NULL && slash != directory; *slash = '\0') {
+        uint64_t here = read_number(directory, "memory.max", NULL); /* "max" parses as 0 */
         own = here != 0 && (own == 0 || here < own) ? here : own;
     }
-    free(folder);
+    free(directory);
     return own != 0 && own < limit ? own : limit;
 }
 
@@ -119,18 +119,18 @@ static void measure_memory(const struct target *to)
         for (size_t i = 0; i < sizeof memory_words / sizeof *memory_words; i++) {
             enum family family = memory_words[i].family;
             found[family] = host_number_after(text.data, v2 ? memory_words[i].v2 : memory_words[i].v1);
-            add(to, family, found[family]);
+            add_sample(to, family, found[family]);
         }
         uint64_t total = memory_limit(group, v2, text.data);
         uint64_t unused = less(total, read_number(group, v2 ? "memory.current" : "memory.usage_in_bytes", NULL));
         uint64_t available = unused + found[MEMORY_CACHED];
-        add(to, MEMORY_ACTIVE, found[MEMORY_ACTIVE_ANON] + found[MEMORY_ACTIVE_FILE]);
-        add(to, MEMORY_INACTIVE, found[MEMORY_INACTIVE_ANON] + found[MEMORY_INACTIVE_FILE]);
-        add(to, MEMORY_TOTAL, total);
-        add(to, MEMORY_FREE, unused);
-        add(to, MEMORY_AVAILABLE, available < total ? available : total);
-        add(to, MEMORY_SWAP,
-            v2 ? read_number(group, "memory.swap.current", NULL) : host_number_after(text.data, "total_swap "));
+        add_sample(to, MEMORY_ACTIVE, found[MEMORY_ACTIVE_ANON] + found[MEMORY_ACTIVE_FILE]);
+        add_sample(to, MEMORY_INACTIVE, found[MEMORY_INACTIVE_ANON] + found[MEMORY_INACTIVE_FILE]);
+        add_sample(to, MEMORY_TOTAL, total);
+        add_sample(to, MEMORY_FREE, unused);
+        add_sample(to, MEMORY_AVAILABLE, available < total ? available : total);
+        add_sample(to, MEMORY_SWAP,
+                   v2 ? read_number(group, "memory.swap.current", NULL) : host_number_after(text.data, "total_swap "));
     }
     buf_free(&text);
     free(group);
@@ -138,7 +138,7 @@ static void measure_memory(const struct target *to)
 
 /* ---- disks ---- */
 
-/* "254:0" -> "vda"; the number itself when the disk is gone. */
+/* Turns "254:0" into "vda", or keeps the number if the disk is gone. */
 static void disk_name(const char *number, char out[64])
 {
     char path[64], target[PATH_MAX];
@@ -214,7 +214,7 @@ static void measure_disks(const struct target *to)
 
 struct mounts {
     struct mount {
-        const char *folder, *source, *type;
+        const char *directory, *source, *type;
     } * list;
     size_t count;
 };
@@ -238,15 +238,17 @@ struct mounts *mounts_read(struct arena *arena)
     return mounts;
 }
 
-/* The mount that the folder is in: the longest name, and of equal ones the last, which hides those before it. */
-static const struct mount *mount_of(const struct mounts *mounts, const char *folder)
+/* Finds the mount that contains the directory: the longest match, and among equal ones the last, which hides the
+ * others. */
+static const struct mount *mount_of(const struct mounts *mounts, const char *directory)
 {
     const struct mount *found = NULL;
     for (size_t i = 0; i < mounts->count; i++) {
         const struct mount *mount = &mounts->list[i];
-        size_t len = strcmp(mount->folder, "/") == 0 ? 0 : strlen(mount->folder);
-        bool holds = strncmp(mount->folder, folder, len) == 0 && (folder[len] == '/' || folder[len] == '\0');
-        found = holds && (found == NULL || strlen(mount->folder) >= strlen(found->folder)) ? mount : found;
+        size_t len = strcmp(mount->directory, "/") == 0 ? 0 : strlen(mount->directory);
+        bool holds =
+            strncmp(mount->directory, directory, len) == 0 && (directory[len] == '/' || directory[len] == '\0');
+        found = holds && (found == NULL || strlen(mount->directory) >= strlen(found->directory)) ? mount : found;
     }
     return found;
 }
@@ -254,10 +256,10 @@ static const struct mount *mount_of(const struct mounts *mounts, const char *fol
 static void measure_file_system(const struct target *to, const struct mounts *mounts,
                                 const struct host_file_system *one)
 {
-    char folder[PATH_MAX];
+    char directory[PATH_MAX];
     struct statfs size;
-    const struct mount *mount = realpath(one->folder, folder) != NULL ? mount_of(mounts, folder) : NULL;
-    if (mount == NULL || statfs(folder, &size) != 0) {
+    const struct mount *mount = realpath(one->folder, directory) != NULL ? mount_of(mounts, directory) : NULL;
+    if (mount == NULL || statfs(directory, &size) != 0) {
         return;
     }
     const char *const labels[] = {"device", mount->source, "fstype", mount->type, "mountpoint", one->path, NULL};
@@ -269,7 +271,8 @@ static void measure_file_system(const struct target *to, const struct mounts *mo
 
 /* ---- interfaces, processes ---- */
 
-/* /proc/PID/net/dev is that of the process: lines "eth0: bytes packets errs drop fifo frame compressed multicast bytes …". */
+/* /proc/PID/net/dev shows the process's network namespace. Its lines are "eth0: bytes packets errs drop fifo frame
+ * compressed multicast bytes …". */
 static void measure_network(const struct target *to)
 {
     static const enum family received[] = {NETWORK_RECEIVE_BYTES, NETWORK_RECEIVE_PACKETS, NETWORK_RECEIVE_ERRORS,
@@ -278,12 +281,12 @@ static void measure_network(const struct target *to)
                                        NETWORK_TRANSMIT_DROP};
     enum { COLUMNS = 12, SENT = 8, TOLD = 4 };
     struct buf text = {0};
-    char folder[48], *next = NULL;
-    snprintf(folder, sizeof folder, "/proc/%" PRId64 "/net", to->pid);
-    read_text(folder, "dev", &text);
+    char directory[48], *next = NULL;
+    snprintf(directory, sizeof directory, "/proc/%" PRId64 "/net", to->pid);
+    read_text(directory, "dev", &text);
     for (char *line = text.data != NULL ? strtok_r(text.data, "\n", &next) : NULL; line != NULL;
          line = strtok_r(NULL, "\n", &next)) {
-        char *colon = strrchr(line, ':'); /* there is none in the headings */
+        char *colon = strrchr(line, ':'); /* heading lines have no colon */
         if (colon == NULL) {
             continue;
         }
@@ -307,7 +310,7 @@ static void measure_processes(const struct target *to)
     bool v2 = false;
     char *group = host_group_of(to->pid, "pids", &v2);
     if (group != NULL) {
-        add(to, PROCESSES, read_number(group, "pids.current", NULL));
+        add_sample(to, PROCESSES, read_number(group, "pids.current", NULL));
     }
     free(group);
 }

@@ -1,11 +1,10 @@
-/* Figures of running instances as samples of named families. A set belongs to its caller; nothing here is shared between
- * threads. */
+/* Sets of samples of running instances, by metric family. The caller owns a set; nothing is shared between threads. */
 #ifndef COVEY_SERVER_METRICS_H
 #define COVEY_SERVER_METRICS_H
 
 #include "server/agent/host.h"
 
-enum family { /* in the order in which they are written */
+enum family { /* in output order */
               CPU_SECONDS,
               DISK_READ_BYTES,
               DISK_READS,
@@ -46,26 +45,26 @@ enum family { /* in the order in which they are written */
 struct metrics { /* zero-initialise */
     struct buf samples[FAMILIES];
 };
-struct metrics_owner { /* whose figures they are */
+struct metrics_owner { /* the instance that the samples describe */
     const char *project, *name;
 };
 
 /* ---- families.c: pure ---- */
-/* labels: names and values in turn, ended by NULL; those of the owner are added. */
+/* `labels` alternates names and values and ends with NULL. The owner's labels are added. */
 void metrics_add(struct metrics *metrics, const struct metrics_owner *owner, enum family family,
                  const char *const *labels, uint64_t value);
-/* Nanoseconds, told in seconds. */
+/* Adds a CPU time sample, converting nanoseconds to seconds. */
 void metrics_add_time(struct metrics *metrics, const struct metrics_owner *owner, const char *const *labels,
                       uint64_t ns);
-/* All samples of some sets; a family without any is left out. Names begin with `prefix`. */
+/* Writes the samples of all sets, omitting empty families. Metric names begin with `prefix`. */
 void metrics_write(const struct metrics *const *sets, size_t count, const char *prefix, struct buf *out);
 void metrics_free(struct metrics *metrics);
 
 /* ---- measure.c ---- */
-struct mounts; /* of this host, read once for many instances */
+struct mounts; /* the host's mounts, read once for many instances */
 struct mounts *mounts_read(struct arena *arena);
-/* Adds what the instance uses. One that ends meanwhile leaves out some of it. Reads files of the kernel, never waits for
- * the instance. */
+/* Adds the instance's resource usage; some samples are missing if it stops meanwhile. Reads only kernel files and never
+ * waits for the instance. */
 void metrics_measure(struct host *host, const Covey__Internal__V1__InstanceStatus *instance,
                      const struct mounts *mounts, struct arena *arena, struct metrics *out);
 

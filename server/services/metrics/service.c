@@ -1,23 +1,23 @@
-/* covey.v1.Metrics: who may ask, and what was measured last, by project. Whoever asks while that is old measures anew;
- * the others wait for it, which takes as long as reading some files of the kernel for each instance. */
+/* covey.v1.Metrics: authorization, and a cache of the last measurement per project. The first request after the cache
+ * expires measures again, while other requests wait for it. */
 #include "metrics.h"
 
-#include "covey/v1/metrics.pb-c.h"
+#include "covey/v1/metrics.rpc.h"
+#include "server/cluster/noun.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/view.h"
-#include "server/cluster/noun.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-enum { KEPT_MS = 8000 /* Prometheus asks each 10 or 15 seconds; several of them cost one look */ };
+enum { KEPT_MS = 8000 /* Prometheus scrapes every 10 or 15 seconds; several scrapers share one measurement. */ };
 
 struct project_metrics {
     char *project;
     struct metrics metrics;
 };
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* protects the next one */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* protects the cache below */
 static struct {
     int64_t until_ms;
     struct project_metrics *projects;
@@ -73,10 +73,9 @@ static struct caller metrics_caller(struct rpc_call *call)
     return caller;
 }
 
-static int get_metrics(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                       struct error *err, void *ud)
+static int get_metrics(struct rpc_call *call, const Covey__V1__GetMetricsRequest *request,
+                       Covey__V1__GetMetricsResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__GetMetricsRequest *request = (const Covey__V1__GetMetricsRequest *)message;
     const struct caller caller = metrics_caller(call);
     const bool one = !str_empty(request->project);
     if (caller.class == CALLER_NONE || (one && !rpc_sees(&caller, request->project))) {
@@ -102,13 +101,13 @@ static int get_metrics(struct rpc_call *call, const ProtobufCMessage *message, P
     covey__v1__get_metrics_response__init(out);
     out->text = arena_strdup(rpc_arena(call), text.data);
     buf_free(&text);
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
 static void bind_methods(struct daemon *daemon)
 {
-    static const struct rpc_binding bindings[] = {{"GetMetrics", get_metrics}};
+    static const struct rpc_binding bindings[] = {RPC_METHOD(Api_Metrics, GetMetrics, get_metrics)};
     rpc_bind("covey.v1.Metrics", bindings, sizeof bindings / sizeof *bindings, NULL);
 }
 

@@ -62,7 +62,7 @@ static void a_folder_is_a_list(void **state)
     assert_string_equal(answer_header(&answer, "X-LXD-type"), "directory");
     assert_string_equal(answer.body, SYNC_BODY("[\"a\",\"b\\\"\"]"));
     answer_free(&answer);
-    EXPECT("GET", FILES "/short", NULL, NULL, 500, ERROR_BODY(500, "the daemon's answer makes no sense"));
+    EXPECT("GET", FILES "/short", NULL, NULL, 500, ERROR_BODY(500, "invalid response from the daemon"));
 }
 
 static void a_late_pipe_is_taken(void **state)

@@ -1,6 +1,6 @@
 /* The replicated database through real Raft nodes: one member, and three members in one process joined by a small network
  * of queues. Every wait is a condition with a limit. */
-#include "proto/rpc/soon.h"
+#include "proto/rpc/defer.h"
 #include "storage/rowlog.h"
 
 #include <setjmp.h>
@@ -834,14 +834,14 @@ static void come_together(void **state)
     struct together all = {.left = TOGETHER};
     struct one_of ones[TOGETHER];
     assert_int_equal(write_surely(world, NULL, set_key, "first", NULL), STATUS_OK);
-    assert_false(rpc_soon_gather(true));
+    assert_false(rpc_defer_enable(true));
     for (int i = 0; i < TOGETHER; i++) {
         ones[i] = (struct one_of){.all = &all, .number = i};
         snprintf(ones[i].name, sizeof ones[i].name, "together%d", i);
         assert_int_equal(db_write_start(world->members[1].db, NULL, set_key, ones[i].name, one_written, &ones[i], ERROR_IGNORED), STATUS_OK);
         nap();
     }
-    assert_true(rpc_soon_gather(false));
+    assert_true(rpc_defer_enable(false));
     for (int64_t end = time_mono_ms() + WAIT_MS; atomic_load(&all.left) > 0 && time_mono_ms() < end;)
         nap();
     assert_int_equal(atomic_load(&all.left), 0);

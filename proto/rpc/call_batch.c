@@ -1,23 +1,27 @@
-/* Brief calls travel in bunches: a member's to the leader, the gateway's to its daemon. Those that come together go at once, then those that came while
- * BUNCHES_UNDER_WAY_MAX are out. On the other side each is a server call without a gRPC call of its own. What would need a worker thread there is sent back, and passed on alone.
+/* Sends non-blocking calls in batches: from a member to the leader, and from the gateway to its daemon. Calls that
+ * arrive together are sent at once; later ones are collected while BATCHES_IN_FLIGHT_MAX batches are in flight. The
+ * receiver runs each as a server call without a gRPC call of its own. A call that would need a worker thread is
+ * returned, and the sender repeats it separately.
  *
- * Threads: any; never waiting. What may fail: a whole bunch, which is then the failure of each of its calls: forward.c knows which may be asked again. */
-#include "covey/internal/v1/bunch.pb-c.h"
+ * Any thread may call in; nothing blocks. If a batch fails, each of its calls fails, and forward.c decides which can be
+ * retried. */
+#include "covey/internal/v1/bunch.rpc.h"
+#include "defer.h"
 #include "hold.h"
 #include "rpc_private.h"
-#include "soon.h"
 #include <grpc/support/alloc.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum {
-    BUNCHES_UNDER_WAY_MAX = 4,
-    /* Of threads that do not know what else comes: theirs hold one call until so many are out, */
-    BUNCHES_OF_SINGLES_MAX = 2,
-    FEW_CALLS = 3, /* unless these are fewer calls in all: then there is nobody to wait for */
-    BUNCH_CALLS_MAX = 256,
-    BUNCH_BYTES_MAX = 1 << 20,
-    BUNCH_UNKNOWN_MS = 60 * 1000, /* how long a member that knows no bunches is spared them: it may be upgraded */
+    BATCHES_IN_FLIGHT_MAX = 4,
+    /* Threads that cannot gather calls send one call per batch until this many batches are in flight, */
+    BATCHES_OF_SINGLES_MAX = 2,
+    FEW_CALLS = 3, /* or while fewer than this many calls are in flight, because waiting would gain nothing. */
+    BATCH_CALLS_MAX = 256,
+    BATCH_BYTES_MAX = 1 << 20,
+    /* How long to send no batches to a member that does not support them. The member may be upgraded later. */
+    BATCH_UNKNOWN_MS = 60 * 1000,
 };
 
 typedef Covey__Internal__V1__BunchRequest request_t;
@@ -27,26 +31,27 @@ typedef Covey__Internal__V1__BunchedAnswer answer_t;
 
 static const struct method *run_method, *pass_method;
 
-/* ---- where the calls come from ---- */
+/* ---- sending side ---- */
 
-struct bunch_kind { /* of calls: those that a member passes on, and the gateway's own */
+struct batch_kind { /* forwarded calls, or the gateway's own calls */
     bool own;
-    /* What travels; it lives in the arena, or as long as the call. */
-    int (*describe)(struct bunched *call, call_t *out, struct arena *arena, struct error *err);
-    /* Each call ends by one of these. */
-    void (*answered)(struct bunched *call, const ProtobufCBinaryData *response, const struct error *err, bool answered);
-    void (*alone)(struct bunched *call, struct rpc_channel *channel);
+    /* Fills in the call's batch entry, which lives in the arena or as long as the call. */
+    int (*describe)(struct batched_call *call, call_t *out, struct arena *arena, struct error *err);
+    /* Exactly one of these callbacks ends each call. */
+    void (*answered)(struct batched_call *call, const ProtobufCBinaryData *response, const struct error *err,
+                     bool answered);
+    void (*alone)(struct batched_call *call, struct rpc_channel *channel);
 };
 
 struct sent {
     struct rpc_channel *channel;
-    size_t taken, count; /* count: without those that could not be sent */
-    struct bunched *calls[BUNCH_CALLS_MAX];
+    size_t taken, count; /* `count` excludes calls that could not be sent */
+    struct batched_call *calls[BATCH_CALLS_MAX];
 };
 
 static void send_next(struct rpc_channel *channel, size_t back);
 
-static void answer_one(struct bunched *call, struct rpc_channel *channel, const answer_t *answer)
+static void answer_one(struct batched_call *call, struct rpc_channel *channel, const answer_t *answer)
 {
     struct error err = ERROR_INIT;
     if (answer->never)
@@ -75,14 +80,14 @@ static void on_bunch(void *ud, int status, grpc_byte_buffer *buffer, const struc
 
     arena_init(&arena);
     if (unknown)
-        atomic_store(&sent->channel->no_bunches_until_ms, time_mono_ms() + BUNCH_UNKNOWN_MS);
+        atomic_store(&sent->channel->no_bunches_until_ms, time_mono_ms() + BATCH_UNKNOWN_MS);
     send_next(sent->channel, sent->taken);
     if (buffer != NULL) {
         response = (const response_t *)rpc__unpack(run_method->output, buffer, true, &arena, &local);
         grpc_byte_buffer_destroy(buffer);
         if (response != NULL && response->n_answers != sent->count) {
             response = NULL;
-            error_set(&local, STATUS_UNKNOWN, "a bunch of %zu calls has other answers", sent->count);
+            error_set(&local, STATUS_UNKNOWN, "a batch of %zu calls got a different number of responses", sent->count);
         }
     }
     for (size_t i = 0; i < sent->count; i++) {
@@ -103,8 +108,8 @@ static void on_bunch(void *ud, int status, grpc_byte_buffer *buffer, const struc
     free(sent);
 }
 
-/* Takes the calls of `sent`, and its reference of the channel. */
-static void send_bunch(struct sent *sent)
+/* Takes ownership of the calls in `sent` and of its channel reference. */
+static void send_batch(struct sent *sent)
 {
     struct arena arena;
     struct error err = ERROR_INIT;
@@ -138,14 +143,14 @@ static void send_bunch(struct sent *sent)
     arena_clear(&arena);
 }
 
-/* Lock held. The next bunch of what has gathered. */
-static struct sent *gathered_locked(struct rpc_channel *channel)
+/* Takes the next batch from the waiting calls. The lock must be held. */
+static struct sent *take_waiting_calls(struct rpc_channel *channel)
 {
     struct sent *sent = xcalloc(1, sizeof(*sent));
     size_t bytes = 0;
     sent->channel = rpc_channel_ref(channel);
-    while (channel->bunch_head != NULL && sent->count < BUNCH_CALLS_MAX && bytes < BUNCH_BYTES_MAX) {
-        struct bunched *call = channel->bunch_head;
+    while (channel->bunch_head != NULL && sent->count < BATCH_CALLS_MAX && bytes < BATCH_BYTES_MAX) {
+        struct batched_call *call = channel->bunch_head;
         channel->bunch_head = call->next;
         bytes += call->bytes;
         sent->calls[sent->count++] = call;
@@ -155,7 +160,7 @@ static struct sent *gathered_locked(struct rpc_channel *channel)
     return sent;
 }
 
-/* A bunch has come back: what has gathered meanwhile is the next one. */
+/* After a batch has returned, sends the calls that were collected meanwhile. */
 static void send_next(struct rpc_channel *channel, size_t back)
 {
     struct sent *sent = NULL;
@@ -164,25 +169,25 @@ static void send_next(struct rpc_channel *channel, size_t back)
     if (channel->bunch_head == NULL)
         channel->bunches--;
     else
-        sent = gathered_locked(channel);
+        sent = take_waiting_calls(channel);
     pthread_mutex_unlock(&channel->bunch_lock);
     if (sent != NULL)
-        send_bunch(sent);
+        send_batch(sent);
 }
 
-/* Sends what waits unless enough bunches are under way. */
+/* Sends the waiting calls unless enough batches are in flight. */
 static void send_waiting(struct rpc_channel *channel, bool single)
 {
     struct sent *sent = NULL;
     pthread_mutex_lock(&channel->bunch_lock);
-    unsigned max = single && channel->calls_out >= FEW_CALLS ? BUNCHES_OF_SINGLES_MAX : BUNCHES_UNDER_WAY_MAX;
+    unsigned max = single && channel->calls_out >= FEW_CALLS ? BATCHES_OF_SINGLES_MAX : BATCHES_IN_FLIGHT_MAX;
     if (channel->bunch_head != NULL && channel->bunches < max) {
         channel->bunches++;
-        sent = gathered_locked(channel);
+        sent = take_waiting_calls(channel);
     }
     pthread_mutex_unlock(&channel->bunch_lock);
     if (sent != NULL)
-        send_bunch(sent);
+        send_batch(sent);
 }
 
 static void send_soon(void *ud)
@@ -198,7 +203,7 @@ static bool is_taken(const struct rpc_channel *channel, const struct method *met
            time_mono_ms() >= atomic_load(&channel->no_bunches_until_ms);
 }
 
-static void take(struct bunched *call, struct rpc_channel *channel)
+static void enqueue_call(struct batched_call *call, struct rpc_channel *channel)
 {
     call->next = NULL;
     pthread_mutex_lock(&channel->bunch_lock);
@@ -207,21 +212,21 @@ static void take(struct bunched *call, struct rpc_channel *channel)
     *channel->bunch_tail = call;
     channel->bunch_tail = &call->next;
     pthread_mutex_unlock(&channel->bunch_lock);
-    enum rpc_soon soon = rpc_soon(send_soon, channel);
-    if (soon == RPC_SOON_BOOKED)
+    enum rpc_defer soon = rpc_defer(send_soon, channel);
+    if (soon == RPC_DEFER_BOOKED)
         rpc_channel_ref(channel);
-    else if (soon == RPC_SOON_NOT)
+    else if (soon == RPC_DEFER_NOT)
         send_waiting(channel, true);
 }
 
-/* ---- calls that a member passes on ---- */
+/* ---- calls that a member forwards ---- */
 
 static char *slice_text(struct arena *arena, grpc_slice slice)
 {
     return arena_strndup(arena, (const char *)GRPC_SLICE_START_PTR(slice), GRPC_SLICE_LENGTH(slice));
 }
 
-static int forwarded_describe(struct bunched *bunched, call_t *out, struct arena *arena, struct error *err)
+static int forwarded_describe(struct batched_call *bunched, call_t *out, struct arena *arena, struct error *err)
 {
     const struct rpc_call *call = BUNCHED_CALL(bunched);
     struct md_list list = {0};
@@ -251,8 +256,8 @@ static int forwarded_describe(struct bunched *bunched, call_t *out, struct arena
     return STATUS_OK;
 }
 
-static void forwarded_answered(struct bunched *bunched, const ProtobufCBinaryData *response, const struct error *err,
-                               bool answered)
+static void forwarded_answered(struct batched_call *bunched, const ProtobufCBinaryData *response,
+                               const struct error *err, bool answered)
 {
     grpc_byte_buffer *buffer = NULL;
     if (err->code == STATUS_OK) {
@@ -263,31 +268,31 @@ static void forwarded_answered(struct bunched *bunched, const ProtobufCBinaryDat
     forward__answered(BUNCHED_CALL(bunched), err->code, buffer, err, answered);
 }
 
-static void forwarded_alone(struct bunched *bunched, struct rpc_channel *channel)
+static void forwarded_alone(struct batched_call *bunched, struct rpc_channel *channel)
 {
     struct rpc_call *call = BUNCHED_CALL(bunched);
-    if (call->bunch != NULL) /* the others that came with it must not wait for this one */
-        bunch__send_back(call);
+    if (call->bunch != NULL) /* the other calls of its batch must not wait for this one */
+        call_batch__send_back(call);
     else
         forward__alone(call, channel);
 }
 
-bool bunch__take(struct rpc_call *call, struct rpc_channel *channel)
+bool call_batch__take(struct rpc_call *call, struct rpc_channel *channel)
 {
-    static const struct bunch_kind kind = {false, forwarded_describe, forwarded_answered, forwarded_alone};
+    static const struct batch_kind kind = {false, forwarded_describe, forwarded_answered, forwarded_alone};
     size_t bytes = grpc_byte_buffer_length(call->payload);
     if (!rpc__binding(call->method)->brief || !is_taken(channel, call->method, bytes))
         return false;
-    call->bunched = (struct bunched){.kind = &kind, .method = call->method, .bytes = bytes};
-    take(&call->bunched, channel);
+    call->bunched = (struct batched_call){.kind = &kind, .method = call->method, .bytes = bytes};
+    enqueue_call(&call->bunched, channel);
     return true;
 }
 
-/* ---- the gateway's own ---- */
+/* ---- the gateway's own calls ---- */
 
 struct own {
-    struct bunched bunched;
-    struct arena arena; /* of the message, and of what becomes of it */
+    struct batched_call bunched;
+    struct arena arena; /* holds the request and the response */
     call_t message;
     int64_t deadline_ms;
     void (*done)(int status, const ProtobufCMessage *response, const struct error *err, void *ud);
@@ -300,7 +305,7 @@ static void own_free(struct own *own)
     free(own);
 }
 
-static int own_describe(struct bunched *bunched, call_t *out, struct arena *arena, struct error *err)
+static int own_describe(struct batched_call *bunched, call_t *out, struct arena *arena, struct error *err)
 {
     struct own *own = (struct own *)bunched;
     int64_t left = own->deadline_ms - time_mono_ms();
@@ -311,7 +316,7 @@ static int own_describe(struct bunched *bunched, call_t *out, struct arena *aren
     return STATUS_OK;
 }
 
-static void own_answered(struct bunched *bunched, const ProtobufCBinaryData *response, const struct error *err,
+static void own_answered(struct batched_call *bunched, const ProtobufCBinaryData *response, const struct error *err,
                          bool answered)
 {
     struct own *own = (struct own *)bunched;
@@ -326,7 +331,7 @@ static void own_answered(struct bunched *bunched, const ProtobufCBinaryData *res
     own_free(own);
 }
 
-static void own_alone(struct bunched *bunched, struct rpc_channel *channel)
+static void own_alone(struct batched_call *bunched, struct rpc_channel *channel)
 {
     struct own *own = (struct own *)bunched;
     const char **metadata = arena_alloc(&own->arena, (own->message.n_metadata + 1) * sizeof(*metadata));
@@ -357,14 +362,14 @@ bool rpc_unary_together(struct rpc_channel *channel, const struct method *method
                         void (*done)(int status, const ProtobufCMessage *response, const struct error *err, void *ud),
                         void *ud)
 {
-    static const struct bunch_kind kind = {true, own_describe, own_answered, own_alone};
+    static const struct batch_kind kind = {true, own_describe, own_answered, own_alone};
     size_t bytes = protobuf_c_message_get_packed_size(request), pairs = 0;
     if (!method->write || method->is_long || method->client_streaming || method->server_streaming ||
         !is_taken(channel, method, bytes))
         return false;
     struct own *own = xcalloc(1, sizeof(*own));
     arena_init(&own->arena);
-    own->bunched = (struct bunched){.kind = &kind, .method = method, .bytes = bytes};
+    own->bunched = (struct batched_call){.kind = &kind, .method = method, .bytes = bytes};
     own->deadline_ms = time_mono_ms() + RPC_DEADLINE_MS_DEFAULT;
     own->done = done;
     own->ud = ud;
@@ -379,15 +384,15 @@ bool rpc_unary_together(struct rpc_channel *channel, const struct method *method
         own->message.metadata[own->message.n_metadata++] = arena_strdup(&own->arena, options->metadata[i]);
     own->message.metadata[own->message.n_metadata++] = "covey-request-id";
     own->message.metadata[own->message.n_metadata++] = arena_strdup(&own->arena, options->request_id);
-    take(&own->bunched, channel);
+    enqueue_call(&own->bunched, channel);
     return true;
 }
 
-/* ---- on the other side ---- */
+/* ---- receiving side ---- */
 
-struct bunch {
+struct call_batch {
     struct rpc_call *call; /* a handler's reference */
-    atomic_size_t left;    /* calls without an answer, and the handler while it starts them */
+    atomic_size_t left;    /* unanswered calls, plus one while the handler starts them */
     size_t count;
     struct bunch_answer {
         answer_t message;
@@ -402,7 +407,7 @@ static ProtobufCBinaryData bytes_of(const grpc_byte_buffer *buffer)
     return (ProtobufCBinaryData){GRPC_SLICE_LENGTH(*slice), (uint8_t *)GRPC_SLICE_START_PTR(*slice)};
 }
 
-/* What rpc__pack() made is in one slice; what came from elsewhere may be in none or many. */
+/* rpc__pack() produces one slice; buffers from other sources may have none or many. */
 static grpc_byte_buffer *in_one_slice(grpc_byte_buffer *buffer)
 {
     grpc_byte_buffer_reader reader;
@@ -417,27 +422,27 @@ static grpc_byte_buffer *in_one_slice(grpc_byte_buffer *buffer)
     return joined;
 }
 
-static void bunch_release(struct bunch *bunch)
+static void batch_release(struct call_batch *batch)
 {
-    if (atomic_fetch_sub(&bunch->left, 1) != 1)
+    if (atomic_fetch_sub(&batch->left, 1) != 1)
         return;
     response_t response = COVEY__INTERNAL__V1__BUNCH_RESPONSE__INIT;
-    answer_t **list = xcalloc(bunch->count + 1, sizeof(answer_t *));
-    for (size_t i = 0; i < bunch->count; i++) {
-        struct bunch_answer *answer = &bunch->answers[i];
+    answer_t **list = xcalloc(batch->count + 1, sizeof(answer_t *));
+    for (size_t i = 0; i < batch->count; i++) {
+        struct bunch_answer *answer = &batch->answers[i];
         list[i] = &answer->message;
-        if (answer->buffer != NULL) /* in one slice, as bunch__answer() has it */
+        if (answer->buffer != NULL) /* call_batch__answer() stored it as one slice */
             answer->message.response = bytes_of(answer->buffer);
     }
     response.answers = list;
-    response.n_answers = bunch->count;
-    rpc_settle(bunch->call, &response.base, STATUS_OK, NULL);
-    for (size_t i = 0; i < bunch->count; i++) {
-        if (bunch->answers[i].buffer != NULL)
-            grpc_byte_buffer_destroy(bunch->answers[i].buffer);
+    response.n_answers = batch->count;
+    rpc_settle(batch->call, &response.base, STATUS_OK, NULL);
+    for (size_t i = 0; i < batch->count; i++) {
+        if (batch->answers[i].buffer != NULL)
+            grpc_byte_buffer_destroy(batch->answers[i].buffer);
     }
     free(list);
-    free(bunch);
+    free(batch);
 }
 
 static bool is_first_answer(struct rpc_call *call)
@@ -449,7 +454,7 @@ static bool is_first_answer(struct rpc_call *call)
     return first;
 }
 
-void bunch__answer(struct rpc_call *call, grpc_byte_buffer *buffer, int status, const struct error *err)
+void call_batch__answer(struct rpc_call *call, grpc_byte_buffer *buffer, int status, const struct error *err)
 {
     if (!is_first_answer(call)) {
         if (buffer != NULL)
@@ -468,35 +473,35 @@ void bunch__answer(struct rpc_call *call, grpc_byte_buffer *buffer, int status, 
         answer->message.cause = rpc_never_sent(err) ? CAUSE_NONE : (uint32_t)err->cause;
     }
     call__ended(call);
-    bunch_release(call->bunch);
+    batch_release(call->bunch);
 }
 
-void bunch__send_back(struct rpc_call *call)
+void call_batch__send_back(struct rpc_call *call)
 {
     if (is_first_answer(call)) {
         call->bunch->answers[call->bunch_index].message.alone = true;
         call__ended(call);
-        bunch_release(call->bunch);
+        batch_release(call->bunch);
     }
     rpc_call_unref(call);
 }
 
-/* As on_new_call() and accept_call() do with a call of gRPC's. */
-static void start_one(struct bunch *bunch, size_t index, const call_t *message)
+/* Starts one call of the batch, as on_new_call() and accept_call() start a gRPC call. */
+static void start_one(struct call_batch *batch, size_t index, const call_t *message)
 {
     const struct method *method = registry_method_by_path(message->path);
     struct error err = ERROR_INIT;
     if (method == NULL || !rpc__binding(method)->brief) {
-        bunch->answers[index].message.alone = bunch->answers[index].message.never = true;
-        bunch_release(bunch);
+        batch->answers[index].message.alone = batch->answers[index].message.never = true;
+        batch_release(batch);
         return;
     }
     struct rpc_call *call = call__new(true, method);
-    call->bunch = bunch;
+    call->bunch = batch;
     call->bunch_index = index;
-    call->bunch_call = bunch->call;
-    call__hold(bunch->call); /* the request's memory is its */
-    call->endpoint = bunch->call->endpoint;
+    call->bunch_call = batch->call;
+    call__hold(batch->call); /* the batch owns the request's memory */
+    call->endpoint = batch->call->endpoint;
     call->deadline_ms = time_mono_ms() + message->timeout_ms;
     call->metadata.metadata = gpr_malloc((message->n_metadata / 2 + 1) * sizeof(*call->metadata.metadata));
     for (size_t i = 0; i + 1 < message->n_metadata; i += 2) {
@@ -512,33 +517,33 @@ static void start_one(struct bunch *bunch, size_t index, const call_t *message)
     grpc_slice bytes = grpc_slice_from_static_buffer(message->request.data, message->request.len);
     call->payload = grpc_raw_byte_buffer_create(&bytes, 1);
     if (!forward__at_once(call) && !forward__brief(call))
-        bunch__send_back(call);
+        call_batch__send_back(call);
 }
 
-static int run(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-               void *ud)
+static int run_batch(struct rpc_call *call, const request_t *request, Covey__Internal__V1__BunchResponse **response,
+                     struct error *err, void *ud)
 {
-    const request_t *request = (const request_t *)message;
-    if (request->n_calls > BUNCH_CALLS_MAX)
-        return error_set(err, STATUS_INVALID_ARGUMENT, "more than %d calls in a bunch", BUNCH_CALLS_MAX);
-    struct bunch *bunch = xcalloc(1, sizeof(*bunch) + request->n_calls * sizeof(bunch->answers[0]));
-    bunch->call = call;
-    bunch->count = request->n_calls;
-    atomic_init(&bunch->left, request->n_calls + 1);
+    if (request->n_calls > BATCH_CALLS_MAX)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "more than %d calls in a batch", BATCH_CALLS_MAX);
+    struct call_batch *batch = xcalloc(1, sizeof(*batch) + request->n_calls * sizeof(batch->answers[0]));
+    batch->call = call;
+    batch->count = request->n_calls;
+    atomic_init(&batch->left, request->n_calls + 1);
     for (size_t i = 0; i < request->n_calls; i++)
-        covey__internal__v1__bunched_answer__init(&bunch->answers[i].message);
-    bool gathers = rpc_soon_gather(true);
+        covey__internal__v1__bunched_answer__init(&batch->answers[i].message);
+    bool gathers = rpc_defer_enable(true);
     for (size_t i = 0; i < request->n_calls; i++)
-        start_one(bunch, i, request->calls[i]);
+        start_one(batch, i, request->calls[i]);
     if (!gathers)
-        rpc_soon_gather(false);
-    bunch_release(bunch); // NOLINT(clang-analyzer-unix.Malloc): each call releases once, this is the one more
+        rpc_defer_enable(false);
+    batch_release(batch); // NOLINT(clang-analyzer-unix.Malloc): releases the handler's reference
     return RPC_LATER;
 }
 
-void bunch__init(void)
+void call_batch__init(void)
 {
-    static const struct rpc_binding bindings[] = {{"Run", run, .brief = true}, {"Pass", run, .brief = true}};
+    static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_Bunches, Run, run_batch, .brief = true),
+                                                  RPC_METHOD(Internal_Bunches, Pass, run_batch, .brief = true)};
     rpc_bind("covey.internal.v1.Bunches", bindings, sizeof(bindings) / sizeof(*bindings), NULL);
     run_method = registry_method_by_name("covey.internal.v1.Bunches", "Run");
     pass_method = registry_method_by_name("covey.internal.v1.Bunches", "Pass");

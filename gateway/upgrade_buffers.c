@@ -1,8 +1,8 @@
-/* Room for upgraded TLS connections. libmicrohttpd passes their bytes on by two buffers, for which it takes what is left of
- * the connection's memory. In 0.9.75 nothing ever is, since the answer's head has taken all of it, so it falls back to four
- * bytes for each direction: a system call for each four bytes. That version gets better buffers here, others keep theirs.
+/* Provides buffers for upgraded TLS connections. libmicrohttpd relays their data through two buffers taken from the
+ * connection's remaining memory. In 0.9.75 the response header uses all of that memory, so it falls back to four bytes
+ * per direction and one system call per four bytes. Only that version gets new buffers here.
  *
- * Thread: the TLS server's, in the callback of the upgrade, before the first byte is passed on. */
+ * Runs on the TLS server's thread in the upgrade callback, before any data is relayed. */
 #include "request.h"
 #include "websocket.h"
 
@@ -11,7 +11,8 @@
 #include <string.h>
 
 enum {
-    ROOM_BYTES = 16 << 10, /* for each direction: the longest TLS record; when less is sent than was there, it waits */
+    /* Per direction: the largest TLS record. libmicrohttpd stalls if it sends less than the buffer holds. */
+    BUFFER_BYTES = 16 << 10,
     SPARE_BYTES = 4,
 };
 
@@ -28,12 +29,12 @@ struct handle_0_9_75 {
     char spare[2 * SPARE_BYTES];
 };
 
-/* What one record can have: clients may ask for short ones. */
+/* Returns the maximum record size, which a client can negotiate down. */
 static size_t record_bytes(struct MHD_Connection *connection)
 {
     const union MHD_ConnectionInfo *info = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_GNUTLS_SESSION);
     const size_t bytes = gnutls_record_get_max_size(info->tls_session);
-    return bytes > 0 && bytes < ROOM_BYTES ? bytes : ROOM_BYTES;
+    return bytes > 0 && bytes < BUFFER_BYTES ? bytes : BUFFER_BYTES;
 }
 
 void upgrade_make_room(struct MHD_UpgradeResponseHandle *upgrade, struct peer *peer)
@@ -44,9 +45,9 @@ void upgrade_make_room(struct MHD_UpgradeResponseHandle *upgrade, struct peer *p
         handle->out_size != SPARE_BYTES) {
         return;
     }
-    peer->room = xmalloc(2 * (size_t)ROOM_BYTES);
+    peer->room = xmalloc(2 * (size_t)BUFFER_BYTES);
     handle->in = peer->room;
-    handle->out = peer->room + ROOM_BYTES;
-    handle->in_size = ROOM_BYTES;
+    handle->out = peer->room + BUFFER_BYTES;
+    handle->in_size = BUFFER_BYTES;
     handle->out_size = record_bytes(peer->connection);
 }
