@@ -1,16 +1,13 @@
-/* gRPC load for tests/bench/run: one unary method again and again with N calls outstanding in all, over one TLS
- * connection to each member. One thread with epoll, nghttp2 and OpenSSL, so that the client costs little beside the
- * servers; requests that are due together leave in one TLS record.
+/* gRPC load generator for tests/bench/run. Repeats one unary call with N calls outstanding in total, over one TLS
+ * connection per member. One thread with epoll, nghttp2 and OpenSSL keeps the client's cost low; requests that are due
+ * together share a TLS record.
  *
- *   covey-bench-grpc --address H:P[,H:P…] --cert BASE --server-cert FILE --call covey.v1.Profiles/UpdateProfile
- *                    --json TEXT [--connections N] [--seconds S]
+ * covey-bench-grpc --address H:P[,H:P…] --cert BASE --server-cert FILE --call covey.v1.Profiles/UpdateProfile
+ * --json TEXT [--connections N] [--seconds S]
  *
- * The call etcdserverpb.KV/Put writes TEXT to a key of etcd.
- *
- * BASE.crt and BASE.key are the client's certificate, FILE the members' (pinned). In TEXT every `%N` becomes the
- * number of the call, with NUMBER_DIGITS digits, so that the message is made once and only they change. Prints one
- * line of JSON like covey-bench. An answer that is not OK ends the run with its text, and so does a connection that
- * breaks. */
+ * The call etcdserverpb.KV/Put writes TEXT to an etcd key. BASE.crt and BASE.key are the client's certificate, and FILE
+ * is the members' pinned one. Each `%N` in TEXT becomes the call's number with NUMBER_DIGITS digits, so the message is
+ * encoded only once. Prints one line of JSON, like covey-bench. An error status or a broken connection ends the run. */
 #include "google/protobuf/any.pb-c.h"
 #include "load.h"
 #include "proto/rpc/codec.h"
@@ -37,7 +34,7 @@ enum {
     STATUS_MISSING = -1,
 };
 
-/* Stands for a call's number in the message. Nobody writes DEL in a text. */
+/* Placeholder for a call's number in the message; DEL does not occur in ordinary text. */
 static const char number_mark[NUMBER_DIGITS + 1] = "\x7f\x7f\x7f\x7f\x7f\x7f\x7f\x7f\x7f\x7f";
 
 struct connection {
@@ -219,7 +216,7 @@ static void watch(struct connection *connection, uint32_t events)
     connection->events = events;
 }
 
-/* Ends the program unless the connection only waits for its socket. */
+/* Exits unless the TLS call merely has to wait for its socket. */
 static void check_wait(const struct connection *connection, int returned)
 {
     int why = SSL_get_error(connection->ssl, returned);
@@ -227,7 +224,7 @@ static void check_wait(const struct connection *connection, int returned)
         errx(2, "%s: the connection ended", connection->address);
 }
 
-/* Fills the output with frames that are due, as far as there is room for a whole one. */
+/* Fills the output buffer with as many whole pending frames as fit. */
 static void gather_frames(struct connection *connection)
 {
     while (OUTPUT_BYTES - connection->output_bytes >= FRAME_BYTES_MAX) {
@@ -264,7 +261,7 @@ static void send_frames(struct connection *connection)
     }
 }
 
-/* Reads what has come: a system call for all of it, unless it is more than OpenSSL reads ahead. */
+/* Reads the pending input, normally with one system call. */
 static void receive_frames(struct connection *connection)
 {
     uint8_t input[INPUT_BYTES];

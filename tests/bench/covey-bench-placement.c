@@ -1,15 +1,14 @@
-/*
- * How long the choice of a member takes in a database of MEMBERS members and INSTANCES instances: what creations do inside
- * of their write, and what they do before it when a scriptlet is configured. Usage: covey_bench_placement [MEMBERS]
- * [INSTANCES], with $COVEY_SCRIPTLET; prints medians in milliseconds as JSON.
- */
+/* Measures placement in a database of MEMBERS members and INSTANCES instances: the part inside a creation's
+ * transaction, and the scriptlet that runs before it. Prints medians in milliseconds as JSON.
+ *
+ * Usage: COVEY_SCRIPTLET=PROGRAM covey_bench_placement [MEMBERS] [INSTANCES] */
 #include "proto/rpc/registry.h"
 #include "server/cluster/cluster.h"
+#include "server/helpers/scriptlet/runner.h"
+#include "server/helpers/scriptlet/values.h"
 #include "server/services/placement/balance.h"
 #include "server/services/placement/candidates.h"
 #include "server/services/placement/records.h"
-#include "server/helpers/scriptlet/runner.h"
-#include "server/helpers/scriptlet/values.h"
 #include "storage/db_private.h"
 
 #include <stdlib.h>
@@ -87,7 +86,7 @@ static double now_ms(void)
 
 /* ---- a scriptlet ---- */
 
-/* As documentation teaches it: a line in the log, a refusal by name, the first candidate. */
+/* A typical scriptlet: logs a line, refuses one name, and picks the first candidate. */
 static const char taught[] = "def instance_placement(request, candidate_members):\n"
                              "    log_info('instance placement started: ', request)\n"
                              "    if request.name == 'foo':\n"
@@ -96,7 +95,7 @@ static const char taught[] = "def instance_placement(request, candidate_members)
                              "    set_target(candidate_members[0].server_name)\n";
 
 struct asked {
-    double first; /* when its first word came */
+    double first; /* when its first output arrived */
     const char *target;
     struct arena *arena;
 };
@@ -134,8 +133,8 @@ static void write_candidates(struct sql *sql, const struct placement_query *quer
     value_end(out);
 }
 
-/* Returns how long its process took for its first word. */
-static double ask(struct sql *sql, const struct placement_query *query, struct arena *arena)
+/* Runs the scriptlet, and returns the time until its first output. */
+static double run_scriptlet(struct sql *sql, const struct placement_query *query, struct arena *arena)
 {
     Covey__V1__CreateInstanceRequest request = COVEY__V1__CREATE_INSTANCE_REQUEST__INIT;
     struct asked asked = {.arena = arena};
@@ -172,7 +171,7 @@ static struct spent measure(struct sql *sql, const struct online_members *online
         must(placement_load(sql, &query, &arena, &err), &err);
         placement_decide(&query);
         if (scriptlet) {
-            first_word[i] = ask(sql, &query, &arena);
+            first_word[i] = run_scriptlet(sql, &query, &arena);
         }
         choice[i] = now_ms() - from;
         covey_assert(query.member != 0);

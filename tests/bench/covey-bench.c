@@ -1,11 +1,12 @@
-/* Load generator for tests/bench/run: one HTTP request again and again over N keep-alive TLS connections, in one thread with epoll and OpenSSL,
- * so that on a small machine the client costs little beside the servers. Prints one line of JSON: requests, errors, seconds, rate, latencies.
+/* HTTP load generator for tests/bench/run. Repeats one request over N keep-alive TLS connections, in one thread with
+ * epoll and OpenSSL to keep the client's cost low. Prints one line of JSON: requests, errors, seconds, rate, latencies.
  *
- *   covey-bench --address H:P[,H:P…] --cert BASE --method M --path P [--body TEXT] [--connections N] [--seconds S]
+ * covey-bench --address H:P[,H:P…] --cert BASE --method M --path P [--body TEXT] [--connections N] [--seconds S]
  *
- * BASE.crt and BASE.key are the client's certificate. In path and body every `%N` becomes the number of the request, so that each write
- * differs. The server's certificate is not verified: this is for loopback only. A reply other than 2xx, or a broken connection (which is opened
- * again), counts as an error; more than ERRORS_MAX end the run. Exit 0 when at least one request succeeded. */
+ * BASE.crt and BASE.key are the client's certificate. Each `%N` in the path and body becomes the request's number. The
+ * server's certificate is not verified, so use it on loopback only. A response other than 2xx or a broken connection
+ * (which is reopened) counts as an error, and more than ERRORS_MAX end the run. Exits with 0 if at least one request
+ * succeeded. */
 #include "load.h"
 
 #include <err.h>
@@ -93,7 +94,7 @@ static void make_request(struct connection *connection)
     connection->started_ns = load_now_ns();
 }
 
-/* Connects and shakes hands, blocking: happens outside of the measured time except after errors. */
+/* Connects and completes the handshake, blocking. This is outside the measured time, except after errors. */
 static bool open_connection(struct connection *connection)
 {
     connection->ssl = load_connect(bench.tls, connection->address);
@@ -109,7 +110,7 @@ static bool open_connection(struct connection *connection)
 
 static void reopen(struct connection *connection)
 {
-    load_close(connection->ssl); /* leaves the epoll set, too */
+    load_close(connection->ssl); /* also removes it from the epoll set */
     while (!open_connection(connection)) {
         note_error("cannot connect");
         if (bench.errors > ERRORS_MAX)
@@ -148,7 +149,7 @@ static int chunked_complete(const char *at, const char *end)
     }
 }
 
-/* 1 when the whole reply is here, 0 when not yet, -1 when it makes no sense. */
+/* Returns 1 if the response is complete, 0 if more must arrive, and -1 if it is malformed. */
 static int reply_complete(const struct connection *connection)
 {
     const char *head_end = memmem(connection->reply, connection->reply_bytes, "\r\n\r\n", 4);

@@ -1,5 +1,5 @@
-/* What the load programs of tests/bench share: the members' addresses, TLS connections with a client certificate, latencies, and the line of
- * JSON that they print. One thread. What is wrong ends the program with exit code 2 and a text. */
+/* Shared by the load generators: member addresses, TLS connections with a client certificate, latencies and the JSON
+ * report. Single-threaded. Any error prints a message and exits with 2. */
 #ifndef COVEY_BENCH_LOAD_H
 #define COVEY_BENCH_LOAD_H
 
@@ -20,14 +20,15 @@ int load_addresses(char *list, struct sockaddr_in addresses[LOAD_ADDRESSES_MAX])
 
 /* For connections with the certificate BASE.crt and BASE.key. The server's is not verified here. */
 SSL_CTX *load_tls(const char *base);
-/* Connects and shakes hands, blocking; not blocking afterwards. NULL when that fails. */
+/* Connects and completes the handshake, and then makes the socket non-blocking. Returns NULL on failure. */
 SSL *load_connect(SSL_CTX *tls, const struct sockaddr_in *address);
 void load_close(SSL *ssl); /* with its socket */
 
-/* The measured time is from load_begin() to load_report(); load_answered() counts a good answer to what began at `started_ns`. */
+/* The measurement runs from load_begin() to load_report(). load_answered() counts a successful request that began at
+ * `started_ns`. */
 void load_begin(void);
 void load_answered(int64_t started_ns);
-/* Prints requests, errors, seconds, rate, latencies, and this program's own processor time for a request. Returns the exit code. */
+/* Prints requests, errors, seconds, rate, latencies and this program's CPU time per request. Returns the exit code. */
 int load_report(int64_t errors);
 
 #endif

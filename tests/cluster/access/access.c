@@ -1,11 +1,11 @@
-/* Every method of the contract, called by every kind of caller: tests/cluster/access/access.py starts the server and gives the certificates.
+/* Calls every method of the API as every kind of caller. access.py starts the server and provides the certificates.
  *
- *   covey_access ADDRESS SERVER_CERT SOCKET PROJECT MEMBER ADMIN INSIDE OUTSIDE
+ * covey_access ADDRESS SERVER_CERT SOCKET PROJECT MEMBER ADMIN INSIDE OUTSIDE
  *
- * The last four are certificates (BASE.crt, BASE.key) of a member, of an unrestricted client, of one that is restricted to PROJECT,
- * and of one that is restricted to another project. What must come out is read from the contract here, not asked of the
- * dispatcher's code; `handlers` has the few methods that refuse callers by themselves. Requests do nothing: the first round sends bytes that
- * are no message, which a call that is let in finds out; the second one, by restricted clients only, names projects and no object. */
+ * The last four are certificates (BASE.crt, BASE.key): a member, an unrestricted client, a client restricted to
+ * PROJECT, and one restricted to another project. Expected results come from the API definition, independently of the
+ * dispatcher; `handlers` lists the methods whose handlers refuse callers. No request has an effect: the first round
+ * sends malformed messages, and the second, by restricted clients only, names projects but no object. */
 #include "proto/rpc/rpc_private.h"
 
 #include <stdio.h>
@@ -21,13 +21,13 @@ enum {
     LOCAL,
     CALLERS,
     CALL_MS = 3000,
-    STREAM_MS = 200, /* one that is let in stays open */
+    STREAM_MS = 200, /* an admitted stream stays open */
 };
 
 static const char *const names[] = {"nobody",           "a client of the project", "a client of another project",
                                     "an administrator", "a member of the cluster", "the local socket"};
 
-/* Refused by the handler, though the contract lets the caller in: it looks at what the request holds. */
+/* Methods that the API definition admits but whose handler refuses the caller because of the request. */
 static const struct {
     const char *method;
     int caller; /* of the second round */
@@ -39,7 +39,7 @@ static const struct {
 
 static unsigned wrong, calls;
 
-/* Ends the call as soon as its fate is known. */
+/* Cancels the call as soon as the result is known. */
 static bool is_refused(struct rpc_channel *channel, const struct method *method, const ProtobufCMessage *request)
 {
     static const char broken[] = {0x0a, 0x7f}; /* a field that is longer than the message */
@@ -97,7 +97,7 @@ static bool by_handler(const struct method *method, int caller)
     return false;
 }
 
-/* Each project that the request can name, one at a time: the first one also stands for `default` when it is left out. */
+/* Tries each project field of the request in turn. An empty first field means `default`. */
 static void name_projects(struct rpc_channel *channel, const struct method *method, int caller, const char *project)
 {
     for (size_t i = 0; i < method->project_field_count || i == 0; i++) {
@@ -119,7 +119,7 @@ static void name_projects(struct rpc_channel *channel, const struct method *meth
     }
 }
 
-/* An untrusted caller, as the gateway names it, sends one byte more than it may. */
+/* Sends one byte more than the limit, as an untrusted caller behind the gateway. */
 static void send_too_much(struct rpc_channel *local, const struct method *method)
 {
     struct error err = ERROR_INIT;

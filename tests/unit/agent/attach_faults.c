@@ -1,5 +1,6 @@
-/* Preloaded into the program that attaches to a container by liblxc (exec_test.c). Faults are asked for by files in the folder that COVEY_TEST_FAULTS
- * names: `late`, which is removed, makes the first child that tells a pid on a socket do so late; `refuse` refuses all namespaces. */
+/* Preloaded into the program that attaches to a container (exec_test.c). Files in the directory COVEY_TEST_FAULTS
+ * select faults: `late` delays the first child that sends a PID on a socket, and is then removed; `refuse` makes
+ * entering any namespace fail. */
 #include <errno.h>
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -14,7 +15,7 @@
 enum { LATE_US = 200 * 1000, PATH_BYTES = 256 };
 
 static pid_t program;
-static atomic_bool *late; /* shared with the children, which do not see the folder once they are inside */
+static atomic_bool *late; /* shared with the children, which cannot see the directory from inside the container */
 
 static const char *fault(const char *name, char path[PATH_BYTES])
 {

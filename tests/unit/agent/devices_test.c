@@ -1,4 +1,4 @@
-/* Devices of a running container: all of a change, or nothing, whichever step fails. */
+/* Device changes of a running container are atomic, whichever step fails. */
 #include "server/agent/system/step.h"
 #include "world.h"
 #include <fcntl.h>
@@ -7,8 +7,8 @@
 static Spec *spec;
 static int64_t pid;
 
-/* What the container and the host have. */
-static char *look(void)
+/* Describes the devices of the container and the host. */
+static char *describe_devices(void)
 {
     struct process_result result;
     const char *script =
@@ -48,7 +48,7 @@ static void test_all_or_nothing(void **state)
 {
     (void)state;
     NEEDS_ROOT();
-    char *before = look(), *after = NULL;
+    char *before = describe_devices(), *after = NULL;
     Spec *next = spec_of("default", "c1");
     next->uuid = spec->uuid;
     shell(arena_printf(&w.arena, "mkdir %s/shared", w.dir));
@@ -70,18 +70,18 @@ static void test_all_or_nothing(void **state)
         if (status == STATUS_OK && !reached) {
             break;
         }
-        char *now = look();
-        /* A step that only tidies up may fail without harm. */
+        char *now = describe_devices();
+        /* A cleanup step may fail without harm. */
         if (status == STATUS_OK) {
             OK(follow(spec));
-            now = look();
+            now = describe_devices();
         }
         if (strcmp(now, before) != 0) {
             fail_msg("step %d (%s):\n%s\ninstead of\n%s", step, w.err.text, now, before);
         }
     }
     assert_true(step > 8);
-    after = look();
+    after = describe_devices();
     assert_null(strstr(after, "eth0@"));
     assert_non_null(strstr(after, "eth1@"));
     assert_non_null(strstr(after, "/dev/nothing"));
@@ -90,7 +90,7 @@ static void test_all_or_nothing(void **state)
     assert_non_null(strstr(after, "9000000"));
     assert_non_null(strstr(after, "covey_cvt1"));
 
-    /* A daemon that dies on the way from there to nothing leaves a record that says so: the next one goes back. */
+    /* A daemon that dies while removing all devices leaves a record, from which the next daemon rolls back. */
     const char *record = arena_printf(&w.arena, "%s/containers/c1/devices.json", w.dir);
     json_t *parts = json_load_file(record, 0, NULL);
     json_object_set_new(parts, "next", json_array());
@@ -99,12 +99,12 @@ static void test_all_or_nothing(void **state)
     json_decref(parts);
     shell("ip link del cvt1");
     world_up();
-    WAIT_FOR(strcmp(look(), after) == 0);
+    WAIT_FOR(strcmp(describe_devices(), after) == 0);
     OK(follow(spec));
-    assert_string_equal(look(), before);
+    assert_string_equal(describe_devices(), before);
 }
 
-/* It may be a volume that others get after this member's death: the container has it by a lease, or not at all. */
+/* A shared volume can be taken over after this member dies, so the container gets it only with a lease. */
 static void test_leave_is_asked(void **state)
 {
     (void)state;
@@ -112,17 +112,17 @@ static void test_leave_is_asked(void **state)
     Spec *next = spec_of("default", "c1");
     next->uuid = spec->uuid;
     spec_device(next, "memory", "type=disk,source=tmpfs:,path=/mnt/memory,size=1MB");
-    char *before = look();
+    char *before = describe_devices();
     world_refuses = true;
     FAILS(STATUS_UNAVAILABLE, "\"c1\" must wait", follow(next));
-    assert_string_equal(look(), before);
+    assert_string_equal(describe_devices(), before);
     world_refuses = false;
     OK(follow(next));
-    assert_non_null(strstr(look(), "/mnt/memory"));
+    assert_non_null(strstr(describe_devices(), "/mnt/memory"));
     OK(follow(spec));
 }
 
-/* A volume that is mounted when a container with disks starts can be unmounted for good while it runs. */
+/* A volume that was mounted when a container started can be fully unmounted while that container runs. */
 static void test_monitor_holds_no_volume(void **state)
 {
     (void)state;
@@ -153,7 +153,7 @@ static void test_stop_leaves_nothing(void **state)
                      "! ip link show dev cvt1 2>/dev/null && ! nft list tables | grep cvt && [ ! -e %s/devices/c1 ] && "
                      "[ ! -e %s/containers/c1/devices.json ]",
                      w.dir, w.dir));
-    /* A start that fails at any program leaves nothing, too. */
+    /* A start that fails at any program leaves nothing behind either. */
     for (int step = 1;; step++) {
         atomic_store(&host_failing_step, step);
         int status = start(next, &pid);
@@ -171,7 +171,7 @@ static void test_stop_leaves_nothing(void **state)
     OK(stop(next, true, 0));
 }
 
-/* A virtual function of a card, and its physical interface: given, in use, and back on the host however that ends. */
+/* A virtual function and its physical interface return to the host however their use ends. */
 static void test_functions(void **state)
 {
     (void)state;
@@ -196,7 +196,7 @@ static void test_functions(void **state)
     for (int i = 0; i < 2; i++) { /* at a start, then while it runs */
         OK(start(i == 0 ? next : spec, &pid));
         OK(follow(next));
-        assert_non_null(strstr(look(), "fast@"));
+        assert_non_null(strstr(describe_devices(), "fast@"));
         shell("[ ! -e /sys/class/net/cvf0 ]");
         spec_device(next, "more", "type=nic,nictype=sriov,parent=cvp0,name=more");
         assert_int_equal(follow(next), STATUS_FAILED_PRECONDITION);
@@ -209,7 +209,7 @@ static void test_functions(void **state)
     OK(follow(next));
     OK(follow(spec));
     shell(back);
-    /* What the card cannot do leaves nothing behind. */
+    /* A setting that the card does not support leaves nothing behind. */
     assert_int_not_equal(follow(other), STATUS_OK);
     shell(back);
     OK(stop(spec, true, 0));
@@ -217,7 +217,7 @@ static void test_functions(void **state)
     shell("ip link del cvp0");
 }
 
-/* An address that somebody on the parent's network has is not given to a container. */
+/* An address that is in use on the parent's network is not given to a container. */
 static void test_neighbors(void **state)
 {
     (void)state;
@@ -244,7 +244,7 @@ static void test_neighbors(void **state)
     shell(arena_printf(&w.arena, "ip link del cvp0 && umount %s", there));
 }
 
-/* What the container's TPM answers to a command, as hexadecimal digits; in the arena. */
+/* Returns the TPM's response to a command as hexadecimal digits, in the arena. */
 static const char *ask_tpm(const char *node, const char *command)
 {
     uint8_t bytes[128];
@@ -265,7 +265,7 @@ static const char *ask_tpm(const char *node, const char *command)
     return arena_strdup(&w.arena, answer);
 }
 
-/* What the TPM keeps is the container's, as long as it has the device. */
+/* The TPM's state persists as long as the container has the device. */
 static void test_tpm(void **state)
 {
     static const char *const random = "80010000000c0000017b0008",
@@ -295,7 +295,7 @@ static void test_tpm(void **state)
                                     w.dir, w.dir);
     OK(follow(next));
     assert_string_not_equal(ask_tpm("/dev/tpm0", random), ask_tpm("/dev/tpm0", random));
-    assert_string_equal(ask_tpm("/dev/tpm0", find) + 12, "0000018b"); /* there is nothing */
+    assert_string_equal(ask_tpm("/dev/tpm0", find) + 12, "0000018b"); /* the index does not exist */
     assert_memory_equal(ask_tpm("/dev/tpm0", keep) + 12, "00000000", 8);
     assert_null(strstr(ask_tpm("/dev/tpmrm0", find) + 12, "0000018b"));
     OK(stop(next, true, 0));
@@ -313,7 +313,7 @@ static void test_tpm(void **state)
     shell(gone);
 }
 
-/* VLANs of parents and of ports, and ipvlan: while it runs, and at a start. Only kernels of distributions have all of them (tests/vm/run). */
+/* VLANs on parents and ports, and ipvlan, both live and at start. Needs a distribution kernel (tests/vm/run). */
 static void test_vlans(void **state)
 {
     (void)state;
@@ -347,7 +347,7 @@ static void test_vlans(void **state)
         OK(start(i == 0 ? next : spec, &pid));
         OK(follow(next));
         shell(there);
-        char *inside = look();
+        char *inside = describe_devices();
         assert_non_null(strstr(inside, "mac@"));
         assert_non_null(strstr(inside, "ip@"));
         if (i == 1) {

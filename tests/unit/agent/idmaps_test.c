@@ -1,4 +1,4 @@
-/* The ids of a container's files follow those that it starts with: privileged, isolated, as all others. */
+/* The owners of a container's files follow its ID map: privileged, isolated or shared. */
 #include "server/agent/host_private.h"
 #include "world.h"
 
@@ -23,7 +23,7 @@ static struct stat owner_of(const char *name, const char *file)
     return st;
 }
 
-/* The user that root inside is outside. */
+/* Starts the container, and returns the host UID of its root user. */
 static uid_t run_as(Spec *spec, bool privileged, bool isolated)
 {
     char uuid[37];
@@ -56,7 +56,7 @@ static void check_files(const char *name, uid_t root)
     assert_int_equal(caps.data[0].permitted, 1 << CAP_NET_RAW);
 }
 
-/* The record of a shift that a power failure ended. */
+/* Writes the record of a shift that a power failure interrupted. */
 static void half_done(uid_t from, uid_t to)
 {
     struct id_ranges ids;
@@ -99,7 +99,8 @@ static void test_changes(void **state)
     assert_int_equal(stat("/etc/passwd", &host), 0);
     assert_int_equal(host.st_uid, 0); /* links are not followed */
 
-    /* One that was broken off goes on, even when the former range is wanted again: half of the files have new owners. */
+    /* An interrupted shift is completed even if the old range is requested again, because half of the files have new
+     * owners. */
     half_done(own, all);
     assert_int_equal(lchown(link, all + 7, all + 7), 0);
     assert_int_equal(run_as(one, false, true), own);
@@ -110,7 +111,7 @@ static void test_changes(void **state)
     one->operation = arena_strdup(&w.arena, "another");
     FAILS(STATUS_FAILED_PRECONDITION, "protected", start(one, NULL));
     one->n_config = 0;
-    /* A user that has no place in the new range: nothing is changed. */
+    /* If a file's owner does not fit into the new range, nothing changes. */
     assert_int_equal(run_as(one, false, false), all);
     shell(arena_printf(&w.arena, "chown %u %s", all + 70000, program));
     spec_config(one, "security.idmap.isolated", "true");
@@ -123,7 +124,7 @@ static void test_changes(void **state)
     OK(world_call("DeleteInstance", &two->base, NULL));
 }
 
-/* A container of which only the id map changes: its own range, wherever it is said to be, and single ids of the host. */
+/* Changes only the container's ID map: its isolated range, and single IDs of the host. */
 static void use(Spec *spec, const char *base, const char *size, const char *raw)
 {
     char uuid[37];
@@ -136,7 +137,7 @@ static void use(Spec *spec, const char *base, const char *size, const char *raw)
     spec_config(spec, "raw.idmap", raw ? raw : "");
 }
 
-/* An access list that names one user. */
+/* Sets an ACL that names one user. */
 static void give_list(const char *file, uint32_t user)
 {
     unsigned char acl[44] = {2, 0, 0,   0,   1,   0,   6,  0, 255, 255, 255, 255, 2,   0,  4,
@@ -174,7 +175,7 @@ static void test_maps(void **state)
                        file, all + 100, all + 100, other));
     give_list(other, all + 1000);
 
-    /* The new range begins within the former one: what has user 100 now is what user 0 gets, and the other way round. */
+    /* The new range overlaps the old one: user 0 gets the host ID that user 100 has now, and later the reverse. */
     ProtobufCMessage *answer = NULL;
     for (int i = 0; i < 2; i++) {
         uid_t base = all + (i ? 1000 : 100);
@@ -196,7 +197,7 @@ static void test_maps(void **state)
     assert_string_equal(started_key(started, "volatile.idmap.next"), map);
     assert_string_equal(started_key(started, "volatile.last_state.idmap"), map);
 
-    /* A new one has its ids from the beginning, also under protection. */
+    /* A new container has the right owners from the start, even with shift protection. */
     Spec *two = spec_of("default", "c2");
     use(two, arena_printf(&w.arena, "%u", all + 200000), "65536", arena_printf(&w.arena, "both %u 7", all + 3));
     spec_config(two, "security.protection.shift", "true");
@@ -206,7 +207,7 @@ static void test_maps(void **state)
     OK(stop(two, true, -1));
     OK(world_call("DeleteInstance", &two->base, NULL));
 
-    /* Ids of the host's range that a container with a range of its own does not have otherwise. */
+    /* Map host IDs that lie outside the container's isolated range. */
     use(one, NULL, "65536", arena_printf(&w.arena, "uid %u 1000\ngid %u-%u 5-6", all + 3, all + 8, all + 9));
     OK(start(one, NULL));
     OK(stop(one, true, -1));
@@ -217,7 +218,7 @@ static void test_maps(void **state)
     OK(stop(one, true, -1));
     assert_int_equal(owner_of("c1", "rootfs/root/file").st_uid, all + 1000);
 
-    /* What the host does not allow, and what the container has already, is refused before anything is changed. */
+    /* IDs that the host does not delegate, or that the container already has, are refused before any change. */
     use(one, NULL, NULL, arena_printf(&w.arena, "uid %u 1000", all + 1));
     FAILS(STATUS_INVALID_ARGUMENT, "has these ids of the host already", start(one, NULL));
     use(one, NULL, "4000000000", NULL);
@@ -228,7 +229,7 @@ static void test_maps(void **state)
     OK(world_call("DeleteInstance", &one->base, NULL));
 }
 
-/* New owners may take longer than a call: whoever asks again hears how far it is, and the daemon may end meanwhile. */
+/* A shift may outlast a call. A repeated call reports its progress, and the daemon may exit meanwhile. */
 static void test_long(void **state)
 {
     NEEDS_ROOT();
@@ -238,7 +239,7 @@ static void test_long(void **state)
     OK(create(one, w.image));
     uid_t all = owner_of("c1", "rootfs").st_uid;
     int volume = open(volume_file("c1", ""), O_RDONLY | O_DIRECTORY);
-    assert_int_equal(flock(volume, LOCK_EX), 0); /* as a large volume would, this holds it up */
+    assert_int_equal(flock(volume, LOCK_EX), 0); /* delays the shift, as a large volume would */
     use(one, NULL, "65536", NULL);
     one->asks_again = true;
     OK(world_call("StartInstance", &one->base, &answer));
@@ -259,7 +260,7 @@ static void test_long(void **state)
     OK(world_call("DeleteInstance", &one->base, NULL));
 }
 
-/* A folder of the host's user 1000, for the same user inside. */
+/* Shares a directory of the host's user 1000 with the same user inside. */
 static void test_shared_folder(void **state)
 {
     NEEDS_ROOT();
@@ -342,7 +343,7 @@ static void test_lines(void **state)
     }
 }
 
-/* A host that is a container itself gives its containers what it has. */
+/* An agent inside a container gives its containers only the IDs that it has. */
 static void test_agent_in_a_container(void **state)
 {
     char path[] = "/tmp/covey-own-map-XXXXXX";
@@ -352,12 +353,13 @@ static void test_agent_in_a_container(void **state)
     close(fd);
     assert_int_equal(host__ids_owned(path, 1000000, 1000000000), 799200000);
     assert_int_equal(host__ids_owned(path, 1000000, 65536), 65536);
-    assert_int_equal(host__ids_owned(path, 150000, 65536), 65536); /* none: the kernel says so at the first start */
+    /* without a map, the kernel reports the error at the first start */
+    assert_int_equal(host__ids_owned(path, 150000, 65536), 65536);
     assert_int_equal(host__ids_owned("/nonexistent", 1000000, 65536), 65536);
     unlink(path);
 }
 
-/* These tests have an /etc/subuid of their own, which lets containers have the host's user 1000. */
+/* These tests use their own /etc/subuid, which delegates the host's user 1000. */
 static int setup(void **state)
 {
     static const char lines[] = "root:300000:10000000\nroot:1000:1\n", *const files[] = {"/etc/subuid", "/etc/subgid"};

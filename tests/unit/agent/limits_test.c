@@ -1,9 +1,10 @@
-/* Limits as values of control groups of both versions, and in running containers: at their start, when they are changed, after a reboot from within. */
+/* Limits as cgroup v1 and v2 values, and their effect in containers: at start, after a change, and after a reboot from
+ * inside. */
 #include "world.h"
 
 #include "server/agent/system/group_limits.h"
 
-/* ---- both versions, from a folder that looks like a host's control groups ---- */
+/* ---- both versions, on a directory that imitates a host's cgroups ---- */
 
 static const char *value_of(const struct group_value *values, size_t count, const char *file)
 {
@@ -102,7 +103,7 @@ static void test_unavailable(void **state)
 
 /* ---- containers ---- */
 
-/* The value that the kernel has for the control group of a process. */
+/* Returns the kernel's value for the cgroup of a process. */
 static const char *in_force(int64_t pid, const char *v1_file, const char *v2_file)
 {
     bool v2 = access("/sys/fs/cgroup/cgroup.controllers", F_OK) == 0;
@@ -157,7 +158,7 @@ static void test_running(void **state)
     OK(start(spec, &pid));
     assert_string_equal(MEMORY(pid), "268435456");
     const char *all = CPUS(pid);
-    /* When all that run are to have their limits, one that fails does not stand in the way of the next. */
+    /* When limits are applied to all containers, one failure does not stop the others. */
     Spec *both[] = {spec_of("default", "no/name"), limited("300MiB", NULL)};
     FAILS(STATUS_INVALID_ARGUMENT, "", apply_all(both, 2, true));
     assert_string_equal(MEMORY(pid), "314572800");
@@ -166,7 +167,7 @@ static void test_running(void **state)
     assert_string_equal(CPUS(pid), "0");
     if (access(GROUPS_ROOT "/memory/memory.memsw.limit_in_bytes", F_OK) == 0)
         assert_string_equal(in_force(pid, "memory.memsw.limit_in_bytes", ""), "536870912");
-    /* All or nothing: no process has room in 4 KiB. Version 2 would kill instead of refusing. */
+    /* The change is atomic: no process fits into 4 KiB. cgroup v2 would kill the processes instead of refusing. */
     if (access("/sys/fs/cgroup/cgroup.controllers", F_OK) < 0) {
         Spec *tight = limited("4KiB", NULL);
         spec_config(tight, "limits.processes", "77");

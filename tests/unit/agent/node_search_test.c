@@ -148,7 +148,8 @@ static bool is_taken(void *ud, const char *name)
     return str_eq(name, ud);
 }
 
-/* The first function is in a container, the second one is up, the third belongs to another port, the fourth is somebody's. */
+/* The first function is in a container, the second is up, the third belongs to another port, and the fourth is
+ * reserved. */
 static void test_functions(void **state)
 {
     static const char *const interfaces[][3] = {{"pf0", "0x1003", "0"},
@@ -167,7 +168,7 @@ static void test_functions(void **state)
     }
     assert_int_equal(virtual_function_find(&search, &arena, &found, &err), STATUS_FAILED_PRECONDITION);
     assert_string_equal(err.text, "Parent device \"pf0\" doesn't support SR-IOV");
-    /* None is there yet: who only asks whether there could be one changes nothing. */
+    /* No function exists yet. Checking availability must not create one. */
     write_file("/sys/class/net/pf0/device/sriov_totalvfs", "5\n");
     write_file("/sys/class/net/pf0/device/sriov_numvfs", "0\n");
     assert_int_equal(virtual_function_find(&search, &arena, &found, &err), STATUS_OK);

@@ -105,7 +105,7 @@ static void refused(void **state)
     bad("\xff", "not valid UTF-8");
 }
 
-/* `head`, then `part` so often, then `tail`. */
+/* Builds a template from `head`, repetitions of `part`, and `tail`. */
 static void bad_repeated(const char *head, const char *part, unsigned count, const char *tail, const char *expected)
 {
     struct buf text = {0};

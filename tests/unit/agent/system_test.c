@@ -1,4 +1,5 @@
-/* What surrounds a container: the kernel's file systems and devices, what keeps it from the host, folders that it shares, bounds of its console's log. */
+/* A container's environment: kernel file systems and devices, confinement, shared directories, and the console log's
+ * limit. */
 #include "server/agent/devices/devices.h"
 #include "world.h"
 #include <limits.h>
@@ -38,7 +39,7 @@ static void test_kernel(void **state)
     assert_int_equal(kernel.apparmor, APPARMOR_UNUSABLE);
 }
 
-/* The configuration that a container gets on a host with this kernel. */
+/* Returns a container's configuration on a host with this kernel. */
 static const char *config_on(const struct host_kernel *kernel, const Spec *spec)
 {
     struct host host = {.state_dir = w.dir, .kernel = *kernel, .map = {1000000, 1000000, 65536}};
@@ -64,7 +65,7 @@ static void test_confinement(void **state)
     HAS(text, "lxc.apparmor.profile = generated");
     HAS(text, "lxc.apparmor.allow_nesting = 0");
     HAS(text, "lxc.apparmor.raw = mount,");
-    LACKS(text, "devices."); /* the kernel lets no user namespace make nodes */
+    LACKS(text, "devices."); /* a user namespace cannot create device nodes anyway */
     spec_config(spec, "security.nesting", "true");
     HAS(config_on(&kernel, spec), "lxc.apparmor.allow_nesting = 1");
     spec_config(spec, "security.privileged", "true");
@@ -138,7 +139,7 @@ static int64_t inside(Spec *spec, const char *command)
             fail_msg("%s: exit code %lld", command, (long long)inside_);                                               \
     } while (0)
 
-/* The node of a disk can be made and not read. The disk is a file of the test. */
+/* A disk's device node can be created but not read. The disk is backed by a file of the test. */
 static void test_privileged_devices(void **state)
 {
     NEEDS_ROOT();
@@ -197,7 +198,8 @@ static void test_shared_folders(void **state)
     INSIDE(spec, "test -e /mnt/a/file && ! test -e /mnt/a/disk/on-disk && echo y >/mnt/a/new");
     INSIDE(spec, "test -e /mnt/b/disk/on-disk && echo y >/mnt/b/disk/new");
     INSIDE(spec, "test -e /mnt/c/disk/new && ! touch /mnt/c/x && ! touch /mnt/c/disk/x");
-    INSIDE(spec, "! mount -o remount,rw,bind /mnt/c && ! touch /mnt/c/x"); /* the host's word stands */
+    /* the container cannot override a read-only mount */
+    INSIDE(spec, "! mount -o remount,rw,bind /mnt/c && ! touch /mnt/c/x");
     INSIDE(spec, "test \"$(cat /mnt/d)\" = x && ! echo y >/mnt/d");
     assert_false(host_mounts_have("/binds"));
     assert_int_equal(umount(disk), 0); /* a running container does not hold it */
@@ -249,7 +251,8 @@ static void test_failed_start_leaves_nothing(void **state)
     OK(world_call("DeleteInstance", &spec->base, NULL));
 }
 
-/* Calls are intercepted only where somebody answers: not for privileged containers, nor when this host is a container. */
+/* System calls are intercepted only where a handler runs: not for privileged containers, and not when this host is a
+ * container. */
 static void test_intercepted(void **state)
 {
     static const char *const keys[] = {"security.syscalls.intercept.mknod", "security.syscalls.intercept.setxattr"};
@@ -267,7 +270,7 @@ static void test_intercepted(void **state)
         free(policy);
         free(path);
     }
-    Spec *spec = spec_of("default", "c1"); /* who forbids nothing has no filter at all */
+    Spec *spec = spec_of("default", "c1"); /* without any denied call there is no filter */
     spec_config(spec, "security.syscalls.deny_default", "false");
     assert_null(seccomp__policy(&host, spec));
 }

@@ -1,4 +1,5 @@
-/* Templates of an instance's image at its starts: when they are applied, whose the files are, and that no link of the guest leads out of its root. */
+/* Image templates at instance start: when they are applied, who owns the files, and that symbolic links cannot escape
+ * the root. */
 #include "world.h"
 
 static const char *volume(const char *name)

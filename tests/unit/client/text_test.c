@@ -1,4 +1,4 @@
-/* What people read on a terminal: tables that fit, progress, and aliases. */
+/* Terminal output: fitting tables, progress, and aliases. */
 #include "client/cli/core/cli.h"
 
 #include <setjmp.h>
@@ -31,7 +31,7 @@ static void narrow_terminal(void **state)
     assert_string_equal(out.data, expected);
     table_fit_free(fitting);
     buf_free(&out);
-    fitting = table_fit(&table, 5); /* cannot be: as narrow as it gets, and whole */
+    fitting = table_fit(&table, 5); /* impossible width: the table is as narrow as possible without losing text */
     table_render(fitting, &out);
     assert_non_null(strstr(out.data, "8443"));
     table_fit_free(fitting);
@@ -95,7 +95,7 @@ static void aliases_expand(void **state)
         const char *line, *words;
     } cases[] = {
         {"ll web", "list|-c|ns|web"},
-        {"--project p ll", "--project|p|ll"}, /* as lxc: only flags may stand before */
+        {"--project p ll", "--project|p|ll"}, /* as in lxc, only flags may precede an alias */
         {"-q my list x", "-q|list|--fast|x"},
         {"in c1 ls /", "exec|c1|--|ls|/"},
         {"in", "This alias needs 1 arguments"},

@@ -1,4 +1,4 @@
-/* Files of containers: what headers say about them, both ways; folders as lists. */
+/* Container files: attribute headers in both directions, and directory listings. */
 #include "world.h"
 
 #define FILES "/1.0/instances/c1/files?path="

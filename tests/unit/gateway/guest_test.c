@@ -1,4 +1,5 @@
-/* The guest socket: pages and texts as LXD's, who asks, room for each container, events line by line. The daemon is a fake one. */
+/* The guest socket, against a fake daemon: LXD's pages and texts, caller identity, per-container connection limits, and
+ * events. */
 #include "covey/internal/v1/guest.pb-c.h"
 #include "world.h"
 
@@ -119,8 +120,8 @@ static void closed_doors(void **state)
     atomic_store(&stranger, false);
 }
 
-/* More connections than a container may have, all of them in use: the oldest goes, the newest is served. */
-static void room(void **state)
+/* With more active connections than a container may have, the oldest is closed and the newest is served. */
+static void connection_limit(void **state)
 {
     int fds[GATEWAY_GUESTS_OF_ONE_MAX + 5];
     size_t count = sizeof(fds) / sizeof(fds[0]);
@@ -156,12 +157,12 @@ static void events(void **state)
     assert_non_null(strstr(in.data + before, "{\"type\":\"device\""));
     buf_free(&in);
     close(fd);
-    WAIT_FOR(atomic_load(&w.watches) == 0); /* the daemon hears that the client left */
+    WAIT_FOR(atomic_load(&w.watches) == 0); /* the daemon notices that the client left */
 }
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(pages), cmocka_unit_test(closed_doors), cmocka_unit_test(room),
-                                       cmocka_unit_test(events)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(pages), cmocka_unit_test(closed_doors),
+                                       cmocka_unit_test(connection_limit), cmocka_unit_test(events)};
     return cmocka_run_group_tests(tests, setup, world_teardown);
 }

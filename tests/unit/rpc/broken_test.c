@@ -1,4 +1,4 @@
-/* What callers hear when a daemon goes away under their call: words about the daemon, not gRPC's about its sockets. */
+/* When a daemon dies during a call, the error describes the daemon rather than gRPC's sockets. */
 #include "world.h"
 
 #include <sys/socket.h>
@@ -23,7 +23,7 @@ static void read_all(int fd, uint8_t *out, size_t size)
 
 struct daemon {
     int fd;
-    bool answers; /* that the call was cancelled, and no more */
+    bool answers; /* responds only that the call was cancelled */
 };
 
 /* Takes one call and ends it. */
@@ -92,7 +92,7 @@ static void stop_is_told(void **state)
     assert_string_equal(err.text, "the daemon stopped before it answered");
 }
 
-/* Who gives up a call himself is not told that the daemon stopped. */
+/* A caller that cancels its own call is not told that the daemon stopped. */
 static void own_end_is_told(void **state)
 {
     struct error err = ERROR_INIT;

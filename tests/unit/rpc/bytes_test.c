@@ -1,4 +1,4 @@
-/* Bytes between a stream and descriptors: whole, in order, and told apart from messages that say something else. */
+/* Data between a stream and descriptors arrives complete and in order, and is distinguished from other messages. */
 #include "world.h"
 
 #include "proto/rpc/bytes.h"

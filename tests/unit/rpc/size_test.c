@@ -1,4 +1,4 @@
-/* What a server may make a client take in: a plain gRPC server that keeps none of our limits. */
+/* A client limits the size of responses, even from a plain gRPC server that ignores covey's limits. */
 #include "world.h"
 
 #include <grpc/byte_buffer.h>
@@ -14,7 +14,7 @@ static struct {
     const void *zeros;
 } rogue;
 
-/* Pages that nobody has written take no memory; gRPC looks at all of them, which takes a busy machine long. */
+/* Untouched pages use no memory, but gRPC reads all of them, which is slow on a busy machine. */
 enum { ZEROS = CODEC_ANSWER_MAX + 100, PATIENCE_MS = 60000 };
 
 static void keep(void *zeros)
@@ -71,7 +71,8 @@ static void oversize_is_not_taken_in(void **state)
     assert_int_equal(pthread_create(&rogue.thread, NULL, answer, NULL), 0);
     struct rpc_channel *channel = rpc_channel_unix(rogue.path);
     assert_int_equal(get(channel, "x", NULL, NULL, &err), STATUS_RESOURCE_EXHAUSTED);
-    assert_non_null(strstr(err.text, "Received message larger than max")); /* by its length, before it is there */
+    /* refused by its length, before the data arrives */
+    assert_non_null(strstr(err.text, "Received message larger than max"));
     pthread_join(rogue.thread, NULL);
     rpc_channel_unref(channel);
     grpc_server_shutdown_and_notify(rogue.server, rogue.queue, &rogue);

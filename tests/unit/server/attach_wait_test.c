@@ -1,4 +1,4 @@
-/* Whom a leader waits for before it answers a change of trust. */
+/* Which members a leader waits for before it responds to a change of trust. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,8 +7,8 @@
 #include <cmocka.h>
 #include <unistd.h>
 
-#include "server/core/base/daemon.h"
 #include "server/cluster/attach_peers.h"
+#include "server/core/base/daemon.h"
 
 enum { REVISION = 7, PATIENCE_MS = 60000, STEP_US = 50000 };
 
@@ -16,7 +16,7 @@ static struct daemon daemon_object;
 struct daemon *the_daemon = &daemon_object;
 static atomic_bool acknowledged;
 
-/* A member that finds the new leader late, and then takes a moment to act by the view. */
+/* A member that finds the new leader late, and then takes a moment to apply the view. */
 static void *attach_late(void *ud)
 {
     static char stream;

@@ -1,4 +1,4 @@
-/* Plans of a rebalance, held against what every single move would bring. */
+/* Rebalancing plans, compared with the benefit of every possible single move. */
 #include "server/core/base/daemon.h"
 #include "server/services/placement/balance.h"
 
@@ -78,11 +78,11 @@ static void counts_even_out(void **state)
         assert_int_equal(fleet.members[i].place.instances, 3);
     }
     assert_int_equal(moves[0].why, BALANCE_COUNT);
-    assert_int_equal(plan(&fleet, &arena, &moves), 0); /* what is even stays */
+    assert_int_equal(plan(&fleet, &arena, &moves), 0); /* a balanced cluster needs no move */
     arena_clear(&arena);
 }
 
-/* Two of equal number, one of which is full of memory. */
+/* Two members have equally many instances, and one is out of memory. */
 static void memory_evens_out(void **state)
 {
     struct fleet fleet;
@@ -115,7 +115,7 @@ static void who_stays(void **state)
     fleet.may[2][1] = false;
     assert_int_equal(plan(&fleet, &arena, &moves), 0);
     fleet.may[2][1] = true;
-    fleet.members[1].place.online = false; /* its `may` would say so, too */
+    fleet.members[1].place.online = false; /* its `may` flag would also exclude it */
     fleet.may[2][1] = false;
     assert_int_equal(plan(&fleet, &arena, &moves), 0);
     arena_clear(&arena);
@@ -133,8 +133,8 @@ static unsigned broken_rules(const struct fleet *fleet)
     return broken;
 }
 
-/* Keys that were set after the instances had their places. */
-static void rules_are_mended(void **state)
+/* Placement rules that were set after the instances were placed. */
+static void broken_rules_are_repaired(void **state)
 {
     struct fleet fleet;
     struct arena arena;
@@ -184,7 +184,7 @@ static void random_fleets(void **state)
             assert_false(again[moves[i].instance]);
             again[moves[i].instance] = true;
         }
-        /* No move of an instance without rules that has not moved would have been worth it. */
+        /* Moving any further unconstrained instance would not have been worthwhile. */
         double now = balance_unevenness(fleet.members, fleet.member_count);
         for (size_t i = 0; i < fleet.instance_count; i++) {
             const struct balance_instance *one = &fleet.instances[i];
@@ -211,8 +211,8 @@ static void random_fleets(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(counts_even_out),  cmocka_unit_test(memory_evens_out), cmocka_unit_test(who_stays),
-        cmocka_unit_test(rules_are_mended), cmocka_unit_test(random_fleets),
+        cmocka_unit_test(counts_even_out),           cmocka_unit_test(memory_evens_out), cmocka_unit_test(who_stays),
+        cmocka_unit_test(broken_rules_are_repaired), cmocka_unit_test(random_fleets),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

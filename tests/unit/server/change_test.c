@@ -1,9 +1,10 @@
-/* Changes from the call to the answer, over gRPC on a local socket and a database of one voter: refusals at each step, order, repeated request ids, callers
- * that have gone, and a leader that is lost while a write is on its way (raft_node_propose is wrapped, server/daemon.cmake: it loses the entry). */
+/* Changes from call to response, over gRPC on a local socket with a one-voter database: refusals at each step,
+ * ordering, repeated request IDs, disconnected callers, and loss of leadership during a write. server/daemon.cmake
+ * wraps raft_node_propose so that the test can drop an entry. */
 #include "server/core/base/change.h"
 #include "server/core/base/state.h"
-#include "server/services/networks/networks.h"
 #include "server/core/operations/operations.h"
+#include "server/services/networks/networks.h"
 #include "server/services/pools/pools.h"
 
 #include <setjmp.h>
@@ -29,7 +30,7 @@ static struct {
     struct rpc_channel *channel;
     atomic_int writes, thens, detours, returned, answered, disordered;
     atomic_bool hold, lose;
-    void *lost;   /* what nobody gives back now */
+    void *lost;   /* the dropped entry, which the test must free */
     int64_t last; /* row id that `then` saw; it runs on one thread at a time */
 } test;
 
@@ -56,7 +57,7 @@ void __wrap_raft_node_propose(struct raft_node *node, const void *data, size_t l
     }
 }
 
-/* ---- a noun ---- */
+/* ---- a resource type ---- */
 
 struct work {
     const char *name;
@@ -147,7 +148,7 @@ static int update_network(struct rpc_call *call, const ProtobufCMessage *message
     return status;
 }
 
-/* ---- the world ---- */
+/* ---- fixtures ---- */
 
 static bool here_now(void *ud, struct rpc_call *call, const ProtobufCMessage *request)
 {
@@ -286,7 +287,7 @@ static void caller_gone(void **state)
     assert_int_equal(create("left", NULL, 100, &err), STATUS_DEADLINE_EXCEEDED);
     assert_int_equal(atomic_load(&test.thens), thens);
     atomic_store(&test.hold, false);
-    WAIT_FOR(atomic_load(&test.thens) == thens + 1); /* what was written is told to the others */
+    WAIT_FOR(atomic_load(&test.thens) == thens + 1); /* the committed change is still propagated */
 }
 
 static void on_answer(int status, const ProtobufCMessage *response, const struct error *err, void *ud)
@@ -330,7 +331,7 @@ static int fill(struct sql *sql, void *ud, struct buf *result, struct error *err
     return status;
 }
 
-/* Handlers of calls that need no more than the database have returned before it writes. */
+/* A handler that needs only the database returns before the write happens. */
 static void waiting_takes_no_thread(void **state)
 {
     Covey__V1__DeleteStoragePoolRequest pool = COVEY__V1__DELETE_STORAGE_POOL_REQUEST__INIT;
@@ -386,7 +387,7 @@ static void leader_lost(void **state)
     int thens = atomic_load(&test.thens);
     atomic_store(&test.lose, true);
     assert_int_equal(pthread_create(&thread, NULL, reopen, NULL), 0);
-    assert_int_equal(create("survivor", NULL, 0, &err), STATUS_OK); /* a pause, no error */
+    assert_int_equal(create("survivor", NULL, 0, &err), STATUS_OK); /* delayed, but not failed */
     pthread_join(thread, NULL);
     assert_int_equal(rows(), before + 1);
     assert_int_equal(atomic_load(&test.thens), thens + 1);

@@ -1,4 +1,4 @@
-/* Log lines as events: what stands behind the name becomes the context. */
+/* Log lines as events: the fields after the event name become the context. */
 #include "server/core/events/events_private.h"
 
 #include <setjmp.h>

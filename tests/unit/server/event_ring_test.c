@@ -1,5 +1,5 @@
-/* A cluster of rings: a log of changes with events, members that apply it at their own pace, leaders that come and go. What
- * the watchers of a member are told is each event of the log once and in order, or they are ended. */
+/* Simulates a cluster of event rings, with members that apply the log at their own pace and changing leaders. A
+ * member's watchers must receive each event once and in order, or be disconnected. */
 #include "server/core/events/ring.h"
 
 #include <setjmp.h>
@@ -59,7 +59,7 @@ static void deliver(struct world *world, struct member *member, uint64_t number)
     }
 }
 
-/* Somebody watches from now on. */
+/* Adds a watcher that starts at the current position. */
 static void watch(struct member *member)
 {
     member->watched = member->ring.placed;
@@ -73,7 +73,7 @@ static void tell(struct world *world, struct member *member)
     }
 }
 
-/* What the leader told before and the member has by now. */
+/* Delivers the events that the leader announced earlier and that the member has now applied. */
 static void tell_owed(struct world *world, struct member *member)
 {
     uint64_t allowed = ring_allowed(&member->ring);
@@ -133,7 +133,7 @@ static void feed(struct world *world, struct member *member, bool by_log)
             ring_begin(&member->ring, member->stream);
         }
     }
-    if (!by_log && member->ring.owed_count > 0) { /* it asks for what its log did not bring */
+    if (!by_log && member->ring.owed_count > 0) { /* it requests the events that its log does not have */
         member->stream = member->ring.last;
     }
     if (member->stream < from->dropped) {
@@ -227,7 +227,7 @@ static void each_event_once(void **state)
         for (int i = 0; i < STEPS; i++) {
             step(world);
         }
-        for (int i = 0; i < MEMBERS; i++) { /* at rest everybody who watches has everything */
+        for (int i = 0; i < MEMBERS; i++) { /* when idle, every watcher has every event */
             if (i != world->leader) {
                 feed(world, &world->members[i], false);
             }
@@ -241,8 +241,7 @@ static void each_event_once(void **state)
         free(world);
     }
     assert_true(told > SEEDS * STEPS / 4);
-    assert_true(ended > 0 &&
-                ended < told / 1000); /* members that were given a snapshot and then led, and nobody else */
+    assert_true(ended > 0 && ended < told / 1000); /* only members that received a snapshot and then became leader */
 }
 
 static void old_numbers_are_smaller(void **state)
@@ -254,7 +253,7 @@ static void old_numbers_are_smaller(void **state)
     assert_true(ring_keep(ring, before, "a", 1));
     assert_false(ring_keep(ring, before, "a", 1));
     ring->last = before;
-    assert_true(ring_lead(ring, event_number(1, EVENT_STORED_MAX))); /* all know better */
+    assert_true(ring_lead(ring, event_number(1, EVENT_STORED_MAX))); /* all members are upgraded */
     assert_true(ring_next(ring) > event_number(1, 5));
     uint64_t from = 0;
     assert_true(ring_follow(ring, before, &from));

@@ -1,4 +1,4 @@
-/* The guest socket's data: who is root inside. */
+/* The guest socket: recognizing a container's root user. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,4 @@
-/* What a leader has heard of containers that stopped by themselves. */
+/* The leader's record of containers that stopped from inside. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,9 +7,9 @@
 #include <cmocka.h>
 #include <string.h>
 
-#include "server/core/base/daemon.h"
 #include "server/cluster/attach_peers.h"
 #include "server/cluster/members.h"
+#include "server/core/base/daemon.h"
 
 enum { MANY = 1000, CODE_STOPPED = 102, CODE_RUNNING = 103 };
 
@@ -27,7 +27,7 @@ static void report(const char *name, int64_t code, bool halted)
     attach__put_instance(peer, &status);
 }
 
-/* A new leader hears of all that have ever stopped, and forgets none of those that stop now. */
+/* A new leader learns of all earlier stops without losing any new one. */
 static void none_is_crowded_out(void **state)
 {
     struct attach_halted *list = NULL;

@@ -37,7 +37,7 @@ static void names_of_sizes(void **state)
     static const char *const bad[] = {"small", "small=", "=c1", "a=c1 b=x", "a=b=c1", "a=c0.001"};
     struct error err = ERROR_INIT;
     expect("small", "1", NULL, "2048MB");
-    expect("t2.micro", "3", NULL, NULL); /* one's own come first */
+    expect("t2.micro", "3", NULL, NULL); /* explicit values take precedence */
     expect("aws:t2.micro", "1", NULL, "1024MB");
     expect("azure:Standard_B2s", "2", NULL, "4096MB");
     expect("n1-standard-1", NULL, NULL, "1024MB");

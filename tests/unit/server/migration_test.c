@@ -1,4 +1,4 @@
-/* The migration protocol between two ends of one process: what one says is what the other hears. */
+/* The migration protocol, with both ends in one process. */
 #include "proto/rpc/registry.h"
 #include "server/lib/migration/index.h"
 #include "server/lib/migration/offer.h"
@@ -12,7 +12,7 @@
 
 #include <cmocka.h>
 
-/* ---- a wire: what is written at one end is put into the other ---- */
+/* ---- a connection between the two ends ---- */
 
 static int wire_send(void *ud, const void *data, size_t len, struct error *err)
 {
@@ -131,7 +131,8 @@ static void outcomes_tell_the_reason(void **state)
     disconnect(&ends);
 }
 
-/* The end that gives up says why; who waits for its files learns of it, though a client between them passes on no end of their stream. */
+/* The end that aborts sends its reason. The peer that waits for files receives it, even though a relaying client does
+ * not forward the end of the stream. */
 static void who_gives_up_is_heard(void **state)
 {
     for (int sends = 0; sends < 2; sends++) {
@@ -147,7 +148,7 @@ static void who_gives_up_is_heard(void **state)
         assert_int_equal(migration_watch_end(&watch, STATUS_UNAVAILABLE, &err), STATUS_FAILED_PRECONDITION);
         assert_non_null(strstr(err.text, "No space left"));
 
-        /* All went well: the sender waits for the last word, the receiver has it. */
+        /* On success the sender waits for the receiver's final confirmation. */
         struct ends again = connected();
         err = (struct error)ERROR_INIT;
         assert_int_equal(migration_watch_begin(&watch, again.a, fs.b, sends == 1, &err), STATUS_OK);
@@ -161,7 +162,7 @@ static void who_gives_up_is_heard(void **state)
     }
 }
 
-/* What an end cannot do is told as well: a server of LXD takes silence for the abilities of an old one. */
+/* Unsupported features are sent explicitly, because LXD interprets their absence as an old server's features. */
 static void abilities_are_told(void **state)
 {
     struct ends ends = connected();
@@ -227,7 +228,7 @@ static void settings_arrive_and_are_answered(void **state)
     disconnect(&ends);
 }
 
-/* Neither nonsense nor a message of another kind is taken for an offer. */
+/* Neither malformed data nor another message type is accepted as an offer. */
 static void nonsense_is_refused(void **state)
 {
     static const char *const texts[] = {"\xff\xff\xff", "", "GET / HTTP/1.1"};
@@ -258,7 +259,7 @@ static void runs_end_and_go_on(void **state)
         total += len;
     } while (len > 0);
     assert_int_equal(total, 5);
-    migration_stream_close(ends.a); /* what was said before is still heard */
+    migration_stream_close(ends.a); /* earlier messages are still delivered */
     assert_int_equal(migration_stream_read(ends.b, &data, &len, &err), STATUS_OK);
     assert_memory_equal(data, "sec", 3);
     assert_int_equal(migration_stream_read(ends.b, &data, &len, &err), STATUS_OK);

@@ -1,4 +1,4 @@
-/* A move whose member goes offline before it begins; the instance, the lease and the move itself are played here. */
+/* A move whose source member goes offline before it begins. The instance, the lease and the transfer are mocked. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -122,7 +122,7 @@ static void expect(const char *of, int64_t pool, unsigned count)
     assert_int_equal(shut_out, count);
 }
 
-/* Else it waits for the end of the member's lease, only to fail, and what the member still does in these pools ends. */
+/* Otherwise the move would wait for the member's lease only to fail, and would cut the member off from these pools. */
 static void pools_are_closed_only_for_what_others_can_have(void **state)
 {
     expect("dir", POOL, 0);

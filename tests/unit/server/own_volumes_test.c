@@ -1,4 +1,4 @@
-/* Where a member keeps its images is what the stored keys say; its leader and its host are played here. */
+/* A member's image location always matches the stored keys. The leader and the agent are mocked. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -12,9 +12,9 @@
 #include <unistd.h>
 
 #include "covey/internal/v1/control.pb-c.h"
+#include "server/agent/host.h"
 #include "server/cluster/members.h"
 #include "server/services/config/server.h"
-#include "server/agent/host.h"
 
 enum { ASKED_MAX = 8 };
 
@@ -76,7 +76,7 @@ static void *move_images(void *ud)
     return NULL;
 }
 
-/* Else each change of settings would hold a thread for hours. */
+/* Otherwise each configuration change would hold a thread for hours. */
 static void others_are_refused_while_files_move(void **state)
 {
     struct error err = ERROR_INIT;
@@ -93,7 +93,7 @@ static void others_are_refused_while_files_move(void **state)
     asked_count = 0;
 }
 
-/* Else the images could be on a volume that counts as free. */
+/* Otherwise the images could end up on a volume that counts as unused. */
 static void a_start_waits_for_who_changes_keys(void **state)
 {
     struct error err = ERROR_INIT;

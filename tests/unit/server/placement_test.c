@@ -1,4 +1,4 @@
-/* Candidates, choice of a member, and rules between instances (spec/placement.md 4, docs/guide/placement.md). */
+/* Placement candidates, the choice of a member, and rules between instances (docs/guide/placement.md). */
 #include "server/core/base/daemon.h"
 #include "server/services/placement/placement.h"
 
@@ -41,7 +41,7 @@ static void fewest_then_in_turn(void **state)
     assert_int_equal(choose(list, 0, false, NULL, 1), 0);
 }
 
-/* Each member is told why it was not taken. */
+/* Each rejected member gets a reason. */
 static void verdicts(void **state)
 {
     struct placement_member list[] = {member(1, 2), member(2, 2), member(3, 5), member(4, 0), member(5, 0),
@@ -79,7 +79,7 @@ static void who_is_no_candidate(void **state)
         assert_int_equal(choose(list, 2, false, NULL, 0), 2);
     }
     list[0] = member(1, 0);
-    list[0].lost = true; /* it may be dead, and is better than nothing */
+    list[0].lost = true; /* it may be dead, but is the only candidate */
     assert_int_equal(choose(list, 2, false, NULL, 0), 2);
     assert_int_equal(list[0].verdict, VERDICT_OFFLINE);
     list[1].lost = true;
@@ -92,7 +92,7 @@ static void who_is_no_candidate(void **state)
     assert_int_equal(choose(list, 2, false, NULL, 0), 0);
 }
 
-/* The table of spec/placement.md 4.3. */
+/* Every combination of scheduler mode and target. */
 static void scheduler_modes(void **state)
 {
     static const struct {
@@ -140,7 +140,7 @@ static void creations_spread(void **state)
     }
 }
 
-/* ---- rules between instances, against the definition: every pair is looked at ---- */
+/* ---- rules between instances, checked pair by pair against their definition ---- */
 
 enum { FLEETS = 1000, MEMBERS_MAX = 7, PEERS_MAX = 12 };
 
@@ -213,7 +213,7 @@ static bool belong_together(const struct placement_rules *a, const struct placem
 
 struct cost {
     bool allowed;
-    int64_t parts[4]; /* the smaller the better, the first counts most */
+    int64_t parts[4]; /* lower is better; earlier parts take precedence */
 };
 
 static struct cost cost_of(const struct fleet *fleet, const struct placement_member *at)
@@ -282,7 +282,8 @@ static void rules_as_defined(void **state)
             assert_false(costs[i].allowed && better(&costs[i], taken));
         }
     }
-    assert_true(placed > FLEETS / 2 && refused > FLEETS / 50 && ruled > FLEETS / 10); /* the fleets say something */
+    /* the random fleets cover both outcomes */
+    assert_true(placed > FLEETS / 2 && refused > FLEETS / 50 && ruled > FLEETS / 10);
 }
 
 static void rules_from_settings(void **state)

@@ -1,4 +1,4 @@
-/* What proxies say of their clients, whole, cut off at every byte, and altered. */
+/* PROXY protocol headers: complete, truncated at every byte, and corrupted. */
 #include "server/core/listener/proxy_header.h"
 
 #include <arpa/inet.h>

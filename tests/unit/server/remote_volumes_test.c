@@ -1,4 +1,4 @@
-/* Volumes that all members see, on their way to an instance; the database answers as the test says. */
+/* Attaching shared volumes to an instance, with a mocked database. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -15,7 +15,7 @@ enum { VOLUME = 7 };
 
 struct daemon *the_daemon;
 static struct sql *sql;
-static int answers; /* of the database, before it is out of reach */
+static int answers; /* reads that succeed before the database becomes unreachable */
 
 int __wrap_daemon_read(struct daemon *daemon, enum db_consistency consistency, db_read_fn fn, void *ud,
                        uint64_t *revision, struct error *err);
@@ -26,7 +26,7 @@ int __wrap_daemon_read(struct daemon *daemon, enum db_consistency consistency, d
     return answers-- > 0 ? fn(sql, ud, err) : error_set(err, STATUS_UNAVAILABLE, "no leader");
 }
 
-/* Else it could go to no other member until this one's daemon starts again. */
+/* Otherwise no other member could use the volume until this daemon restarts. */
 static void nothing_is_held_after_a_failure(void **state)
 {
     Covey__Internal__V1__PoolSpec pool = COVEY__INTERNAL__V1__POOL_SPEC__INIT;

@@ -29,15 +29,15 @@ static void who_waits_knows_the_longest_lease(void **state)
 
     const int64_t margin = lease_margin(10000);
     struct lease_facts facts = {.led_since_ms = 5000, .longest_ms = 10000};
-    assert_int_equal(lease_rest(&facts, 5000), 10000 + margin); /* a former leader may have given one just now */
+    assert_int_equal(lease_rest(&facts, 5000), 10000 + margin); /* a former leader may have just granted a lease */
     assert_int_equal(lease_rest(&facts, 15000 + margin), 0);
     facts.given_until_ms = 40000;
     assert_int_equal(lease_rest(&facts, 31000), 9000 + margin);
     assert_int_equal(lease_rest(&facts, 40000 + margin + 1), 0);
 }
 
-/* A member renews at random moments, its answers get lost, leaders change, the threshold does, clocks differ by 2 %.
- * Whenever a leader may take over, the member's last lease is over. */
+/* A member renews at random times while responses are lost, leaders and the threshold change, and clocks differ by 2 %.
+ * Whenever a leader may fail over, the member's last lease has expired. */
 static void never_two(void **state)
 {
     srand(4711);
@@ -50,7 +50,7 @@ static void never_two(void **state)
             row = lease_longest(acting, length); /* written before the answer */
             facts.given_until_ms = now + length > facts.given_until_ms ? now + length : facts.given_until_ms;
             now += rand() % 300;
-            if (rand() % 3 > 0) { /* it hears the answer */
+            if (rand() % 3 > 0) { /* the response arrives */
                 acting = length;
                 until = sent + length * 51 / 50;
             }

@@ -1,4 +1,4 @@
-/* What an instance asks of its host, as placement scriptlets are told. */
+/* An instance's resource requirements, as placement scriptlets see them. */
 #include "server/services/placement/wanted.h"
 #include <setjmp.h>
 #include <stdarg.h>
@@ -32,7 +32,7 @@ static void limits_become_numbers(void **state)
     assert_true(out.cpu_cores == 1 && out.memory_bytes == 536870912 && out.root_disk_bytes == 209715200);
     assert_int_equal(wanted("0-2,5,1", "1GB", "1024", &out), STATUS_OK);
     assert_true(out.cpu_cores == 4 && out.memory_bytes == 1000000000 && out.root_disk_bytes == 1024);
-    assert_int_equal(wanted(NULL, "50%", NULL, &out), STATUS_INVALID_ARGUMENT); /* of which host? */
+    assert_int_equal(wanted(NULL, "50%", NULL, &out), STATUS_INVALID_ARGUMENT); /* a percentage depends on the host */
 }
 
 int main(void)

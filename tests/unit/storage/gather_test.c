@@ -1,4 +1,4 @@
-/* Batches in a simulated time: how large they get when writers write again as soon as they are answered, and what is waited in vain. */
+/* Batch sizes and wasted waits in simulated time, with writers that write again as soon as they are answered. */
 #include "storage/gather.h"
 
 #include <setjmp.h>
@@ -11,7 +11,7 @@
 enum {
     MAX = 256,
     ENTRY_US = 1200, /* from the beginning of a batch to its answers */
-    WRITE_US = 130,  /* until the next answered writer has written again: they share a processor */
+    WRITE_US = 130,  /* until the next answered writer writes again; the writers share a CPU */
     BATCHES = 2000,
 };
 
@@ -22,7 +22,7 @@ struct load {
     int64_t waited_us;       /* with writes in the queue, but no batch */
 };
 
-/* Those who come until then. */
+/* Delivers the writes that arrive before `until_us`. */
 static void pass(struct load *load, int64_t until_us)
 {
     while (load->away > 0 && load->next_us <= until_us) {
@@ -89,14 +89,14 @@ static void few_go_together(void **state)
     }
 }
 
-/* Each writes every few milliseconds, in its own time: they meet now and then. */
+/* Independent writers that each write every few milliseconds, and sometimes coincide. */
 struct visitors {
     struct gather gather;
     int64_t next_us[10];
     size_t count, queued;
 };
 
-/* Those who come until then. */
+/* Delivers the writes that arrive before `until_us`. */
 static void visit(struct visitors *them, int64_t until_us)
 {
     for (size_t i = 0; i < them->count; i++) {

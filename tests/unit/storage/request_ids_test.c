@@ -1,5 +1,5 @@
-/* The memory of request ids on SQLite alone: against a plain list of what was committed, while batches are rolled back, rows purged and indices thrown away;
- * and what an id costs. */
+/* Request IDs on SQLite alone, compared with a plain list of commits while batches are rolled back, rows purged and
+ * indexes discarded. Also checks the space that an ID takes. */
 #include "storage/db_private.h"
 
 #include <setjmp.h>

@@ -24,7 +24,7 @@ static void on_lost(void *ud, const char *why)
     lost++;
 }
 
-/* ---- a disk that cannot read what lies behind BAD_FROM ---- */
+/* ---- a disk that cannot read beyond BAD_FROM ---- */
 
 static int (*read_really)(sqlite3_file *file, void *to, int len, sqlite3_int64 from);
 
@@ -83,7 +83,7 @@ static void unreadable_pages(void **state)
     assert_int_equal(snapshot_write(&db, snapshot, &data, &len, &err), STATUS_DATA_LOSS);
     assert_non_null(strstr(err.text, "disk I/O error"));
     assert_null(data);
-    assert_int_equal(lost, 1); /* the daemon makes the file anew from the log */
+    assert_int_equal(lost, 1); /* the daemon rebuilds the file from the log */
     free(db.path);
 }
 

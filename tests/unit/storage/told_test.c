@@ -1,4 +1,4 @@
-/* What writes tell: by which replica it is heard, when, and what of refused and repeated writes. One member. */
+/* When a replica receives the events attached to writes, including refused and repeated writes. One member. */
 #include "storage/db_private.h"
 
 #include <setjmp.h>
@@ -147,7 +147,7 @@ static void told(void **state)
     db_close(db);
     clear(&world);
 
-    db = open_db(&world, DB_TOLD_SCHEMA); /* the log tells again */
+    db = open_db(&world, DB_TOLD_SCHEMA); /* replaying the log delivers the events again */
     pthread_mutex_lock(&world.lock);
     assert_non_null(strstr(world.heard.data, "told:1:new "));
     pthread_mutex_unlock(&world.lock);
