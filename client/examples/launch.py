@@ -9,14 +9,14 @@ from covey.v1 import event_pb2, instance_pb2, operation_pb2
 
 
 def trusted_channel(address: str, folder: Path) -> grpc.Channel:
-    """Mutual TLS; the cluster's certificate carries the names of its members, whatever their addresses are."""
+    """Mutual TLS. The cluster's certificate contains the members' names, not their addresses."""
     files = [(folder / name).read_bytes() for name in ("cluster.crt", "client.key", "client.crt")]
     options = [("grpc.ssl_target_name_override", "127.0.0.1"), ("grpc.max_receive_message_length", -1)]
     return grpc.secure_channel(address, grpc.ssl_channel_credentials(*files), options=options)
 
 
 class Cloud:
-    """Calls by the names of the contract."""
+    """Calls methods by their names in the API definition."""
 
     def __init__(self, channel: grpc.Channel) -> None:
         self.channel = channel
@@ -26,14 +26,14 @@ class Cloud:
         return send(request)
 
     def done(self, operation: Any) -> Any:
-        """Waits for long work; its failure is an error here."""
+        """Waits for an operation, and raises an error if it fails."""
         ended = self.call("/covey.v1.Operations/WaitOperation", operation_pb2.WaitOperationRequest(id=operation.id))
         if ended.err:
             raise RuntimeError(ended.err)
         return ended
 
     def attach(self, operation: Any, secret: str, data: bytes | None = None) -> bytes:
-        """One stream of a command: sends `data` and its end, returns what comes."""
+        """Opens one stream of a command, sends `data` and the end of input, and returns the output."""
         both = self.channel.stream_stream(
             "/covey.v1.Operations/Connect",
             operation_pb2.StreamFrame.SerializeToString,
@@ -58,7 +58,7 @@ def main(address: str, folder: str, image: str, name: str) -> None:
         "/covey.v1.Events/Watch", event_pb2.WatchRequest.SerializeToString, event_pb2.Event.FromString
     )
     events = watch(event_pb2.WatchRequest(type="lifecycle"))
-    next(events)  # an empty one: from here on none is missed
+    next(events)  # an empty event confirms the watch; no later event is missed
 
     source = instance_pb2.InstanceSource(type="image", alias=image)
     create = instance_pb2.CreateInstanceRequest(name=name, source=source)

@@ -1,4 +1,4 @@
-"""An etcd cluster on loopback, for tests/bench/run: members with TLS between them and for clients, as covey has."""
+"""An etcd cluster on loopback for tests/bench/run, with TLS between members and for clients, as covey has."""
 import os
 import shutil
 import socket
@@ -13,7 +13,7 @@ MISSING = "bench: there is no etcd (Debian: apt-get install etcd-server, or put 
 
 
 class Etcd:
-    """Stopped by stop(); its folders are the test's."""
+    """Call stop() to stop it. Its directories belong to the test."""
 
     def __init__(self, count, client):
         program = shutil.which("etcd")
@@ -49,7 +49,7 @@ class Etcd:
                     command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment, start_new_session=True))
 
     def ready(self):
-        """Whether all answer a client's TLS: they do once there is a leader, but listen before."""
+        """Whether all members answer a TLS client. They listen earlier, but answer only once there is a leader."""
         context = ssl.create_default_context(cafile=self.server + ".crt")
         context.check_hostname = False
         context.load_cert_chain(self.client + ".crt", self.client + ".key")

@@ -1,9 +1,8 @@
-"""The part `files` of tests/bench/run: a gigabyte into a container and out of it by REST, beside plain TLS streams.
+"""The part `files` of tests/bench/run: pushes and pulls a gigabyte by REST, compared with plain TLS streams.
 
-All write to (and read from) files on the same disk, one after another, each round in the same order; the median counts.
-The plain stream is OpenSSL between two processes, a megabyte at a time. It has two variants: passed on by a third
-process, as bytes of a container on another member than the asked one are, and flushed to the disk, as a copy is.
-"""
+All transfers use files on the same disk and run one after another, in the same order each round; the median counts. The
+plain stream is OpenSSL between two processes, a megabyte at a time. One variant is relayed by a third process, like a
+transfer through another member, and one is flushed to disk, like a copy."""
 import multiprocessing
 import os
 import socket
@@ -42,7 +41,7 @@ def connected(address):
 
 
 def receive(listener, certificate, target, flushed):
-    """The last process of the plain stream: one connection into a file."""
+    """The plain stream's receiver: writes one connection to a file."""
     with accepted(listener, certificate) as stream, open(target, "wb", buffering=0) as out:
         block = memoryview(bytearray(BLOCK))
         while count := stream.recv_into(block):
@@ -53,7 +52,7 @@ def receive(listener, certificate, target, flushed):
 
 
 def pass_on(listener, certificate, address):
-    """One between the two."""
+    """The plain stream's relay."""
     with accepted(listener, certificate) as stream, connected(address) as onwards:
         block = memoryview(bytearray(BLOCK))
         while count := stream.recv_into(block):
@@ -121,7 +120,7 @@ def measure(cluster, base):
 
 
 def processor_seconds(cluster):
-    """Of the daemons with all that they started and of this process with what it started."""
+    """CPU seconds of the daemons and of this process, including their children."""
     own = os.times()
     total = own.user + own.system + own.children_user + own.children_system
     for member in cluster:
@@ -132,7 +131,7 @@ def processor_seconds(cluster):
 
 
 def copies(cluster, base):
-    """An instance with a gigabyte to another member: seconds, and those of processors, beside the plain stream's."""
+    """Moves an instance with a gigabyte to another member, and compares elapsed and CPU time with the plain stream."""
     folder, first = harness.CURRENT.dir, cluster[1]
     source = os.path.join(folder, "gigabyte")
     with open(source, "wb") as file:
@@ -165,7 +164,7 @@ def copies(cluster, base):
 
 
 def part(cluster, base):
-    """Rates in MB/s, and what part of the plain stream's they are."""
+    """Rates in MB/s, and as a fraction of the plain stream's."""
     rates = {name: BYTES / 1e6 / statistics.median(seconds) for name, seconds in measure(cluster, base).items()}
     rows = {f"{name}, 1 GB": (rate, "MB/s", True) for name, rate in rates.items()}
     for name, rate in rates.items():

@@ -1,8 +1,7 @@
-"""The part `instances` of tests/bench/run: small containers made and started, one after another and many at once, and
-long lists of records that no host has.
+"""The part `instances` of tests/bench/run: launches small containers, serially and concurrently, and lists many
+instances that exist only as records.
 
-CPU is what the server and its helpers use for one, whatever else the machine does.
-"""
+CPU is the time that the server and its helpers use per instance, independent of other load."""
 import os
 import statistics
 import threading
@@ -29,7 +28,7 @@ LXD_ROWS = (
 
 
 def with_ids(folder):
-    """Starts a command with ids for containers, which LXD asks for, whatever this machine gives root otherwise."""
+    """Starts a command with the subordinate ID range that LXD needs, whatever this machine delegates to root."""
     path = os.path.join(folder, "subid")
     with open(path, "w", encoding="ascii") as file:
         file.write("root:1000000:1000000000\n")
@@ -38,7 +37,7 @@ def with_ids(folder):
 
 
 def cpu_seconds(member):
-    """Of the server's processes and of the helpers that they have waited for."""
+    """CPU seconds of the server's processes and of the helpers that they have waited for."""
     ticks = 0
     for pid in [member.process.pid, *member.children("covey-gateway")]:
         with open(f"/proc/{pid}/stat", encoding="utf-8") as file:

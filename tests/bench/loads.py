@@ -1,4 +1,4 @@
-"""What the parts of tests/bench/run share: clusters to be loaded, the load programs, processor time."""
+"""Shared by the parts of tests/bench/run: clusters, the load generators, and CPU time."""
 import json
 import os
 import shutil

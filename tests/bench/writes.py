@@ -1,5 +1,5 @@
-"""Writes of covey beside others that take turns with it: all clusters stand at the same time, and each load goes to one
-after the other in short slices, as the speed of machine and disk changes from second to second."""
+"""Compares covey's writes with its peers'. All clusters run at the same time and receive each load in short alternating
+slices, because the speed of the machine and its disk varies from second to second."""
 import os
 import statistics
 
@@ -8,12 +8,12 @@ import harness
 import loads
 
 OUTSTANDING = [1, 64, 256]
-REST_CLIENTS = [8, 64]  # what etcd does not have
+REST_CLIENTS = [8, 64]  # operations that etcd does not have
 ROUNDS = 10
 
 
 class Covey:
-    """Three members of the build in `folder` (None: of this tree), with a client that may write."""
+    """Three members of the given build (None means this tree), with a trusted client."""
 
     def __init__(self, name, folder):
         former = os.environ.get("COVEY_PREFIX")
@@ -43,11 +43,11 @@ class Covey:
         return loads.load(self.cluster, self.client, seconds, clients, method, path, body)
 
     def stop(self):
-        """Its test does it."""
+        """The enclosing test stops the members."""
 
 
 class Etcd:
-    """Three members of etcd, which have no REST of that kind."""
+    """Three members of etcd, which has no comparable REST API."""
 
     def __init__(self):
         self.client = harness.client_certificate("etcd-client")
@@ -68,7 +68,7 @@ def start(kind, beside):
 
 
 def slice_of(them, method, seconds, clients):
-    """One turn: rate, p99, processor time of all members and of the load for one write, writes."""
+    """One slice: rate, p99, CPU time per write of the members and of the load generator, and the write count."""
     spent = loads.cpu_of(them.processes)
     result = getattr(them, method)(seconds, clients)
     if not result or not result["requests"]:
@@ -78,7 +78,7 @@ def slice_of(them, method, seconds, clients):
 
 
 def turns(contestants, method, seconds, clients):
-    """What each measured in its turns; who began ends in the next round."""
+    """Each contender's results per slice. The order is reversed in each round."""
     found = {kind: [] for kind, them in contestants.items() if getattr(them, method)}
     for number in range(ROUNDS):
         for kind in list(found)[::1 if number % 2 == 0 else -1]:

@@ -24,7 +24,7 @@ def image_files(folder):
 
 
 class Guest:
-    """A container with a whole operating system, as its users meet it."""
+    """A container with a full operating system, checked as a user would."""
 
     def __init__(self, member, image, name, *options):
         self.member, self.name = member, name
@@ -44,7 +44,8 @@ class Guest:
         assert self.inside("systemctl", "is-system-running", check=False) == "running\n", failed
 
     def knows_its_name(self):
-        """By the image's templates for /etc/hostname, /etc/hosts and cloud-init's seed, whose root owns them."""
+        """The image's templates wrote /etc/hostname, /etc/hosts and cloud-init's seed, owned by the container's
+        root."""
         assert self.inside("cat", "/etc/hostname", "/proc/sys/kernel/hostname") == f"{self.name}\n" * 2
         assert f"127.0.1.1 {self.name}\n" in self.inside("cat", "/etc/hosts")
         owners = self.inside("stat", "-c", "%u:%g %a", "/etc/hosts", "/var/lib/cloud/seed/nocloud-net")
@@ -59,7 +60,8 @@ class Guest:
 
 
 def templates_are_changed(member, name):
-    """By the stock client's commands, while it is stopped; a rename applies what is for it."""
+    """Edits the templates with the stock client while the instance is stopped. A rename applies those with that
+    trigger."""
     assert "hostname.tpl" in member.lxc("config", "template", "list", name).stdout
     member.lxc("config", "template", "create", name, "note.tpl")
     member.lxc("config", "template", "edit", name, "note.tpl", stdin="{{ trigger }} {{ container.name }}")
@@ -87,7 +89,7 @@ def templates_are_changed(member, name):
 
 @test(1200, real_network=True)
 def debian_both_forms():
-    # In memory: some disks take half a minute to remove two root folders.
+    # Use tmpfs, because some disks take half a minute to remove two root file systems.
     subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=0711,size=3g", "tmpfs", harness.CURRENT.dir], check=True)
     member = HostCluster(1)[1]
     unified, meta, rootfs = image_files(member.test.dir)
@@ -109,7 +111,7 @@ def debian_both_forms():
     first.wait_running()
     first.inside("poweroff", check=False)
     wait_until(lambda: first.columns("s") == "STOPPED", 60, "the end after poweroff")
-    # Without the seed that templates left, cloud-init asks the guest socket; it runs again when its data have changed.
+    # Without the templates' seed, cloud-init uses the guest socket, and runs again when its data has changed.
     second = guests[1]
     second.inside("sh", "-c", "rm -r /var/lib/cloud/seed /root/written && cloud-init clean")
     other = USER_DATA.replace("by cloud-init", "by the socket")

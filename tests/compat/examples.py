@@ -1,4 +1,4 @@
-"""The examples of client/examples, built as their first lines say, and ten lines of C by each way into the library."""
+"""Builds client/examples as their first lines say, and a small C program with each way of finding the library."""
 import os
 import shutil
 import subprocess
@@ -46,7 +46,7 @@ def library_folder():
 
 
 def contract():
-    """The names of the contract's public files, as protoc wants them."""
+    """The public .proto files, named as protoc expects."""
     found = sorted(os.listdir(os.path.join(PROTO, "covey", "v1")))
     return [f"covey/v1/{name}" for name in found if name.endswith(".proto")]
 

@@ -1,6 +1,6 @@
-"""Debian hosts with systemd, as containers of one member, on a network of their own. They run containers themselves.
+"""Debian hosts with systemd, run as nesting containers of one member on their own network.
 
-Packages come from a folder on each host, as they would from a mirror."""
+Each host installs packages from a local directory, as it would from a mirror."""
 import fcntl
 import glob
 import os
@@ -13,8 +13,8 @@ from host_cluster import HostCluster
 NETWORK = "192.0.2"  # that of the guide's examples
 MIRROR = "/srv/mirror"
 
-# Some machines have a hierarchy of control groups for `cpu` and one for `cpuacct`. systemd expects one for both, and
-# then mounts none.
+# Some machines have separate cgroup hierarchies for `cpu` and `cpuacct`. systemd expects a combined one, and otherwise
+# mounts neither.
 GROUPS = """set -e
 for one in cpu cpuacct; do
     if [ -L /sys/fs/cgroup/$one ] && ! grep -q "cgroup .*cpu,cpuacct" /proc/self/mountinfo; then
@@ -94,7 +94,8 @@ class Hosts:
 
 
 def make_packages():
-    """Paths of covey's packages, made of the programs that are built; lintian has nothing to say. Tests share them."""
+    """Builds covey's packages from the built programs, checks them with lintian, and returns their paths. Tests share
+    them."""
     folder = os.path.join(ROOT, "build", "package")
     sources = [path for part in ("debian", "systemd") for path in glob.glob(os.path.join(ROOT, "deploy", part, "*"))]
     sources += [harness.program("coveyd"), harness.program("covey")]

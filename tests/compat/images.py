@@ -1,4 +1,4 @@
-"""Images in every way that the stock `lxc` knows: made of instances, from other servers, exported and copied."""
+"""Every image operation of the stock `lxc`: publishing, fetching from other servers, exporting and copying."""
 import hashlib
 import json
 import os
@@ -30,7 +30,8 @@ def files(cluster):
 
 @test(90)
 def published():
-    """`lxc publish` by any member, of an instance and a snapshot, in each compression; no rest of one that fails."""
+    """`lxc publish` of an instance and a snapshot, through any member and with each compression. A failure leaves
+    nothing."""
     needs_covey("it looks at files of each member")
     cluster = Cluster(3)
     cluster.import_image()
@@ -49,7 +50,7 @@ def published():
     held = names(folder + "/one.tar.gz")
     assert (held["rootfs/srv/mark"].uid, held["rootfs/srv/mark"].mode) == (7, 0o640), held["rootfs/srv/mark"]
     assert {name.split("/")[0] for name in held} <= {"metadata.yaml", "templates", "rootfs"}, sorted(held)[:20]
-    # A snapshot stays what it was, and an image of it is launched like any other.
+    # The snapshot is unchanged, and its image launches like any other.
     lxc("snapshot", "c1", "s0")
     lxc("file", "delete", "c1/srv/mark")
     for kind, magic in MAGIC.items():
@@ -80,7 +81,7 @@ def published():
 
 
 def by_covey(member, other, fingerprint):
-    """The same with covey's own client, which relays too; instances go to the other server and come from it."""
+    """The same with covey's client, including relay mode and instance transfers in both directions."""
     covey, rest = member.covey, member.rest
     covey("remote", "add", "other", other.core_address, "--accept-certificate", "--password", harness.PASSWORD)
     covey("image", "copy", "other:busybox", "local:", "--alias", "mine", "--mode", "relay")
@@ -112,7 +113,7 @@ def by_covey(member, other, fingerprint):
 
 @test(120)
 def images_of_others():
-    """Images from another server of `/1.0`: copied in each mode, launched, kept up to date, gone when unused."""
+    """Images from another `/1.0` server: copied in each mode, launched, updated, and expired when unused."""
     needs_covey("it looks at files of each member")
     cluster = Cluster(2)
     other = cluster.add()  # a cluster of its own
@@ -130,7 +131,7 @@ def images_of_others():
         rest.delete(f"/1.0/images/{fingerprint}")
     refused(404, "not found", cluster[1].tls().get, f"/1.0/images/{fingerprint}")
     by_covey(cluster[1], other, fingerprint)
-    # A public one by its name: the instance's image is cached, and follows the name.
+    # A public image by alias is cached, and updated when the alias changes.
     shown = lxc("image", "show", "other:busybox").stdout
     lxc("image", "edit", "other:busybox", stdin=shown.replace("public: false", "public: true"))
     lxc("init", "other:busybox", "c1", "--target", "node2")
@@ -145,7 +146,7 @@ def images_of_others():
     assert len(newer) == 1 and newer[0]["cached"] and newer[0]["update_source"] == image["update_source"], newer
     lxc("init", "other:busybox", "c2")
     assert lxc("file", "pull", "c2/srv/new", "-").stdout == "new"
-    # Nobody has used it for so long
+    # The image has been unused for longer than its expiry
     lxc("query", "-X", "PATCH", "-d", '{"config": {"images.remote_cache_expiry": "1"}}', "/1.0")
     assert rest.get("/1.0/images") != []
     cluster[1].admin("sql", "global", "UPDATE images SET last_use_date = 1")
@@ -156,7 +157,8 @@ def images_of_others():
 
 @test(120)
 def public_image_servers():
-    """Simplestreams and plain URLs: a name launched, by a proxy too, damaged and endless files, each without a rest."""
+    """Simplestreams and plain URLs: launching by alias, through a proxy, and damaged or endless files, which leave
+    nothing."""
     needs_covey("it looks at files of each member")
     folder = harness.CURRENT.dir
     server = ImageServer("127.0.0.1", folder)
@@ -179,7 +181,7 @@ def public_image_servers():
     assert result.returncode == 1 and 'Image "none" not found on ' in result.stderr, result.stderr
     asked = len(server.seen)
     lxc("init", "streams:tiny/1", "c2")
-    assert len(server.seen) == asked, server.seen[asked:]  # it was here
+    assert len(server.seen) == asked, server.seen[asked:]  # it was cached
     # By a proxy, which alone knows the server's name
     rest.patch("/1.0", {"config": {"core.proxy_https": server.proxy_url}})
     second = server.offer("tiny/1", "20240201_0000", meta + b"\0" * 512, root)
@@ -202,7 +204,7 @@ def public_image_servers():
     server.files["/latest"] = name_it
     lxc("image", "import", server.url + "/latest", "--alias", "by-url")
     assert rest.get("/1.0/images/aliases/by-url")["target"] == whole
-    # What goes wrong leaves nothing
+    # Failures leave nothing behind
     before = files(cluster)
     source = {"type": "image", "mode": "pull", "protocol": "simplestreams", "server": server.url}
     server.offer("bad", "20240101", meta + b"\0" * 1024, root)

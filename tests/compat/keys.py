@@ -1,4 +1,4 @@
-"""Configuration keys as people type them: whole profiles of other servers, limits of what runs, what is refused."""
+"""Configuration keys as users set them: real profiles from other servers, live limits, and refusals."""
 import contextlib
 import fcntl
 import glob
@@ -50,7 +50,7 @@ def keys_profiles_of_others():
 
 
 def start_slowly(member, name):
-    """Holds up the work on an instance's files, as a large volume would, until the operation tells of it."""
+    """Blocks the work on an instance's files, as a large volume would, until the operation reports progress."""
     uuid = member.rest.get(f"/1.0/instances/{name}")["config"]["volatile.uuid"]
     for mark in glob.glob(f"{member.dir}/storage-pools/*/containers/*/instance.uuid"):
         with open(mark, encoding="ascii") as file:
@@ -74,7 +74,7 @@ PROGRAM = (b"\x7fELF\x01\x01\x01".ljust(16, b"\0")
            + struct.pack("<IIIIIIII", 1, 0, 0x8048000, 0x8048000, 84 + len(CODE), 84 + len(CODE), 5, 4096) + CODE)
 
 
-# Programs for BPF: what is in a control group loses all devices and gets them back. Numbers are the kernel's.
+# BPF programs that deny all devices to a cgroup and allow them again. The numbers are the kernel's.
 CONFINE = """
 import ctypes, os, struct
 libc = ctypes.CDLL(None, use_errno=True)
@@ -111,7 +111,7 @@ open("/dev/zero")
 
 
 def check_system_calls(member, name):
-    """What builders of images need: device nodes and marks of overlays, made for them; the daemon need not run."""
+    """Intercepts create the device nodes and overlay attributes that image builders need, even without the daemon."""
     for key in ("intercept.mknod", "intercept.setxattr", "intercept.sysinfo", "intercept.sched_setscheduler",
                 "intercept.bpf", "intercept.bpf.devices", "deny_compat"):
         member.lxc("config", "set", name, f"security.syscalls.{key}=true")
@@ -133,7 +133,7 @@ def check_system_calls(member, name):
     assert re.search(rb"Mem: +65536", inside("free -k")[1]) and b"up 0 min" in inside("uptime")[1]
     loader = glob.glob("/usr/lib/*/ld-linux*")[0].replace("/usr", "/host")
     chrt = f"{loader} --library-path {os.path.dirname(loader)} /host/bin/chrt"
-    # To come back from SCHED_IDLE is a right that its root does not have by itself.
+    # Leaving SCHED_IDLE needs a privilege that the container's root lacks.
     for command, good in ((f"{chrt} -i -p 0 1 && {chrt} -o -p 0 1 && {chrt} -p 1 | grep SCHED_OTHER", True),
                           (f"{chrt} -o -p 0 99999", False)):
         code, out, err = inside(command)
@@ -162,7 +162,7 @@ def check_system_calls(member, name):
     wait_until(lambda: os.path.exists(f"{root}/code") and os.path.getsize(f"{root}/code"), 10, "a late device")
     with open(f"{root}/code", encoding="ascii") as code:
         assert code.read() == "0\n"
-    # Without the process that serves them, calls fail at once; the next start of the container has one again.
+    # Without the intercept process, calls fail immediately. The next container start creates a new one.
     [sock] = os.listdir(f"{member.dir}/syscalls")
     for pid in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError), open(f"/proc/{pid}/cmdline", "rb") as line:
@@ -179,7 +179,7 @@ def check_system_calls(member, name):
 
 
 def check_mounts(member, name):
-    """The file system of a disk that it was given, of an allowed type only; nothing on it is a device of the host."""
+    """Mounts an attached disk, only with an allowed file system type. Device nodes on it are unusable."""
     file = f"{member.dir}/ext4"
     with open(file, "wb") as disk:
         disk.truncate(8 << 20)
@@ -200,7 +200,7 @@ def check_mounts(member, name):
             code, _, err = execute(member.rest, name, ["sh", "-c", command])
             assert (code == 0) == good, (command, code, err)
         member.lxc("stop", name, "--force")
-        # A program of the container mounts it instead, where the caller is and with its rights.
+        # A FUSE program in the container mounts it instead, in the caller's namespaces and with its privileges.
         member.lxc("config", "set", name, "security.syscalls.intercept.mount.allowed=ext2",
                    "security.syscalls.intercept.mount.fuse=ext4=fuse2fs",
                    "security.syscalls.deny=symlink errno 95\nsymlinkat errno 95")
@@ -225,7 +225,7 @@ def check_mounts(member, name):
         subprocess.run(["losetup", "-d", loop], check=True)
 
 
-# A container of its own inside of one: root, names, processes and network are others.
+# A nested container with its own root and its own UTS, PID and network namespaces.
 INNER = """mkdir -p /inner/proc /inner/sys /inner/bin && cp /bin/busybox /inner/bin/ &&
 unshare -U -r -m -p -f -n -u sh -c '
 mount -t proc proc /inner/proc && mount -t sysfs sys /inner/sys && hostname inner &&
@@ -243,7 +243,7 @@ def check_nesting(member, name):
 
 
 def check_metrics(member, running, stopped):
-    """For Prometheus: what runs here, also at an address that serves nothing else, for whoever may know."""
+    """Metrics of the local instances for authorized callers, also on an address that serves nothing else."""
     text = member.rest.request("GET", "/1.0/metrics").body.decode()
     figures = {line.partition("{")[0]: float(line.rpartition(" ")[2]) for line in text.splitlines() if line[0] != "#"}
     assert f'name="{running}",project="default"' in text and f'name="{stopped}"' not in text, text
@@ -312,7 +312,7 @@ def keys_have_effect():
 
     assert inside("hostname other 2>&1 || echo refused")[-1] == "refused" and inside("hostname") == ["c1"]
 
-    # Its control group lets it open the devices that it was given, and no others.
+    # The container's cgroup allows only the devices that it was given.
     look = "dd if=/dev/own bs=1 count=1 2>&1 >/dev/null | head -1"
     assert "permitted" in inside(f"mknod /dev/own c 1 11; {look}; rm /dev/own")
     member.lxc("config", "device", "add", "c1", "own", "unix-char", "source=/dev/kmsg", "path=/dev/own")
@@ -320,7 +320,7 @@ def keys_have_effect():
     member.lxc("config", "device", "remove", "c1", "own")
     assert "permitted" in inside(f"mknod /dev/own c 1 11; {look}; rm /dev/own")
 
-    # Devices are judged when they are set, on a profile too; what is refused changes nothing.
+    # Devices are validated when they are set, also on a profile. A refusal changes nothing.
     before = member.rest.get("/1.0/profiles/node")
     member.lxc("init", "busybox", "c2")
     check_metrics(member, "c1", "c2")
@@ -344,14 +344,14 @@ def keys_have_effect():
     assert member.rest.get("/1.0/profiles/node") == before
     assert member.rest.get("/1.0/instances/c2")["devices"] == {}
     assert len(member.rest.get("/1.0/instances")) == 2
-    # A source that has gone since does not stand in the way of other changes.
+    # A source that has disappeared does not block other changes.
     os.mkdir(f"{member.dir}/shared")
     member.lxc("config", "device", "add", "c2", "d", "disk", f"source={member.dir}/shared", "path=/mnt")
     os.rmdir(f"{member.dir}/shared")
     member.lxc("config", "set", "c2", "limits.processes=100")
     member.lxc("config", "device", "remove", "c2", "d")
 
-    # Files follow a change of the ids that a container has; the last one puts an id of the host among its own.
+    # File owners follow changes of the container's ID map. The last change maps a host ID into it.
     with open("/etc/subuid", encoding="ascii") as file:
         base = next((int(line.split(":")[1]) for line in file if line.startswith("root:")), 1000000)
     os.mkdir(f"{member.dir}/shared")
@@ -390,7 +390,7 @@ def keys_have_effect():
     check_system_calls(member, "c2")
     check_mounts(member, "c2")
     check_nesting(member, "c2")
-    # Programs that know no volatile keys may leave them out.
+    # Clients that do not know volatile keys may omit them.
     before = member.rest.get("/1.0/instances/c2")["config"]
     member.rest.put("/1.0/instances/c2", {"profiles": ["default"], "config": {}, "devices": {}})
     after = member.rest.get("/1.0/instances/c2")["config"]

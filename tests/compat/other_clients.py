@@ -1,4 +1,4 @@
-"""Clients beside LXD's own, as they are: `incus` 6.0.4, and Ansible's modules and plugins for LXD."""
+"""Unmodified clients other than LXD's: `incus` 6.0.4, and Ansible's LXD modules and plugins."""
 import os
 import shlex
 import shutil
@@ -6,7 +6,7 @@ import shutil
 import harness
 from harness import Cluster, busybox_image, main, needs_covey, test
 
-# Each line is typed to `incus`; its output holds what follows `=>`. `!7`: it ends with that code.
+# Each line is passed to `incus`, whose output must contain the text after `=>`. `!7` expects exit code 7.
 COMMANDS = """
 remote list -f csv => c (current),https://
 config show => core.trust_password: "true"

@@ -1,7 +1,7 @@
-"""The Debian packages on a host with systemd that has covey already, from `cmake --install` of a first version.
+"""Installs the Debian packages on a systemd host that has the first release from `cmake --install`.
 
-They take over its state and its running container; a killed gateway comes back, sockets wake the daemon; removal
-leaves the state."""
+The packages take over its state and its running container. A killed gateway restarts, socket activation starts the
+daemon, and removal keeps the state."""
 import fcntl
 import os
 import subprocess
@@ -19,7 +19,7 @@ s.connect("/var/lib/covey/unix.socket")
 s.sendall(b"GET /1.0 HTTP/1.1\\r\\nHost: x\\r\\nConnection: close\\r\\n\\r\\n")
 print(s.makefile("rb").readline().decode())"""
 
-# Of the first version: what it needs, built quickly, and installed as its guide says.
+# Builds the first release quickly, and installs it with its dependencies as its guide says.
 BUILD = """set -e
 git -C "$1" archive "$2" | tar -x -C source
 export CMAKE_C_COMPILER_LAUNCHER=$(command -v ccache)
@@ -28,7 +28,7 @@ cmake --build build
 DESTDIR=$PWD/tree cmake --install build --prefix /usr
 tar -C tree --owner=0 --group=0 -cf installed.tar ."""
 
-# It does not know how many ids a host has that is a container.
+# That release does not detect the ID range of a host that is itself a container.
 INSTALL = """tar -x --keep-directory-symlink -C /
 bash deps run
 apt-get install libraft0
@@ -43,7 +43,7 @@ covey profile create kept"""
 # What `deploy/deps run` installs, and a library that later versions have in their programs.
 NEEDED = '''eval "$(sed -n "/^run_.*=(/,/)/p" "$0")"; echo "${run_packages[@]}" libraft0'''
 
-# Who runs c1, and since when.
+# The process that runs c1, and its start time.
 MONITOR = r"ps -eo pid,lstart,args | grep '\[lxc monitor\].* c1$'"
 
 
@@ -67,7 +67,7 @@ def first_version():
 
 
 def check_upgrade(host, answers):
-    """A container goes on while the packages come, and belongs to them afterwards."""
+    """A container keeps running during the installation, and the packaged daemon manages it afterwards."""
     host("covey image import /root/bb.tar.gz --alias bb; covey launch bb c1; covey exec c1 -- sh -c 'echo here >/kept'")
     monitor = host(MONITOR).stdout
     host("apt-get install covey covey-client covey-compat")
@@ -95,7 +95,7 @@ def check_units(host, answers):
     host("systemctl start covey.socket covey-gateway.socket")
     assert answers(), "the socket did not wake the gateway and the daemon"
     host("systemctl stop covey.socket covey-gateway.socket covey covey-gateway; systemctl start covey")
-    host("systemctl is-active covey-shutdown")  # else nobody stops the containers when the host goes down
+    host("systemctl is-active covey-shutdown")  # otherwise nothing stops the containers at host shutdown
 
 
 @test(900, real_network=True)

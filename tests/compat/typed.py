@@ -1,6 +1,6 @@
-"""What people type and pipe, on one server.
+"""Input that users type and pipe, on one server.
 
-Dumps read back, YAML as it was written, certificates with text around them, projects."""
+Covers dumps that are read back, hand-written YAML, certificates with surrounding text, and projects."""
 import json
 import subprocess
 
@@ -17,7 +17,7 @@ def config_of(member, profile):
 
 
 def dump_is_read_back(member):
-    """Also into a server that lacks it all, and the password that a dump cannot tell stays what it was."""
+    """A dump also restores into an empty server. The password, which a dump omits, is unchanged."""
     member.rest.patch("/1.0", {"config": {"core.trust_password": "secret", "user.text": "yes"}})
     dump = member.admin("init", "--dump").stdout
     assert "core.trust_password: true" in dump and 'user.text: "yes"' in dump, dump
@@ -55,7 +55,8 @@ def scalars_keep_their_text(member):
         result = member.covey(*command.split(), stdin=f"{key}: {{}}\n", check=False)
         assert result.returncode and f'Unknown key "{key}"' in result.stderr, (command, result.stderr)
     assert config_of(member, "p") == wanted, "a misspelt key has changed something"
-    member.covey("profile", "edit", "p", stdin=member.covey("profile", "show", "p").stdout)  # with what is read-only
+    # including read-only fields
+    member.covey("profile", "edit", "p", stdin=member.covey("profile", "show", "p").stdout)
     assert config_of(member, "p") == wanted, config_of(member, "p")
     wide = "config: {user.a: ü}\n".encode("utf-16").decode("latin-1")
     subprocess.run(
@@ -106,7 +107,7 @@ def certificate_with_text(member):
 
 
 def projects(member):
-    """Made, changed, renamed and removed; what stands in one keeps it."""
+    """Projects are created, updated, renamed and deleted. A project that is not empty cannot be deleted."""
     member.covey("project", "create", "web", "--description", "sites", "-c", "user.a=1")
     shown = member.rest.get("/1.0/projects/web")
     assert shown["config"] == {
@@ -172,7 +173,7 @@ def projects(member):
 
 
 def restricted_project(member):
-    """What a restricted project's users may not have, however they ask for it."""
+    """What a restricted project forbids, by every path."""
     member.covey("project", "create", "safe", "-c", "restricted=true")
     root = {"root": {"type": "disk", "path": "/", "pool": "default"}}
     member.rest.put("/1.0/profiles/default?project=safe", {"devices": root})
@@ -208,7 +209,7 @@ def restricted_project(member):
 
 
 def allowances(member):
-    """Each restriction can be lifted, is not set again while something is against it, and some go further."""
+    """Each restriction can be lifted, and cannot be set again while it is violated. Some have further levels."""
     project, none = "/1.0/projects/safe", {"type": "none"}
 
     def rule(name, value):
@@ -290,7 +291,7 @@ def networks_of_restricted(member):
 
 
 def roots_of_profiles(member):
-    """A profile may name another pool for roots as soon as no instance has its root by it."""
+    """A profile's root pool can change once no instance gets its root disk from that profile."""
     member.rest.post("/1.0/storage-pools", {"name": "second", "driver": "dir"})
     profile, root = "/1.0/profiles/roots", {"type": "disk", "path": "/", "pool": "default"}
     member.rest.post("/1.0/profiles", {"name": "roots", "devices": {"root": root}})
@@ -309,14 +310,14 @@ def roots_of_profiles(member):
 
 
 def snapshot(member):
-    """Of a new instance, which stays when it is refused."""
+    """Sets the device on a new instance, which remains if the change is refused."""
     if not member.rest.get("/1.0/instances?project=safe"):
         member.rest.post("/1.0/instances?project=safe", {"name": "c1", "source": {"type": "none"}})
     member.rest.post("/1.0/instances/c1/snapshots?project=safe", {"name": "s"})
 
 
 def limited_project(member):
-    """Counts and sums hold whoever would exceed them: instances, profiles, volumes, images, the limits themselves."""
+    """Count and sum limits hold for instances, profiles, volumes, images, and changes of the limits themselves."""
     own, project = "?project=few", "/1.0/projects/few"
     member.covey("project", "create", "few", "-c", "limits.containers=2")
     root = {"root": {"type": "disk", "path": "/", "pool": "default"}}
@@ -378,12 +379,12 @@ def limited_project(member):
 
 
 def instance_types(member):
-    """c0.5-m0.2 is half a CPU and 0.2 GiB; what the request says itself goes first."""
+    """c0.5-m0.2 is half a CPU and 0.2 GiB. Explicit values in the request take precedence."""
     body = {"name": "sized", "source": {"type": "none"}, "config": {"limits.memory": "1GiB"}}
     body["instance_type"] = "c0.5-m0.2"
     member.rest.post("/1.0/instances", body)
     instance = member.rest.get("/1.0/instances/sized")
-    assert instance["last_used_at"] == "1970-01-01T00:00:00Z", instance  # so clients know that it never was
+    assert instance["last_used_at"] == "1970-01-01T00:00:00Z", instance  # so that clients know that it never existed
     config = instance["config"]
     shown = {key: value for key, value in config.items() if key.startswith("limits.")}
     assert shown == {"limits.cpu": "1", "limits.cpu.allowance": "50%", "limits.memory": "1GiB"}, shown
@@ -400,7 +401,7 @@ def instance_types(member):
 
 
 def log_lines(member):
-    """Who watches for them hears the lines of the log, with what they say as an object."""
+    """Watchers of logging events receive the log lines, with their fields as an object."""
     events = member.events("logging")
     member.rest.post("/1.0/instances", {"name": "empty", "source": {"type": "none"}})
     refused((400, 500), "", member.rest.put, "/1.0/instances/empty/state", {"action": "start"})
@@ -416,7 +417,7 @@ def local_tables_stay(member):
 
 
 def refusals_come_at_once(member):
-    """What cannot succeed is no operation: the same answer each time."""
+    """A request that cannot succeed creates no operation, and gets the same response each time."""
     member.rest.post("/1.0/instances", {"name": "c1", "source": {"type": "none"}})
     for _ in range(5):
         refused(400, "already stopped", member.rest.put, "/1.0/instances/c1/state", {"action": "stop"})

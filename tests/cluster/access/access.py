@@ -1,4 +1,4 @@
-"""Who may do what: every method of the contract by every kind of caller, and what restricted clients see of lists."""
+"""Authorization: every API method for every kind of caller, and what restricted clients see in lists."""
 import http.client
 import os
 import shutil
@@ -27,7 +27,7 @@ def every_method(member, callers):
 
 
 def lists_show_ones_own(member, callers):
-    """What has no project in its request, or asks for all of them."""
+    """Requests that name no project, or ask for all projects."""
     for project in ("mine", "yours"):
         member.rest.post(f"/1.0/profiles?project={project}", {"name": "p", "config": {"limits.memory": "1GiB"}})
         member.rest.post(f"/1.0/instances?project={project}",
@@ -51,7 +51,8 @@ def lists_show_ones_own(member, callers):
 
 
 def images_name_profiles(cluster):
-    """Without `profiles` an instance gets the image's, also none at all; those of another project are not for it."""
+    """Without `profiles`, an instance gets the image's profiles, even if there are none, but never another
+    project's."""
     rest, fingerprint = cluster[1].rest, cluster.import_image()
     rest.post("/1.0/projects", {"name": "shared", "config": {"features.images": "false"}})
     root = {"root": {"type": "disk", "path": "/", "pool": "default"}}
@@ -68,7 +69,7 @@ def images_name_profiles(cluster):
 
 
 def other_lists_over_all_projects(member, callers):
-    """Images, profiles and networks with their projects; restricted clients see what lies in theirs."""
+    """Images, profiles and networks of all projects. Restricted clients see only their own projects."""
     admin, inside, _ = (member.tls(cert=base) for base in callers)
     everywhere = "all-projects=true"
 
@@ -92,7 +93,7 @@ def other_lists_over_all_projects(member, callers):
 
 
 def rights_go_with_a_renamed_project(member):
-    """A certificate is for a project, not for whatever has its name next."""
+    """A certificate grants access to a project, not to a later project with the same name."""
     client = member.tls(cert=trust(member, "renamed", restricted=True, projects=["before"]))
     assert client.get("/1.0/instances?project=before") == []
     member.rest.post("/1.0/projects/before", {"name": "after"})
@@ -117,7 +118,7 @@ def openssl(*words):
 
 
 def clients_of_an_authority(member):
-    """Clients are trusted by who signed their certificates, until the authority revokes them."""
+    """Clients are trusted through the authority that signed their certificates, until it revokes them."""
     folder = harness.CURRENT.dir
     authority = client_certificate("authority")
     with open(f"{folder}/ca.cnf", "w", encoding="ascii") as file:
@@ -157,7 +158,7 @@ def clients_of_an_authority(member):
     wait_until(lambda: signed.get("/1.0")["auth"] == "trusted", 10, "trust by signature again")
     member.rest.patch("/1.0", {"config": {"core.trust_ca_certificates": ""}})
     refused(403, "not authorized", signed.get, "/1.0/profiles")
-    signed.post("/1.0/certificates", request)  # by the password, as every client that it has signed
+    signed.post("/1.0/certificates", request)  # with the password, like every client that the authority signed
     assert "/1.0/profiles/default" in signed.get("/1.0/profiles")
     for name in ("server.ca", "ca.crl"):
         os.remove(f"{member.dir}/{name}")

@@ -1,4 +1,4 @@
-"""Limits of running containers follow configuration and profiles at once on every member, or are refused."""
+"""Changes to configuration and profiles update the limits of running containers on every member, or are refused."""
 import os
 
 from harness import Cluster, main, refused, test, wait_until
@@ -8,7 +8,7 @@ MIB = 1 << 20
 
 
 def in_force(pid, v1_file, v2_file):
-    """What the kernel has for the control group of a process."""
+    """The kernel's value for the cgroup of a process."""
     controller = v1_file.partition(".")[0]
     with open(f"/proc/{pid}/cgroup", encoding="utf-8") as file:
         groups = dict(line.strip().split(":", 2)[1:] for line in file)
@@ -56,19 +56,19 @@ def limits_follow():
     member.lxc("config", "unset", "two", "limits.cpu")
     assert (memory(two), cpus(two)) == (str(300 * MIB), every)
 
-    # What cannot be is refused, by name, and changes nothing.
+    # An impossible limit is refused by name and changes nothing.
     for path in ("/1.0/profiles/limited", "/1.0/instances/two"):
         refused(400, "This host does not let containers have its user 12345", member.rest.patch, path,
                 {"config": {"raw.idmap": "both 12345 1000"}})
     refused(400, "Cannot apply limits.cpu: this host has no CPU 900", member.rest.patch, "/1.0/profiles/limited",
             {"config": {"limits.cpu": "0,900"}})
-    if not V2:  # there the kernel kills processes instead
+    if not V2:  # with cgroup v2 the kernel kills processes instead
         refused((400, 500), 'Failed to change limits of running instance "two": The kernel refuses 4096',
                 member.rest.patch, "/1.0/profiles/limited", {"config": {"limits.memory": "4KiB"}})
     assert member.rest.get("/1.0/profiles/limited")["config"] == {"limits.memory": "300MiB"}
     assert (memory(one), memory(two)) == (str(512 * MIB), str(300 * MIB))
 
-    # A member that is away hears of it when it is back.
+    # An offline member applies the change when it returns.
     cluster[2].stop()
     member.lxc("profile", "set", "limited", "limits.memory=200MiB")
     assert memory(two) == str(300 * MIB)

@@ -1,4 +1,4 @@
-"""Two things asked of one object at the same time: the later one waits, or is refused, and both leave whole things."""
+"""Two concurrent requests for one object: the later one waits or is refused, and the object stays consistent."""
 from harness import Cluster, main, needs_covey, test, volumes_in, wait_until
 from rest import execute
 
@@ -6,12 +6,12 @@ BIG = "dd if=/dev/zero of=/root/big bs=1M count=200 2>/dev/null"
 
 
 def places(cluster):
-    """What each member has of volumes of instances."""
+    """The instance volumes on each member."""
     return {one.name: volumes_in(f"{one.dir}/storage-pools/default/containers") for one in cluster}
 
 
 def make(cluster, name, target):
-    """A stopped instance with files that take a moment to travel."""
+    """A stopped instance with enough data that a transfer takes a moment."""
     rest = cluster[1].rest
     rest.post(f"/1.0/instances?target={target.name}", {"name": name, "source": {"type": "image", "alias": "busybox"}})
     rest.put(f"/1.0/instances/{name}/state", {"action": "start"})
@@ -21,7 +21,7 @@ def make(cluster, name, target):
 
 @test(120)
 def deleted_while_it_moves():
-    """The move gives it another name, and ends first; what was to be deleted is, and the leader lives."""
+    """A move renames the instance and finishes first. The deletion still succeeds, and the leader survives."""
     needs_covey("it refuses the deletion")
     cluster = Cluster(3)
     cluster.import_image()
@@ -41,7 +41,7 @@ def deleted_while_it_moves():
 
 @test(120)
 def snapshots_deleted_while_volumes_move():
-    """Both wait for a copy, and either may be next: no snapshot stays behind in the former pool."""
+    """Both requests wait for a copy and may run in either order. No snapshot remains in the old pool."""
     needs_covey("its own pools' folders")
     member = Cluster(1)[1]
     pools, names = "/1.0/storage-pools", [f"v{number}" for number in range(6)]

@@ -1,4 +1,4 @@
-"""Raw bytes go between the member that was asked and the one that has them, and never pass the leader."""
+"""Bulk data travels between the receiving member and the holder, and never through the leader."""
 import concurrent.futures
 import glob
 import hashlib
@@ -15,8 +15,8 @@ FILES = "/1.0/instances/c1/files?path="
 GIGABYTE = 1 << 30
 LARGE = 64 << 20
 EXEC_BYTES = 16 << 20
-LEADER_BYTES_MAX = 4 << 20  # what the leader's heartbeats and questions may take meanwhile
-MEMORY_BYTES_MAX = 96 << 20  # what one daemon may grow by, whatever the size
+LEADER_BYTES_MAX = 4 << 20  # allowance for the leader's heartbeats and queries
+MEMORY_BYTES_MAX = 96 << 20  # allowed memory growth of one daemon, whatever the file size
 TRANSFER_SECONDS = 120
 
 
@@ -29,7 +29,7 @@ def traffic(member):
 
 
 def memory(pid):
-    """The most that a process has had in memory so far."""
+    """The peak memory of a process."""
     with open(f"/proc/{pid}/status", encoding="utf-8") as file:
         return next(int(line.split()[1]) << 10 for line in file if line.startswith("VmHWM:"))
 
@@ -65,7 +65,7 @@ def pieces(size):
 
 
 def writers(member):
-    """Helpers that take a file for one of its containers."""
+    """The helper processes that are receiving a file for one of the member's containers."""
     return [pid for pid in member.children("covey-instance") if "file-write" in command_of(pid)]
 
 
@@ -82,7 +82,7 @@ def has_open(path):
 
 
 class Measured:
-    """What the work inside costs: no traffic of the leader, bounded memory of all processes on the way."""
+    """Checks that the enclosed work causes no traffic on the leader and only bounded memory growth."""
 
     def __init__(self, cluster, leader):
         self.leader = leader
@@ -121,14 +121,14 @@ def check_gigabyte(cluster, leader, asked):
 
 
 def check_exec(cluster, leader, asked):
-    """What a command writes takes the same way."""
+    """A command's output takes the same path."""
     with Measured(cluster, leader):
         code, out, _ = execute(asked.rest, "c1", ["head", "-c", str(EXEC_BYTES), "/dev/zero"])
         assert (code, len(out)) == (0, EXEC_BYTES), (code, len(out))
 
 
 def check_privileged(member, holder):
-    """Its root is the host's: only the folder and the rights of the helper keep it in."""
+    """A privileged container's root is the host's, so only the helper's root directory and privileges confine it."""
     member.rest.post(f"/1.0/instances?target={holder.name}",
                      {"name": "c3", "source": {"type": "image", "alias": "busybox"},
                       "config": {"security.privileged": "true"}})
@@ -152,18 +152,18 @@ def bytes_read(member):
 
 
 def check_own(holder):
-    """Of a container on the member that was asked: the gateway has the helper's pipe, the daemon none of the bytes."""
+    """For a local container the gateway uses the helper's pipe, and no data passes through the daemon."""
     body, before = b"".join(pieces(LARGE)), bytes_read(holder)
     assert push(holder, "/root/big", body, uid="7").headers["Content-Type"] == "application/json"
     assert read_all(holder, f"{FILES}/root/big") == (LARGE, hashlib.md5(body).hexdigest())
     passed = bytes_read(holder) - before
     assert passed < LARGE // 8, f"{passed} bytes passed the daemon"
-    push(holder, "/root", body, code=400)  # refused by the helper, while they come
+    push(holder, "/root", body, code=400)  # refused by the helper during the upload
     push(holder, "/root/absent/big", body, code=404)
 
 
 def check_breaks(asked, holder, size=GIGABYTE):
-    """A client that goes away ends the work on the holder; a torn body is never taken for a whole one."""
+    """A disconnecting client cancels the work on the holder. A truncated body is never accepted as complete."""
     path = glob.glob(f"{holder.dir}/**/rootfs/root/big", recursive=True)[0]
     connection, reply = open_reply(asked, f"{FILES}/root/big")
     reply.read(1 << 20)
@@ -181,7 +181,7 @@ def check_breaks(asked, holder, size=GIGABYTE):
         connection.close()
     asked.rest.delete(f"{FILES}/root/big")
 
-    # A push that is broken off leaves what was there before, or nothing.
+    # An interrupted push leaves the previous file, or none.
     push(asked, "/root/old", b"old")
     folder = os.path.dirname(path)
     for name, before in (("old", b"old"), ("new", None)):
@@ -205,7 +205,7 @@ def push(member, path, body=b"", code=200, **headers):
 
 
 def check_first_pushes(cluster):
-    """Many at once, which open the connections between the members."""
+    """Many concurrent transfers, which also open the connections between the members."""
     def one(number):
         push(cluster[1 + number % 3], f"/root/f{number}", b"x" * ((1 + number % 11) << 20))
     with concurrent.futures.ThreadPoolExecutor(20) as pool:
@@ -213,7 +213,7 @@ def check_first_pushes(cluster):
 
 
 def check_files(member, holder):
-    """Kinds of files, owners, links: of a container that runs or not."""
+    """File types, owners and links, in running and stopped containers."""
     push(member, "/tmp/some", type="directory", mode="0711", uid="7")
     push(member, "/tmp/some", type="directory")
     push(member, "/tmp/some/file", b"one", mode="0600", uid="1000", gid="1001")
@@ -233,7 +233,7 @@ def check_files(member, holder):
     push(member, "/tmp/some/link", b"through the link")
     assert member.rest.request("GET", f"{FILES}/tmp/some/file").body == b"through the link"
 
-    # A link that leads out of the container leads nowhere.
+    # A symbolic link cannot escape the container.
     push(member, "/tmp/out", holder.dir.encode(), type="symlink")
     push(member, "/tmp/up", b"../../../../../../../../../../../../" + holder.dir.encode(), type="symlink")
     assert os.path.exists(f"{holder.dir}/server.crt")
@@ -258,7 +258,7 @@ def check_files(member, holder):
 
 
 def check_running(member, holder):
-    """What only a running container has: own mounts, files that are none, a root folder where LXD has it."""
+    """Only a running container has its own mounts, special files, and a root directory at LXD's path."""
     assert os.path.exists(f"{holder.dir}/containers/c1/rootfs/bin/busybox")
     code, out, err = execute(member.rest, "c1", ["sh", "-c", "mkdir /mnt; mount -t tmpfs x /mnt && mkfifo /mnt/pipe"])
     assert code == 0, (out, err)
@@ -269,7 +269,7 @@ def check_running(member, holder):
 
 
 def check_logs(cluster, leader, asked):
-    """Errors are those of any other question about an instance; one that is renamed or moved is found."""
+    """Errors match those of other instance requests. A renamed or moved instance is found."""
     url = "/1.0/instances/{}/logs/{}"
     refused(404, "Instance not found", asked.rest.get, url.format("nobody", "lxc.log"))
     refused(404, "Project not found", asked.rest.get, url.format("c1", "lxc.log?project=nobody"))

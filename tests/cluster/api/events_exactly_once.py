@@ -1,4 +1,4 @@
-"""Streams that stay open while leaders die, stand still and are cut off: each change's event once, in their order."""
+"""Event streams deliver each change once and in order while leaders are killed, paused and partitioned."""
 import os
 import random
 import threading
@@ -14,7 +14,7 @@ FAULT_SECONDS = 2.5  # longer than any election
 
 
 class Writer(threading.Thread):
-    """Makes profiles, one after another, through any member. The database knows which of them came to be."""
+    """Creates profiles one after another through any member. The database records which ones succeeded."""
 
     def __init__(self, cluster, number):
         super().__init__(daemon=True)
@@ -33,13 +33,13 @@ class Writer(threading.Thread):
             except RestError as error:
                 self.written += "already exists" in error.text
                 turn += 1
-            except Exception:  # whatever http.client makes of a member that died
+            except Exception:  # any error that http.client raises for a dead member
                 turn += 1
                 time.sleep(0.02)
 
 
 class Watch:
-    """The profiles that one stream of a member told of, in its order."""
+    """The profiles that one member's stream reported, in order."""
 
     def __init__(self, member):
         self.member = member
@@ -50,10 +50,9 @@ class Watch:
                 self.stream.matching(lambda one: one["metadata"]["action"] == "profile-created")]
 
     def compare(self, history, first):
-        """What is wrong with it. A stream that has ended may lack what came later, nothing else.
+        """Returns the stream's problems. A stream that has ended may lack only later events.
 
-        One of a member that was behind begins before `first`.
-        """
+        The stream of a lagging member begins before `first`."""
         told = self.told()
         if not told:
             return [] if self.stream.error else ["told nothing"]
@@ -75,13 +74,13 @@ class Watch:
 
 
 def profiles_made(member):
-    """Their names in the order of the changes that made them."""
+    """The profiles' names in commit order."""
     answer = member.rest.post("/internal/sql", {"database": "global", "query": "SELECT name FROM profiles ORDER BY id"})
     return [row[0] for row in answer["Results"][0]["rows"]]
 
 
 def strike(cluster, leader, fault):
-    """The fault, while the others go on; and its end."""
+    """Injects the fault while the writers continue, and then ends it."""
     if fault == "kill":
         leader.kill()
     elif fault == "pause":

@@ -1,6 +1,6 @@
-"""What is accepted can be listed.
+"""Everything that is accepted can be listed.
 
-Answers above 16 MiB, more than 10,000 profiles, a server configuration that every member carries."""
+Covers responses above 16 MiB, more than 10,000 profiles, and a large server configuration."""
 import concurrent.futures
 import json
 

@@ -1,4 +1,4 @@
-"""replica.members: an instance whose member is lost goes on elsewhere with what it was, and never runs twice."""
+"""replica.members: an instance whose member is lost fails over to a replica, and never runs twice."""
 import os
 import threading
 import time
@@ -12,7 +12,7 @@ NAME_LOOKS = 100
 
 
 class Watch:
-    """Looks all the time for processes of the instance, on all members: they are all on this machine."""
+    """Continuously watches the instance's processes on all members, which share this machine."""
 
     def __init__(self, cluster, name):
         self.titles = {f"[lxc monitor] {member.dir}/containers {name}".encode(): member.name for member in cluster}
@@ -21,7 +21,7 @@ class Watch:
         self.thread.start()
 
     def _monitored(self, pid):
-        """The member whose monitor of the instance this is. A process gets that name soon after its start, if ever."""
+        """The member that owns this monitor process. A monitor gets its name shortly after it starts."""
         if self.others.get(pid, 0) < NAME_LOOKS:
             with open(f"/proc/{pid}/cmdline", "rb") as file:
                 member = self.titles.get(file.read().split(b"\0")[0])
@@ -82,7 +82,7 @@ def rests(member, name):
 
 
 def lost(cluster, present, how):
-    """The member of c1 is lost; c1 goes on elsewhere: where it is then."""
+    """Waits for c1 to fail over after the loss of its member, and returns the new location."""
     how(present)
     asked = next(one for one in cluster if one is not present)
     wait_until(lambda: location(asked) not in (None, present.name), 60, f"c1 elsewhere than on {present.name}")
@@ -90,14 +90,14 @@ def lost(cluster, present, how):
 
 
 def replicate(member, text):
-    """Replicas have this text, the instance goes on with another one."""
+    """Updates the replicas with this text, and then changes the text in the running instance."""
     run(member, "c1", f"echo {text} > /root/data")
     member.rest.post("/1.0/instances/c1/replicas", {})
     run(member, "c1", "echo newer > /root/data")
 
 
 def several_at_once(member):
-    """As the schedule and a user may ask: one after the other."""
+    """Concurrent requests, such as from the schedule and a user, run one after the other."""
     asked = [member.rest.post(f"/1.0/instances/c1/replicas{query}", {}, wait=False)["id"]
              for query in ("", "?project=default", "")]
     for one in asked:
@@ -129,7 +129,7 @@ def none_on_its_own_member(member, first, other):
 
 
 def usage(member):
-    """How many instances the project's limits see."""
+    """How many instances count towards the project's limits."""
     return member.rest.get("/1.0/projects/default/state")["resources"]["instances"]["Usage"]
 
 
@@ -160,14 +160,14 @@ def replicas_take_over():
             {"name": "c0", "source": {"type": "image", "alias": "busybox"}, "config": {"replica.members": "many"}})
     rest.post(f"/1.0/instances?target={first.name}", {"name": "c1", "source": {"type": "image", "alias": "busybox"}})
     refused(400, "replica.members is not set", rest.post, "/1.0/instances/c1/replicas", {})
-    seldom = "0 0 1 1 *"  # none but those that are asked for
+    seldom = "0 0 1 1 *"  # update replicas only on request
     rest.patch("/1.0/instances/c1", {"config": {"replica.members": "2", "replica.schedule": seldom}})
     rest.post(f"/1.0/instances?target={first.name}",
               {"name": "rests", "source": {"type": "image", "alias": "busybox"}, "config": {"replica.members": "1"}})
     watch = Watch(cluster, "c1")
     rest.put("/1.0/instances/c1/state", {"action": "start"})
 
-    # They come by themselves, and are brought up to date.
+    # Replicas are created and updated automatically.
     others = sorted(one.name for one in cluster if one is not first)
     then = wait_until(lambda: len(replicas(leader)) == 2 and replicas(leader), 30, "two replicas")
     assert sorted(then) == others, then
@@ -179,14 +179,14 @@ def replicas_take_over():
     assert sorted(now) == others and all(now[name] > then[name] for name in others), (then, now)
     assert "Replicas:" in leader.covey("info", "c1").stdout
 
-    # Nobody hears anybody: it ends with its lease, and starts again where it was.
+    # Full partition: the instance stops when its lease expires, and later restarts on the same member.
     cluster.cut(*cluster)
     wait_until(lambda: not watch.running(), 20, "the end of the lease")
     cluster.heal()
     wait_until(lambda: watch.running() == [first.name], 30, "c1 runs again")
     wait_until(lambda: location(leader) == first.name, 10, "the leader's word for it")
 
-    # The network of its member is cut: both sides live, and each could run it.
+    # Its member is partitioned, so both sides are alive and either could run the instance.
     needs_a_link(rest, first, next(one for one in cluster if one not in (first, leader)))
     second = lost(cluster, first, cluster.cut)
     assert run(second, "c1", "cat /root/data") == "one\n"
@@ -201,7 +201,7 @@ def replicas_take_over():
     assert usage(second) == len([one for one in second.rest.get("/1.0/instances") if "-lost" not in one])
     second.rest.put("/1.0/instances/picky/state", {"action": "stop", "force": True})
 
-    # What comes back knows: the instance is elsewhere, what was here is another one, and it is whole.
+    # The returning member learns of the failover, and keeps its old copy intact as a separate instance.
     cluster.heal()
     wait_until(lambda: rests(second, "c1-lost"), 30, "the former member's answer")
     left = second.rest.get("/1.0/instances/c1-lost")
@@ -214,9 +214,9 @@ def replicas_take_over():
         second.rest.delete(f"/1.0/instances/{name}")
     folder = f"{first.dir}/storage-pools/default/containers"
     assert [name for name in volumes_in(folder) if name[0] != "."] == []  # those are being removed
-    second.rest.post(f"/1.0/cluster/members/{first.name}/state", {"action": "restore"})  # which brings it home
+    second.rest.post(f"/1.0/cluster/members/{first.name}/state", {"action": "restore"})  # which moves the instance back
 
-    # Its daemon dies, and nobody starts it again: the watchdog ends the instance.
+    # The daemon dies and is not restarted, so the watchdog kills the instance.
     replicate(first, "two")
     third = lost(cluster, first, lambda member: member.kill())
     assert run(third, "c1", "cat /root/data") == "two\n"
@@ -232,7 +232,7 @@ def replicas_take_over():
     third.start()
     wait_until(lambda: rests(fourth, "c1-lost2"), 30, "the former member's answer")
 
-    # A member that is lost again is removed at once: what others have of its instances goes on first.
+    # A lost member is removed immediately. Its replicated instances fail over first.
     wait_until(lambda: list(cluster.roles(fourth).values()).count("voter") == 3, 30, "three voters again")
     left = {"volatile.evacuate.origin": fourth.name}  # as an evacuation leaves it
     fourth.rest.patch("/1.0/instances/c1", {"config": left})
@@ -241,7 +241,7 @@ def replicas_take_over():
     asked.rest.delete(f"/1.0/cluster/members/{fourth.name}?force=1", timeout=90)
     fifth = next(one for one in cluster if one.name == location(asked))
 
-    # One that leaves takes no replica along.
+    # A member that leaves keeps no replica.
     last = next(one for one in cluster if one not in (fourth, fifth))
     wait_until(lambda: last.name in replicas(fifth), 30, "a replica on the other member")
     for one in fifth.rest.get("/1.0/instances?recursion=1"):

@@ -1,4 +1,4 @@
-"""Devices of running containers: what they get, by its effect; what cannot be, which changes nothing."""
+"""Devices of running containers, tested by their effect. A refused change leaves nothing behind."""
 import ctypes
 import datetime
 import os
@@ -11,7 +11,7 @@ from harness import busybox_image, main, refused, test, wait_until
 from namespaces import inside
 from host_cluster import LEASE, HostCluster, pid_of, run_inside
 
-# An echo server of one port: on a thread for each client, or for datagrams.
+# An echo server on one port, with a thread per client or for datagrams.
 ECHO = """
 import os, socket, sys, threading
 os.umask(0)
@@ -36,7 +36,7 @@ while True:
 """
 
 
-# Takes what the DHCP server gives.
+# Requests and applies a DHCP lease.
 
 
 def links_of(member, name):
@@ -62,7 +62,7 @@ def seconds_of(call):
 
 
 def pump(sender, receiver, megabytes):
-    """Bytes from one socket to another, while both are served."""
+    """Sends data from one socket to another while reading concurrently."""
     data = bytes(megabytes << 20)
 
     def send():
@@ -78,7 +78,7 @@ def pump(sender, receiver, megabytes):
 
 
 def check_names(one, other):
-    """A new instance goes where no other of its name is in its networks."""
+    """Placement avoids members where the instance's name is already used on its networks."""
     one.rest.post("/1.0/projects", {"name": "p2", "config": {"features.images": "false", "features.profiles": "false"}})
     new = {"profiles": ["default", "nets"], "source": {"type": "image", "alias": "busybox"}}
     for name, free in (("c1", other), ("c1", other), ("c2", one), ("c2", one)):
@@ -88,7 +88,7 @@ def check_names(one, other):
 
 
 def check_interfaces(one, other):
-    """Of a profile, on all members; then one container's own."""
+    """A profile's NIC on all members, then one container's own."""
     for member in (one, other):
         one.rest.post(f"/1.0/networks?target={member.name}", {"name": "br0"})
     one.rest.post("/1.0/networks", {"name": "br0", "config": {"ipv4.address": "10.99.0.1/24", "ipv6.address": "none"}})
@@ -103,7 +103,7 @@ def check_interfaces(one, other):
     config = one.rest.get("/1.0/instances/c1")["config"]
     assert config["volatile.eth0.name"] == "eth0" and config["volatile.eth0.host_name"] in one.interfaces(), config
 
-    # Limits and filters come in place, and go.
+    # Limits and filters are added and removed live.
     link = config["volatile.eth0.host_name"]
     with inside(one):
         listener = socket.create_server(("10.99.0.1", 0))
@@ -138,7 +138,7 @@ def check_interfaces(one, other):
 
     run_inside(one, "c1", f"ip link set dev eth0 address {config['volatile.eth0.hwaddr']} && {LEASE}")
 
-    # Whose addresses are filtered and who says none keeps the one that its network gave.
+    # A NIC with address filtering and no fixed address keeps the address that its network assigned.
     address = "ip -4 -o addr show dev eth0 | grep -o '10[.]99[0-9.]*' | head -n 1"
     had = run_inside(one, "c2", address)
     one.lxc("config", "device", "override", "c2", "eth0", "security.ipv4_filtering=true")
@@ -148,7 +148,7 @@ def check_interfaces(one, other):
     one.lxc("config", "device", "remove", "c2", "eth0")
     run_inside(one, "c2", LEASE)
 
-    # What cannot be changes nothing: no interface, no record.
+    # A refused change leaves no interface and no record.
     now, devices = one.interfaces(), one.rest.get("/1.0/instances/c1")["devices"]
     for options, error in ((f"nictype=p2p host_name={link}", f'has an interface "{link}" already'),
                            ("nictype=p2p name=lo", "loopback interface"),
@@ -176,7 +176,7 @@ def check_interfaces(one, other):
     assert one.interfaces() == now, "an interface of the host went with a start that failed"
     one.lxc("delete", "taker")
 
-    # One address of the parent's network, for which the host answers there.
+    # An address in the parent's subnet, which the host answers for by proxy ARP.
     run_inside(one, "c1", "ip route del default")
     one.lxc("config", "device", "add", "c1", "far", "nic", "nictype=routed", "parent=eth0", "ipv4.address=10.98.0.2")
     other.shell("ip", "route", "add", "10.98.0.2", "dev", "eth0")
@@ -192,7 +192,7 @@ def check_interfaces(one, other):
     run_inside(one, "c1", LEASE)
     check_proxies(one, other)
 
-    # The interface of its start, which was changed since, is there after a reboot from within.
+    # A NIC that was changed after the start is still present after a reboot from inside.
     one.lxc("launch", "busybox", "c3", "--target", one.name, "-n", "br0")
     one.lxc("config", "device", "set", "c3", "eth0", "limits.ingress=10Mbit")
     pid = pid_of(one, "c3")
@@ -201,7 +201,7 @@ def check_interfaces(one, other):
     wait_until(lambda: links_of(one, "c3") == {"eth0"}, 10, "the interface of c3")
     one.lxc("delete", "-f", "c3")
 
-    # A container that reboots has what it had; one that stops leaves nothing.
+    # A reboot keeps the devices; a stop leaves nothing behind.
     pid = pid_of(one, "c1")
     run_inside(one, "c1", "reboot")
     wait_until(lambda: pid_of(one, "c1") not in (0, pid), 20, "the reboot")
@@ -219,7 +219,7 @@ def check_interfaces(one, other):
 
 
 def talk(member, family, address, kind=socket.SOCK_STREAM, header=None):
-    """What comes back of a message that is sent there from the member's host."""
+    """Sends a message from the member's host, and returns the reply."""
     with inside(member):
         client = socket.socket(family, kind)
     client.settimeout(10)
@@ -233,7 +233,7 @@ def talk(member, family, address, kind=socket.SOCK_STREAM, header=None):
 
 
 def check_proxies(one, other):
-    """Forwarded connections: both ways, over a daemon that is away, to the container's end."""
+    """Proxy devices forward in both directions, survive a daemon outage, and end with the container."""
     pid = pid_of(one, "c1")
     into = ("nsenter", "-n", "-t", str(pid))
     host = ("nsenter", f"--net=/run/netns/{one.namespace}")
@@ -252,7 +252,7 @@ def check_proxies(one, other):
     assert "again" not in one.rest.get("/1.0/instances/c1")["devices"]
     stat = os.stat(file)
     assert (stat.st_uid, stat.st_gid, stat.st_mode & 0o777) == (7, 8, 0o620), stat
-    one.stop()  # it forwards all the same
+    one.stop()  # forwarding continues
     for port in (8080, 8081):
         assert talk(one, socket.AF_INET, ("127.0.0.1", port)) == b"hello"
     assert talk(one, socket.AF_INET, ("127.0.0.1", 5353), socket.SOCK_DGRAM) == b"hello"
@@ -268,7 +268,7 @@ def check_proxies(one, other):
     except ConnectionRefusedError:
         pass
 
-    # With NAT the kernel forwards, and the server sees who comes.
+    # With NAT the kernel forwards, and the server sees the client's address.
     servers.append(echo_server(*into, "tcp", "10.99.0.9:82"))
     own = one.host
     one.lxc("config", "device", "add", "c1", "nat", "proxy", f"listen=tcp:{own}:8084", "connect=tcp:0.0.0.0:82",
@@ -293,7 +293,7 @@ def check_proxies(one, other):
 
 
 def check_priority(member):
-    """The host's queues see what a container's packets are worth."""
+    """The host's queues see the priority of a container's packets."""
     member.lxc("config", "device", "add", "c1", "eth0", "nic", "network=br0")
     member.lxc("config", "set", "c1", "limits.network.priority=7")
     member.shell("nft", "add table bridge seen; add chain bridge seen c { type filter hook input priority 0; };"
@@ -306,7 +306,7 @@ def check_priority(member):
 
 
 def check_rules(one, other):
-    """ACLs and forwards of networks, by what passes."""
+    """Network ACLs and forwards, tested with real packets."""
     one.lxc("config", "device", "set", "c1", "eth0", "ipv4.address=10.99.0.9")
     run_inside(one, "c1", LEASE)
     server = echo_server("nsenter", "-n", "-t", str(pid_of(one, "c1")), "tcp", "10.99.0.9:80")
@@ -361,7 +361,7 @@ def check_rules(one, other):
     server.kill()
     server.wait()
 
-    # A tunnel makes one network of the bridges of all members.
+    # A tunnel joins the bridges of all members into one network.
     one.lxc("config", "device", "add", "c2", "eth9", "nic", "network=br0", "name=eth9")
     run_inside(one, "c2", "ip addr add 10.99.0.200/24 dev eth9")
     run_inside(one, "c1", "ping -c 1 -W 1 10.99.0.200", good=False)
@@ -378,7 +378,7 @@ def check_rules(one, other):
 
 
 def check_rebuild(member):
-    """A new root; name, settings and devices stay."""
+    """A rebuild replaces the root and keeps the name, configuration and devices."""
     member.lxc("config", "set", "c1", "user.kept=yes")
     run_inside(member, "c1", "touch /old")
     result = member.covey("rebuild", "busybox", "c1", check=False)
@@ -400,7 +400,7 @@ def check_rebuild(member):
 
 
 def check_order(member):
-    """All at once by hand; one after another at the member's start."""
+    """Concurrently on request; one after another when the member starts."""
     for name, priority, delay in (("c3", "1", "0"), ("c4", "9", "2")):
         member.lxc("init", "busybox", name, "--target", member.name, "-c", "boot.autostart=true",
                    "-c", f"boot.autostart.priority={priority}", "-c", f"boot.autostart.delay={delay}")
@@ -426,7 +426,7 @@ NVIDIA = """#!/bin/sh
 
 
 def check_nvidia(member):
-    """The hook of liblxc is asked for the host's driver; the program behind it is a mock here."""
+    """liblxc's hook is configured for the host's driver. The program that it runs is a mock."""
     enter = ("nsenter", "-m", "-t", str(member.process.pid), "sh", "-c")
     member.lxc("stop", "c1", "--force")
     member.lxc("config", "set", "c1", "nvidia.runtime=true", "nvidia.driver.capabilities=compute")
@@ -442,7 +442,7 @@ def check_nvidia(member):
 
 
 def check_disks(member):
-    """Options of disks: what they do in a container that runs, and in one that starts with them."""
+    """Disk options, both added to a running container and present at start."""
     source = f"{member.test.dir}/files"
     os.makedirs(f"{source}/below")
     for name in ("data", "program"):
@@ -482,7 +482,7 @@ def check_disks(member):
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         seconds = seconds_of(lambda: run_inside(member, "c1", "cat /mnt/shifted/large >/dev/null"))
         assert 1.5 < seconds < 20, seconds
-        # What the host mounts there comes, and what the container mounts there never leaves it.
+        # Mounts propagate from the host into the container, and never back.
         on_host(f"mount -t tmpfs below {source}/below")
         assert "/mnt/plain/below" in run_inside(member, "c1", "cat /proc/mounts")
         on_host(f"umount {source}/below")
@@ -493,7 +493,7 @@ def check_disks(member):
     with open(f"{source}/large", "rb") as file:
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
     assert seconds_of(lambda: run_inside(member, "c1", "cat /mnt/shifted/large >/dev/null")) < 1.5
-    # Projects that share some folders only: no link leads out of them, and nobody leaves programs for the host there.
+    # A project restricted to some host directories can neither escape them by a link nor leave setuid programs there.
     os.makedirs(f"{member.test.dir}/allowed/in")
     os.symlink(source, f"{member.test.dir}/allowed/out")
     os.symlink("in", f"{member.test.dir}/allowed/link")

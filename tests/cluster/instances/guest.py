@@ -1,4 +1,4 @@
-"""The guest socket /dev/lxd/sock: each container reads its own data there, whatever daemon and gateway do."""
+"""The guest socket /dev/lxd/sock serves each container its own data, also across daemon and gateway restarts."""
 import json
 import os
 import signal
@@ -6,7 +6,7 @@ import subprocess
 
 from harness import Cluster, execute, main, test, wait_until
 
-# Runs as root of the container: its user and process namespaces, the host's files.
+# Runs as the container's root user, in its user and PID namespaces but with the host's files.
 GUEST = """
 import socket, sys
 path, request, seconds = sys.argv[1:]
@@ -64,7 +64,7 @@ class Guest:
         return text
 
     def listen(self, path="/1.0/events", seconds=60):
-        """A process that prints the events; reading starts after the head of the answer."""
+        """A process that prints the events that follow the response header."""
         command = self.command(f"GET {path} HTTP/1.1", seconds)
         process = subprocess.Popen(command, stdout=subprocess.PIPE, start_new_session=True)
         while process.stdout.readline() not in (b"\r\n", b""):
@@ -80,7 +80,7 @@ class Guest:
 
 
 def stop(process):
-    """nsenter is its group's leader; who listens is its child."""
+    """nsenter leads the process group; the listener is its child."""
     os.killpg(process.pid, signal.SIGKILL)
     process.wait(10)
 
@@ -94,7 +94,7 @@ def events(process, count):
 
 @test(180)
 def data_of_its_own():
-    """Configuration, devices and metadata of the container that asks, on every member; nothing of others."""
+    """A container reads its own configuration, devices and metadata on every member, and no other container's."""
     cluster = Cluster(2)
     cluster.import_image()
     one = Guest(cluster[1], "one", {"user.foo": "bar %s", "cloud-init.user-data": "#cloud-config\n",
@@ -117,7 +117,7 @@ def data_of_its_own():
     assert metadata.startswith("#cloud-config\ninstance-id: ") and "\nlocal-hostname: one\n" in metadata, metadata
     assert json.loads(one.get("/1.0/devices"))["root"] == {"type": "disk", "path": "/", "pool": "default"}
 
-    # The administrators' socket answers others with its own; the guest socket is nobody's on the host.
+    # The administrators' socket does not serve the guest API, and the guest socket refuses host processes.
     path = os.path.join(cluster[1].dir, "devlxd", "sock")
     host = run(["python3", "-c", GUEST, path, "GET / HTTP/1.1\r\nConnection: close", "20"])
     assert b" 500 " in host.splitlines()[0] and host.endswith(b"pid not in container?\n"), host
@@ -131,7 +131,7 @@ def data_of_its_own():
     answer = run(one.command(f"HEAD /1.0/images/{fingerprint}/export HTTP/1.1\r\nConnection: close", 20))
     assert b" 200 " in answer.splitlines()[0], answer
 
-    # A new gateway, a new daemon: the same folder.
+    # The directory stays the same across gateway and daemon restarts.
     cluster[2].restart()
     assert two.get("/1.0/config/user.other") == "2"
     cluster[2].kill()
@@ -144,7 +144,7 @@ def data_of_its_own():
 
 
 def hears_changes(guest):
-    """Changes are told as they happen, by lines and by WebSocket, to the container that they concern."""
+    """Changes are sent to the affected container as they happen, as lines and by WebSocket."""
     lines, configs = guest.listen(), guest.listen("/1.0/events?type=config")
     guest.set(user_foo="bar", boot_autostart_priority="3")
     guest.set(user_foo="baz")
@@ -165,7 +165,7 @@ def hears_changes(guest):
 
 
 def follows_profiles(leader, guest):
-    """What a profile says reaches the guests of all that use it; new data for cloud-init make it begin anew."""
+    """Profile changes reach all containers that use the profile. New cloud-init data changes the instance ID."""
     lines, before = guest.listen(), guest.get("/1.0/meta-data")
     leader.rest.patch("/1.0/profiles/default", {"config": {"user.role": "web", "security.devlxd": "false"}})
     assert events(lines, 1) == [("config", {"key": "user.role", "old_value": "", "value": "web"})]

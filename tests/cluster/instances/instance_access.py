@@ -1,4 +1,4 @@
-"""What people reach inside a container without a command, through any member: files by REST and SFTP, the console."""
+"""Access to a container through any member, other than exec: files by REST and SFTP, and the console."""
 import concurrent.futures
 import glob
 import os
@@ -36,7 +36,7 @@ def shell(member, command):
 
 
 def check_replaced(member, root):
-    """A file that is there keeps what it is to the container; only its content is another one."""
+    """Overwriting a file changes only its content."""
     path = f"{root}/root/tool"
     push(member, "/root/tool", b"old", mode="0644")
     shell(member, "chown 7:8 /root/tool; chmod 4751 /root/tool; ln -s tool /root/link")
@@ -52,7 +52,7 @@ def check_replaced(member, root):
     assert {name: os.getxattr(path, name) for name in attributes} == attributes
     assert shell(member, "cat /root/link; stat -c ' %u %g %a %h' /root/tool") == "new content 7 8 4751 1\n"
 
-    # Names of one file stay names of one file, and what is mounted stays so.
+    # Hard links and bind mounts of the file are preserved.
     shell(member, "cd /root; ln tool twin; echo m > mounted; mount --bind mounted twin")
     push(member, "/root/twin", b"through the mount")
     push(member, "/root/tool", b"both names")
@@ -64,7 +64,7 @@ def check_replaced(member, root):
 
 
 def check_special(member):
-    """What takes its bytes as they come, and what has no size."""
+    """Files that consume data as it arrives, and files without a size."""
     push(member, "/dev/null", b"x" * CONTENT_BYTES)
     assert shell(member, "test -c /dev/null && echo device") == "device\n"
     shell(member, "mkfifo /root/pipe; cat /root/pipe > /root/got &")
@@ -79,7 +79,7 @@ def check_special(member):
 
 
 def check_writers(cluster):
-    """Many at once: one of them wins whole, whether the file is replaced or filled."""
+    """Of many concurrent pushes, one wins completely, whether the file is replaced or overwritten."""
     contents = [bytes([65 + number]) * CONTENT_BYTES for number in range(WRITERS)]
     shell(cluster[1], "echo > /root/a; ln /root/a /root/b")
     for path in ("/root/new", "/root/new", "/root/a"):
@@ -91,7 +91,7 @@ def check_writers(cluster):
 
 
 def check_console(cluster):
-    """One client at a time, from any member; size, text both ways, and who is let go."""
+    """One console client at a time, through any member: window size, input, output, and takeover."""
     first = Console(cluster[3].rest, "c1", width=100, height=30)
     shell(cluster[1], "echo from inside > /dev/console")
     first.read_until(b"from inside")
@@ -116,7 +116,7 @@ def check_console(cluster):
     shell(cluster[1], "echo to the second > /dev/console")
     second.read_until(b"to the second")
 
-    # The daemon comes and goes; the container and its console stay.
+    # The container and its console survive a daemon restart.
     cluster[2].restart()
     second.close()
     wait_until(lambda: cluster[1].rest.get("/1.0/instances/c1")["status"] == "Running", 20, "c1 running")

@@ -83,7 +83,7 @@ def snapshots():
     one.lxc("delete", "--force", "c3", "c4", "c5")
     wait_until(lambda: volumes(one) == [], 30, "the end of the copies' snapshots")
 
-    # they go with the instance that moves, and back
+    # snapshots move with their instance, in both directions
     for there, left in ((one, other), (other, one)):
         one.lxc("move", "c1", "--target", there.name, "--stateless")
         assert len(names(one, "c1")) == 4
@@ -92,7 +92,7 @@ def snapshots():
 
     failed_move(other, one)
 
-    # another name, an end, and gone with its volume
+    # rename, expiry, and deletion together with its volume
     one.lxc("move", "c1/given", "c1/renamed")
     one.lxc("delete", "c1/snap1")
     assert sorted(names(one, "c1"))[1:] == ["renamed", "snap0"], names(one, "c1")
@@ -106,7 +106,7 @@ def snapshots():
 
 
 def profiles_may_go(member):
-    """An instance goes back to a snapshot also when a profile of then is gone or has another name."""
+    """A restore works even if one of the snapshot's profiles was deleted or renamed."""
     member.lxc("profile", "create", "then")
     member.lxc("init", "--empty", "c", "-p", "default", "-p", "then")
     member.lxc("snapshot", "c", "s")
@@ -121,7 +121,7 @@ def profiles_may_go(member):
 
 
 def restrictions_hold(member):
-    """What a project forbids by now does not come back with a snapshot."""
+    """A restore cannot bring back what the project now forbids."""
     member.rest.post("/1.0/projects", {"name": "tight", "config": {"features.images": "false"}})
     member.lxc("init", "--empty", "c", "-s", "default", "--project", "tight", "-c", "security.privileged=true")
     member.lxc("snapshot", "c", "free", "--project", "tight")
@@ -134,7 +134,7 @@ def restrictions_hold(member):
 
 @test(240)
 def snapshot_survives_its_leader():
-    """It dies between the volume and the record: the next run of the operation goes on with the same volume."""
+    """The daemon dies between creating the volume and the record. The resumed operation uses the same volume."""
     needs_covey("crash points")
     member = Cluster(0, formed=False).add(start=False)
     os.environ["COVEY_TEST_CRASH_AT"] = f"@{member.dir}.crash"

@@ -1,5 +1,5 @@
-"""Dry runs say where an instance would go and why not elsewhere; decisions are kept with instances through moves and
-evacuations; instances keep away from each other or stay together as their keys say."""
+"""Dry runs explain where an instance would go. Decisions are kept across moves and evacuations. Affinity and
+anti-affinity rules hold."""
 import os
 from concurrent.futures import ThreadPoolExecutor
 
@@ -95,7 +95,7 @@ def explained(fleet):
 
 def rules(fleet):
     strict = {"placement.spread": "member", "placement.spread.strict": "true"}
-    with ThreadPoolExecutor(4) as pool:  # at once: they see each other
+    with ThreadPoolExecutor(4) as pool:  # concurrent placements see each other
         places = list(pool.map(lambda number: fleet.create(f"s{number}", strict), range(3)))
     assert sorted(places) == ["node1", "node2", "node3"], places
     refused(400, "placement.spread.strict", fleet.create, "s3", strict)
@@ -104,7 +104,7 @@ def rules(fleet):
     assert plan["member"] == "" and all("is too near" in one["why"] for one in plan["members"]), plan
     fleet.create("o1", strict | {"placement.spread.among": "others"})
     refused(400, "placement.spread.strict", fleet.move, "s0", "node1" if places[0] != "node1" else "node2")
-    # Another one took the place meanwhile: who comes home would break the rule, and stays.
+    # Another instance took the place meanwhile. Restoring would break the rule, so the instance stays.
     fleet.rest.delete(f"/1.0/instances/s{places.index('node2')}")
     gone = f"s{places.index('node1')}"
     fleet.rest.post("/1.0/cluster/members/node1/state", {"action": "evacuate"})
@@ -113,7 +113,7 @@ def rules(fleet):
     assert fleet.create("s4", strict) == "node1"
     fleet.clear()
 
-    # From a profile; in failure domains; what is not strict gives way.
+    # Rules from a profile, and across failure domains. A rule that is not strict gives way.
     fleet.rest.post("/1.0/profiles", {"name": "web", "config": {"placement.spread": "failure-domain"}})
     for name in ("w1", "w2", "w3"):
         fleet.rest.post("/1.0/instances", {"name": name, "source": IMAGE, "profiles": ["default", "web"]})
@@ -142,7 +142,7 @@ def rules(fleet):
 
 
 def rebalance(fleet):
-    """From one full member to all; the first leader dies while an instance that ran is on its way."""
+    """Rebalances one full member. The first leader dies while a running instance is being moved."""
     rest, names = fleet.rest, [f"r{number}" for number in range(6)]
     for name in names:
         fleet.create(name, query="?target=node3")
@@ -190,7 +190,7 @@ def rebalance(fleet):
                    if one["description"] == "Rebalancing cluster" and one["status_code"] < 200]
         return not running
     wait_until(done, 90, "the rebalance of the next leader")
-    asked.covey("cluster", "rebalance")  # what the dead leader could not take meanwhile
+    asked.covey("cluster", "rebalance")  # requests that failed while the leader was dead
     assert sorted(counts()) == [2, 2, 3] and fleet.location("kept") == "node3", counts()
     states = {one["name"]: one["status"] for one in rest.get("/1.0/instances?recursion=1")}
     assert [states[name] for name in names] == ["Running"] * 3 + ["Stopped"] * 3, states

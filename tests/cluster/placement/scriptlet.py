@@ -1,6 +1,6 @@
-"""The user's own placement (instances.placement.scriptlet).
+"""Placement scriptlets (instances.placement.scriptlet).
 
-Set by the stock clients, asked for each kind of placement, harmless whatever it does."""
+The stock clients can set one, every kind of placement uses it, and no scriptlet can harm the cluster."""
 import concurrent.futures
 import os
 import threading
@@ -11,9 +11,9 @@ from harness import Cluster, RestError, main, needs_covey, program, refused, tes
 KEY = "instances.placement.scriptlet"
 HEAD = "def instance_placement(request, candidate_members):\n"
 TIME_LIMIT_SECONDS = 5
-WORKERS = 64  # that serve the calls of clients
+WORKERS = 64  # worker threads for client calls
 
-# As documentation teaches it: a line in the log, a refusal by name, the first candidate.
+# A typical scriptlet: logs a line, refuses one name, and picks the first candidate.
 TAUGHT = HEAD + """\
     log_info("instance placement started: ", request)
     if request.name == "foo":
@@ -125,7 +125,7 @@ def remove_all(member):
 
 
 def check_setting(cluster):
-    """By both forms of the clients, multi-line, refused with the reason, removed again."""
+    """Setting a multi-line scriptlet in both client syntaxes, refusing an invalid one, and unsetting it."""
     first, other = cluster[1], cluster[2]
 
     def refuses(reason, text):
@@ -165,7 +165,7 @@ def check_setting(cluster):
 
 
 def check_choice(cluster):
-    """The taught program, with its lines in the log and for `monitor`; what is wrong refuses the instance."""
+    """The typical scriptlet logs to the daemon's log and to `monitor`. A scriptlet error refuses the instance."""
     events = cluster[3].events("logging")
     configure(cluster[1], TAUGHT)
     assert {create(cluster[1], f"c{number}") for number in range(3)} == {"node1", "node2", "node3"}
@@ -190,13 +190,13 @@ def check_choice(cluster):
         refused(400, f"Failed instance placement scriptlet: {reason}", create, cluster[2], "bad")
     refused(404, "not found", location, cluster[1], "bad")
     configure(cluster[1], HEAD + "    fail('must not be asked')\n")
-    assert create(cluster[1], "t1", "node3") == "node3"  # a member that somebody names is final
+    assert create(cluster[1], "t1", "node3") == "node3"  # an explicit target is final
     configure(cluster[1], HEAD + "    set_target('node1')\n    set_cluster_member_target('node2')\n")
     assert create(cluster[1], "t2") == "node2"
 
 
 def check_trial(cluster):
-    """A program is tried on the cluster as it is, by administrators; nothing is configured or created."""
+    """Administrators can dry-run a scriptlet on the live cluster without configuring or creating anything."""
     folder = cluster[1].test.dir
     files = [os.path.join(folder, name) for name in ("try.star", "request.yaml")]
 
@@ -218,7 +218,7 @@ def check_trial(cluster):
 
 
 def check_resources(cluster):
-    """What it is told and what it may ask; the same answer whoever was asked for the instance."""
+    """The scriptlet's arguments and queries are the same whichever member receives the request."""
     limits = {"limits.memory": "512MiB", "limits.cpu": "1"}
     devices = {"root": {"type": "disk", "path": "/", "pool": "default", "size": "200MiB"}}
     configure(cluster[1], RESOURCES)
@@ -235,7 +235,7 @@ def check_resources(cluster):
 
 
 def check_moves(cluster):
-    """Evacuation and relocation are steered by it too, and refused by it."""
+    """The scriptlet also decides, and can refuse, evacuation and relocation."""
     remove_all(cluster[1])
     configure(cluster[1], HEAD + "    if request.reason != 'evacuation':\n        fail(request.reason)\n"
                                  "    if 'node2' in [member.server_name for member in candidate_members]:\n"
@@ -283,7 +283,7 @@ def count_writes(member, until):
 
 
 def check_patience(cluster):
-    """One that needs its whole time delays nobody else's write; nor do more of them than the daemon has workers."""
+    """Slow scriptlets delay no other write, even when they outnumber the daemon's workers."""
     configure(cluster[1], SLOW)
     answers = []
 
@@ -311,7 +311,7 @@ def check_patience(cluster):
 
 
 def check_stored(cluster):
-    """What an older version stored and this one refuses: told at the start and at each placement."""
+    """A stored scriptlet that this version rejects is reported at startup and at each placement."""
     configure(cluster[1], HEAD + "    pass\n")
     cluster[1].admin("sql", "global", f"UPDATE config SET value = 'x = = 1' WHERE key = '{KEY}'")
     cluster[3].restart()
@@ -319,13 +319,13 @@ def check_stored(cluster):
     wait_until(lambda: wanted in open(cluster[3].logfile, encoding="utf-8").read(), 20, "the warning")
     refused(400, "Failed instance placement scriptlet: Instance placement scriptlet not loaded",
             create, cluster[2], "s1")
-    cluster[1].lxc("config", "set", "user.other=1")  # it hinders no other change
+    cluster[1].lxc("config", "set", "user.other=1")  # other changes still work
     cluster[1].lxc("config", "unset", KEY)
     create(cluster[2], "s1")
 
 
 def check_alone(cluster):
-    """A server that is no cluster has nothing to choose: it keeps the program and does not ask it."""
+    """A standalone server stores the scriptlet but does not run it."""
     alone = cluster.add()
     root = {"root": {"path": "/", "pool": "default", "type": "disk"}}
     alone.preseed({"storage_pools": [{"name": "default", "driver": "dir"}],

@@ -1,4 +1,4 @@
-"""State folders and backups of every released format open whole, and their containers run."""
+"""State directories and backups of every released format open completely, and their containers run."""
 import glob
 import lzma
 import os
@@ -14,7 +14,7 @@ WITH_RULES = 5  # and these an ACL, a network that uses it and has a forward, an
 
 
 def owned_as_here(member):
-    """Gives c1's files to the ids that containers have on this host; new ones have them by themselves."""
+    """Shifts c1's files to this host's container ID range, which new containers get automatically."""
     roots = glob.glob(f"{member.dir}/storage-pools/default/containers/*")
     mine = next(os.stat(root).st_uid for root in roots if os.path.getsize(f"{root}/rootfs/bin/busybox") == 0)
     for root in roots:
@@ -31,7 +31,8 @@ def owned_as_here(member):
 
 
 def rules_hold(member):
-    """The network with its ACL and forward is in force; it is deleted, as a stopped daemon leaves its bridge."""
+    """Checks that the network, its ACL and its forward are active. Deletes it, because a stopped daemon leaves its
+    bridge."""
     assert member.rest.get("/1.0/network-acls/doors")["ingress"][0]["destination_port"] == "80"
     assert member.rest.get("/1.0/networks/keptnet")["config"]["security.acls"] == "doors"
     assert member.rest.get("/1.0/networks/keptnet/forwards") == ["/1.0/networks/keptnet/forwards/10.213.78.1"]
@@ -49,7 +50,7 @@ def state_opens(member, folder):
     )
     for program in glob.glob(f"{member.dir}/storage-pools/default/*/*/rootfs/bin/busybox"):
         shutil.copyfile("/bin/busybox", program)
-    pool = f"{member.dir}/storage-pools/default"  # it was elsewhere when it was made
+    pool = f"{member.dir}/storage-pools/default"  # the state was created at another path
     with open(f"{member.dir}/database/patch.global.sql", "w", encoding="utf-8") as patch:
         patch.write(f"UPDATE storage_pools_config SET value = '{pool}' WHERE key = 'source';\n")
     member.start()

@@ -1,4 +1,4 @@
-"""Instances and custom volumes outlive the database: they are found in their pools and taken in again."""
+"""Instances and custom volumes survive the loss of the database: they are found in their pools and imported."""
 import json
 import os
 
@@ -8,7 +8,7 @@ OTHER = {"name": "other", "config": {"features.images": "false", "features.profi
 
 
 def about(member, name):
-    """What the instance's volume says of itself."""
+    """The description stored in the instance's volume."""
     try:
         with open(f"{member.dir}/storage-pools/default/containers/{name}/backup.yaml", encoding="utf-8") as file:
             return json.load(file)
@@ -44,7 +44,7 @@ def volumes_found_again():
     wait_until(lambda: len(about(first, "c1").get("snapshots", [])) == 1, 20, "the description of c1")
     assert found(first) == []
 
-    # The configuration that changes is written again.
+    # A configuration change rewrites the description.
     first.lxc("config", "set", "c1", "user.note", "new")
     wait_until(lambda: about(first, "c1")["container"]["config"]["user.note"] == "new", 20, "the new description")
     wait_until(lambda: "d0" in json.dumps([json.load(open(f"{first.dir}/storage-pools/default/custom/{one}/backup.yaml",
@@ -52,7 +52,7 @@ def volumes_found_again():
                                            for one in volumes_in(f"{first.dir}/storage-pools/default/custom")]),
                20, "the description of the volume")
 
-    # Rows are lost, while the container runs. A pool that was only defined so far is no hindrance.
+    # The rows are lost while the container runs. A pending pool does not prevent recovery.
     first.rest.post("/1.0/storage-pools?target=node1", {"name": "later", "driver": "zfs"})
     first.admin("sql", "global", "DELETE FROM instances; DELETE FROM storage_volumes;"
                                  " DELETE FROM projects WHERE name = 'other'")
@@ -68,7 +68,7 @@ def volumes_found_again():
     first.rest.delete("/1.0/storage-pools/later")
     assert found(first) == []
 
-    # All is as it was.
+    # Everything is restored.
     assert first.rest.get("/1.0/instances/c1")["config"]["user.note"] == "new"
     wait_until(lambda: first.rest.get("/1.0/instances/c1")["status"] == "Running", 20, "c1 is known to run")
     assert first.covey("exec", "c1", "--", "cat", "/data/text").stdout == "inside\n"
@@ -80,7 +80,7 @@ def volumes_found_again():
     first.lxc("start", "c2", "--project", "other")
     first.lxc("delete", "-f", "c2", "--project", "other")
 
-    # An instance that was moved after the backup that was restored: its row names the place where it was.
+    # The instance moved after the restored backup was taken, so its row names the old location.
     first.lxc("stop", "-f", "c1")
     first.lxc("storage", "volume", "detach", "default", "data", "c1")
     before = first.admin("sql", "global", "SELECT quote(volume) AS volume FROM instances").stdout.split("'")[1]
@@ -94,11 +94,11 @@ def volumes_found_again():
     first.lxc("start", "c1")
     assert first.rest.get("/1.0/instances/c1")["location"] == "node2"
 
-    # Volumes that were being made when the backup was taken: what an object has got since then stays, the others go.
+    # Volumes that were incomplete in the backup are kept if an object has used them since, and otherwise deleted.
     first.lxc("storage", "volume", "create", "default", "half", "--target", "node1")
     shown = first.admin("sql", "global", "SELECT name || '=' || volume || ';' AS v FROM storage_volumes").stdout
     ids = {name: shown.split(f"{name}=")[1].split(";")[0] for name in ("data", "half")}
-    first.admin("sql", "global", "DELETE FROM storage_volumes")  # nobody describes it again
+    first.admin("sql", "global", "DELETE FROM storage_volumes")  # the description is not written again
     os.remove(f"{custom}/{ids['half']}/backup.yaml")
     rows = [f"('{ids[name]}', 1, 1, '', '', '{name}', '', 0, 1)" for name in ids]
     rows.append("('5c1f4a0e-0f5b-4a59-9d6e-3a3f0f1f7a11', 1, 1, '', '', 'upload', '', 0, 8)")  # an upload
@@ -110,7 +110,7 @@ def volumes_found_again():
     wait_until(lambda: "0" in first.admin("sql", "global", "SELECT count(*) AS n FROM volume_copies").stdout, 10,
                "no word of any")
 
-    # An instance that was being made when the backup was taken, by an operation that nobody continues.
+    # An instance was being created when the backup was taken, and its operation is not resumed.
     first.lxc("stop", "-f", "c1")
     first.lxc("snapshot", "c1", "s1")
     kept = first.rest.get("/1.0/instances/c1/snapshots")

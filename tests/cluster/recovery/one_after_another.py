@@ -1,14 +1,14 @@
-"""Operations that wait for another one on the same instance go by what that one has left."""
+"""An operation that waits for another on the same instance works with the state that the first one left."""
 import os
 
 from harness import Cluster, RestError, main, needs_covey, refused, test, wait_until
 
-SLOW_BYTES = 60 << 20  # what takes its time to be copied
-ROUNDS = 5             # who of those that wait comes first is chance
+SLOW_BYTES = 60 << 20  # enough data that a copy takes a while
+ROUNDS = 5             # waiting operations run in any order
 
 
 def slow_instance(cluster, name):
-    """Stopped, on node1, with so much in it that others can wait while it is copied."""
+    """A stopped instance on node1, large enough that other operations queue while it is copied."""
     one = cluster[1]
     one.lxc("init", "busybox", name, "--target", "node1")
     reply = one.rest.request("POST", f"/1.0/instances/{name}/files?path=/root/big", os.urandom(SLOW_BYTES))
@@ -22,7 +22,7 @@ def busy(member, description):
 
 
 def ended(member, operations):
-    """The errors of all, which must not have taken the daemon with them."""
+    """Returns the errors of all requests, and checks that the daemon survived."""
     errors = []
     for one in operations:
         try:
@@ -43,7 +43,7 @@ def one_after_another():
     def begin(method, path, body=None):
         return one.rest.call(method, path, body, wait=False)
 
-    # A copy is refreshed from an instance that goes to another pool just then.
+    # A copy is refreshed while its source moves to another pool.
     for target in ("?target=node1", "?target=node2", ""):
         one.rest.post("/1.0/storage-pools" + target, {"name": "second", "driver": "dir"})
     slow_instance(cluster, "c1")
@@ -55,14 +55,14 @@ def one_after_another():
     assert ended(one, [moving, refreshing]) == ["", ""]
     assert one.rest.get("/1.0/instances/c2/files?path=/root") == ["big"]
 
-    # A snapshot is asked for that the refreshed copy is getting just then.
+    # A snapshot is requested while a refresh is creating one with the same name.
     one.lxc("snapshot", "c1", "same")
     refreshing = begin("POST", "/1.0/instances", {"name": "c2", "source": source})
     wait_until(lambda: busy(one, "Refreshing instance"), 10, "the copy's begin", every=0.01)
     snapshot = begin("POST", "/1.0/instances/c2/snapshots", {"name": "same"})
     assert ended(one, [refreshing, snapshot]) == ['Snapshot "same" was taken meanwhile', ""]
 
-    # Snapshots are asked for, and the instance is deleted before their turn comes.
+    # Snapshots are requested, and the instance is deleted while they wait.
     for number in range(ROUNDS):
         name = f"gone{number}"
         slow_instance(cluster, name)

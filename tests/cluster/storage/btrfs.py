@@ -1,4 +1,4 @@
-"""Pools of the driver btrfs: from a preseed on, through restarts of daemon and host, full, grown and deleted."""
+"""btrfs pools: created by a preseed, across daemon and host restarts, full, resized and deleted."""
 import http.client
 import os
 import subprocess
@@ -26,7 +26,7 @@ def pool_size(member, name, target=""):
 
 
 def full_instance(member):
-    """One that has used up its size is copied, restored and moved like others."""
+    """An instance that has exhausted its quota can be copied, restored and moved."""
     member.lxc("launch", "busybox", "full", "--target", "node1", "-d", "root,size=30MiB")
     run(member, "full", "dd if=/dev/zero of=/root/big bs=64k; sync")
     member.lxc("snapshot", "full", "s")
@@ -39,7 +39,7 @@ def full_instance(member):
 
 
 def pushed_while_it_moves(cluster):
-    """A stopped instance's files travel from a snapshot: what would be written behind it is refused, not lost."""
+    """A stopped instance is transferred from a snapshot. Later writes are refused rather than lost."""
     first, second = cluster
     path = "/1.0/instances/pushed/files?path=/root"
     first.lxc("init", "busybox", "pushed", "--target", "node1")
@@ -59,7 +59,7 @@ def pushed_while_it_moves(cluster):
 
 
 def streams(cluster):
-    """Each snapshot travels as a difference to the one before, and a refreshed copy shares what did not change."""
+    """Each snapshot is sent as a difference to the previous one, and a refreshed copy shares unchanged data."""
     first, second = cluster
     first.lxc("launch", "busybox", "sent", "--target", "node1")
     for name in ("s0", "s1"):
@@ -80,7 +80,7 @@ def streams(cluster):
 
 
 def subvolumes(cluster):
-    """Those in a volume arrive as what they were at another member, and a refreshed copy keeps them."""
+    """Nested subvolumes arrive as subvolumes on another member, and survive a refresh."""
     first, second = cluster
 
     def root(member, name):
@@ -101,7 +101,7 @@ def subvolumes(cluster):
     first.lxc("copy", "deep", "kept", "--refresh", "--stateless")
     shell(f"btrfs subvolume show {there}; grep 2 {there}/f; ! touch {there}/g")
 
-    # Another server gets them, too, and a backup has them as LXD does: each is a stream of its own.
+    # They also reach another server. As in LXD, a backup has a separate stream for each.
     first.lxc("remote", "add", "there", first.core_address, "--accept-certificate", "--password", PASSWORD)
     first.lxc("copy", "deep", "there:sent")
     archive = f"{first.dir}/deep.tar"
@@ -124,7 +124,7 @@ def subvolumes(cluster):
 
 
 def custom_subvolumes(cluster, shell):
-    """Another server gets those of custom volumes, too, in each snapshot as they were."""
+    """Another server also gets the nested subvolumes of custom volumes and of each snapshot."""
     first = cluster[1]
 
     def place(name):
@@ -158,7 +158,7 @@ def btrfs_pools():
         refused((400, 500), f'Storage driver "{driver}" is not supported', first.rest.post, "/1.0/storage-pools",
                 {"name": "x", "driver": driver})
 
-    # A server of its own, from a preseed.
+    # A standalone server, set up by a preseed.
     first.preseed({"config": {"core.https_address": first.core_address, "core.trust_password": PASSWORD},
                    "storage_pools": [{"name": "fast", "driver": "btrfs", "config": {"size": "300MiB"}}],
                    "profiles": [{"name": "default", "devices": {"root": ROOT}}]})
@@ -172,7 +172,7 @@ def btrfs_pools():
     assert image["name"] == fingerprint and image["used_by"] == [f"/1.0/images/{fingerprint}"], image
     run(first, "c1", "echo kept >/root/note")
 
-    # `size` of the root disk holds, and changes while the instance runs.
+    # The root disk's `size` is enforced, and can change while the instance runs.
     fill = "dd if=/dev/zero of=/root/big bs=1M count=40 && sync"
     run(first, "c2", fill, 1)
     first.lxc("config", "device", "set", "c2", "root", "size=80MiB")
@@ -182,7 +182,7 @@ def btrfs_pools():
             {"devices": {"root": ROOT | {"size": "1MiB"}}})
     first.lxc("delete", "-f", "c2")
 
-    # The daemon starts again beside the container; then the whole host does.
+    # The daemon restarts while the container runs; then the whole host restarts.
     first.restart()
     assert run(first, "c1", "cat /root/note") == "kept\n"
     state(first, "c1", "stop")
@@ -192,7 +192,7 @@ def btrfs_pools():
     state(first, "c1", "start")
     assert run(first, "c1", "cat /root/note") == "kept\n"
 
-    # It grows, and never shrinks.
+    # A pool can grow but not shrink.
     first.lxc("storage", "set", "fast", "size", "400MiB")
     assert pool_size(first, "fast") == 400 * MIB
     refused((400, 500), "can only grow", first.rest.patch, "/1.0/storage-pools/fast", {"config": {"size": "200MiB"}})
@@ -203,7 +203,7 @@ def btrfs_pools():
         (options,) = [line.split()[3] for line in mounts if line.split()[1] == f"{first.dir}/storage-pools/fast"]
     assert "noatime" in options.split(","), options
 
-    # Another member joins and makes its own part.
+    # A joining member creates its own part of the pool.
     first.preseed({"cluster": {"server_name": "node1", "enabled": True}})
     second.join(first, member_config=[{"entity": "storage-pool", "name": "fast", "key": "size", "value": "200MiB"}])
     cluster.wait_online()
@@ -219,7 +219,7 @@ def btrfs_pools():
     streams(cluster)
     subvolumes(cluster)
 
-    # A full pool says so; what is in it stays, and a new instance is there whole or not at all.
+    # A full pool gives a clear error and keeps its data. A new instance is created completely or not at all.
     run(second, "c3", "dd if=/dev/zero of=/root/big bs=64k; sync", 0)
     result = first.lxc("launch", "busybox", "c4", "--target", "node2", check=False)
     if result.returncode:
@@ -242,7 +242,7 @@ def btrfs_pools():
 
 @test(120)
 def removal_does_not_wait():
-    """An instance is deleted when it is gone by its name; its files go afterwards, though the daemon dies meanwhile."""
+    """An instance is deleted once its name is gone. Its files are removed later, even if the daemon dies first."""
     cluster = Cluster(1)
     first = cluster[1]
     cluster.import_image()
@@ -267,7 +267,7 @@ def removal_does_not_wait():
 
 @test(120)
 def killed_while_storing():
-    """The daemon dies when pools are formatted and volumes are filled: the next one has them whole or not at all."""
+    """The daemon dies while formatting pools and filling volumes. After a restart each is complete or absent."""
     cluster = Cluster(1)
     first = cluster[1]
     cluster.import_image()
@@ -287,7 +287,7 @@ def killed_while_storing():
         first.start()
 
     def whole(kind, count):
-        """Nothing half-made is left beside these."""
+        """Nothing incomplete exists besides these."""
         folder = f"{first.dir}/storage-pools/fast/{kind}"
         wait_until(lambda: len(volumes_in(folder)) == count, 30, f"{count} volumes in {folder}: {os.listdir(folder)}")
 

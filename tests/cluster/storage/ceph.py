@@ -1,4 +1,4 @@
-"""Pools of the driver ceph in a cluster: an instance goes from member to member, and its files stay where they are."""
+"""Ceph pools in a cluster: an instance moves between members without copying its data."""
 import json
 import os
 import signal
@@ -33,14 +33,14 @@ def unpacked(osd):
 
 
 def lock_for(osd, member, image):
-    """As that member locks what it has."""
+    """Locks the image as that member would."""
     entries = rbd("image-meta", "list", f"{osd}/covey-volumes")
     name = next(key[len("member."):] for key, value in entries.items() if key.startswith("member.") and value == member)
     subprocess.run(["rbd", "lock", "add", image, name], check=True, timeout=60)
 
 
 def image_of_a_member_that_dies(first, second, osd):
-    """It dies while it unpacks an image: who needs that next unpacks it, and nothing stays of the half one."""
+    """A member dies while unpacking an image. The next user unpacks it again, and the partial one is removed."""
     body = {"name": "dies", "source": {"type": "image", "alias": "busybox"},
             "devices": {"root": {"type": "disk", "path": "/", "pool": "remote"}}}
     operation = first.rest.post("/1.0/instances?target=node2", body, wait=False)
@@ -52,7 +52,7 @@ def image_of_a_member_that_dies(first, second, osd):
     assert len(image) == 1
     second.start()
     wait_until(lambda: first.members()["node2"]["status"] == "Online", 30, "the member is back")
-    first.rest.request("GET", f"/1.0/operations/{operation['id']}/wait?timeout=60")  # it may have gone on
+    first.rest.request("GET", f"/1.0/operations/{operation['id']}/wait?timeout=60")  # it may have continued
     for name in ("dies", "lives"):
         first.lxc("delete", name, check=name == "lives")
     left = sorted([*image, "covey-volumes"])
@@ -63,7 +63,7 @@ VOLUMES = "/1.0/storage-pools/remote/volumes/custom"
 
 
 def volumes_are_of_all_members(first, second):
-    """One volume, whichever member is asked; instances of two members have it one after the other, never at once."""
+    """All members see the same volume. Instances on two members can use it in turn, never concurrently."""
     first.rest.post(VOLUMES, {"name": "v", "config": {"size": "40MiB"}})
     refused(409, "already exists", second.rest.post, f"{VOLUMES}?target=node2", {"name": "v"})
     for member in (first, second):
@@ -84,14 +84,15 @@ def volumes_are_of_all_members(first, second):
     first.lxc("start", "on-node1")
     assert run(first, "on-node1", "cat /data/file") == "two\n"
     first.lxc("storage", "volume", "detach", "remote", "v", "on-node1")
-    second.lxc("storage", "volume", "attach", "remote", "v", "on-node2", "data", "/data")  # it runs: the volume comes
+    # the volume is attached to the running instance
+    second.lxc("storage", "volume", "attach", "remote", "v", "on-node2", "data", "/data")
     assert run(second, "on-node2", "cat /data/file") == "two\n"
     second.lxc("storage", "volume", "detach", "remote", "v", "on-node2")
 
     second.lxc("storage", "volume", "restore", "remote", "v", "s0")
     first.lxc("storage", "volume", "copy", "remote/v", "remote/copied")
     second.lxc("storage", "volume", "rename", "remote", "copied", "renamed")
-    # As many objects: not every kernel lets file systems grow.
+    # Count the objects, because not every kernel can grow a mounted file system.
     first.lxc("storage", "volume", "set", "remote", "renamed", "size", "39MiB")
     first.lxc("storage", "volume", "attach", "remote", "renamed", "on-node1", "data", "/data")
     assert run(first, "on-node1", "cat /data/file") == "one\n"
@@ -124,7 +125,7 @@ def copies_that_run(cluster, name):
 
 
 def what_a_dead_member_had_goes_on_elsewhere(cluster):
-    """Its daemon is dead and its containers run, until the lease is over: then others break its locks."""
+    """The daemon is dead, and its containers run until the lease expires. Other members then break its locks."""
     first, second, third = cluster
     first.rest.patch("/1.0", {"config": {"cluster.offline_threshold": "10", "cluster.healing_threshold": "11"}})
     second.rest.post(VOLUMES, {"name": "v"})
@@ -150,7 +151,7 @@ def what_a_dead_member_had_goes_on_elsewhere(cluster):
     first.lxc("start", "stays")
     assert run(first, "stays", "cat /root/file") == "stays\n"
 
-    second.start()  # what it has mounted is of no use any more
+    second.start()  # its mounts are no longer usable
     wait_until(lambda: first.members()["node2"]["status"] == "Online", 30, "the member is back")
     first.lxc("stop", "-f", "goes")
     first.lxc("move", "goes", "--target", "node2")
@@ -179,7 +180,7 @@ def switch_off(member):
 
 
 def what_a_removed_member_had_stays(cluster, osd):
-    """After what the function before has left: one instance on node3, one on node2 with the volume."""
+    """Continues from the previous step: one instance on node3, and one on node2 with the volume."""
     first, _, third = cluster
     subprocess.run(["rbd", "create", "--size", "1M", f"{osd}/covey-half"], check=True, timeout=60)  # half removed
     lock_for(osd, "3", f"{osd}/covey-half")
@@ -194,7 +195,7 @@ def what_a_removed_member_had_stays(cluster, osd):
 
 
 def let_another_have(osd, name):
-    """The lock of the only instance's image is that member's, as a leader leaves it that dies in a move."""
+    """Gives that member the lock of the instance's image, as a leader that dies during a move would leave it."""
     image = f"{osd}/{image_of(osd)}"
     for lock in rbd("lock", "list", image):
         command = ["rbd", "lock", "remove", "--rbd_blocklist_on_break_lock=false", image, lock["id"], lock["locker"]]

@@ -1,4 +1,4 @@
-"""Image files and backups of a member on custom volumes of its own."""
+"""Storing a member's images and backups on custom volumes."""
 import os
 
 from harness import Cluster, execute, main, refused, test, wait_until
@@ -16,7 +16,7 @@ def place(member, key, volume):
 
 
 def refusals(one, other):
-    """What cannot hold them; nothing has moved afterwards."""
+    """Unsuitable volumes are refused, and nothing is moved."""
     one.lxc("storage", "volume", "create", "default", "disk", "--type", "block", "size=10MiB")
     other.lxc("storage", "volume", "create", "default", "far")
     one.lxc("storage", "volume", "create", "default", "full")
@@ -45,7 +45,7 @@ def refusals(one, other):
 
 
 def while_used(one, volume):
-    """Nobody else gets the volume."""
+    """Nothing else may use the volume."""
     shown = one.rest.get(f"{VOLUMES}/{volume}")
     assert (shown["used_by"], shown["config"]) == (["/1.0"], {}), shown
     refused(400, "still in use", one.rest.delete, f"{VOLUMES}/{volume}")
@@ -62,7 +62,7 @@ def while_used(one, volume):
 
 
 def lost(one):
-    """Who has lost the volume can go on without: images come again from others, and a warning tells of it."""
+    """A member that lost the volume continues without it, fetches images from other members, and raises a warning."""
     one.lxc("storage", "volume", "create", "default", "lost")
     one.lxc("config", "set", "storage.images_volume=default/lost", "storage.backups_volume=default/lost")
     volume = os.path.dirname(os.path.dirname(os.path.realpath(f"{one.dir}/images")))
@@ -78,7 +78,7 @@ def lost(one):
 
 
 def dies_again(member):
-    """Its images could not go back yet. Other settings that change meanwhile do not make it forget that."""
+    """The images could not be moved back yet. Other configuration changes do not cancel the pending move."""
     rest = f"{member.dir}/images/.rest"
     with open(rest, "w", encoding="ascii"):
         member.start()
@@ -88,7 +88,7 @@ def dies_again(member):
 
 
 def killed(member, images):
-    """Who dies while they move has them whole in one place, and settles the rest at its next start."""
+    """A member that dies during the move has all files in one place, and finishes at its next start."""
     def settled():
         return (member.rest.get(f"{VOLUMES}/shared")["used_by"] == []
                 and not os.path.lexists(f"{member.dir}/.next-images") and os.listdir(f"{member.dir}/own-volumes") == [])
@@ -126,7 +126,7 @@ def own_volumes():
     assert (files(one, "images"), files(one, "backups")) == (images, backups)
     assert "storage.images_volume" not in other.rest.get("/1.0")["config"]
 
-    # Everything goes on, also after a start.
+    # Everything keeps working, also after a restart.
     one.lxc("publish", "c1", "--alias", "mine", "--force")
     one.restart()
     one.lxc("export", "c1", f"{one.dir}/c1.tar.gz")
@@ -135,7 +135,7 @@ def own_volumes():
     one.lxc("image", "delete", "mine")
     assert files(one, "images") == images
 
-    # Both on one volume, then in the state folder again; the volumes are what they were.
+    # Both on one volume, then back in the state directory. The volumes end up unchanged.
     one.lxc("storage", "volume", "create", "default", "shared")
     one.lxc("config", "set", "storage.images_volume=default/shared", "storage.backups_volume=default/shared")
     assert os.path.realpath(f"{one.dir}/images").endswith("/rootfs/images")

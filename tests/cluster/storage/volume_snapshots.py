@@ -1,4 +1,4 @@
-"""Custom volumes are kept, restored, copied and moved; whoever dies meanwhile, one counts and none is half there."""
+"""Snapshots, restores, copies and moves of custom volumes. After any crash there is exactly one complete volume."""
 import http.client
 import os
 import tempfile
@@ -32,7 +32,7 @@ def run(member, command):
 
 
 def snapshots(one, other):
-    """Taken while an instance writes; shown, changed, restored when nobody has the volume."""
+    """Snapshots are taken while an instance writes, then shown, updated, and restored once the volume is unused."""
     one.lxc("storage", "volume", "set", "default", "data", "user.colour=red")
     run(one, "echo before >/data/note")
     one.lxc("storage", "volume", "snapshot", "default", "data")
@@ -94,7 +94,7 @@ def copies(one, other):
 
 
 def moves(one, other):
-    """Devices follow; what would leave an instance without its volume is refused."""
+    """Devices follow a rename or move. A change that would leave an instance without its volume is refused."""
     move = ("storage", "volume", "move")
     result = one.covey(*move, "default/data", "second/moved", check=False)
     assert result.returncode != 0 and "running instance" in result.stderr, result.stderr
@@ -142,7 +142,7 @@ def settings_of_instances(one):
     one.lxc("restore", "c1", "s")
     assert one.rest.get(volume)["config"] == {"user.foo": "old"}
 
-    # Links by name, which people's scripts look at.
+    # The symbolic links by name that users' scripts rely on.
     pool, kept = f"{one.dir}/storage-pools/default", f"{one.dir}/snapshots/c1/s"
     assert os.path.samefile(f"{one.dir}/containers/c1/rootfs", f"{pool}/containers/c1/rootfs")
     assert os.path.isdir(f"{kept}/rootfs") and os.path.isdir(f"{pool}/custom/default_data")
@@ -151,7 +151,7 @@ def settings_of_instances(one):
 
 
 def disks(one, other):
-    """Volumes that are disks: of their size, with snapshots, copied anywhere, refused by containers."""
+    """Block volumes have their size and snapshots, can be copied anywhere, and cannot be attached to containers."""
     one.lxc("storage", "volume", "create", "default", "disk", "--type=block", "size=4MiB")
     assert one.rest.get(f"{VOLUMES}/disk")["content_type"] == "block"
     one.lxc("storage", "volume", "snapshot", "default", "disk")
@@ -207,7 +207,7 @@ def killed(member, point, path, body):
 
 @test(90)
 def volume_work_outlives_its_leader():
-    """It dies between what the host has done and its record: the next run finishes it, with nothing left over."""
+    """The leader dies between the host's work and its record. The resumed operation finishes without leftovers."""
     needs_covey("crash points")
     member = Cluster(0, formed=False).add(start=False)
     os.environ["COVEY_TEST_CRASH_AT"] = f"@{member.dir}.crash"
@@ -234,7 +234,7 @@ def volume_work_outlives_its_leader():
 
 @test(60)
 def volume_is_restored_once():
-    """The leader dies after a restoration, before it answers: the next one knows that it was done."""
+    """The leader dies after a restore but before responding. The next leader knows that the restore was done."""
     needs_covey("crash points")
     with tempfile.TemporaryDirectory() as own:
         os.environ["COVEY_TEST_CRASH_AT"] = f"@{own}/crash"

@@ -1,4 +1,4 @@
-"""Custom volumes: made where they are wanted, attached by instances, which stay where their volumes are."""
+"""Custom volumes are created on the requested member, and instances that attach them stay with them."""
 import glob
 import os
 
@@ -19,7 +19,7 @@ def on_disk(member):
 
 
 def names_and_places(one, other):
-    """The member that is asked has it, unless another is named; the same name may be on several."""
+    """A volume is created on the receiving member unless a target is given. Several members can use the same name."""
     one.lxc("storage", "volume", "create", "default", "data")
     assert one.rest.get(f"{VOLUMES}/custom/data")["location"] == one.name and len(on_disk(one)) == 1
     other.lxc("storage", "volume", "create", "default", "data", "user.colour=red")
@@ -40,7 +40,7 @@ def names_and_places(one, other):
 
 
 def attached(one, other):
-    """An instance goes where its volume is; what it writes there outlives it, and others read it."""
+    """An instance is placed with its volume. The data outlives the instance, and other instances can read it."""
     disk = {"type": "disk", "pool": "default", "source": "data", "path": "/data"}
     image = {"type": "image", "alias": "busybox"}
     for name in ("c1", "c2"):
@@ -69,7 +69,7 @@ def attached(one, other):
 
 
 def while_it_runs(one, other):
-    """Disks come and go in a running container, and are what they were after a reboot from within."""
+    """Disks are added to and removed from a running container, and survive a reboot from inside."""
     one.covey("launch", "busybox", "c5", "--target", other.name)
     other.rest.post(f"{VOLUMES}/custom", {"name": "live"})
     folder = f"{other.dir}/shared"
@@ -84,7 +84,7 @@ def while_it_runs(one, other):
     refused(400, "Missing source path", one.rest.patch, "/1.0/instances/c5",
             {"devices": {"none": {"type": "disk", "source": "/nowhere", "path": "/x"}}})
     record = glob.glob(f"{other.dir}/**/devices.json", recursive=True)
-    os.rename(record[0], f"{record[0]}.kept")  # as versions did that remembered nothing
+    os.rename(record[0], f"{record[0]}.kept")  # as in versions that did not record it
     refused(400, "after its next start", one.rest.patch, "/1.0/instances/c5",
             {"devices": {"late": {"type": "disk", "source": folder, "path": "/late"}}})
     os.rename(f"{record[0]}.kept", record[0])
@@ -101,7 +101,7 @@ def while_it_runs(one, other):
     one.lxc("restart", "--force", "c5")
     assert run(one, "c5", "cat /srv/deep/live/note; ls /mnt") in ("kept\n", "kept\nhost\nprofile\n")
 
-    # Users with other ids get the files for themselves, if nobody else works with them.
+    # The files are shifted for an instance with another ID map, if no other instance uses them.
     attach = ("storage", "volume", "attach", "default", "live", "c6", "/live")
     one.covey("launch", "busybox", "c6", "--target", other.name, "-c", "security.privileged=true")
     result = one.covey(*attach, check=False)
@@ -115,7 +115,7 @@ def while_it_runs(one, other):
 
 
 def by_covey(one, other):
-    """Its own commands, of which each names a pool first."""
+    """covey's own volume commands, which take the pool first."""
     def volume(verb, *words):
         return one.covey("storage", "volume", verb, "default", *words).stdout.strip()
     volume("create", "tools", "user.colour=red", "--target", other.name)
@@ -149,7 +149,7 @@ def custom_volumes():
 
 @test(60)
 def volume_outlives_its_leader():
-    """The leader dies when the volume is made and before that is written down: the next one has none, or finishes."""
+    """The leader dies after creating the volume but before recording it. The next leader finishes or removes it."""
     member = Cluster(0, formed=False).add(start=False)
     os.environ["COVEY_TEST_CRASH_AT"] = f"@{member.dir}.crash"
     member.start()

@@ -1,19 +1,20 @@
-"""What files are beside their content stays on every way that an instance's files take.
+"""File metadata survives every kind of transfer.
 
-Capabilities, access lists, attributes, links, holes: copies, refreshed copies, moves, snapshots, backups, images."""
+Capabilities, ACLs, extended attributes, links and holes, through copies, refreshes, moves, snapshots, backups and
+images."""
 import os
 import struct
 
 from harness import Cluster, main, needs_covey, test, volumes_in, wait_until
 
-NOBODY = 0xFFFFFFFF  # in an access list: no id belongs to the entry
+NOBODY = 0xFFFFFFFF  # an ACL entry without an ID
 LIST_ENTRIES = ((1, 7, NOBODY), (2, 6, 1005), (4, 5, NOBODY), (16, 7, NOBODY), (32, 5, NOBODY))
 CAPABILITY_REVISION_3 = 0x03000000
 HOLE_BYTES = 64 << 20
 
 
 def root_of(cluster, name):
-    """The one that its member still has when a refreshed copy's former root is gone."""
+    """The root that remains on the member after a refresh has deleted the old one."""
     instance = cluster[1].rest.get(f"/1.0/instances/{name}")
     member = next(one for one in cluster if one.name == instance["location"])
     folder = f"{member.dir}/storage-pools/default/containers"
@@ -34,7 +35,7 @@ def access_list(owner):
 
 
 def equip(root):
-    """Below /root of a container, as its own root user could have made them."""
+    """Creates the files in a container's /root, as its root user could."""
     owner = os.stat(f"{root}/etc").st_uid
     tool, folder = f"{root}/root/tool", f"{root}/root/folder"
     os.mkdir(folder)

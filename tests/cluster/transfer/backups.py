@@ -1,4 +1,4 @@
-"""Backups of instances: made, given out and restored, in LXD's form; whoever dies meanwhile, nothing is half there."""
+"""Creating, exporting and importing backups in LXD's format. A crash leaves nothing incomplete."""
 import gzip
 import http.client
 import io
@@ -24,7 +24,7 @@ BINARY = {"Content-Type": "application/octet-stream"}
 
 
 def files(member):
-    """What the member keeps of backups and uploads."""
+    """The backups and uploads that the member stores."""
     folder = f"{member.dir}/backups"
     return sorted(name for name in os.listdir(folder) if name != "custom") if os.path.isdir(folder) else []
 
@@ -43,7 +43,7 @@ def look(member, name):
 
 
 def restore(member, data, **names):
-    """A new instance of a backup's bytes."""
+    """Imports a backup as a new instance."""
     headers = {**BINARY, **{f"X-LXD-{key}": value for key, value in names.items()}}
     return member.rest.call("POST", "/1.0/instances", data, headers=headers)
 
@@ -65,7 +65,7 @@ def archive(*entries, config="", devices="", prefix="backup/container/"):
 
 
 def strangers(member):
-    """Files that somebody made who wants more than an instance."""
+    """Malicious archives."""
     outside = f"{member.dir}/outside"
     refused(400, "missing index.yaml", restore, member, b"\0" * 2048)
     refused(400, "not a readable archive", restore, member, b"no archive at all" * 100)
@@ -75,10 +75,10 @@ def strangers(member):
     refused(400, "Unknown configuration key", restore, member, archive(config="no.key: x"))
     refused(400, "Invalid devices", restore, member, archive(devices="d: {type: nonsense}"))
     damaged = bytearray(gzip.compress(archive(("rootfs/here", tarfile.REGTYPE, "a whole file")), 0))
-    damaged[damaged.index(b"a whole file")] ^= 1  # only the checksum at the end tells
+    damaged[damaged.index(b"a whole file")] ^= 1  # only the final checksum reveals the damage
     refused(400, "The compressed file is damaged", restore, member, bytes(damaged))
     assert volumes(member) == [] and files(member) == [], (volumes(member), files(member))
-    # a link out of it leads nowhere; marks of the host and nodes are not an archive's to bring
+    # links cannot escape, and trusted attributes and device nodes are not restored
     restore(member, archive(("rootfs/out", tarfile.SYMTYPE, member.dir), ("instance.idmap", tarfile.REGTYPE, "[]"),
                             ("rootfs/disk", tarfile.BLKTYPE, ""), ("rootfs/here", tarfile.REGTYPE, "x")), name="odd")
     volume = f"{member.dir}/storage-pools/default/containers/{volumes(member)[0]}"
@@ -89,7 +89,7 @@ def strangers(member):
 
 
 def dies(member, point, method, *arguments, **options):
-    """The member ends at this point of what is asked for, and starts again."""
+    """The member dies at this point of the request, and restarts."""
     with open(os.environ["COVEY_TEST_CRASH_AT"][1:], "w", encoding="ascii") as file:
         file.write(point)
     member.expected_down = True
@@ -102,7 +102,7 @@ def dies(member, point, method, *arguments, **options):
 
 
 def killed(cluster, holder, data):
-    """Nothing half-made stays, whoever dies."""
+    """No crash leaves anything incomplete."""
     leader = cluster[1]
     before = volumes(holder)
     for point, method, arguments in (
@@ -119,7 +119,7 @@ def killed(cluster, holder, data):
 
 
 def custom(member):
-    """For custom volumes: with their settings, owners and links; files and volumes go when nobody needs them."""
+    """Custom volume backups keep configuration, owners and links. Unused files and volumes are removed."""
     pool, path = "/1.0/storage-pools/default/volumes/custom", "/1.0/storage-pools/default/volumes/custom/v1/backups"
     target = f"{member.dir}.volume"
     member.lxc("storage", "volume", "create", "default", "v1", "user.colour=blue")
@@ -158,7 +158,7 @@ def custom(member):
 
 
 def disks(member):
-    """A volume that is a disk is one file in a backup, as is each of its snapshots; its size comes with it."""
+    """A block volume and each of its snapshots is one file in the backup, and keeps its size."""
     pool, target = "/1.0/storage-pools/default/volumes/custom", f"{member.dir}.disk"
     member.lxc("storage", "volume", "create", "default", "d1", "--type", "block", "size=8MiB")
     place = f"{member.dir}/storage-pools/default/custom"
@@ -191,7 +191,7 @@ def disks(member):
 
 
 def optimized(member):
-    """Streams of btrfs: what a snapshot and its volume share is sent once, and shared again where it arrives."""
+    """Optimized btrfs backups store shared data once, and share it again on import."""
     target, pool = f"{member.dir}.stream", "/1.0/storage-pools/fast/volumes/custom"
     member.rest.post("/1.0/storage-pools", {"name": "fast", "driver": "btrfs", "config": {"size": "400MiB"}})
     member.lxc("launch", "busybox", "o1", "-s", "fast")
@@ -218,7 +218,7 @@ def optimized(member):
 
     member.lxc("storage", "volume", "create", "fast", "v1")
     place = f"{member.dir}/storage-pools/fast/custom"
-    os.makedirs(f"{place}/default_v1/rootfs/deep")  # a name that our folders have, too
+    os.makedirs(f"{place}/default_v1/rootfs/deep")  # a name that covey's own directories also use
     os.chown(f"{place}/default_v1", 1001000, 1001001)
     member.lxc("storage", "volume", "snapshot", "fast", "v1", "s")
     os.mkdir(f"{place}/default_v1/later")
@@ -236,7 +236,7 @@ def optimized(member):
 
 @test(120)
 def backups_alone():
-    """On a server that is no cluster."""
+    """On a standalone server."""
     cluster = Cluster(1, formed=False)
     member = cluster[1]
     member.rest.post("/1.0/storage-pools", {"name": "default", "driver": "dir"})
@@ -261,7 +261,7 @@ def backups():
     one.covey("exec", "c1", "--", "sh", "-c", "echo more >/root/later")
     seen, was = look(one, "c1"), one.rest.get("/1.0/instances/c1")
 
-    # a running instance, through the member that does not have it; the client removes the backup behind it
+    # a running instance, through another member; the client then deletes the backup
     one.lxc("export", "c1", target)
     with tarfile.open(target) as tar:
         names = tar.getnames()
@@ -298,7 +298,7 @@ def backups():
     one.rest.post(path, {"name": "short", "expires_at": "2001-01-01T00:00:00Z"})
     wait_until(lambda: len(one.rest.get(path)) == 2, 60, "the end of an expired backup")
 
-    # back again: as it was, with its address, its times and its snapshots, also under another name
+    # the import keeps the address, times and snapshots, also under another name
     restore(one, plain, name="c2")
     one.lxc("stop", "-f", "c1")
     one.lxc("delete", "c1")
@@ -325,7 +325,7 @@ def backups():
 
 @test(120)
 def import_that_lost_its_file():
-    """The leader dies when the volume is there and empty, and with it the member that had the upload: nothing stays."""
+    """The leader, which also holds the upload, dies after creating the empty volume. Nothing remains."""
     os.environ["COVEY_TEST_CRASH_AT"] = f"@{harness.CURRENT.dir}/crash"
     cluster = Cluster(3)
     leader = cluster.leader()

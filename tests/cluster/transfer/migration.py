@@ -1,4 +1,4 @@
-"""Instances between servers by the stock client, in all its modes, and copies that are refreshed."""
+"""Copying, refreshing and moving instances between servers with the stock client, in all transfer modes."""
 import os
 import subprocess
 
@@ -27,7 +27,7 @@ def volumes(member, kind):
 
 
 def refreshes(one, other):
-    """Inside of one cluster: on the same member and from another one."""
+    """Within one cluster: on the same member and from another member."""
     for target in (one, other):
         name = f"copy-{target.name}"
         one.lxc("copy", "c1", name, "--target", target.name)
@@ -58,7 +58,7 @@ def refreshes(one, other):
 
 
 def custom_volumes(one, alone):
-    """Files and disks, with snapshots and users' keys, whoever connects to whom."""
+    """File system and block volumes, with snapshots and user keys, in every transfer mode."""
     one.lxc("storage", "volume", "create", "default", "files", "user.colour=red")
     one.lxc("init", "busybox", "user", "--target", one.name)
     one.lxc("storage", "volume", "attach", "default", "files", "user", "/data")
@@ -86,7 +86,7 @@ def custom_volumes(one, alone):
         assert alone.rest.get(volume.replace("files", "disk"))["content_type"] == "block"
     alone.lxc("delete", "-f", "reader")
 
-    # a disk that is larger than what was asked for says so
+    # a block volume larger than the requested size gives a clear error
     offer = one.rest.post("/1.0/storage-pools/default/volumes/custom/disk", {"name": "disk", "migration": True},
                           wait=False)
     source = {"type": "migration", "mode": "pull", "certificate": one.certificate(), "secrets": offer["metadata"],
@@ -113,7 +113,7 @@ def custom_volumes(one, alone):
 
 
 def full_disk(one, alone):
-    """Whoever connects to whom, both ends learn that the target has no room, and nothing is left there."""
+    """In every transfer mode, both ends learn that the target is out of disk space, and nothing remains there."""
     pool = os.path.join(alone.test.dir, "small")
     os.mkdir(pool)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m,mode=711", "tmpfs", pool], check=True)
@@ -139,7 +139,7 @@ def full_disk(one, alone):
 
 
 def pushed_while_it_dies(one, alone, point, *command):
-    """The target dies when it comes to this point, and is back soon. Whether the client was told of success."""
+    """The target dies at this point and restarts. Returns whether the client saw success."""
     mark = f"{alone.dir}.crash"
     alone.extra_environment = {"COVEY_TEST_CRASH_AT": f"@{mark}"}
     alone.restart()
@@ -156,7 +156,7 @@ def pushed_while_it_dies(one, alone, point, *command):
 
 
 def target_starts_anew(one, alone):
-    """Who pushes, and may remove his own afterwards, hears the truth; nothing is left."""
+    """A pushing source, which may delete its copy afterwards, gets the true result. Nothing is left behind."""
     before = volumes(alone, "snapshots")
     told = pushed_while_it_dies(one, alone, "volume:filled", "copy", "here:c1", "there:anew")
     names = alone.rest.get("/1.0/instances")
@@ -174,7 +174,7 @@ def target_starts_anew(one, alone):
 
 
 def source_starts_anew(one, other):
-    """A member dies while another one copies from it, and is back soon: the copy ends whole."""
+    """A member restarts while another one copies from it. The copy still completes."""
     mark = f"{other.dir}.crash"
     other.extra_environment = {"COVEY_TEST_CRASH_AT": f"@{mark}"}
     other.restart()
@@ -214,7 +214,7 @@ def between_servers():
     target_starts_anew(one, alone)
     one.lxc("storage", "volume", "set", "default", "container/c1", "user.shape=round")
 
-    # copies, whoever connects to whom; what ran goes on here
+    # copies in every transfer mode; the source keeps running
     one.lxc("start", "c1")
     one.covey("exec", "c1", "--", "ln", "/root/text", "/root/hard")
     result = one.lxc("copy", "here:c1", "there:c2", check=False)
@@ -242,7 +242,7 @@ def between_servers():
         assert read(alone, mode, "/root/text") == "second" and snapshots(alone, mode) == ["s1", "s2"]
     wait_until(lambda: len(volumes(alone, "containers")) == 4, 30, "the former roots gone")
 
-    # moves there and back; a target that has no room for the name loses nothing
+    # moves in both directions; a name conflict on the target loses nothing
     one.lxc("move", "here:c1", "there:moved")
     refused(404, "not found", one.rest.get, "/1.0/instances/c1")
     alone.lxc("restore", "moved", "s1")
