@@ -13,7 +13,7 @@ add_library(covey_shared SHARED ${client_sources})
 add_library(covey::client ALIAS covey_shared)
 set_target_properties(covey_shared PROPERTIES OUTPUT_NAME covey EXPORT_NAME client VERSION ${PROJECT_VERSION} SOVERSION 0
   LINK_DEPENDS "${CMAKE_CURRENT_SOURCE_DIR}/lib/covey.map")
-# Messages of the contract: "covey/v1/instance.pb-c.h".
+# Messages of the API: "covey/v1/instance.pb-c.h".
 set(message_dir "${CMAKE_INSTALL_INCLUDEDIR}/covey/messages")
 target_include_directories(covey_shared PUBLIC "$<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include>" "$<BUILD_INTERFACE:${PROJECT_BINARY_DIR}/proto/gen>"
   "$<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>" "$<INSTALL_INTERFACE:${message_dir}>")
@@ -32,7 +32,7 @@ install(EXPORT covey NAMESPACE covey:: FILE coveyTargets.cmake DESTINATION "${co
 include(CMakePackageConfigHelpers)
 write_basic_package_version_file(coveyConfigVersion.cmake COMPATIBILITY SameMinorVersion)
 install(FILES lib/coveyConfig.cmake "${CMAKE_CURRENT_BINARY_DIR}/coveyConfigVersion.cmake" DESTINATION "${config_dir}")
-# The prefix is where the file lies, since `cmake --install --prefix` may change it.
+# The prefix is relative to the file, since `cmake --install --prefix` may change it.
 file(RELATIVE_PATH up "${CMAKE_INSTALL_FULL_LIBDIR}/pkgconfig" "${CMAKE_INSTALL_PREFIX}")
 string(REGEX REPLACE "/$" "" up "${up}")
 configure_file(lib/covey.pc.in covey.pc @ONLY)
@@ -40,4 +40,13 @@ install(FILES "${CMAKE_CURRENT_BINARY_DIR}/covey.pc" DESTINATION "${CMAKE_INSTAL
 
 if(COVEY_SERVER)
   include(cli/cli.cmake)
+
+  # The program writes its own manual pages. The directory is emptied first, so that removed commands lose theirs.
+  set(man_dir "${CMAKE_CURRENT_BINARY_DIR}/man1")
+  add_custom_command(OUTPUT "${man_dir}/covey.1"
+    COMMAND ${CMAKE_COMMAND} -E rm -rf "${man_dir}"
+    COMMAND ${CMAKE_COMMAND} -E env "COVEY_CONF=${man_dir}" $<TARGET_FILE:covey> manpage "${man_dir}"
+    DEPENDS covey VERBATIM)
+  add_custom_target(covey_manual ALL DEPENDS "${man_dir}/covey.1")
+  install(DIRECTORY "${man_dir}" DESTINATION "${CMAKE_INSTALL_MANDIR}")
 endif()

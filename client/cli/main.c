@@ -1,6 +1,11 @@
 /* covey: the command line. The name it is called by decides the grammar: lxd and incusd the daemon's administration, lxc, incus and covey the
  * client's. Exit codes: 0 done, 1 any error (wrong usage too, as with lxc), exec: the command's own. */
-#include "client/cli/core/cli.h"
+#include "client/cli/admin/commands.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/command.h"
+#include "client/cli/core/help.h"
+#include "client/cli/core/remote.h"
+#include "client/cli/core/signals.h"
 #include <locale.h>
 #include <signal.h>
 #include <stdlib.h>

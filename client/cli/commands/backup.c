@@ -1,5 +1,9 @@
 /* export, import: instances and custom volumes as files. */
-#include "client/cli/core/cli.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/file_transfer.h"
+#include "client/cli/core/remote.h"
+#include "client/cli/core/signals.h"
 #include "covey/v1/backup.pb-c.h"
 #include "covey/v1/image.pb-c.h"
 

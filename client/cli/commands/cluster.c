@@ -1,5 +1,10 @@
 /* cluster …: members and join tokens. */
-#include "client/cli/core/cli.h"
+#include "client/cli/commands/cluster.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/questions.h"
+#include "client/cli/core/remote.h"
 #include "client/cli/core/tokens.h"
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,11 @@
 /* config …: keys of servers and instances, and the trust store. */
-#include "client/cli/core/noun.h"
+#include "noun.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/commands/snapshot.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/questions.h"
+#include "client/cli/core/remote.h"
 #include "client/cli/core/tokens.h"
 #include <stdlib.h>
 #include <string.h>

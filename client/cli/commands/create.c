@@ -1,5 +1,10 @@
 /* New instances: launch, init, copy. */
-#include "client/cli/core/cli.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/commands/image.h"
+#include "client/cli/commands/instance.h"
+#include "client/cli/commands/migrate.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/remote.h"
 #include <stdlib.h>
 #include <string.h>
 

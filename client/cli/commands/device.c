@@ -1,6 +1,10 @@
 /* config device …, profile device …, network attach|detach…: devices of instances and profiles. Each verb changes the record of the noun that its
  * line in the command table names. */
-#include "client/cli/core/noun.h"
+#include "noun.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/commands/instance.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
 #include <stdlib.h>
 #include <string.h>
 

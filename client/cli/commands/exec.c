@@ -1,6 +1,10 @@
 /* exec and console: streams between this terminal and a command or a console. Threads: main waits for the operation; one reads standard input, one for each output stream,
  * the signal thread sends window sizes and signals over the control stream (rpc_send has one caller on each stream). Exit code: the command's. */
-#include "client/cli/core/cli.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/commands/instance.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/remote.h"
+#include "client/cli/core/signals.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>

@@ -1,6 +1,12 @@
 /* file push, pull, edit and delete: between files of this machine and files of an instance. What an instance says is not trusted: a pulled tree
  * stays below its folder, whatever its names and links are. */
-#include "client/cli/core/cli.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/command.h"
+#include "client/cli/core/file_transfer.h"
+#include "client/cli/core/questions.h"
+#include "client/cli/core/remote.h"
+#include "client/cli/core/signals.h"
 
 #include "covey/v1/image.pb-c.h"
 #include "covey/v1/instance.pb-c.h"

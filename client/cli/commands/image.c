@@ -1,7 +1,14 @@
 /* image …: lists, downloads, aliases. */
 #include "client/cli/core/columns.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/commands/image.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/file_transfer.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/remote.h"
+#include "client/cli/core/signals.h"
 #include "client/cli/core/filter.h"
-#include "client/cli/core/noun.h"
+#include "noun.h"
 #include "covey/v1/image.pb-c.h"
 #include <errno.h>
 #include <fcntl.h>

@@ -1,6 +1,12 @@
 /* publish, image copy, image refresh, and images of other remotes for new instances. The servers exchange them, and nothing passes here but names and secrets,
  * unless the mode is relay. */
-#include "client/cli/core/noun.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/commands/image.h"
+#include "client/cli/commands/instance.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/file_transfer.h"
+#include "client/cli/core/remote.h"
+#include "noun.h"
 
 #include "covey/v1/image.pb-c.h"
 #include <stdlib.h>

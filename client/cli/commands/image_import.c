@@ -1,5 +1,9 @@
 /* image import: of one or two files, of a folder that tar packs on the way, and of a URL that the server fetches. */
-#include "client/cli/core/cli.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/commands/image.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/file_transfer.h"
+#include "client/cli/core/remote.h"
 
 #include "covey/v1/image.pb-c.h"
 #include <errno.h>

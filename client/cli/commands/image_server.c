@@ -1,5 +1,5 @@
 /* What a public image server offers. The program asks it by itself, as no cluster is needed for that. */
-#include "client/cli/core/cli.h"
+#include "client/cli/commands/image.h"
 #include "server/helpers/download/download.h"
 #include <string.h>
 #include <sys/utsname.h>

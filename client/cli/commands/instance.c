@@ -1,6 +1,11 @@
 /* start, stop, restart, pause, delete, info. */
-#include "client/cli/core/cli.h"
-#include "covey/v1/image.pb-c.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/commands/instance.h"
+#include "client/cli/commands/snapshot.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/questions.h"
+#include "client/cli/core/remote.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -229,24 +234,6 @@ static void print_instance(const json_t *instance, const json_t *state)
     print_bytes("Memory (peak)", json_object_get(memory, "usage_peak"));
     if (json_object_size(json_object_get(state, "network")))
         print_network(json_object_get(state, "network"));
-}
-
-int cli_read_file(struct cli *cli, struct covey_client *client, const char *method, json_t *request, struct buf *out, struct error *err)
-{
-    struct covey_stream *stream;
-    ProtobufCMessage *message;
-    json_object_set_new(request, "project", json_string(cli_project(cli, client)));
-    int status = client_stream_open(client, method, request, -1, &stream, err);
-    if (status)
-        return status;
-    while (!(status = client_stream_receive(stream, &message, err))) {
-        const Covey__V1__ExportImageResponse *part = (const Covey__V1__ExportImageResponse *)message;
-        buf_add(out, part->data.len ? (const void *)part->data.data : "", part->data.len);
-    }
-    if (status == STATUS_OUT_OF_RANGE)
-        status = rpc_status(stream->call, err);
-    covey_stream_free(stream);
-    return status;
 }
 
 static int print_log(struct cli *cli, struct covey_client *client, const char *name, struct error *err)

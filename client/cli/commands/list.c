@@ -1,5 +1,9 @@
 /* list: the instances as a table. Filters are in filter.c. */
 #include "client/cli/core/columns.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/remote.h"
 #include "client/cli/core/filter.h"
 #include "proto/core/size.h"
 #include <stdlib.h>

@@ -1,6 +1,10 @@
 /* cluster edit, cluster role …, cluster group …: the writable part of members, and named sets of them. Reads, changes and writes back whole records,
  * guarded by their ETag unless they come by pipe. */
-#include "client/cli/core/noun.h"
+#include "noun.h"
+#include "client/cli/commands/cluster.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,5 +1,9 @@
 /* config metadata …, config template …: what an instance's image said about it, and the files that are written from templates. */
-#include "client/cli/core/noun.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/questions.h"
+#include "noun.h"
 
 #include <stdlib.h>
 #include <string.h>

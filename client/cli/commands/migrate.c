@@ -1,5 +1,9 @@
 /* Instances on their way to another server: the source offers its data as an operation, from which the target takes them. */
-#include "client/cli/core/noun.h"
+#include "client/cli/commands/migrate.h"
+#include "client/cli/commands/snapshot.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/remote.h"
+#include "noun.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,10 @@
 /* rename and move: an instance gets another name, member, pool, project or server; a snapshot gets another name. */
-#include "client/cli/core/noun.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/commands/instance.h"
+#include "client/cli/commands/snapshot.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/remote.h"
+#include "noun.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,8 @@
 /* network …: lists, creation, state, leases. */
-#include "client/cli/core/cli.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/remote.h"
 #include <stdlib.h>
 #include <string.h>
 

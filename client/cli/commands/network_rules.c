@@ -1,5 +1,9 @@
 /* network acl … and network forward …: objects that hold a list, of rules or of ports, from which single ones are added and taken away. */
-#include "client/cli/core/noun.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/remote.h"
+#include "noun.h"
 
 #include "covey/v1/network_acl.pb-c.h"
 #include <stdlib.h>

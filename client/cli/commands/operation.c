@@ -1,5 +1,9 @@
 /* operation …, monitor, rpc, version. */
-#include "client/cli/core/cli.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/remote.h"
+#include "client/cli/core/yaml_json.h"
 #include "covey/v1/event.pb-c.h"
 #include <stdlib.h>
 #include <string.h>

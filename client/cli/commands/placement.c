@@ -1,5 +1,10 @@
 /* Which member an instance goes to, and why: dry runs and kept decisions. */
-#include "client/cli/core/cli.h"
+#include "client/cli/commands/cluster.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/commands/instance.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/remote.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,8 @@
 /* profile …: lists, creation, and which ones an instance has; the rest is as for every noun. */
-#include "client/cli/core/noun.h"
+#include "noun.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
 #include <stdlib.h>
 #include <string.h>
 

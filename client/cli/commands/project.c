@@ -1,5 +1,10 @@
 /* project info, list, switch, delete. */
-#include "client/cli/core/noun.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/questions.h"
+#include "client/cli/core/remote.h"
+#include "noun.h"
 
 #include <ctype.h>
 #include <stdlib.h>

@@ -1,5 +1,6 @@
 /* query: a request of the REST API as it is, to the local socket or to a remote. For scripts that know /1.0 and not the contract. */
-#include "client/cli/core/cli.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/remote.h"
 
 #include <curl/curl.h>
 #include <stdlib.h>

@@ -1,5 +1,7 @@
 /* What info says of an instance's replicas on other members. */
-#include "client/cli/core/cli.h"
+#include "client/cli/commands/instance.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
 
 #include <inttypes.h>
 

@@ -1,5 +1,8 @@
 /* Placement scriptlets that are tried on a cluster before they are configured. */
-#include "client/cli/core/cli.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/commands/instance.h"
+#include "client/cli/core/remote.h"
+#include "client/cli/core/yaml_json.h"
 #include <stdlib.h>
 
 static int read_file(const char *path, struct buf *out, struct error *err)

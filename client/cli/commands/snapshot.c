@@ -1,5 +1,10 @@
 /* snapshot and restore, and what config, delete, info and rename do with snapshots ("c1/snap0"). */
-#include "client/cli/core/noun.h"
+#include "client/cli/commands/snapshot.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/remote.h"
+#include "noun.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,9 @@
 /* storage … and project …. */
-#include "client/cli/core/noun.h"
+#include "noun.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/remote.h"
 #include <curl/curl.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,9 @@
 /* top: running instances by what they use now, drawn again every few seconds on a terminal, once elsewhere. The share of a processor comes from two looks. */
-#include "client/cli/core/cli.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/questions.h"
+#include "client/cli/core/remote.h"
 
 #include <poll.h>
 #include <stdlib.h>

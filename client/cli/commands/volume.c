@@ -1,5 +1,8 @@
 /* storage volume …: the verbs of all nouns, for objects that a pool holds; lists, and instances that attach them. */
-#include "client/cli/core/noun.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/remote.h"
+#include "noun.h"
 #include <stdlib.h>
 #include <string.h>
 

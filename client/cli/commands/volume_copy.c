@@ -1,5 +1,9 @@
 /* storage volume copy and move, within one server or between two. */
-#include "client/cli/core/noun.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/commands/migrate.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/remote.h"
+#include "noun.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,7 @@
 /* storage volume info: a volume, what it takes, its snapshots and backups. */
-#include "client/cli/core/noun.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "noun.h"
 
 #include <stdlib.h>
 #include <string.h>

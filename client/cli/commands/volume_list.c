@@ -1,5 +1,9 @@
 /* storage volume list: all volumes of a pool as a table. */
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
 #include "client/cli/core/columns.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/remote.h"
 
 #include <stdlib.h>
 #include <string.h>

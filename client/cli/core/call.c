@@ -1,6 +1,12 @@
 /* Calls with the common flags, waiting for operations, small input helpers. Main thread; the watcher of ^C is a thread of its own while
  * an operation is waited for. */
-#include "cli.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/questions.h"
+#include "client/cli/core/remote.h"
+#include "client/cli/core/signals.h"
+#include "client/cli/core/yaml_json.h"
+#include "covey/v1/image.pb-c.h"
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -93,6 +99,24 @@ int cli_call_etag(struct cli *cli, struct covey_client *client, const char *meth
 int cli_call(struct cli *cli, struct covey_client *client, const char *method, json_t *request, json_t **response, struct error *err)
 {
     return cli_call_etag(cli, client, method, request, response, NULL, err);
+}
+
+int cli_read_file(struct cli *cli, struct covey_client *client, const char *method, json_t *request, struct buf *out, struct error *err)
+{
+    struct covey_stream *stream;
+    ProtobufCMessage *message;
+    json_object_set_new(request, "project", json_string(cli_project(cli, client)));
+    int status = client_stream_open(client, method, request, -1, &stream, err);
+    if (status)
+        return status;
+    while (!(status = client_stream_receive(stream, &message, err))) {
+        const Covey__V1__ExportImageResponse *part = (const Covey__V1__ExportImageResponse *)message;
+        buf_add(out, part->data.len ? (const void *)part->data.data : "", part->data.len);
+    }
+    if (status == STATUS_OUT_OF_RANGE)
+        status = rpc_status(stream->call, err);
+    covey_stream_free(stream);
+    return status;
 }
 
 bool cli_is_stock(const struct cli *cli)

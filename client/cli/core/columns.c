@@ -1,4 +1,5 @@
 #include "columns.h"
+#include "client/cli/core/output.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,9 +1,7 @@
-/* Parsing by the table, and help. Pure apart from printing. Fails with INVALID_ARGUMENT and a text for people. */
-#include "cli.h"
+/* Parsing by the table. Pure. Fails with INVALID_ARGUMENT and a text for people. */
+#include "client/cli/core/command.h"
 #include <stdlib.h>
 #include <string.h>
-
-static const char *const global_flags = "help,project,quiet,verbose,debug,force-local,dir,version";
 
 static bool in_list(const char *list, const char *word, size_t len)
 {
@@ -32,9 +30,20 @@ const struct flag *flag_find(const char *id)
     return NULL;
 }
 
+const char *command_word_below(const struct command *command, const char *group)
+{
+    const size_t depth = strlen(group);
+    if (depth && (strncmp(command->path, group, depth) != 0 || command->path[depth] != ' '))
+        return NULL;
+    const char *last = depth ? command->path + depth + 1 : command->path;
+    return !strchr(last, ' ') && !str_prefix(last, "__") ? last : NULL;
+}
+
+bool flag_in_list(const struct flag *flag, const char *ids) { return in_list(ids, flag->id, strlen(flag->id)); }
+
 bool command_has_flag(const struct command *command, const char *id)
 {
-    return in_list(global_flags, id, strlen(id)) || (command && in_list(command->flags, id, strlen(id)));
+    return in_list(COMMAND_GLOBAL_FLAGS, id, strlen(id)) || (command && in_list(command->flags, id, strlen(id)));
 }
 
 /* A flag that this command (NULL: none yet) takes, by long name or by letter. */
@@ -191,61 +200,4 @@ size_t cli_flag_list(const struct cli *cli, const char *id, const char **values,
         if (strcmp(cli->flags[i].flag->id, id) == 0)
             values[count++] = cli->flags[i].value;
     return count;
-}
-
-static void help_flags(const char *ids, FILE *out)
-{
-    for (size_t i = 0; i < flag_table_count; i++) {
-        const struct flag *flag = &flag_table[i];
-        if (!in_list(ids, flag->id, strlen(flag->id)))
-            continue;
-        char *name = xasprintf("--%s%s%s", flag->name, flag->value ? " " : "", flag->value ? flag->value : "");
-        if (flag->letter)
-            fprintf(out, "  -%c, %-28s %s\n", flag->letter, name, flag->help);
-        else
-            fprintf(out, "      %-28s %s\n", name, flag->help);
-        free(name);
-    }
-}
-
-static void help_group(const char *path, FILE *out)
-{
-    size_t depth = strlen(path);
-    fprintf(out, "Commands:\n");
-    for (size_t i = 0; i < command_count; i++) {
-        const struct command *command = &command_table[i];
-        if (depth && (strncmp(command->path, path, depth) != 0 || command->path[depth] != ' '))
-            continue;
-        const char *last = depth ? command->path + depth + 1 : command->path;
-        if (!strchr(last, ' ') && !str_prefix(last, "__"))
-            fprintf(out, "  %-26s %s\n", last, command->summary);
-    }
-}
-
-void command_help(const struct cli *cli, const char *path, FILE *out)
-{
-    const struct command *command = *path ? command_find(path) : NULL;
-    const char *shown = cli->daemon_grammar && str_prefix(path, "admin ") ? path + 6 : strcmp(path, "__daemon") == 0 ? "" : path;
-    if (cli->daemon_grammar && !*shown)
-        path = "admin";
-    if (command && *shown)
-        fprintf(out, "%s\n\n", command->summary);
-    if (command && command->run && *shown) {
-        fprintf(out, "Usage:\n  %s %s %s%s[flags]\n", cli->program, shown, command->args, *command->args ? " " : "");
-        if (*command->aliases)
-            fprintf(out, "\nAliases: %s\n", command->aliases);
-        if (*command->flags) {
-            fprintf(out, "\nFlags:\n");
-            help_flags(command->flags, out);
-        }
-    } else {
-        fprintf(out, "Usage:\n  %s%s%s <command> [flags]\n\n", cli->program, *shown ? " " : "", shown);
-        help_group(path, out);
-        if (cli->daemon_grammar && !*shown) {
-            fprintf(out, "\nWithout a command: run the daemon.\n");
-            help_flags("logfile,daemon-group", out);
-        }
-    }
-    fprintf(out, "\nGlobal flags:\n");
-    help_flags(global_flags, out);
 }

@@ -1,5 +1,6 @@
 /* Tables as lxc draws them, csv, compact (libsmartcols), JSON and YAML. Rendering is pure; printing fails only where standard output does. */
-#include "cli.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/yaml_json.h"
 #include <libsmartcols.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,6 @@
 /* Questions to whoever runs the program, on a terminal or standard input. Main thread. */
-#include "cli.h"
+#include "client/cli/core/questions.h"
+#include "client/cli/core/signals.h"
 
 #include <stdlib.h>
 #include <string.h>

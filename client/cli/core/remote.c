@@ -1,6 +1,11 @@
 /* Remotes: ~/.config/covey/config.yml (or $COVEY_CONF, as lxc also $LXD_CONF), the servers' pinned certificates in servercerts/<name>.crt, the own
  * client certificate in client.crt and client.key, made when first needed. Connections are opened once per command and remote. */
-#include "cli.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/questions.h"
+#include "client/cli/core/remote.h"
+#include "client/cli/core/yaml_json.h"
 #include <errno.h>
 #include <pwd.h>
 #include <stdlib.h>
@@ -328,6 +333,27 @@ json_t *remote_names(struct cli *cli)
     if (!load(cli, &e))
         json_object_foreach(json_object_get(cli->remotes, "remotes"), name, remote) json_array_append_new(names, json_string(name));
     return names;
+}
+
+static const char *const default_port = "8443";
+
+char *address_canonical(const char *address)
+{
+    const char *colon = strrchr(address, ':');
+    size_t len = strlen(address);
+    if (!len)
+        return xstrdup("");
+    if (address[0] == '[') {
+        const char *end = strchr(address, ']');
+        if (end && !end[1])
+            return xasprintf("%s:%s", address, default_port);
+        return end && strcmp(end, "]:") == 0 ? xasprintf("%s%s", address, default_port) : xstrdup(address);
+    }
+    if (!colon)
+        return xasprintf("%s:%s", address, default_port);
+    if (strchr(address, ':') != colon)
+        return xasprintf("[%s]:%s", address, default_port);
+    return colon[1] ? xstrdup(address) : xasprintf("%s%s", address, default_port);
 }
 
 /* ---- remote add ---- */

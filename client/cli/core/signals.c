@@ -1,6 +1,6 @@
 /* Signals go to one thread: main blocks them before any other thread exists, so that gRPC's threads never get one. Without a handler an interrupt
  * ends the program as usual, with the terminal put back in order. */
-#include "cli.h"
+#include "client/cli/core/signals.h"
 #include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>

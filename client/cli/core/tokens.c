@@ -1,5 +1,7 @@
 /* See tokens.h. */
 #include "tokens.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
 
 #include <stdlib.h>
 #include <string.h>

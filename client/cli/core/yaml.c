@@ -3,7 +3,7 @@
  * field's type reads it (codec_from_written). Merge keys are applied: a map's own keys win. Refused: keys that are no scalars, NUL, more than
  * YAML_NODES_MAX values (aliases count each time they are used) and YAML_DEPTH_MAX levels; of equal keys the last counts, or they are refused.
  * Writing: block style, text in quotes where some reader would take it for something else. Pure. */
-#include "cli.h"
+#include "client/cli/core/yaml_json.h"
 #include <stdlib.h>
 #include <string.h>
 #include <yaml.h>

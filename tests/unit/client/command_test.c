@@ -1,5 +1,6 @@
 /* The command table: sound in itself, parsed as written, completed. */
-#include "client/cli/core/cli.h"
+#include "client/cli/core/command.h"
+#include "client/cli/core/complete.h"
 #include <setjmp.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,9 @@
 /* Renderings against the texts that users know. */
-#include "client/cli/core/cli.h"
+#include "client/cli/admin/sql.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/complete.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/yaml_json.h"
 #include <setjmp.h>
 #include <locale.h>
 #include <stdlib.h>

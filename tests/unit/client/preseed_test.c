@@ -1,5 +1,5 @@
 /* Reading preseeds: both ways to write a certificate, unknown keys, wrong types, limits of the YAML reader. */
-#include "client/cli/core/cli.h"
+#include "client/cli/admin/preseed.h"
 #include <setjmp.h>
 #include <stdlib.h>
 #include <string.h>

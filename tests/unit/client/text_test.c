@@ -1,5 +1,7 @@
 /* Terminal output: fitting tables, progress, and aliases. */
-#include "client/cli/core/cli.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/file_transfer.h"
+#include "client/cli/core/output.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* Join and trust tokens, both ways; canonical addresses. */
-#include "client/cli/core/cli.h"
+#include "client/cli/core/remote.h"
 #include <setjmp.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,6 +1,8 @@
 /* alias …: names for commands with their arguments, kept beside the remotes. They are put in place of what was typed before that is parsed, once: an alias
  * may have the name of the command that it stands for. */
-#include "cli.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/remote.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,12 @@
 /* Commands that are the same for most nouns. Main thread. */
 #include "noun.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/commands/image.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/questions.h"
+#include "client/cli/core/remote.h"
+#include "client/cli/core/yaml_json.h"
 
 #include <stdlib.h>
 #include <string.h>

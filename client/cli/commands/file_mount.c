@@ -1,6 +1,7 @@
 /* file mount: all files of an instance in a folder of this machine. sshfs does the mounting and speaks SFTP over its standard
  * input and output, which are a stream to the instance. Threads: main passes on answers, one beside it requests. */
-#include "client/cli/core/cli.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/remote.h"
 
 #include "covey/v1/instance.pb-c.h"
 #include <errno.h>

@@ -1,6 +1,6 @@
 /* Tables that are wider than the terminal: columns without any content are left out, then the widest ones become narrower and their cells get more lines.
  * Pure. */
-#include "cli.h"
+#include "client/cli/core/output.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,6 @@
 /* Files on their way to or from a server, and how far they are. */
-#include "cli.h"
+#include "client/cli/core/file_transfer.h"
+#include "client/cli/core/output.h"
 
 #include <errno.h>
 #include <string.h>

@@ -1,5 +1,5 @@
 /* What to say of a word that is no command: that the stock clients have it and covey has not yet, or which command is near. */
-#include "cli.h"
+#include "client/cli/core/command.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -3,7 +3,7 @@
 #ifndef COVEY_CLI_NOUN_H
 #define COVEY_CLI_NOUN_H
 
-#include "cli.h"
+#include "client/cli/core/cli.h"
 
 struct noun {
     const char *service, *type; /* methods are <service>/Get<type> and so on */

@@ -1,0 +1,20 @@
+/* Finding images on covey servers and on public image servers. The caller owns all returned values. */
+#ifndef COVEY_CLI_COMMANDS_IMAGE_H
+#define COVEY_CLI_COMMANDS_IMAGE_H
+
+#include "client/cli/core/cli.h"
+
+/* Replaces *name, an alias or the prefix of a fingerprint, with the fingerprint to request. */
+int image_find(struct cli *cli, struct covey_client *client, char **name, struct error *err);
+/* Creates the alias, or moves it from another image. */
+int image_add_alias(struct cli *cli, struct covey_client *client, const char *name, const char *fingerprint,
+                    struct error *err);
+/* Builds the source with which another server fetches the image that `arg` names. *image is the image's record, or NULL
+ * for an image of a public server. Both are NULL on error. */
+int image_source(struct cli *cli, const char *arg, json_t **source, json_t **image, struct error *err);
+/* Lists the newest version of each image of a public server. *images may be set even after an error. */
+int image_server_list(const char *server, json_t **images, struct error *err);
+/* Finds an image by alias or fingerprint prefix, and prefers this machine's architecture. */
+int image_server_find(const char *server, const char *name, json_t **image, struct error *err);
+
+#endif

@@ -1,0 +1,31 @@
+/* Actions on instances that several commands share. */
+#ifndef COVEY_CLI_COMMANDS_INSTANCE_H
+#define COVEY_CLI_COMMANDS_INSTANCE_H
+
+#include "client/cli/core/cli.h"
+
+/* Changes the state of an instance. If that fails, the error says where the log is. */
+int cli_change_and_wait(struct cli *cli, struct covey_client *client, const char *name, const char *action,
+                        int64_t timeout, bool force, struct error *err);
+/* Deletes the instance or snapshot that `arg` names. With `force`, a running instance is stopped first. */
+int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct error *err);
+/* Attaches to the console until the user detaches. */
+int cli_console(struct cli *cli, struct covey_client *client, const char *name, struct error *err);
+/* Copies an instance or snapshot according to the command's flags. If `name` is "", the server generates one. */
+int copy_instance(struct cli *cli, struct covey_client *from, const char *source, struct covey_client *to,
+                  const char *name, struct error *err);
+/* Adds the instance's devices that --device and --storage change to `devices`. */
+int override_devices(struct cli *cli, struct covey_client *from, const char *source, json_t *devices,
+                     struct error *err);
+/* Builds the NIC that attaches to a managed network or to a host interface. `name` is the interface's name in the
+ * instance; if it is NULL, the server chooses one. */
+int network_nic(struct cli *cli, struct covey_client *client, const char *network, const char *name, json_t **device,
+                struct error *err);
+/* Prints the replica section of `info`, if the instance has replicas. */
+void cli_show_replicas(struct cli *cli, struct covey_client *client, const char *instance);
+/* Prints where a creation would place the instance. Consumes the request. */
+int placement_dry_run(struct cli *cli, struct covey_client *client, const char *name, json_t *request,
+                      struct error *err);
+int placement_info(struct cli *cli, struct covey_client *client, const char *name, struct error *err);
+
+#endif

@@ -1,0 +1,28 @@
+/* The command table, which drives parsing, help, the manual pages and completion. Help lists the commands in this
+ * order. The fields of a row are those of `struct command`. */
+#include "client/cli/admin/commands.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/commands/noun.h"
+#include "client/cli/core/command.h"
+#include "client/cli/core/complete.h"
+#include "client/cli/core/help.h"
+
+#define EDITOR_HELP                                                                                                    \
+    "Opens the editor that $VISUAL or $EDITOR names. If standard input is not a terminal, the new contents are read "  \
+    "from it instead."
+
+const struct command command_table[] = {
+// clang-format off
+#include "client/cli/table/instances.inc"
+#include "client/cli/table/cluster.inc"
+#include "client/cli/table/config.inc"
+#include "client/cli/table/images.inc"
+#include "client/cli/table/profiles.inc"
+#include "client/cli/table/networks.inc"
+#include "client/cli/table/storage.inc"
+#include "client/cli/table/projects.inc"
+#include "client/cli/table/general.inc"
+#include "client/cli/table/admin.inc"
+    // clang-format on
+};
+const size_t command_count = sizeof(command_table) / sizeof(*command_table);

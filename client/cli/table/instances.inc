@@ -1,0 +1,143 @@
+/* Rows of the command table (../table.c): instances, their files and their snapshots. */
+{"launch", "", "[<remote>:]<image> [<remote>:][<name>]", 1, 2,
+ "target,config,profile,no-profiles,network,storage,ephemeral,empty,device,type,vm,description,dry-run,console",
+ "Create and start an instance", run_launch,
+ .description = "Creates a container from an image and starts it. Without a name, the server generates one. In a "
+                "cluster, the scheduler chooses the member unless --target names a member or a group.",
+ .examples = "covey launch images:debian/12 web\n"
+             "# With resource limits, on a member of the cluster group \"fast\"\n"
+             "covey launch images:debian/12 db -c limits.cpu=2 -c limits.memory=4GiB --target @fast\n"
+             "# Show where the instance would be placed, and why\n"
+             "covey launch images:debian/12 web --dry-run"},
+{"init", "", "[<remote>:][<image>] [<remote>:][<name>]", 0, 2,
+ "target,config,profile,no-profiles,network,storage,ephemeral,empty,device,type,vm,description,dry-run",
+ "Create an instance without starting it", run_init,
+ .description = "Takes the same options as \"covey launch\". With --empty, the instance has an empty root file "
+                "system and no image is given.",
+ .examples = "covey init images:debian/12 web --storage fast --network lxdbr0\n"
+             "covey init --empty scratch"},
+{"list", "ls", "[<remote>:] [<filter>...]", 0, -1, "format,columns,fast,all-projects",
+ "List instances", run_list,
+ .description = "A filter is a name prefix, a regular expression for the name, or KEY=VALUE. KEY is a configuration "
+                "key or one of type, status, architecture, location, ipv4 and ipv6. An instance is listed if it "
+                "matches all filters.\n"
+                "Column letters: n name, s state, 4 IPv4 addresses, 6 IPv6 addresses, t type, S number of snapshots, "
+                "L location, p PID, a architecture, d description, e project, P profiles, l last used, c created, b "
+                "storage pool, f and F base image (short and full fingerprint), D disk usage, m and M memory usage "
+                "(bytes and percent), N number of processes, u CPU usage. A column can also show a configuration key "
+                "or a device option: [config:|devices:]KEY[:HEADER][:WIDTH].",
+ .examples = "covey list status=running location=node1\n"
+             "covey list -c ns4,limits.memory:MEMORY --format csv"},
+{"info", "", "[<remote>:][<instance>]", 0, 1, "target,resources,show-log,placement",
+ "Show the state of an instance or of the server", run_info,
+ .description = "For an instance, shows its status, resource usage, addresses, snapshots and replicas. Without an "
+                "instance, shows the server's configuration and environment.",
+ .examples = "covey info web --show-log\n"
+             "covey info web --placement\n"
+             "covey info --resources --target node2"},
+{"exec", "", "[<remote>:]<instance> [--] <command...>", 2, -1, "tty,no-tty,mode,env,user,group,cwd,disable-stdin",
+ "Run a command in an instance", run_exec,
+ .description = "The command runs directly, without a shell, and as root unless --user is given. It gets a terminal "
+                "if standard input and output are terminals. covey exits with the command's exit code. Put -- before "
+                "a command that has flags of its own.",
+ .examples = "covey exec web -- bash\n"
+             "covey exec web --env LANG=C -- sh -c \"df -h /\""},
+{"console", "", "[<remote>:]<instance>", 1, 1, "force,console-log,console-type",
+ "Attach to the console of an instance", run_console,
+ .description = "Press Ctrl+a and then q to detach. With --force, an existing console session is taken over.",
+ .examples = "covey console web --show-log"},
+{"file", "", "", 0, 0, "",
+ "Manage files in instances", NULL},
+{"file push", "", "<path>... [<remote>:]<instance>/<path>", 2, -1, "recursive,create-dirs,file-uid,file-gid,file-mode",
+ "Copy files into an instance", run_file_push,
+ .description = "A source path of - reads standard input.",
+ .examples = "covey file push nginx.conf web/etc/nginx/\n"
+             "covey file push -r -p site web/var/www/"},
+{"file pull", "", "[<remote>:]<instance>/<path>... <path>", 2, -1, "recursive,create-dirs",
+ "Copy files from an instance", run_file_pull,
+ .description = "A target path of - writes to standard output.",
+ .examples = "covey file pull web/etc/hosts .\n"
+             "covey file pull -r web/var/log logs"},
+{"file edit", "", "[<remote>:]<instance>/<path>", 1, 1, "",
+ "Edit a file in an instance", run_file_edit,
+ .description = EDITOR_HELP,
+ .examples = "covey file edit web/etc/hosts"},
+{"file delete", "rm", "[<remote>:]<instance>/<path>...", 1, -1, "",
+ "Delete files, symbolic links and empty directories in an instance", run_file_delete,
+ .examples = "covey file delete web/tmp/old.log"},
+{"file mount", "", "[<remote>:]<instance>[/<path>] <target path>", 2, 2, "",
+ "Mount the files of an instance on this machine", run_file_mount,
+ .description = "Mounts the instance's file system with sshfs, which must be installed. The command runs until the "
+                "directory is unmounted.",
+ .examples = "covey file mount web/var/www /mnt/www"},
+{"start", "", "[<remote>:]<instance>...", 0, -1, "all,timeout,stateless-start,console",
+ "Start instances", run_start,
+ .description = "A frozen instance is resumed.",
+ .examples = "covey start web db\n"
+             "covey start --all"},
+{"stop", "", "[<remote>:]<instance>...", 0, -1, "force,all,timeout,stateful",
+ "Stop instances", run_stop,
+ .description = "Asks each instance to shut down and waits for it. With --force, its processes are killed instead. "
+                "An ephemeral instance is deleted when it stops.",
+ .examples = "covey stop web --timeout 30"},
+{"restart", "", "[<remote>:]<instance>...", 0, -1, "force,all,timeout,console",
+ "Restart instances", run_restart,
+ .description = "With --force, the instance's processes are killed instead of being shut down."},
+{"pause", "freeze", "[<remote>:]<instance>...", 0, -1, "all",
+ "Freeze instances", run_pause,
+ .description = "Suspends all processes of an instance. \"covey start\" resumes them."},
+{"delete", "rm", "[<remote>:]<instance>...", 1, -1, "force,interactive",
+ "Delete instances or snapshots", run_delete,
+ .description = "Deleting an instance also deletes its snapshots. With --force, a running instance is stopped first.",
+ .examples = "covey delete web --force\n"
+             "covey delete web/snap0"},
+{"rebuild", "", "[<remote>:]<image> [<remote>:]<instance>", 1, 2, "empty,force",
+ "Replace the root file system of an instance", run_rebuild,
+ .description = "Replaces the root file system with that of an image, or with an empty one, and keeps the "
+                "configuration and devices. With --force, a running instance is stopped first and started again "
+                "afterwards.",
+ .examples = "covey rebuild images:debian/13 web --force"},
+{"rename", "", "[<remote>:]<instance>[/<snapshot>] <name>", 2, 2, "",
+ "Rename a stopped instance or a snapshot", run_rename,
+ .examples = "covey rename web frontend\n"
+             "covey rename web/snap0 web/before-upgrade"},
+{"move", "mv", "[<remote>:]<instance>[/<snapshot>] [[<remote>:]<name>]", 1, 2,
+ "allow-inconsistent,device,target,stateless,storage,target-project,instance-only,config,profile,no-profiles,"
+ "image-mode",
+ "Move an instance to another member, pool, project or server", run_move,
+ .description = "There is no live migration: with --stateless, a running instance is stopped, moved and started "
+                "again. With only a new name, the instance or snapshot is renamed.",
+ .examples = "covey move web --target node2 --stateless\n"
+             "covey move web --storage fast\n"
+             "covey move web other:web"},
+{"export", "", "[<remote>:]<instance> [<file>]", 1, 2, "instance-only,optimized-storage,compression",
+ "Export an instance to a backup file", run_export,
+ .description = "The backup contains the configuration, the root file system and the snapshots. The default file is "
+                "backup.tar.gz, and - writes to standard output.",
+ .examples = "covey export web web.tar.zst --compression zstd"},
+{"import", "", "[<remote>:] <file> [<name>]", 1, 3, "storage,target",
+ "Create an instance from a backup file", run_import,
+ .description = "Accepts backups of covey, LXD and Incus. The profiles and networks that the instance uses must "
+                "exist.",
+ .examples = "covey import web.tar.zst web2 --storage fast"},
+{"copy", "cp", "[<remote>:]<instance>[/<snapshot>] [[<remote>:]<name>]", 1, 2,
+ "allow-inconsistent,target,instance-only,config,device,profile,no-profiles,ephemeral,storage,refresh,"
+ "target-project,image-mode,stateless-start",
+ "Copy an instance or a snapshot to a new instance", run_copy,
+ .description = "The copy gets new MAC addresses. With --refresh, an existing copy is updated incrementally.",
+ .examples = "covey copy web/snap0 test\n"
+             "covey copy web other:web --refresh"},
+{"snapshot", "", "[<remote>:]<instance> [<name>]", 1, 2, "stateful,no-expiry,reuse",
+ "Create a snapshot of an instance", run_snapshot,
+ .description = "Without a name, the snapshot is named according to the instance's snapshots.pattern key.",
+ .examples = "covey snapshot web before-upgrade --no-expiry"},
+{"publish", "", "[<remote>:]<instance>[/<snapshot>] [<remote>:] [<key>=<value>...]", 1, -1,
+ "alias,public,compression,expire,force,reuse",
+ "Create an image from an instance or a snapshot", run_publish,
+ .description = "The key=value pairs become properties of the image. With --force, a running instance is stopped "
+                "while the image is created, and started again afterwards.",
+ .examples = "covey publish web/snap0 --alias web-base description=\"Web server\""},
+{"restore", "", "[<remote>:]<instance> <snapshot>", 2, 2, "stateful",
+ "Restore an instance from a snapshot", run_restore,
+ .description = "Changes that were made after the snapshot are lost.",
+ .examples = "covey restore web before-upgrade"},
