@@ -1,6 +1,6 @@
 # The program `covey` and its drop-in links; included by client/CMakeLists.txt.
 # The files of deploy/completion are texts of the program, too: `covey completion SHELL` prints them.
-set(completion_scripts "#include \"client/cli/core/cli.h\"\n\nconst struct completion_script completion_scripts[] = {\n")
+set(completion_scripts "#include \"client/cli/core/complete.h\"\n\nconst struct completion_script completion_scripts[] = {\n")
 foreach(shell bash fish zsh)
   set(script "${PROJECT_SOURCE_DIR}/deploy/completion/covey.${shell}")
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS "${script}")
@@ -25,7 +25,7 @@ foreach(table ${key_tables})
     list(APPEND switches "${CMAKE_MATCH_1}")
   endforeach()
 endforeach()
-set(key_lines "#include \"client/cli/core/cli.h\"\n\nconst struct config_key config_keys[] = {\n")
+set(key_lines "#include \"client/cli/core/complete.h\"\n\nconst struct config_key config_keys[] = {\n")
 set(key_section "")
 file(STRINGS "${keys_page}" rows REGEX "^(## |[|] `)")
 foreach(row ${rows})

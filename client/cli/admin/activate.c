@@ -1,5 +1,7 @@
 /* admin activateifneeded: at boot, wakes a socket-activated daemon when this server has something to run. Reads the files of a stopped daemon only. */
-#include "client/cli/core/cli.h"
+#include "client/cli/admin/commands.h"
+#include "client/cli/admin/sql.h"
+#include "client/cli/core/remote.h"
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>

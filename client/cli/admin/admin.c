@@ -1,5 +1,12 @@
 /* admin … (and lxd …): waitready, shutdown, sql, the cluster's database; becoming the daemon. Local socket only. */
 #include "recover.h"
+#include "client/cli/admin/commands.h"
+#include "client/cli/admin/sql.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/help.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/remote.h"
+#include "client/cli/core/yaml_json.h"
 #include <errno.h>
 #include <signal.h>
 #include <stdlib.h>

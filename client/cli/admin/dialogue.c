@@ -3,6 +3,9 @@
  * is taken back when the join does not come about. New bridges are offered when the server can make them; Fan networks need
  * another kernel and are not asked for. Main thread. */
 #include "dialogue.h"
+#include "client/cli/admin/preseed.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/questions.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,8 @@
 /* See dialogue.h: questions of a server that joins a cluster, by a token or by a password. The cluster is made to trust this
  * server before its member-specific keys are asked. */
+#include "client/cli/admin/preseed.h"
+#include "client/cli/core/questions.h"
+#include "client/cli/core/remote.h"
 #include "dialogue.h"
 
 #include <stdlib.h>

@@ -1,4 +1,5 @@
 /* See dialogue.h: what instances of a new server are connected to. */
+#include "client/cli/core/questions.h"
 #include "dialogue.h"
 
 #include <arpa/inet.h>

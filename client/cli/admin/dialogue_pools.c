@@ -1,4 +1,7 @@
 /* See dialogue.h: storage pools of a new server, and which drivers it has for them. */
+#include "client/cli/admin/preseed.h"
+#include "client/cli/core/questions.h"
+#include "client/cli/core/remote.h"
 #include "dialogue.h"
 
 #include <stdlib.h>

@@ -1,4 +1,6 @@
 /* See dialogue.h: the server's own name, address and password. */
+#include "client/cli/core/questions.h"
+#include "client/cli/core/remote.h"
 #include "dialogue.h"
 
 #include <arpa/inet.h>

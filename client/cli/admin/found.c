@@ -1,6 +1,9 @@
 /* admin recover: instances and custom volumes that lie in storage pools and that the database does not know, shown and taken in again. The dialogue is that of
  * `lxd recover`, which scripts answer from standard input. */
-#include "client/cli/core/cli.h"
+#include "client/cli/admin/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/questions.h"
+#include "client/cli/core/remote.h"
 #include <stdlib.h>
 #include <string.h>
 

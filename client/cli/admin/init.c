@@ -1,5 +1,9 @@
 /* admin init: its modes but the dialogue (dialogue.c): a preseed that is read, one that flags describe, the one that would make this server. Main thread. */
-#include "client/cli/core/cli.h"
+#include "client/cli/admin/commands.h"
+#include "client/cli/admin/preseed.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/remote.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,30 +1,10 @@
 /* What a join needs and the user has not given: name, address and certificate from a token, the certificate from a file; canonical addresses. */
-#include "client/cli/core/cli.h"
+#include "client/cli/admin/preseed.h"
+#include "client/cli/core/remote.h"
 #include <stdlib.h>
 #include <string.h>
 
 enum { JOIN_CONNECT_MS = 10 * 1000, CERTIFICATE_BYTES_MAX = 1 << 20 };
-static const char *const default_port = "8443";
-
-/* spec/cluster.md 1.5: a bare host gets the port, bare IPv6 brackets, a trailing colon the port. */
-char *address_canonical(const char *address)
-{
-    const char *colon = strrchr(address, ':');
-    size_t len = strlen(address);
-    if (!len)
-        return xstrdup("");
-    if (address[0] == '[') {
-        const char *end = strchr(address, ']');
-        if (end && !end[1])
-            return xasprintf("%s:%s", address, default_port);
-        return end && strcmp(end, "]:") == 0 ? xasprintf("%s%s", address, default_port) : xstrdup(address);
-    }
-    if (!colon)
-        return xasprintf("%s:%s", address, default_port);
-    if (strchr(address, ':') != colon)
-        return xasprintf("[%s]:%s", address, default_port);
-    return colon[1] ? xstrdup(address) : xasprintf("%s%s", address, default_port);
-}
 
 /* Asks the token's addresses in turn for the certificate that the token names. */
 static int complete_from_token(json_t *cluster, const json_t *token, struct error *err)

@@ -1,6 +1,9 @@
 /* Preseed: reading the YAML against a table of its keys, applying it step by step with undo, and dumping. Order, texts and rollback are
  * spec/cluster.md 3.3. A step that fails undoes the earlier ones in reverse; an undo that fails itself is reported and the others go on. */
-#include "client/cli/core/cli.h"
+#include "client/cli/admin/preseed.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/remote.h"
+#include "client/cli/core/yaml_json.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>

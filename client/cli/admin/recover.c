@@ -1,6 +1,12 @@
 /* admin cluster edit, recover-from-quorum-loss, remove-raft-node: what changes the cluster's database from outside. A stopped member is changed by its own
  * program (`coveyd offline …`, which holds the daemon's lock meanwhile); nothing here waits for a daemon that does not answer. */
 #include "recover.h"
+#include "client/cli/admin/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/help.h"
+#include "client/cli/core/questions.h"
+#include "client/cli/core/remote.h"
+#include "client/cli/core/yaml_json.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>

@@ -1,5 +1,8 @@
 /* admin cluster rescue, backup, restore. */
 #include "recover.h"
+#include "client/cli/admin/commands.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/remote.h"
 #include "covey/internal/v1/recovery.pb-c.h"
 #include <errno.h>
 #include <fcntl.h>

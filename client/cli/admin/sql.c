@@ -1,5 +1,6 @@
 /* Output of `sql`, as spec/cluster.md 12.3 shows it, and reading the local database of a stopped member. */
-#include "client/cli/core/cli.h"
+#include "client/cli/admin/sql.h"
+#include "client/cli/core/output.h"
 #include <sqlite3.h>
 #include <stdlib.h>
 #include <string.h>

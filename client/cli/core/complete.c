@@ -1,5 +1,7 @@
 /* Completion: words of the command table, and names asked from the server (briefly; silence when it does not answer). */
-#include "cli.h"
+#include "client/cli/core/command.h"
+#include "client/cli/core/complete.h"
+#include "client/cli/core/remote.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -139,7 +141,7 @@ void complete_words(struct cli *cli, int count, char **words, FILE *out)
     int bad = command_parse(&parsed, count ? count - 1 : 0, words, &where, &e);
     bool short_of_arguments = bad && e.cause == CAUSE_TOO_FEW_ARGUMENTS;
     const struct command *command = parsed.command;
-    if (command && command->run == run_daemon) /* no word yet */
+    if (command && strcmp(command->path, "__daemon") == 0) /* no word yet */
         command = NULL;
     if (bad && !short_of_arguments) {
         if (count >= 2 && e.cause == CAUSE_NO_FLAG_VALUE)
