@@ -180,7 +180,7 @@ def free_port():
 
 
 def sftp_answers(member, data, end):
-    """What the server answers to these bytes, up to its end or these last words."""
+    """Sends these bytes, and returns the response up to its end or the given text."""
     upgrade = "GET /1.0/instances/c1/sftp HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: sftp\r\n\r\n"
     with socket.socket(socket.AF_UNIX) as stream:
         stream.settimeout(10)
@@ -199,7 +199,7 @@ def sftp_answers(member, data, end):
 
 
 def check_bad_sftp(member):
-    """Packets that are too short, that name no handle, and what is no SFTP."""
+    """Truncated packets, unknown handles, and data that is not SFTP."""
     def packet(kind, body, number=0):
         return struct.pack("!IBI", 5 + len(body), kind, number) + body
     kinds = [*range(3, 21), 200, 77]
@@ -245,7 +245,7 @@ def check_sftp(member, root):
 
 
 def check_mount(member):
-    """covey file mount, in a stopped container; its start takes the mount away."""
+    """`covey file mount` of a stopped container. Starting the container ends the mount."""
     folder = os.path.join(member.test.dir, "mounted")
     os.mkdir(folder)
     with subprocess.Popen([program("covey"), "file", "mount", "c1/root", folder], env=member.environment()) as client:

@@ -1,4 +1,4 @@
-"""Snapshots of instances: taken, listed, restored, renamed, expired; whoever dies meanwhile, none is half there."""
+"""Instance snapshots: creating, listing, restoring, renaming and expiry. A crash leaves no incomplete snapshot."""
 import os
 import subprocess
 import time
@@ -11,13 +11,13 @@ def names(member, instance):
 
 
 def volumes(member):
-    """Ids of what lies in the pool beside roots."""
+    """IDs of the pool's volumes other than instance roots."""
     found = member.run(["sh", "-c", f"ls -A {member.dir}/storage-pools/default/snapshots 2>/dev/null || true"]).stdout
     return sorted(name for name in found.split() if not name.startswith("."))
 
 
 def failed_move(source, target):
-    """The target takes the snapshots and then no root: nothing of it stays there."""
+    """The target receives the snapshots but fails on the root, and must keep nothing."""
     folder = f"{target.dir}/storage-pools/default/containers"
     subprocess.run(["mount", "--bind", folder, folder], check=True)
     try:
@@ -38,7 +38,7 @@ def snapshots():
     one.lxc("launch", "busybox", "c1", "--target", other.name, "-c", "user.colour=red")
     one.covey("exec", "c1", "--", "sh", "-c", "echo before >/root/kept")
 
-    # names: made up by the pattern, given, refused
+    # names: generated from the pattern, explicit, and invalid
     one.lxc("snapshot", "c1")
     one.lxc("snapshot", "c1")
     one.lxc("config", "set", "c1", "snapshots.expiry=1M")
@@ -60,7 +60,7 @@ def snapshots():
     one.lxc("snapshot", "c1")
     assert names(one, "c1")[-1] == time.strftime("day-%Y-0", time.gmtime())
 
-    # back to one, with its configuration; the instance ran and runs again
+    # a restore includes the configuration, and restarts a running instance
     one.covey("exec", "c1", "--", "sh", "-c", "echo after >/root/kept; touch /root/new")
     one.lxc("config", "set", "c1", "user.colour", "blue")
     one.lxc("restore", "c1", "snap0")
