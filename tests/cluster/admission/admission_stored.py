@@ -24,7 +24,7 @@ def warnings(member):
     """Entity → message, of the warnings about stored values that are not resolved."""
     return {one["entity_url"]: one["last_message"] for one in member.rest.get("/1.0/warnings?recursion=1&project=t")
             + member.rest.get("/1.0/warnings?recursion=1&project=packed")
-            if one["type"] == "Stored value would be refused today" and one["status"] != "resolved"}
+            if one["type"] == "Stored value is no longer valid" and one["status"] != "resolved"}
 
 
 def import_backup(client, name):
