@@ -5,6 +5,7 @@
  * whose queue is full is cut; it comes back and goes on from its last event). Silence is measured by the monotonic clock; after a change of leader every
  * member has one full threshold of grace. */
 #include "attach_peers.h"
+#include "covey/internal/v1/membership.rpc.h"
 
 #include "server/core/base/keys.h"
 #include "server/core/base/phase.h"
@@ -42,7 +43,7 @@ static int stream_begins(struct rpc_call *call, const Covey__Internal__V1__Membe
     }
     uint64_t events_from = 0;
     if (!events_follow(report->event_number, &events_from)) {
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "events after number %" PRIu64 " are not kept any more", report->event_number);
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "events after number %" PRIu64 " are no longer available", report->event_number);
     }
     struct peer *peer = attach__get(report->id);
     struct rpc_call *old = peer->call;
@@ -217,7 +218,8 @@ static void on_stream_done(struct rpc_call *call, void *ud)
     rpc_call_unref(call); /* the handler's; the hook runs once for every stream */
 }
 
-static int serve_attach(struct rpc_call *call, const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err, void *ud)
+int attach_serve(struct rpc_call *call, const Covey__Internal__V1__MemberReport *request,
+                 Covey__Internal__V1__LeaderReport **response, struct error *err, void *ud)
 {
     if (!daemon_leads(attach.daemon)) {
         return error_not_leader(err, daemon_leader_id(attach.daemon));
@@ -443,11 +445,6 @@ void attach_init(struct daemon *daemon)
     attach__cond_init(&attach.reported);
     events_on_publish(something_to_send, NULL);
     attach_member__init(daemon);
-}
-
-rpc_handler attach_handler(void)
-{
-    return serve_attach;
 }
 
 void attach_start(struct daemon *daemon)

@@ -1,4 +1,5 @@
-/* What the leader knows of each member, by its reports, and who asks for it: liveness, clocks, levels, addresses, and what containers do. */
+/* The leader's record of each member, built from its reports, and the queries on it: liveness, clocks, version levels,
+ * addresses and container statuses. */
 #include "attach_peers.h"
 
 #include "server/core/base/keys.h"
@@ -8,8 +9,8 @@
 #include <string.h>
 
 enum {
-    INSTANCE_KEY_BYTES = 512, /* project, slash, name */
-    STATUS_WAIT_MS = 1000,    /* after a change of leader, for the members' first reports */
+    INSTANCE_KEY_BYTES = 512, /* project name, slash, instance name */
+    STATUS_WAIT_MS = 1000,    /* wait for the members' first reports after a leader change */
 };
 
 struct attach_state attach = {.lock = PTHREAD_MUTEX_INITIALIZER};
@@ -37,7 +38,7 @@ struct peer *attach__get(uint64_t id)
 void attach__clear_instances(struct peer *peer)
 {
     struct instance_entry *entry = peer->instances;
-    HASH_CLEAR(hh, peer->instances); /* the entries keep their order */
+    HASH_CLEAR(hh, peer->instances); /* frees the table only; the entries stay linked */
     while (entry != NULL) {
         struct instance_entry *next = entry->hh.next;
         free(entry->key);
@@ -48,8 +49,8 @@ void attach__clear_instances(struct peer *peer)
 
 enum { CODE_STOPPED = 102, CODE_RUNNING = 103, CODE_FROZEN = 110, CODE_ERROR = 112 };
 
-/* Under attach.lock. An instance that ran has stopped or rebooted, as its running member says: somebody may want to know why. Members of older versions say only that
- * it is stopped. */
+/* Records that a running instance has stopped or rebooted, so that the halt callback can find out why. Members of older
+ * versions report only that it is stopped. The caller holds attach.lock. */
 static void note_halt(const struct peer *peer, const struct instance_entry *before, const char *key,
                       const Covey__Internal__V1__InstanceStatus *now)
 {
@@ -103,7 +104,7 @@ void attach__put_instance(struct peer *peer, const Covey__Internal__V1__Instance
     struct instance_entry *entry = NULL;
     HASH_FIND_STR(peer->instances, key, entry);
     note_halt(peer, entry, key, status);
-    if (status->status_code == 0) { /* gone from the host */
+    if (status->status_code == 0) { /* the instance no longer exists on the host */
         if (entry != NULL) {
             HASH_DEL(peer->instances, entry);
             free(entry->key);
@@ -199,7 +200,8 @@ void attach_address(uint64_t member, char out[ADDRESS_MAX])
     pthread_mutex_unlock(&attach.lock);
 }
 
-/* Under attach.lock, which is given back meanwhile. Waits until ms after `from`; false when that is over. */
+/* Waits for a report until `ms` after `from`, and returns false once that time has passed. The caller holds
+ * attach.lock, which is released during the wait. */
 static bool wait_reported_locked(int64_t from, int64_t ms)
 {
     struct timespec ts;
@@ -287,7 +289,7 @@ bool member_online(struct daemon *daemon, uint64_t id)
         return true;
     }
     pthread_mutex_lock(&attach.lock);
-    bool listening = attach.leading; /* a moment later than Raft says so: until then nobody has been heard */
+    bool listening = attach.leading; /* set shortly after Raft's election; no report arrives earlier */
     pthread_mutex_unlock(&attach.lock);
     if (!listening || !daemon_leads(daemon)) {
         const struct view *view = view_get();
@@ -301,9 +303,10 @@ bool member_online(struct daemon *daemon, uint64_t id)
     return silence >= 0 && silence < config_int("cluster.offline_threshold") * 1000;
 }
 
-/* Under attach.lock. Right after a change of leader the members have still to tell what their containers do: waited for, so that healthy ones do not look
- * broken. NULL: nothing is known of this member. */
-static struct peer *peer_that_told(uint64_t id)
+/* Returns the member's record once it has reported its instances, or NULL if nothing is known about it. After a leader
+ * change this waits for the first report, so that healthy containers do not appear broken. The caller holds
+ * attach.lock. */
+static struct peer *await_instance_report(uint64_t id)
 {
     int64_t begin = time_mono_ms();
     struct peer *peer = attach__find(id);
@@ -326,7 +329,7 @@ int64_t instance_status(struct daemon *daemon, uint64_t member, const char *proj
     snprintf(key, sizeof key, "%s/%s", project, name);
     int64_t status = CODE_STOPPED;
     pthread_mutex_lock(&attach.lock);
-    struct peer *peer = peer_that_told(member);
+    struct peer *peer = await_instance_report(member);
     struct instance_entry *entry = NULL;
     if (peer != NULL) {
         HASH_FIND_STR(peer->instances, key, entry);
@@ -359,8 +362,9 @@ void instance_status_note(struct daemon *daemon, uint64_t member, const char *pr
     pthread_mutex_unlock(&attach.lock);
 }
 
-/* Under attach.lock. Until when a member that does not act by this revision is waited for; 0 = there is none. A member
- * without a stream counts only for `ms` after a change of leader: it may be alive and still looking for this one. */
+/* Returns the deadline for members that have not applied this view revision, or 0 if all have. A member without a
+ * stream counts only for `ms` after a leader change, because it may be alive and still looking for the new leader. The
+ * caller holds attach.lock. */
 static int64_t view_wait_deadline(uint64_t revision, int64_t begin, int64_t ms)
 {
     int64_t deadline = 0;
@@ -380,7 +384,7 @@ void attach_wait_view(uint64_t revision, int64_t ms)
     int64_t begin = time_mono_ms();
     bool waiting = true;
     while (waiting) {
-        bool elected = daemon_leads(attach.daemon); /* a moment before the controller takes over */
+        bool elected = daemon_leads(attach.daemon); /* true shortly before the controller takes over */
         pthread_mutex_lock(&attach.lock);
         int64_t deadline = elected ? begin + ms : 0;
         if (attach.leading) {

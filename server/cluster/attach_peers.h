@@ -1,4 +1,4 @@
-/* Between attach.c and attach_peers.c: what the leader knows of each member, by its reports. */
+/* The leader's record of each member, shared by attach.c and attach_peers.c. */
 #ifndef COVEY_SERVER_CLUSTER_ATTACH_PEERS_H
 #define COVEY_SERVER_CLUSTER_ATTACH_PEERS_H
 
@@ -19,27 +19,29 @@ struct halted_entry {
     UT_hash_handle hh;
 };
 
-struct peer { /* `lock` */
+struct peer { /* protected by attach.lock */
     uint64_t id;
-    struct rpc_call *call; /* its stream, NULL when there is none */
+    struct rpc_call *call; /* the member's stream, or NULL */
     int64_t last_seen_ms, last_seen_unix_ns;
     uint64_t view_revision, sequence;
     uint64_t events_sent;
-    bool begins;                  /* it is to be told where its events begin */
-    bool by_log;                  /* it has the events of changes from the log */
-    const struct view *view_sent; /* on this stream, NULL = none yet */
+    bool begins;                  /* the next message must say where its events begin */
+    bool by_log;                  /* it reads the events of committed changes from its log */
+    const struct view *view_sent; /* the last view sent on this stream, or NULL */
     bool takes_changes;
     bool stopping;
-    bool leaving;  /* a removal is taking its vote */
-    bool expected; /* it was online when this member took over, and has not attached since */
+    bool leaving;  /* a removal is reassigning its vote */
+    bool expected; /* it was online when this leader took over and has not attached since */
     struct skew skew;
-    bool question_due;              /* its clock is to be asked for */
-    enum skew_verdict skew_written; /* in the database */
-    bool claimed;                   /* … what it announces: */
+    bool question_due;              /* the next message must request its clock */
+    enum skew_verdict skew_written; /* the verdict that the database has */
+    bool claimed;                   /* `claim` holds the version levels that it announced */
     struct level_claim claim;
-    char address[ADDRESS_MAX]; /* where it was moved to, "" = nothing told */
+    char address[ADDRESS_MAX]; /* its new address if it reported a move, or "" */
     bool
-        told; /* it has reported all its instances to this leadership: what is not among them is stopped, before that unknown */
+        /* It has reported all its instances to this leader. An unlisted instance then counts as stopped, not as
+         * unknown. */
+        told;
     struct instance_entry *instances;
     UT_hash_handle hh;
 };
@@ -47,21 +49,22 @@ struct peer { /* `lock` */
 struct attach_state {
     struct daemon *daemon;
     pthread_mutex_t lock;
-    pthread_cond_t changed;  /* something to send, or the end */
-    pthread_cond_t reported; /* a member acts by another view, or is gone */
+    pthread_cond_t changed;  /* signals work for the sender, or shutdown */
+    pthread_cond_t reported; /* signals that a member applied a view or disconnected */
     bool leading, stop;
     int64_t led_since_ms;
-    _Atomic uint64_t generation; /* something to send */
-    atomic_bool awake;           /* the sender will look at it before it waits for `changed` */
+    _Atomic uint64_t generation; /* incremented whenever there is something to send */
+    atomic_bool awake;           /* the sender will check `generation` before it waits */
     struct peer *peers;
     pthread_t sender;
     bool started;
-    struct halted_entry *halted; /* not taken yet */
+    struct halted_entry *halted; /* halts that have not been collected yet */
     void (*on_halt)(void);       /* may be NULL */
 };
 extern struct attach_state attach;
 
-/* All with attach.lock. attach__get: NULL never. */
+/* The caller of these functions holds attach.lock. attach__get() creates the record if needed and never returns NULL.
+ */
 struct peer *attach__find(uint64_t id);
 struct peer *attach__get(uint64_t id);
 void attach__drop(struct peer *peer);

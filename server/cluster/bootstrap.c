@@ -125,7 +125,7 @@ static atomic_bool forming;
 
 int forming_begin(struct error *err)
 {
-    return atomic_exchange(&forming, true) ? error_set(err, STATUS_FAILED_PRECONDITION, "This server is forming or joining a cluster already") : STATUS_OK;
+    return atomic_exchange(&forming, true) ? error_set(err, STATUS_FAILED_PRECONDITION, "This server is already forming or joining a cluster") : STATUS_OK;
 }
 
 void forming_end(void)

@@ -5,6 +5,8 @@
  * use before it says that it acts by that view; who has not staged it asks the leader. A member that missed the view meets peers with a certificate that it
  * does not know: they prove by their server keys, which it does know, that it is the cluster's, with a generation, so that it never takes an older one. */
 #include "cluster.h"
+#include "covey/internal/v1/membership.rpc.h"
+#include "covey/v1/cluster.rpc.h"
 
 #include "server/core/base/change.h"
 #include "server/core/base/state.h"
@@ -137,7 +139,7 @@ static int stage_everywhere(const struct change *change, struct error *err)
             if (status == STATUS_UNAVAILABLE || status == STATUS_DEADLINE_EXCEEDED || status == STATUS_UNKNOWN) {
                 return error_set(err, STATUS_UNAVAILABLE, "peer node %s is down", change->addresses[i]);
             }
-            return error_prefix(err, "Cluster member %s cannot take the certificate", change->names[i]);
+            return error_prefix(err, "Cluster member %s cannot install the certificate", change->names[i]);
         }
     }
     return STATUS_OK;
@@ -161,10 +163,10 @@ static char *tidy(struct arena *arena, const char *pem)
     return out;
 }
 
-static int update_certificate(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int certificate_update(struct rpc_call *call, const Covey__V1__UpdateClusterCertificateRequest *request,
+                       Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static pthread_mutex_t changing = PTHREAD_MUTEX_INITIALIZER; /* one change at a time; each is bounded by its members' answers */
-    const Covey__V1__UpdateClusterCertificateRequest *request = (const Covey__V1__UpdateClusterCertificateRequest *)message;
     struct arena *arena = rpc_arena(call);
     char fingerprint[FINGERPRINT_SIZE], present[FINGERPRINT_SIZE];
     if (!daemon_clustered(the_daemon)) {
@@ -199,16 +201,11 @@ static int update_certificate(struct rpc_call *call, const ProtobufCMessage *mes
     return status;
 }
 
-rpc_handler certificate_update_handler(void)
-{
-    return update_certificate;
-}
-
 /* ---- each member's half ---- */
 
-static int stage(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int certificate_stage(struct rpc_call *call, const Covey__Internal__V1__StageCertificateRequest *request,
+                      Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__StageCertificateRequest *request = (const Covey__Internal__V1__StageCertificateRequest *)message;
     if (!daemon_clustered(the_daemon)) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "This server is not clustered");
     }
@@ -219,7 +216,8 @@ static int stage(struct rpc_call *call, const ProtobufCMessage *message, Protobu
     return identity_stage_cluster(the_daemon, request->certificate, request->key, err);
 }
 
-static int get(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int certificate_get(struct rpc_call *call, const Covey__V1__Empty *request,
+                    Covey__Internal__V1__GetCertificateResponse **response, struct error *err, void *ud)
 {
     struct identity pair = {0};
     if (!daemon_clustered(the_daemon)) {
@@ -231,7 +229,7 @@ static int get(struct rpc_call *call, const ProtobufCMessage *message, ProtobufC
     out->certificate = arena_strdup(rpc_arena(call), pair.cert_pem);
     out->key = arena_strdup(rpc_arena(call), pair.key_pem);
     identity_free(&pair);
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
@@ -244,9 +242,9 @@ static char *statement(struct arena *arena, const char *nonce, const char *finge
     return text;
 }
 
-static int prove(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int certificate_prove(struct rpc_call *call, const Covey__Internal__V1__ProveCertificateRequest *request,
+                      Covey__Internal__V1__ProveCertificateResponse **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__ProveCertificateRequest *request = (const Covey__Internal__V1__ProveCertificateRequest *)message;
     struct arena *arena = rpc_arena(call);
     char expected[FINGERPRINT_SIZE];
     struct certificate_version version;
@@ -256,7 +254,7 @@ static int prove(struct rpc_call *call, const ProtobufCMessage *message, Protobu
         return error_set(err, STATUS_INVALID_ARGUMENT, "nonce must be %d hex digits", 2 * NONCE_BYTES);
     }
     if (!daemon_clustered(the_daemon) || identity_cluster_differs(expected, &version) || expected[0] == '\0') {
-        return error_set(err, STATUS_UNAVAILABLE, "this member does not know the cluster's certificate itself");
+        return error_set(err, STATUS_UNAVAILABLE, "this member does not have the current cluster certificate");
     }
     uint8_t *signature = NULL;
     out->epoch = version.epoch;
@@ -267,17 +265,10 @@ static int prove(struct rpc_call *call, const ProtobufCMessage *message, Protobu
         memcpy(out->signature.data, signature, out->signature.len);
         out->id = daemon_id(the_daemon);
         out->fingerprint = arena_strdup(arena, expected);
-        *response = &out->base;
+        *response = out;
     }
     free(signature);
     return status;
-}
-
-void certificate_membership_handlers(struct rpc_binding out[3])
-{
-    out[0] = (struct rpc_binding){"StageCertificate", stage};
-    out[1] = (struct rpc_binding){"GetCertificate", get};
-    out[2] = (struct rpc_binding){"ProveCertificate", prove};
 }
 
 /* ---- coming to the present one ---- */
@@ -328,7 +319,7 @@ static int fetch(struct daemon *daemon, struct rpc_channel *channel, const char 
         const Covey__Internal__V1__GetCertificateResponse *pair = (const Covey__Internal__V1__GetCertificateResponse *)response;
         status = cert_fingerprint(pair->certificate, fingerprint, err);
         if (status == STATUS_OK && strcmp(fingerprint, expected) != 0) {
-            status = error_set(err, STATUS_UNAVAILABLE, "the member that was asked has another certificate");
+            status = error_set(err, STATUS_UNAVAILABLE, "the queried member has a different certificate");
         }
         status = status == STATUS_OK ? identity_set_cluster(daemon, pair->certificate, pair->key, err) : status;
     }

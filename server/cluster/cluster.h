@@ -4,7 +4,8 @@
 #ifndef COVEY_SERVER_CLUSTER_H
 #define COVEY_SERVER_CLUSTER_H
 
-#include "covey/v1/cluster.pb-c.h"
+#include "covey/internal/v1/membership.rpc.h"
+#include "covey/v1/cluster.rpc.h"
 #include "covey/v1/operation.pb-c.h"
 #include "members.h"
 #include "server/core/base/channels.h"
@@ -43,7 +44,7 @@ void address_record(struct daemon *daemon);     /* leader's controller thread: w
 
 /* ---- attach.c, attach_member.c: liveness, instance statuses, distribution of view and events. Thread: any, unless said ---- */
 void attach_init(struct daemon *daemon);
-rpc_handler attach_handler(void);    /* Membership.Attach */
+Internal_Membership_Attach attach_serve;
 uint64_t attach_known_leader(void);  /* of a member that is no replica: the leader that it found by asking; 0 = none */
 void attach_start(struct daemon *daemon); /* the member's side: a thread that keeps a stream to the leader */
 void attach_stop(void);
@@ -67,8 +68,10 @@ bool attach_note_stopping(uint64_t member); /* until its next stream; false when
 bool attach_note_leaving(uint64_t member, bool leaving);
 
 /* ---- certificate.c: the certificate that all members present ---- */
-rpc_handler certificate_update_handler(void); /* covey.v1.Cluster.UpdateClusterCertificate */
-void certificate_membership_handlers(struct rpc_binding out[3]);
+Api_Cluster_UpdateClusterCertificate certificate_update;
+Internal_Membership_StageCertificate certificate_stage;
+Internal_Membership_GetCertificate certificate_get;
+Internal_Membership_ProveCertificate certificate_prove;
 /* How often the certificate was changed, from 1; 0 while members that know nothing of it keep the column away. */
 int certificate_generation(struct sql *sql, int64_t *out, struct error *err);
 /* On the leader: takes the pair from the database if it is not the one in use. May block on disk. */
@@ -131,10 +134,10 @@ int group_name_check(const char *name, struct error *err); /* groups.c; spec/pla
 
 
 /* ---- remove.c (leader's side of a removal), leave.c (the member's that goes), rename.c ---- */
-int member_remove(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+Api_Cluster_RemoveMember member_remove;
 /* On the leader's controller thread, each tick: goes on with farewells that are owed. Never blocks. */
 void removal_round(struct daemon *daemon);
-int member_rename(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+Api_Cluster_RenameMember member_rename;
 void leave_bind(void); /* covey.internal.v1.Departure */
 int cluster_disable(struct rpc_call *call, struct error *err); /* PUT /1.0/cluster with enabled = false (spec/cluster.md 3.6) */
 /* This member's restart after leaving waits until the call has been answered. */
@@ -157,17 +160,16 @@ int server_idle_check(struct daemon *daemon, const char *text, struct error *err
 /* Gives leadership and the database role to another member before stopping (spec/cluster.md 5.5); failures are only logged. */
 void handover(struct daemon *daemon);
 bool handover_leadership(struct daemon *daemon); /* true when another voter leads now */
-/* Membership.HandOver */
-int handover_serve(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+Internal_Membership_HandOver handover_serve;
 void membership_bind(void);
-rpc_handler introduce_handler(void);
-rpc_handler abandon_handler(void);
+Internal_Membership_Introduce introduce_serve;
+Internal_Membership_Abandon abandon_serve;
 void cluster_service_bind(void);
 /* Manual roles, groups and configuration of a member, into a message that has none yet. */
 int member_stored(struct sql *sql, struct arena *arena, int64_t id, Covey__V1__Member *member, struct error *err);
 void groups_bind(void); /* groups.c: covey.v1.ClusterGroups */
 /* update.c: `now` is the member as the caller sees it. */
-int member_update(struct rpc_call *call, const ProtobufCMessage *request, const Covey__V1__Member *now, struct error *err);
+int member_update(struct rpc_call *call, const Covey__V1__UpdateMemberRequest *request, const Covey__V1__Member *now, struct error *err);
 /* Writes this member's place to local.db, all of it or nothing; name NULL = standalone. */
 int cluster_local_state(struct daemon *daemon, const char *name, const char *cluster_id, uint64_t epoch, uint64_t id, struct error *err);
 /* At start, before anything looks for the database: a join that ended in the middle of the exchange gets the former database back. */
@@ -176,7 +178,7 @@ int join_prepare(struct daemon *daemon, struct error *err);
 bool join_exchanging(void);
 /* At start: goes on with a join that was interrupted. */
 int join_resume(struct daemon *daemon, struct error *err);
-int join_start(struct rpc_call *call, const ProtobufCMessage *request, Covey__V1__Operation **operation, struct error *err);
+int join_start(struct rpc_call *call, const Covey__V1__UpdateClusterRequest *given, Covey__V1__Operation **operation, struct error *err);
 void join_register(void);
 /* At start: how a join learns the number of agent calls that are changing this host. */
 void join_watch_agent(unsigned (*calls_in_progress)(void));

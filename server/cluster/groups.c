@@ -2,7 +2,7 @@
  * membership is made in the transaction that changes it, so that no member is ever left without a group. */
 #include "cluster.h"
 
-#include "covey/v1/cluster_group.pb-c.h"
+#include "covey/v1/cluster_group.rpc.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
@@ -92,9 +92,9 @@ static int read_groups(struct sql *sql, void *ud, struct error *err)
     return status == STATUS_OK ? done : status;
 }
 
-static int list_groups(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int list_groups(struct rpc_call *call, const Covey__V1__ListClusterGroupsRequest *request,
+                       Covey__V1__ListClusterGroupsResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListClusterGroupsRequest *request = (const Covey__V1__ListClusterGroupsRequest *)message;
     struct read read = {.arena = rpc_arena(call)};
     int status = need_cluster(err);
     status = status == STATUS_OK ? daemon_read(the_daemon, DB_LINEARIZABLE, read_groups, &read, NULL, err) : status;
@@ -112,7 +112,7 @@ static int list_groups(struct rpc_call *call, const ProtobufCMessage *message, P
             out->urls[out->n_urls++] = arena_printf(read.arena, "/1.0/cluster/groups/%s", read.groups[i]->name);
         }
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
@@ -121,9 +121,9 @@ static int not_found(struct error *err)
     return error_set(err, STATUS_NOT_FOUND, "Cluster group not found");
 }
 
-static int get_group(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int get_group(struct rpc_call *call, const Covey__V1__GetClusterGroupRequest *request,
+                     Covey__V1__ClusterGroup **response, struct error *err, void *ud)
 {
-    const Covey__V1__GetClusterGroupRequest *request = (const Covey__V1__GetClusterGroupRequest *)message;
     struct read read = {.arena = rpc_arena(call), .only = request->name};
     int status = need_cluster(err);
     status = status == STATUS_OK ? daemon_read(the_daemon, DB_LINEARIZABLE, read_groups, &read, NULL, err) : status;
@@ -131,7 +131,7 @@ static int get_group(struct rpc_call *call, const ProtobufCMessage *message, Pro
         status = not_found(err);
     }
     if (status == STATUS_OK) {
-        *response = &read.groups[0]->base;
+        *response = read.groups[0];
     }
     return status;
 }
@@ -164,7 +164,7 @@ static int add_member(struct sql *sql, int64_t group, const char *name, struct e
         status = sql_exec(sql, err, "INSERT OR IGNORE INTO nodes_cluster_groups (node_id, group_id) VALUES (?1, ?2)", "ii", node, group);
     }
     status = status == STATUS_OK ? sql_get_int(sql, &groups, err, "SELECT count(*) FROM nodes_cluster_groups WHERE node_id = ?1", "i", node) : status;
-    return status == STATUS_OK && groups > MEMBER_GROUPS_MAX ? error_set(err, STATUS_INVALID_ARGUMENT, "more than %d groups of a member", MEMBER_GROUPS_MAX) : status;
+    return status == STATUS_OK && groups > MEMBER_GROUPS_MAX ? error_set(err, STATUS_INVALID_ARGUMENT, "a member can be in at most %d groups", MEMBER_GROUPS_MAX) : status;
 }
 
 static bool is_named(const struct change *in, const char *name)
@@ -288,7 +288,7 @@ static void lifecycle(struct rpc_call *call, const char *action, const char *nam
 
 static int check_members(const struct change *in, struct error *err)
 {
-    return in->n_members <= GROUP_MEMBERS_MAX ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "members: more than %d", GROUP_MEMBERS_MAX);
+    return in->n_members <= GROUP_MEMBERS_MAX ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "members: at most %d are allowed", GROUP_MEMBERS_MAX);
 }
 
 static void created(struct rpc_call *call, const void *ud, const struct buf *result)
@@ -297,9 +297,9 @@ static void created(struct rpc_call *call, const void *ud, const struct buf *res
     lifecycle(call, "cluster-group-created", in->name, NULL);
 }
 
-static int create_group(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int create_group(struct rpc_call *call, const Covey__V1__CreateClusterGroupRequest *request,
+                        Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__CreateClusterGroupRequest *request = (const Covey__V1__CreateClusterGroupRequest *)message;
     struct change in = {.arena = rpc_arena(call), .name = request->name, .description = request->description, .set_members = true, .members = request->members,
         .n_members = request->n_members};
     if (need_cluster(err) != STATUS_OK || group_name_check(request->name, err) != STATUS_OK || check_members(&in, err) != STATUS_OK) {
@@ -326,9 +326,9 @@ static void updated(struct rpc_call *call, const void *ud, const struct buf *res
     lifecycle(call, "cluster-group-updated", in->name, context);
 }
 
-static int update_group(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int update_group(struct rpc_call *call, const Covey__V1__UpdateClusterGroupRequest *request,
+                        Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__UpdateClusterGroupRequest *request = (const Covey__V1__UpdateClusterGroupRequest *)message;
     struct change in = {.arena = rpc_arena(call), .name = request->name, .if_match = request->if_match,
         .description = mask_has(request->update_mask, "description") ? request->description : NULL, .set_members = mask_has(request->update_mask, "members"),
         .members = request->members, .n_members = request->n_members};
@@ -345,9 +345,9 @@ static void renamed(struct rpc_call *call, const void *ud, const struct buf *res
     lifecycle(call, "cluster-group-renamed", in->new_name, json_pack("{s:s}", "old_name", in->name));
 }
 
-static int rename_group(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int rename_group(struct rpc_call *call, const Covey__V1__RenameClusterGroupRequest *request,
+                        Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__RenameClusterGroupRequest *request = (const Covey__V1__RenameClusterGroupRequest *)message;
     struct change in = {.arena = rpc_arena(call), .name = request->old_name, .new_name = request->name};
     if (need_cluster(err) != STATUS_OK) {
         return err->code;
@@ -366,9 +366,9 @@ static void deleted(struct rpc_call *call, const void *ud, const struct buf *res
     lifecycle(call, "cluster-group-deleted", in->name, NULL);
 }
 
-static int delete_group(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int delete_group(struct rpc_call *call, const Covey__V1__DeleteClusterGroupRequest *request,
+                        Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__DeleteClusterGroupRequest *request = (const Covey__V1__DeleteClusterGroupRequest *)message;
     struct change in = {.arena = rpc_arena(call), .name = request->name};
     if (need_cluster(err) != STATUS_OK) {
         return err->code;
@@ -381,12 +381,12 @@ static int delete_group(struct rpc_call *call, const ProtobufCMessage *message, 
 }
 
 static const struct rpc_binding bindings[] = {
-    {"ListClusterGroups", list_groups},
-    {"GetClusterGroup", get_group},
-    {"CreateClusterGroup", create_group, .brief = true},
-    {"UpdateClusterGroup", update_group, .brief = true},
-    {"RenameClusterGroup", rename_group, .brief = true},
-    {"DeleteClusterGroup", delete_group, .brief = true},
+    RPC_METHOD(Api_ClusterGroups, ListClusterGroups, list_groups),
+    RPC_METHOD(Api_ClusterGroups, GetClusterGroup, get_group),
+    RPC_METHOD(Api_ClusterGroups, CreateClusterGroup, create_group, .brief = true),
+    RPC_METHOD(Api_ClusterGroups, UpdateClusterGroup, update_group, .brief = true),
+    RPC_METHOD(Api_ClusterGroups, RenameClusterGroup, rename_group, .brief = true),
+    RPC_METHOD(Api_ClusterGroups, DeleteClusterGroup, delete_group, .brief = true),
 };
 
 void groups_bind(void)

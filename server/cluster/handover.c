@@ -3,6 +3,7 @@
  *
  * Also the leader's side: Membership.HandOver. */
 #include "cluster.h"
+#include "covey/internal/v1/membership.rpc.h"
 
 #include "server/core/base/state.h"
 #include <inttypes.h>
@@ -134,9 +135,9 @@ void handover(struct daemon *daemon)
 
 /* ---- the leader's side ---- */
 
-int handover_serve(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int handover_serve(struct rpc_call *call, const Covey__Internal__V1__HandOverRequest *request,
+                   Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__HandOverRequest *request = (const Covey__Internal__V1__HandOverRequest *)message;
     const struct view *view = view_get();
     const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, request->id);
     bool itself = member != NULL && str_eq(member->fingerprint, rpc_caller(call)->fingerprint);

@@ -1,6 +1,7 @@
 /* The leader's side of joining, first and last resort: Introduce makes a server's certificate a member's, Abandon takes that back with everything else that
  * a join left. Both may be repeated. Handlers run on agent worker threads. */
 #include "cluster.h"
+#include "covey/internal/v1/membership.rpc.h"
 
 #include "server/core/operations/tokens.h"
 #include "server/core/base/keys.h"
@@ -131,9 +132,9 @@ static Covey__Internal__V1__IntroduceResponse *answer(const struct buf *result, 
     return out;
 }
 
-static int introduce(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int introduce_serve(struct rpc_call *call, const Covey__Internal__V1__IntroduceRequest *request,
+                    Covey__Internal__V1__IntroduceResponse **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__IntroduceRequest *request = (const Covey__Internal__V1__IntroduceRequest *)message;
     const struct caller *caller = rpc_caller(call);
     char fingerprint[FINGERPRINT_SIZE];
     if (cert_check_pem(request->certificate, fingerprint, NULL, err) != STATUS_OK) {
@@ -163,15 +164,10 @@ static int introduce(struct rpc_call *call, const ProtobufCMessage *message, Pro
     }
     if (status == STATUS_OK) {
         view_propagate(the_daemon);
-        *response = &answer(&result, rpc_arena(call))->base;
+        *response = answer(&result, rpc_arena(call));
     }
     buf_free(&result);
     return status;
-}
-
-rpc_handler introduce_handler(void)
-{
-    return introduce;
 }
 
 /* ---- Abandon ---- */
@@ -197,7 +193,7 @@ static int abandon_write(struct sql *sql, void *ud, struct buf *result, struct e
     }
     int status = sql_done(s, err);
     if (status == STATUS_OK && in->id != 0 && state != MEMBER_STATE_PENDING) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "The join is complete already");
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The join is already complete");
     }
     if (status != STATUS_OK || other) { /* a later attempt of the same server has taken its place */
         in->id = 0;
@@ -213,9 +209,10 @@ static int abandon_write(struct sql *sql, void *ud, struct buf *result, struct e
                : sql_exec(sql, err, "DELETE FROM certificates WHERE fingerprint = ?1 AND type = 2", "s", in->fingerprint);
 }
 
-static int abandon(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int abandon_serve(struct rpc_call *call, const Covey__Internal__V1__AbandonRequest *request,
+                  Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    struct abandon in = {.request = (const Covey__Internal__V1__AbandonRequest *)message, .fingerprint = rpc_caller(call)->fingerprint};
+    struct abandon in = {.request = request, .fingerprint = rpc_caller(call)->fingerprint};
     membership_lock();
     int status = daemon_write_call(call, "abandon", abandon_write, &in, NULL, NULL, err);
     membership_unlock();
@@ -227,9 +224,4 @@ static int abandon(struct rpc_call *call, const ProtobufCMessage *message, Proto
         view_propagate(the_daemon);
     }
     return status;
-}
-
-rpc_handler abandon_handler(void)
-{
-    return abandon;
 }

@@ -246,7 +246,7 @@ static int finish(struct daemon *daemon, struct join *join, struct error *err)
     struct error back = ERROR_INIT;
     bool told = abandon_self(daemon, join);
     if (join__switch_back(daemon, &back) != STATUS_OK) {
-        core_panic(__FILE__, __LINE__, "cannot return to the former database: %s", back.text); /* the next start tries again */
+        core_panic(__FILE__, __LINE__, "cannot restore the previous database: %s", back.text); /* the next start tries again */
     }
     atomic_store(&exchanging, false);
     unmake(daemon, join);
@@ -344,7 +344,7 @@ static int join_steps(struct daemon *daemon, struct join *join, const Covey__V1_
     }
     json_decref(earlier);
     if (open) { /* its outcome decides which database this server has */
-        return error_set(err, STATUS_FAILED_PRECONDITION, "This server is forming or joining a cluster already");
+        return error_set(err, STATUS_FAILED_PRECONDITION, "This server is already forming or joining a cluster");
     }
     if (join__block_starts(daemon, err) != STATUS_OK) {
         return err->code;
@@ -473,10 +473,10 @@ static int listen_on(struct daemon *daemon, const char *address, struct error *e
     return status == STATUS_OK ? daemon_set_local_config(daemon, "cluster.https_address", address, err) : status;
 }
 
-int join_start(struct rpc_call *call, const ProtobufCMessage *message, Covey__V1__Operation **operation, struct error *err)
+int join_start(struct rpc_call *call, const Covey__V1__UpdateClusterRequest *given, Covey__V1__Operation **operation, struct error *err)
 {
     struct daemon *daemon = the_daemon;
-    Covey__V1__UpdateClusterRequest request = *(const Covey__V1__UpdateClusterRequest *)message;
+    Covey__V1__UpdateClusterRequest request = *given;
     char own[300], target[300];
     if (str_empty(request.cluster_certificate)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "No target cluster member certificate provided");

@@ -38,7 +38,7 @@ void join__allow_starts(void)
     atomic_store(&starts_blocked, false);
 }
 
-/* The leader places instances on a new member as soon as it has completed the join, before the joiner is told. */
+/* The leader places instances on a new member as soon as it has completed the join, before the joiner knows that. */
 static bool is_full_member(struct daemon *daemon)
 {
     const struct view *view = view_get();

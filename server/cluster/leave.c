@@ -11,7 +11,7 @@
  * says so. */
 #include "cluster.h"
 
-#include "covey/internal/v1/departure.pb-c.h"
+#include "covey/internal/v1/departure.rpc.h"
 #include "server/core/base/identity.h"
 #include "server/core/base/phase.h"
 #include "server/core/base/state.h"
@@ -104,14 +104,14 @@ static int leave_begin(struct daemon *daemon, const Covey__Internal__V1__LeaveRe
     return STATUS_OK;
 }
 
-static int leave(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int leave(struct rpc_call *call, const Covey__Internal__V1__LeaveRequest *request, Covey__V1__Empty **response,
+                 struct error *err, void *ud)
 {
     struct daemon *daemon = the_daemon;
-    const Covey__Internal__V1__LeaveRequest *request = (const Covey__Internal__V1__LeaveRequest *)message;
     char *cluster = local_state_get(daemon->local, "cluster_id");
     bool meant = daemon_clustered(daemon) && request->id == daemon_id(daemon) && cluster != NULL && strcmp(cluster, request->cluster_id) == 0;
     free(cluster);
-    return meant ? leave_begin(daemon, request, rpc_caller(call), err) : error_set(err, STATUS_FAILED_PRECONDITION, "This is not the member that is to leave");
+    return meant ? leave_begin(daemon, request, rpc_caller(call), err) : error_set(err, STATUS_FAILED_PRECONDITION, "The request to leave is meant for another member");
 }
 
 bool leave_has_begun(void)
@@ -124,7 +124,9 @@ bool leave_has_begun(void)
 
 void leave_bind(void)
 {
-    static const struct rpc_binding bindings[] = {{"Leave", leave}};
+    static const struct rpc_binding bindings[] = {
+        RPC_METHOD(Internal_Departure, Leave, leave),
+    };
     rpc_bind("covey.internal.v1.Departure", bindings, sizeof bindings / sizeof *bindings, NULL);
 }
 
@@ -228,7 +230,7 @@ int leave_finish(struct daemon *daemon, struct error *err)
         local_config_set(daemon->local, "storage.backups_volume", "", err) != STATUS_OK) {
         return (int)err->code;
     }
-    log_info("leave.done", "text=\"this server is standalone now\"");
+    log_info("leave.done", "text=\"this server is now standalone\"");
     return local_state_set(daemon->local, "leave", NULL, err);
 }
 
@@ -249,9 +251,9 @@ int leave_stand_down(struct daemon *daemon, uint64_t epoch, struct error *err)
     int status = local_state_set(daemon->local, "removed", text, err);
     if (status == STATUS_OK) {
         log_error("member.removed",
-            "dir=%s text=\"this server was removed from the cluster while it was away. It takes no part any more and will not become ready. To use it again, stop it by "
-            "`covey admin shutdown`, which ends its containers, too, remove "
-            "the contents of this directory (instances, images and pools on it are lost to the cluster), start it and join again\"",
+            "dir=%s text=\"this server was removed from the cluster while it was offline and will not become ready. To reuse it, stop it with "
+            "`covey admin shutdown`, which also stops its containers, delete "
+            "the contents of this directory (the cluster loses the instances, images and pools in it), start it and join again\"",
             daemon->dir);
         daemon_set_phase(DAEMON_REMOVED);
     }

@@ -11,8 +11,9 @@
 
 enum { AGENT_RECONNECT_MS = 2000, AGENT_RETRY_MS = 100 };
 
-static int call_agent(struct daemon *daemon, uint64_t member, const char *method, const ProtobufCMessage *request, ProtobufCMessage **response, struct arena *arena,
-                      struct rpc_options options, struct error *err)
+int member_call(struct daemon *daemon, uint64_t member, const char *service, const char *method,
+                const ProtobufCMessage *request, ProtobufCMessage **response, struct arena *arena,
+                struct rpc_options options, struct error *err)
 {
     char leadership[LEADERSHIP_TEXT_MAX];
     const char *const metadata[] = {LEADERSHIP_KEY, leadership, NULL};
@@ -36,7 +37,7 @@ static int call_agent(struct daemon *daemon, uint64_t member, const char *method
     int64_t end = time_mono_ms() + AGENT_RECONNECT_MS;
     int status;
     for (;;) { /* agent calls may be repeated; a member that has just come back may not be connected again yet */
-        status = rpc_unary(channel, "covey.internal.v1.Agent", method, request, response, arena, &options, err);
+        status = rpc_unary(channel, service, method, request, response, arena, &options, err);
         if (status != STATUS_UNAVAILABLE || err->not_leader || time_mono_ms() >= end || !member_online(daemon, member)) {
             break;
         }
@@ -50,7 +51,7 @@ int agent_call(struct daemon *daemon, uint64_t member, const char *method, const
                int64_t timeout_ms, struct error *err)
 {
     struct rpc_options options = {.timeout_ms = timeout_ms == 0 ? AGENT_TIMEOUT_MS : timeout_ms};
-    return call_agent(daemon, member, method, request, response, arena, options, err);
+    return member_call(daemon, member, "covey.internal.v1.Agent", method, request, response, arena, options, err);
 }
 
 static bool leading(void) { return daemon_leads(the_daemon); }
@@ -59,7 +60,7 @@ int agent_call_leading(struct daemon *daemon, uint64_t member, const char *metho
                        int64_t timeout_ms, struct error *err)
 {
     struct rpc_options options = {.timeout_ms = timeout_ms, .wanted = leading};
-    int status = call_agent(daemon, member, method, request, response, arena, options, err);
+    int status = member_call(daemon, member, "covey.internal.v1.Agent", method, request, response, arena, options, err);
     return status == STATUS_CANCELLED ? error_not_leader(err, daemon_leader_id(daemon)) : status;
 }
 

@@ -31,6 +31,10 @@ struct agent_question {
     struct error err;
 };
 void agent_ask_each(struct agent_question *questions, size_t count, const char *method, int64_t timeout_ms, struct arena *arena);
+/* Calls an idempotent method of a member in the name of the current leadership. UNAVAILABLE if it is offline. */
+int member_call(struct daemon *daemon, uint64_t member, const char *service, const char *method,
+                const ProtobufCMessage *request, ProtobufCMessage **response, struct arena *arena,
+                struct rpc_options options, struct error *err);
 /* Calls a covey.internal.v1.Agent method on a member; UNAVAILABLE when it is offline. timeout_ms 0 = AGENT_TIMEOUT_MS, -1 = none. */
 int agent_call(struct daemon *daemon, uint64_t member, const char *method, const ProtobufCMessage *request, ProtobufCMessage **response, struct arena *arena,
                int64_t timeout_ms, struct error *err);

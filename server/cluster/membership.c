@@ -2,6 +2,7 @@
  * same join id and ends in the same state, so that a joiner or a leader that dies half-way leaves either a member or nothing. Handlers run on agent worker
  * threads. */
 #include "cluster.h"
+#include "covey/internal/v1/membership.rpc.h"
 
 #include "join.h"
 #include "upgrade.h"
@@ -79,7 +80,7 @@ static int accept_write(struct sql *sql, void *ud, struct buf *result, struct er
             status = sql_get_int(sql, &count, err, "SELECT count(*) FROM nodes", "");
         }
         if (status == STATUS_OK && count >= CLUSTER_MEMBERS_MAX) {
-            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The cluster has %d members already, which is as many as it takes", CLUSTER_MEMBERS_MAX);
+            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The cluster already has the maximum of %d members", CLUSTER_MEMBERS_MAX);
         }
         if (status == STATUS_OK) {
             status = sql_get_int(sql, &count, err, "SELECT count(*) FROM nodes WHERE name = ?1", "s", request->name);
@@ -156,9 +157,9 @@ static int accept_read(struct sql *sql, void *ud, struct error *err)
     return status;
 }
 
-static int accept_join(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int accept_join(struct rpc_call *call, const Covey__Internal__V1__AcceptRequest *request,
+                       Covey__Internal__V1__AcceptResponse **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__AcceptRequest *request = (const Covey__Internal__V1__AcceptRequest *)message;
     struct arena *arena = rpc_arena(call);
     char canonical[300];
     if (request->name[0] == '\0') {
@@ -195,7 +196,7 @@ static int accept_join(struct rpc_call *call, const ProtobufCMessage *message, P
         out->id = in.id;
         out->view = (Covey__Internal__V1__View *)codec_copy(&view->message->base, arena);
         view_unref(view);
-        *response = &out->base;
+        *response = out;
     }
     return status;
 }
@@ -284,9 +285,9 @@ static int tell_added(struct sql *sql, void *ud, struct buf *result, struct erro
     return STATUS_OK;
 }
 
-static int complete_join(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int complete_join(struct rpc_call *call, const Covey__Internal__V1__CompleteRequest *request,
+                         Covey__Internal__V1__CompleteResponse **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__CompleteRequest *request = (const Covey__Internal__V1__CompleteRequest *)message;
     struct complete in = {.request = request, .now_ns = time_unix_ns()};
     membership_lock();
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, find_pending, &in, NULL, err);
@@ -316,12 +317,13 @@ static int complete_join(struct rpc_call *call, const ProtobufCMessage *message,
         out->view = (Covey__Internal__V1__View *)codec_copy(&view->message->base, rpc_arena(call));
         view_unref(view);
         out->event_number = events_last();
-        *response = &out->base;
+        *response = out;
     }
     return status;
 }
 
-static int who_leads(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int who_leads(struct rpc_call *call, const Covey__V1__Empty *request,
+                     Covey__Internal__V1__WhoLeadsResponse **response, struct error *err, void *ud)
 {
     Covey__Internal__V1__WhoLeadsResponse *out = arena_alloc(rpc_arena(call), sizeof *out);
     covey__internal__v1__who_leads_response__init(out);
@@ -333,20 +335,24 @@ static int who_leads(struct rpc_call *call, const ProtobufCMessage *message, Pro
         out->address = arena_strdup(rpc_arena(call), member->address);
     }
     view_unref(view);
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
-static struct rpc_binding bindings[] = {
-    {"Accept", accept_join}, {"Complete", complete_join}, {"WhoLeads", who_leads}, {"Attach", NULL}, {"Introduce", NULL}, {"Abandon", NULL}, {NULL}, {NULL}, {NULL},
-    {"HandOver", handover_serve},
+static const struct rpc_binding bindings[] = {
+    RPC_METHOD(Internal_Membership, Accept, accept_join),
+    RPC_METHOD(Internal_Membership, Complete, complete_join),
+    RPC_METHOD(Internal_Membership, WhoLeads, who_leads),
+    RPC_METHOD(Internal_Membership, Attach, attach_serve),
+    RPC_METHOD(Internal_Membership, Introduce, introduce_serve),
+    RPC_METHOD(Internal_Membership, Abandon, abandon_serve),
+    RPC_METHOD(Internal_Membership, HandOver, handover_serve),
+    RPC_METHOD(Internal_Membership, StageCertificate, certificate_stage),
+    RPC_METHOD(Internal_Membership, GetCertificate, certificate_get),
+    RPC_METHOD(Internal_Membership, ProveCertificate, certificate_prove),
 };
 
 void membership_bind(void)
 {
-    bindings[3].handler = attach_handler();
-    bindings[4].handler = introduce_handler();
-    bindings[5].handler = abandon_handler();
-    certificate_membership_handlers(&bindings[6]);
     rpc_bind("covey.internal.v1.Membership", bindings, sizeof bindings / sizeof *bindings, NULL);
 }

@@ -1,4 +1,4 @@
-/* The parts of the daemon that want to know of membership. Written at start, only read afterwards. */
+/* The resource types that subscribe to membership changes. The list is written at startup and read-only afterwards. */
 #include "noun.h"
 
 static const struct noun *registered[NOUNS_MAX + 1];

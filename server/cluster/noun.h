@@ -1,5 +1,5 @@
-/* What a part of the daemon wants to know of membership, which itself knows no kind of objects by name.
- * server/daemon/nouns.c lists them. */
+/* The hooks through which a resource type follows membership, which itself knows no resource type by name.
+ * server/daemon/nouns.c lists the types. */
 #ifndef COVEY_SERVER_CLUSTER_NOUN_H
 #define COVEY_SERVER_CLUSTER_NOUN_H
 
@@ -7,30 +7,34 @@
 
 struct joining;
 
-struct noun {                             /* functions may be NULL */
-    void (*bind)(struct daemon *daemon);  /* at start, before anybody listens: its methods, its kinds of operations */
-    void (*ready)(struct daemon *daemon); /* this member serves from now on */
-    /* On the controller's thread: this member leads and has not made a view yet. With an error it is asked again. */
+struct noun {                             /* any hook may be NULL */
+    void (*bind)(struct daemon *daemon);  /* binds methods and operation kinds at startup, before any listener opens */
+    void (*ready)(struct daemon *daemon); /* called when this member starts to serve */
+    /* Called on the controller thread when this member has become leader, before it builds its first view. After an
+     * error the hook is called again. */
     int (*lead)(struct daemon *daemon, struct error *err);
-    /* On the leader's controller thread, after each change and each second; never blocks. `serves`: it is not blocked
-     * by an upgrade. */
+    /* Called on the leader's controller thread after each change and once a second; must not block. `serves` is false
+     * while a rolling upgrade blocks this member. */
     void (*tick)(struct daemon *daemon, bool serves);
-    /* Another member leads: what the former leader left half done on this host is to be settled at some moment within
-     * this time. */
+    /* Called when another member has become leader. Work that the former leader left unfinished on this host must be
+     * settled at some point within `within_ms`. */
     void (*led)(struct daemon *daemon, int64_t within_ms);
-    void (*refused)(struct daemon *daemon); /* by a leader of another epoch, or by everybody; may block */
-    /* On the leader, before a member goes: what only that one holds is copied, what others hold copies of goes on there.
-     * `force`: it will not come back, so an error is only what can still be saved. May block. */
+    /* a leader of another epoch, or every peer, refused this member; may block */
+    void (*refused)(struct daemon *daemon);
+    /* Called on the leader before a member is removed: copies the data that only this member holds, and fails over what
+     * has replicas elsewhere. With `force` the member will not return, so only data that could still be saved causes an
+     * error. May block. */
     int (*secure)(struct daemon *daemon, uint64_t member, bool force, struct error *err);
-    const struct joining *joining; /* join.h */
+    const struct joining *joining; /* see join.h */
 };
 
 enum { NOUNS_MAX = 32 };
-void noun_register(const struct noun *noun); /* static storage; at start, in the order in which they are told */
-const struct noun *const *nouns(void);       /* ends with NULL */
-/* Each one's function of that name. */
+void noun_register(const struct noun *noun); /* at startup, in hook order; `noun` must be static */
+const struct noun *const *nouns(void);       /* NULL-terminated */
+/* These call the hook of the same name for every resource type. */
 void nouns_led(struct daemon *daemon, int64_t within_ms);
 void nouns_refused(struct daemon *daemon);
-int nouns_secure(struct daemon *daemon, uint64_t member, bool force, struct error *err); /* until the first failure */
+/* stops at the first failure */
+int nouns_secure(struct daemon *daemon, uint64_t member, bool force, struct error *err);
 
 #endif

@@ -9,6 +9,7 @@
  *
  * Thread: the handler's worker. */
 #include "remove.h"
+#include "covey/v1/cluster.rpc.h"
 
 #include "server/core/base/identity.h"
 #include "server/core/base/phase.h"
@@ -154,10 +155,10 @@ static int probe(struct daemon *daemon, const struct removal *in, struct error *
 {
     struct error why = ERROR_INIT;
     if (!member_online(daemon, in->id)) {
-        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline; one that will not come back is removed with --force", in->name);
+        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline; use --force if it will not return", in->name);
     }
     int status = ask(daemon, in->id, PROBE_MS, &why);
-    return status == STATUS_OK ? STATUS_OK : error_set(err, STATUS_UNAVAILABLE, "Cluster member %s cannot be reached (one that will not come back is removed with --force): %s", in->name, why.text);
+    return status == STATUS_OK ? STATUS_OK : error_set(err, STATUS_UNAVAILABLE, "Cluster member %s cannot be reached (use --force if it will not return): %s", in->name, why.text);
 }
 
 /* ---- the vote ---- */
@@ -503,9 +504,9 @@ static int decide(struct rpc_call *call, struct removal *in, struct buf *result,
     return status;
 }
 
-int member_remove(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int member_remove(struct rpc_call *call, const Covey__V1__RemoveMemberRequest *request, Covey__V1__Empty **response,
+                  struct error *err, void *ud)
 {
-    const Covey__V1__RemoveMemberRequest *request = (const Covey__V1__RemoveMemberRequest *)message;
     struct removal in = {.name = request->name, .force = request->force, .arena = rpc_arena(call), .requestor = rpc_caller(call)};
     struct buf result = {0};
     bool replayed = false;

@@ -1,6 +1,7 @@
 /* RenameMember (spec/cluster.md 9.1): a name is an ordinary column, so one transaction changes it, whether the member is there or not. The name of its server certificate goes
  * with it. Members learn names from the view, the renamed one too (view_install); one that is away learns it when it is back. */
 #include "cluster.h"
+#include "covey/v1/cluster.rpc.h"
 
 #include "server/core/base/change.h"
 #include "server/core/events/events.h"
@@ -43,10 +44,10 @@ static void renamed(struct rpc_call *call, const void *work, const struct buf *r
     json_decref(context);
 }
 
-int member_rename(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int member_rename(struct rpc_call *call, const Covey__V1__RenameMemberRequest *request, Covey__V1__Empty **response,
+                  struct error *err, void *ud)
 {
     static const struct change_kind renaming = {.step = "rename", .write = rename_write, .tell = renamed, .then = view_propagated, .then_blocks = true};
-    const Covey__V1__RenameMemberRequest *request = (const Covey__V1__RenameMemberRequest *)message;
     if (!daemon_clustered(the_daemon)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Server is not clustered");
     }

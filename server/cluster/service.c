@@ -1,6 +1,7 @@
 /* covey.v1.Cluster: the cluster as clients see it. Members and tokens are read and written on the leader; GetCluster and UpdateCluster concern the server
  * that was asked. Methods without a binding answer "not implemented". */
 #include "cluster.h"
+#include "covey/v1/cluster.rpc.h"
 
 #include "server/core/base/levels.h"
 #include "server/core/operations/tokens.h"
@@ -15,7 +16,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-static int get_cluster(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int get_cluster(struct rpc_call *call, const Covey__V1__GetClusterRequest *request,
+                       Covey__V1__ClusterInfo **response, struct error *err, void *ud)
 {
     struct arena *arena = rpc_arena(call);
     const struct view *view = view_get();
@@ -34,18 +36,18 @@ static int get_cluster(struct rpc_call *call, const ProtobufCMessage *message, P
     }
     view_unref(view);
     out->etag = etag_make(arena, &out->base, "server_name,enabled,member_config");
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
 /* Which kind of change the request asks for, with the checks that come before any operation (spec/cluster.md 3.1, 3.6, 4.1). */
-static int update_cluster(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int update_cluster(struct rpc_call *call, const Covey__V1__UpdateClusterRequest *request,
+                          Covey__V1__UpdateClusterResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__UpdateClusterRequest *request = (const Covey__V1__UpdateClusterRequest *)message;
     Covey__V1__UpdateClusterResponse *out = arena_alloc(rpc_arena(call), sizeof *out);
     covey__v1__update_cluster_response__init(out);
     if (!request->enabled) {
-        *response = &out->base;
+        *response = out;
         return str_empty(request->server_name)
                    ? cluster_disable(call, err)
                    : error_set(err, STATUS_INVALID_ARGUMENT, "ServerName must be empty when disabling clustering");
@@ -66,8 +68,8 @@ static int update_cluster(struct rpc_call *call, const ProtobufCMessage *message
         return error_set(err, STATUS_INVALID_ARGUMENT, "This server is already clustered");
     }
     int status = str_empty(request->cluster_address) ? bootstrap_start(call, request->server_name, &out->operation, err)
-                                                     : join_start(call, message, &out->operation, err);
-    *response = &out->base;
+                                                     : join_start(call, request, &out->operation, err);
+    *response = out;
     return status;
 }
 
@@ -195,9 +197,9 @@ static int need_cluster(struct error *err)
     return daemon_clustered(the_daemon) ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Server is not clustered");
 }
 
-static int list_members(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int list_members(struct rpc_call *call, const Covey__V1__ListMembersRequest *request,
+                        Covey__V1__ListMembersResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListMembersRequest *request = (const Covey__V1__ListMembersRequest *)message;
     struct list list = {.arena = rpc_arena(call)};
     if (need_cluster(err) != STATUS_OK) {
         return err->code;
@@ -218,7 +220,7 @@ static int list_members(struct rpc_call *call, const ProtobufCMessage *message, 
             out->urls[out->n_urls++] = arena_printf(list.arena, "/1.0/cluster/members/%s", list.members[i]->server_name);
         }
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
@@ -232,23 +234,23 @@ static int read_member(struct list *list, struct error *err)
     return status == STATUS_OK && list->count == 0 ? error_set(err, STATUS_NOT_FOUND, "Cluster member not found") : status;
 }
 
-static int get_member(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int get_member(struct rpc_call *call, const Covey__V1__GetMemberRequest *request, Covey__V1__Member **response,
+                      struct error *err, void *ud)
 {
-    const Covey__V1__GetMemberRequest *request = (const Covey__V1__GetMemberRequest *)message;
     struct list list = {.arena = rpc_arena(call), .only = request->name};
     int status = read_member(&list, err);
     if (status == STATUS_OK) {
-        *response = &list.members[0]->base;
+        *response = list.members[0];
     }
     return status;
 }
 
-static int update_member(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int update_member(struct rpc_call *call, const Covey__V1__UpdateMemberRequest *request,
+                         Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__UpdateMemberRequest *request = (const Covey__V1__UpdateMemberRequest *)message;
     struct list list = {.arena = rpc_arena(call), .only = request->name};
     int status = read_member(&list, err);
-    return status == STATUS_OK ? member_update(call, message, list.members[0], err) : status;
+    return status == STATUS_OK ? member_update(call, request, list.members[0], err) : status;
 }
 
 /* ---- join tokens ---- */
@@ -291,9 +293,9 @@ static json_t *online_addresses(void)
     return addresses;
 }
 
-static int create_token(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int create_token(struct rpc_call *call, const Covey__V1__CreateJoinTokenRequest *request,
+                        Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    const Covey__V1__CreateJoinTokenRequest *request = (const Covey__V1__CreateJoinTokenRequest *)message;
     char secret[2 * TOKEN_SECRET_BYTES + 1], fingerprint[FINGERPRINT_SIZE], expiry[64], when[48];
     if (!daemon_clustered(the_daemon)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "This server is not clustered");
@@ -329,22 +331,26 @@ static int create_token(struct rpc_call *call, const ProtobufCMessage *message, 
     }
     buf_free(&issue.replaced);
     if (status == STATUS_OK) {
-        *response = &operation->base;
+        *response = operation;
     }
     return status;
 }
 
-static struct rpc_binding bindings[] = {
-    {"UpdateClusterCertificate", NULL},
-    {"GetCluster", get_cluster},   {"UpdateCluster", update_cluster},  {"ListMembers", list_members},
-    {"GetMember", get_member},     {"CreateJoinToken", create_token}, {"UpdateMember", update_member},
-    {"RemoveMember", member_remove}, {"RenameMember", member_rename},
+static const struct rpc_binding bindings[] = {
+    RPC_METHOD(Api_Cluster, UpdateClusterCertificate, certificate_update),
+    RPC_METHOD(Api_Cluster, GetCluster, get_cluster),
+    RPC_METHOD(Api_Cluster, UpdateCluster, update_cluster),
+    RPC_METHOD(Api_Cluster, ListMembers, list_members),
+    RPC_METHOD(Api_Cluster, GetMember, get_member),
+    RPC_METHOD(Api_Cluster, CreateJoinToken, create_token),
+    RPC_METHOD(Api_Cluster, UpdateMember, update_member),
+    RPC_METHOD(Api_Cluster, RemoveMember, member_remove),
+    RPC_METHOD(Api_Cluster, RenameMember, member_rename),
 };
 
 void cluster_service_bind(void)
 {
     op_register(&token_kind);
     leave_bind();
-    bindings[0].handler = certificate_update_handler();
     rpc_bind("covey.v1.Cluster", bindings, sizeof bindings / sizeof *bindings, NULL);
 }

@@ -90,7 +90,7 @@ static int check_counts(struct sql *sql, int64_t node, struct error *err)
     int status = sql_get_int(sql, &keys, err, "SELECT count(*) FROM nodes_config WHERE node_id = ?1", "i", node);
     status = status == STATUS_OK ? sql_get_int(sql, &groups, err, "SELECT count(*) FROM nodes_cluster_groups WHERE node_id = ?1", "i", node) : status;
     return status == STATUS_OK && (keys > MEMBER_KEYS_MAX || groups > MEMBER_GROUPS_MAX)
-               ? error_set(err, STATUS_INVALID_ARGUMENT, "more than %d configuration keys or %d groups of a member", MEMBER_KEYS_MAX, MEMBER_GROUPS_MAX)
+               ? error_set(err, STATUS_INVALID_ARGUMENT, "a member can have at most %d configuration keys and %d groups", MEMBER_KEYS_MAX, MEMBER_GROUPS_MAX)
                : status;
 }
 
@@ -211,9 +211,9 @@ static void updated(struct rpc_call *call, const void *ud, const struct buf *res
     events_lifecycle("cluster-member-updated", source, "default", rpc_caller(call), NULL, NULL);
 }
 
-int member_update(struct rpc_call *call, const ProtobufCMessage *message, const Covey__V1__Member *now, struct error *err)
+int member_update(struct rpc_call *call, const Covey__V1__UpdateMemberRequest *request, const Covey__V1__Member *now, struct error *err)
 {
-    struct update in = {.arena = rpc_arena(call), .request = (const Covey__V1__UpdateMemberRequest *)message, .now = now};
+    struct update in = {.arena = rpc_arena(call), .request = request, .now = now};
     if (check(&in, err) != STATUS_OK) {
         return err->code;
     }

@@ -6,7 +6,7 @@
 #include "server/core/base/state.h"
 #include "pragmas.h"
 #include "stopping.h"
-#include "covey/internal/v1/admin.pb-c.h"
+#include "covey/internal/v1/admin.rpc.h"
 #include <ctype.h>
 #include <inttypes.h>
 #include <signal.h>
@@ -16,7 +16,8 @@
 
 enum { SQL_ROWS_MAX = 100000, SQL_STATEMENTS_MAX = 1000 };
 
-static int ready(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int ready(struct rpc_call *call, const Covey__V1__Empty *request, Covey__V1__Empty **response, struct error *err,
+                 void *ud)
 {
     static const char *const texts[] = {[DAEMON_STARTING] = "LXD daemon not ready yet", [DAEMON_BLOCKED] = DAEMON_BLOCKED_TEXT, [DAEMON_REMOVED] = DAEMON_REMOVED_TEXT,
                                         [DAEMON_STOPPING] = "LXD is shutting down"};
@@ -28,23 +29,23 @@ static int ready(struct rpc_call *call, const ProtobufCMessage *message, Protobu
     return now == DAEMON_READY ? STATUS_OK : error_set(err, now == DAEMON_REMOVED ? STATUS_PERMISSION_DENIED : STATUS_UNAVAILABLE, "%s", texts[now]);
 }
 
-static int shutdown_daemon(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int shutdown_daemon(struct rpc_call *call, const Covey__Internal__V1__ShutdownRequest *request,
+                           Covey__Internal__V1__ShutdownResponse **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__ShutdownRequest *request = (const Covey__Internal__V1__ShutdownRequest *)message;
     if (stop_ask(request->force, request->keep_instances, err) != STATUS_OK) {
         return err->code;
     }
     Covey__Internal__V1__ShutdownResponse *out = arena_alloc(rpc_arena(call), sizeof *out);
     covey__internal__v1__shutdown_response__init(out);
     out->pid = getpid();
-    *response = &out->base;
+    *response = out;
     kill(getpid(), SIGTERM); /* main waits for it */
     return STATUS_OK;
 }
 
-static int shutdown_and_wait(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int shutdown_and_wait(struct rpc_call *call, const Covey__Internal__V1__ShutdownAndWaitRequest *request,
+                             Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__ShutdownAndWaitRequest *request = (const Covey__Internal__V1__ShutdownAndWaitRequest *)message;
     bool force = false;
     if (rpc_caller(call)->class != CALLER_LOCAL_ADMIN) {
         return error_set(err, STATUS_PERMISSION_DENIED, "not authorized");
@@ -74,13 +75,14 @@ static int gather(struct db *db, void *ud, struct error *err)
     return status == STATUS_OK && g->want_digest ? db_digest(db, g->digest, &g->digest_revision, err) : status;
 }
 
-static int get_status(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int get_status(struct rpc_call *call, const Covey__Internal__V1__StatusRequest *request,
+                      Covey__Internal__V1__StatusResponse **response, struct error *err, void *ud)
 {
     static const char *const names[] = {[RAFT_NODE_STANDBY] = "stand-by", [RAFT_NODE_VOTER] = "voter", [RAFT_NODE_SPARE] = "spare"};
     struct arena *arena = rpc_arena(call);
     int role = state_raft_role(daemon_id(the_daemon));
     bool replica = role == ROLE_VOTER || role == ROLE_STANDBY; /* a spare has no state to digest */
-    struct gathered g = {.want_digest = replica && ((const Covey__Internal__V1__StatusRequest *)message)->digest};
+    struct gathered g = {.want_digest = replica && request->digest};
     if (state_with_db(the_daemon, gather, &g, err) != STATUS_OK) {
         raft_node_status_free(&g.status);
         return err->code;
@@ -107,7 +109,7 @@ static int get_status(struct rpc_call *call, const ProtobufCMessage *message, Pr
         out->servers[out->n_servers++] = server;
     }
     raft_node_status_free(&g.status);
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
@@ -218,7 +220,7 @@ static int run_statement(struct sql *sql, void *ud, struct error *err)
     }
     int status = STATUS_OK;
     if (touches_transaction(stmt)) {
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "%s: each statement is a transaction of its own", what);
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "%s: each statement runs in its own transaction", what);
     } else if (select) {
         status = fetch_rows(db, stmt, work, err);
     } else {
@@ -365,14 +367,15 @@ static int one_statement(struct rpc_call *call, bool global, unsigned number, st
     return status;
 }
 
-static int run_sql(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int run_sql(struct rpc_call *call, const Covey__Internal__V1__SqlRequest *request,
+                   Covey__Internal__V1__SqlResponse **response, struct error *err, void *ud)
 {
     bool global = rpc_call_method(call)->route == RPC_ROUTE_LEADER;
     struct arena *arena = rpc_arena(call);
-    char *query = arena_strdup(arena, ((const Covey__Internal__V1__SqlRequest *)message)->query);
+    char *query = arena_strdup(arena, request->query);
     Covey__Internal__V1__SqlResponse *out = arena_alloc(arena, sizeof *out);
     covey__internal__v1__sql_response__init(out);
-    *response = &out->base;
+    *response = out;
     query += strspn(query, " \t\r\n;");
     struct sql_work work = {.arena = arena, .dump = out, .schema_only = strcmp(query, ".schema") == 0};
     if (*query == '\0') {
@@ -439,16 +442,16 @@ static int plain_sql(struct rpc_call *call, const char *database, const char *qu
     return status;
 }
 
-static int get_sql(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int get_sql(struct rpc_call *call, const Covey__Internal__V1__GetSqlRequest *request,
+                   Covey__Internal__V1__GetSqlResponse **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__GetSqlRequest *request = (const Covey__Internal__V1__GetSqlRequest *)message;
     Covey__Internal__V1__SqlResponse *answer = NULL;
     int status = plain_sql(call, request->database, request->schema != 0 ? ".schema" : ".dump", &answer, err);
     if (status == STATUS_OK) {
         Covey__Internal__V1__GetSqlResponse *out = arena_alloc(rpc_arena(call), sizeof *out);
         covey__internal__v1__get_sql_response__init(out);
         out->text = answer->text;
-        *response = &out->base;
+        *response = out;
     }
     return status;
 }
@@ -508,9 +511,9 @@ static Covey__Internal__V1__PlainResult *plain_result(struct arena *arena, const
     return out;
 }
 
-static int post_sql(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int post_sql(struct rpc_call *call, const Covey__Internal__V1__PostSqlRequest *request,
+                    Covey__Internal__V1__PostSqlResponse **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__PostSqlRequest *request = (const Covey__Internal__V1__PostSqlRequest *)message;
     Covey__Internal__V1__SqlResponse *answer = NULL;
     struct arena *arena = rpc_arena(call);
     bool dot = request->query[strspn(request->query, " \t\r\n;")] == '.' && strstr(request->query, ".sync") == NULL;
@@ -522,14 +525,20 @@ static int post_sql(struct rpc_call *call, const ProtobufCMessage *message, Prot
         for (size_t i = 0; i < answer->n_results; i++) {
             out->results[out->n_results++] = plain_result(arena, answer->results[i]);
         }
-        *response = &out->base;
+        *response = out;
     }
     return status;
 }
 
 static const struct rpc_binding bindings[] = {
-    {"Ready", ready}, {"Shutdown", shutdown_daemon}, {"SqlLocal", run_sql}, {"SqlGlobal", run_sql}, {"GetSql", get_sql}, {"PostSql", post_sql}, {"Status", get_status},
-    {"ShutdownAndWait", shutdown_and_wait},
+    RPC_METHOD(Internal_Admin, Ready, ready),
+    RPC_METHOD(Internal_Admin, Shutdown, shutdown_daemon),
+    RPC_METHOD(Internal_Admin, SqlLocal, run_sql),
+    RPC_METHOD(Internal_Admin, SqlGlobal, run_sql),
+    RPC_METHOD(Internal_Admin, GetSql, get_sql),
+    RPC_METHOD(Internal_Admin, PostSql, post_sql),
+    RPC_METHOD(Internal_Admin, Status, get_status),
+    RPC_METHOD(Internal_Admin, ShutdownAndWait, shutdown_and_wait),
 };
 
 void admin_bind(void)

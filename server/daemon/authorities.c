@@ -1,8 +1,7 @@
-/*
- * gRPC's core names its roots as the acceptable authorities when it asks clients for a certificate. Here no authority counts, only what the cluster trusts;
- * clients that heed such a list (Go's do) would send no certificate. So the function by which the core hands the list to OpenSSL is this one: dynamic
- * symbols of the program go before those of libraries.
- */
+/* When gRPC's core requests a client certificate, it lists its root certificates as the acceptable authorities. covey
+ * relies on its trust store instead, and clients that honour the list (Go's do) would send no certificate. This file
+ * therefore overrides the function through which gRPC passes the list to OpenSSL: the program's dynamic symbols take
+ * precedence over those of libraries. */
 #include <openssl/ssl.h>
 
 void SSL_CTX_set_client_CA_list(SSL_CTX *ctx, STACK_OF(X509_NAME) * name_list)

@@ -47,7 +47,7 @@ static const char usage[] = "usage: coveyd [--dir DIR] [--group GROUP] [--logfil
                             "  --group GROUP   members of this group may use the local sockets, besides root\n"
                             "  --logfile FILE  append the log to FILE instead of stderr\n"
                             "  --debug         log everything\n"
-                            "  --no-gateway    do not start covey-gateway (it runs as a unit of its own)\n";
+                            "  --no-gateway    do not start covey-gateway (it runs as a separate systemd unit)\n";
 
 struct options {
     const char *dir, *group, *logfile;
@@ -274,7 +274,7 @@ static void *end_stop(void *ud)
 {
     int signal = (int)(intptr_t)ud;
     usleep(STOP_LIMIT_MS * 1000);
-    log_error("daemon.stopping", "text=\"not waiting any longer for calls that ignore their end\"");
+    log_error("daemon.stopping", "text=\"no longer waiting for calls that ignore cancellation\"");
     _exit(signal == DAEMON_RESTART_SIGNAL ? restart_in_place() : signal < 0 ? 1 : 0); /* as safe as a kill: nothing that was acknowledged is in memory alone */
 }
 

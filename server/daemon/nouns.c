@@ -1,5 +1,5 @@
-/* The list of all parts: one line for each, whose `struct noun NAME_noun` stands in its folder. A join makes objects in
- * this order and takes them back in the other. */
+/* The list of resource types. Each defines `struct noun NAME_noun` in its own directory. A join creates objects in this
+ * order and removes them in reverse. */
 #include "nouns.h"
 
 #include "server/cluster/noun.h"

@@ -1,5 +1,5 @@
-/* See pragmas.h. SQLite's own grammar: PRAGMA [schema.]name, which asks; name = value or name(value), which sets, but for some
- * names whose value is what they are asked about. */
+/* Classifies PRAGMA statements; see pragmas.h. In SQLite's grammar, "PRAGMA [schema.]name" is a query, and "name =
+ * value" or "name(value)" is an assignment, except for a few names whose value is the subject of the query. */
 #include "pragmas.h"
 
 #include "proto/core/core.h"
@@ -12,7 +12,7 @@ enum { WORD_MAX = 32 };
 
 static const struct {
     const char *name;
-    bool about; /* its value is what it is asked about */
+    bool about; /* the value is the subject of the query */
 } asking[] = {
     {"application_id", false}, {"collation_list", false},   {"compile_options", false}, {"database_list", false},
     {"encoding", false},       {"foreign_key_check", true}, {"foreign_key_list", true}, {"foreign_keys", false},
@@ -38,7 +38,7 @@ const char *sql_skip_comments(const char *text)
     }
 }
 
-/* The next word, in small letters; what follows it and its blanks. */
+/* Copies the next word in lower case, and returns the text after it and any blanks. */
 static const char *read_word(const char *text, char out[WORD_MAX])
 {
     size_t length = 0;
@@ -52,7 +52,7 @@ static const char *read_word(const char *text, char out[WORD_MAX])
     return text + length + strspn(text + length, BLANKS);
 }
 
-/* What follows the name; NULL: this is no PRAGMA. */
+/* Returns the text after the name, or NULL if the statement is not a PRAGMA. */
 static const char *read_name(const char *text, char name[WORD_MAX])
 {
     text = read_word(sql_skip_comments(text), name);

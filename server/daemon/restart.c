@@ -74,7 +74,7 @@ static void refuse_caller(int caller, const char *body)
 static void refuse_callers(int socket, const char *dir)
 {
     struct pollfd wait = {.fd = socket, .events = POLLIN};
-    char *text = xasprintf("No space left in %s: the server goes on when %d MiB are free", dir, START_ROOM_BYTES >> 20);
+    char *text = xasprintf("No space left in %s: the server resumes when %d MiB are free", dir, START_ROOM_BYTES >> 20);
     json_t *error = json_pack("{s:s, s:i, s:s}", "type", "error", "error_code", 503, "error", text);
     char *body = error != NULL ? json_dumps(error, JSON_COMPACT) : NULL;
     if (poll(&wait, 1, ROOM_POLL_MS) > 0) { /* without a socket it only waits */

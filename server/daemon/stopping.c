@@ -79,7 +79,7 @@ void stop_wait(struct daemon *daemon)
             return;
         }
         if (time_mono_ms() >= end) {
-            log_warn("daemon.stopping", "text=\"not waiting any longer\" calls=%u operations=%zu", calls, operations);
+            log_warn("daemon.stopping", "text=\"no longer waiting\" calls=%u operations=%zu", calls, operations);
             return;
         }
         if (time_mono_ms() >= tell) {

@@ -286,7 +286,7 @@ int run_daemon(struct cli *cli, struct error *err)
 {
     char *path = daemon_path();
     if (!path)
-        return error_set(err, STATUS_NOT_FOUND, "cannot find coveyd beside this program");
+        return error_set(err, STATUS_NOT_FOUND, "cannot find coveyd next to this program");
     const char *argv[12];
     int argc = 0;
     argv[argc++] = path;

@@ -1,7 +1,7 @@
-/* The dialogue of admin init: for a server alone, a cluster's first member, or one that joins. It only gathers a preseed, which is
- * then applied like one that was read; but for a join the cluster trusts this server from the middle of the dialogue on, and that
- * is taken back when the join does not come about. New bridges are offered when the server can make them; Fan networks need
- * another kernel and are not asked for. Main thread. */
+/* The dialogue of `admin init`, for a standalone server, a cluster's first member or a joining server. It only builds a
+ * preseed, which is then applied like one read from a file. The exception is a join: the cluster trusts this server
+ * from the middle of the dialogue on, and that trust is revoked if the join fails. New bridges are offered if the
+ * server can create them. Fan networks need a patched kernel and are not offered. Main thread. */
 #include "dialogue.h"
 #include "client/cli/admin/preseed.h"
 #include "client/cli/core/output.h"
@@ -40,7 +40,7 @@ static int ask_maas(struct cli *cli, struct error *err)
     bool yes;
     ASK(cli_ask_bool(cli, "Would you like to connect to a MAAS server? (yes/no) [default=no]: ", "no", &yes, err));
     if (yes)
-        printf("MAAS servers are not supported: going on without.\n");
+        printf("MAAS is not supported; continuing without it.\n");
     return STATUS_OK;
 }
 
@@ -150,7 +150,7 @@ int init_interactive(struct cli *cli, struct covey_client *client, struct error 
     if (!status)
         status = preseed_apply(cli, client, preseed, err);
     if (status && trusted)
-        take_trust_back(cli, json_object_get(preseed, "cluster"));
+        revoke_join_trust(cli, json_object_get(preseed, "cluster"));
     json_decref(preseed);
     json_decref(server);
     return status;

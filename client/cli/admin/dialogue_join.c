@@ -1,5 +1,5 @@
-/* See dialogue.h: questions of a server that joins a cluster, by a token or by a password. The cluster is made to trust this
- * server before its member-specific keys are asked. */
+/* The questions for a server that joins a cluster with a token or a password; see dialogue.h. The cluster must trust
+ * this server before it reveals its member-specific keys. */
 #include "client/cli/admin/preseed.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
@@ -33,7 +33,7 @@ static int ask_for_token(struct cli *cli, char **token, struct error *err)
     return cli_no_answer(err);
 }
 
-/* NULL = there is none. */
+/* Sets *token to NULL if the user has none. */
 static int ask_token(struct cli *cli, char **token, struct error *err)
 {
     char *answer;
@@ -120,7 +120,7 @@ static int ask_join_by_password(struct cli *cli, json_t *cluster, struct error *
     return cli_no_answer(err);
 }
 
-/* A connection to the cluster as this server; its fingerprint in own. */
+/* Connects to the cluster with this server's certificate, whose fingerprint is stored in `own`. */
 static int connect_as_server(struct cli *cli, const json_t *cluster, struct identity *identity,
                              struct covey_client **client, struct error *err)
 {
@@ -136,7 +136,8 @@ static int connect_as_server(struct cli *cli, const json_t *cluster, struct iden
     return status;
 }
 
-/* Makes the cluster trust this server's certificate, so that it tells its member-specific keys. *added: it did not before. */
+/* Adds this server's certificate to the cluster's trust store and reads the member-specific keys. *added is set if the
+ * certificate was not trusted before. */
 static int trust_and_read(struct cli *cli, json_t *cluster, bool *added, json_t **remote, struct error *err)
 {
     struct identity identity = {0};
@@ -152,7 +153,7 @@ static int trust_and_read(struct cli *cli, json_t *cluster, bool *added, json_t 
     *added = !status;
     if (!status || status == STATUS_ALREADY_EXISTS) {
         json_object_set_new(cluster, "cluster_password",
-                            json_string("")); /* a token works only once, and trust is there now */
+                            json_string("")); /* the token is used up, and trust is established */
         json_object_del(cluster, "cluster_token");
         status = STATUS_OK;
     } else {
@@ -166,7 +167,7 @@ static int trust_and_read(struct cli *cli, json_t *cluster, bool *added, json_t 
     return status;
 }
 
-void take_trust_back(struct cli *cli, const json_t *cluster)
+void revoke_join_trust(struct cli *cli, const json_t *cluster)
 {
     struct identity identity = {0};
     struct covey_client *client;
@@ -179,7 +180,7 @@ void take_trust_back(struct cli *cli, const json_t *cluster)
         identity_free(&identity);
     }
     if (status)
-        fprintf(stderr, "The certificate of this server may have stayed in the cluster's trust store: %s\n", err.text);
+        fprintf(stderr, "This server's certificate may still be in the cluster's trust store: %s\n", err.text);
 }
 
 int ask_join(struct cli *cli, json_t *cluster, bool *trusted, struct error *err)
@@ -193,7 +194,7 @@ int ask_join(struct cli *cli, json_t *cluster, bool *trusted, struct error *err)
         json_object_set_new(cluster, "cluster_token", json_string(token));
         free(token);
         ASK(join_complete(cluster, err));
-        json_object_del(cluster, "cluster_token"); /* it is the password now */
+        json_object_del(cluster, "cluster_token"); /* the token now serves as the password */
     } else {
         ASK(ask_join_by_password(cli, cluster, err));
     }

@@ -1,4 +1,4 @@
-/* See dialogue.h: what instances of a new server are connected to. */
+/* The questions about a new server's network; see dialogue.h. */
 #include "client/cli/core/questions.h"
 #include "dialogue.h"
 
@@ -8,7 +8,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-/* "auto", "none", or the bridge's own address with the length of its prefix. */
+/* Accepts "auto", "none", or the bridge's address in CIDR notation. */
 static int ask_subnet(struct cli *cli, int family, json_t *config, struct error *err)
 {
     const char *version = family == AF_INET ? "4" : "6";
@@ -29,7 +29,7 @@ static int ask_subnet(struct cli *cli, int family, json_t *config, struct error 
         free(host);
         if (cidr)
             break;
-        fprintf(stderr, "Invalid input: \"%s\" is not an IPv%s address with its prefix\n\n", answer, version);
+        fprintf(stderr, "Invalid input: \"%s\" is not an IPv%s address in CIDR notation\n\n", answer, version);
         free(answer);
         answer = NULL;
     }

@@ -1,4 +1,4 @@
-/* See dialogue.h: storage pools of a new server, and which drivers it has for them. */
+/* The questions about a new server's storage pools, and its list of drivers; see dialogue.h. */
 #include "client/cli/admin/preseed.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
@@ -18,7 +18,7 @@ void preseed_add_pool(json_t *preseed, const char *name, const char *driver, jso
                         json_pack("{s:s,s:s,s:s}", "type", "disk", "path", "/", "pool", name));
 }
 
-/* Names of the drivers that this server has, as "btrfs, dir": only those that keep data on remote hosts, or only the others, or (NULL) all. */
+/* Returns the server's drivers, such as "btrfs, dir". *remote selects remote or local drivers; NULL selects all. */
 char *driver_list(const json_t *server, const bool *remote)
 {
     struct buf list = {0};
@@ -68,7 +68,7 @@ static int ask_driver(struct cli *cli, char *list, char **driver, struct error *
     return *driver ? STATUS_OK : status ? status : cli_no_answer(err);
 }
 
-/* A fifth of the disk that the server is on, 5 to 30 GiB. */
+/* Returns a fifth of the size of the server's file system, limited to between 5 and 30 GiB. */
 static int loop_size_gib(const struct cli *cli)
 {
     struct statvfs disk;
@@ -76,7 +76,7 @@ static int loop_size_gib(const struct cli *cli)
     return size < 5 ? 5 : size > 30 ? 30 : (int)size;
 }
 
-/* "30GiB", or a plain number of GiB; at least one. */
+/* Accepts "30GiB" or a plain number of GiB, at least 1. */
 static int ask_loop_size(struct cli *cli, json_t *config, struct error *err)
 {
     char preset[16];
@@ -117,7 +117,7 @@ static int ask_block_device(struct cli *cli, json_t *config, struct error *err)
     return cli_no_answer(err);
 }
 
-/* Where a pool of this driver lives. */
+/* Asks where a pool of this driver stores its data. */
 static int ask_driver_keys(struct cli *cli, const char *driver, json_t *config, struct error *err)
 {
     bool yes;

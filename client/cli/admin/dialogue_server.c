@@ -1,4 +1,4 @@
-/* See dialogue.h: the server's own name, address and password. */
+/* The questions about the server's name, address and password; see dialogue.h. */
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
 #include "dialogue.h"
@@ -56,7 +56,7 @@ static bool is_wildcard(const char *host)
     return !*host || strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0 || strcmp(host, "[::]") == 0;
 }
 
-/* Whether something may listen there; the reason in err. */
+/* Checks that this host can listen on the address. */
 static int try_bind(const char *address, struct error *err)
 {
     char *host = xstrdup(address), *port = strrchr(host, ':');

@@ -139,7 +139,7 @@ static json_t *read_value(const json_t *value, const struct key *key, const char
     case TEXT:
         text = scalar_text(value);
         if (!text)
-            wrong_type(err, where, key->name, "a text");
+            wrong_type(err, where, key->name, "a string");
         return text;
     case BOOL:
         if (!json_is_boolean(value) && !json_is_null(value) && parse_bool(json_is_string(value) ? json_string_value(value) : "?", &truth)) {
@@ -222,7 +222,7 @@ static void undo_all(struct apply *apply)
         const json_t *step = json_array_get(apply->undo, i);
         struct error e = ERROR_INIT;
         if (client_call(apply->client, json_text(step, "method"), json_deep_copy(json_object_get(step, "request")), NULL, &e))
-            fprintf(stderr, "Cannot undo by %s: %s\n", json_text(step, "method"), e.text);
+            fprintf(stderr, "Failed to revert with %s: %s\n", json_text(step, "method"), e.text);
     }
 }
 
@@ -412,7 +412,7 @@ static int join_outcome(struct covey_client *client, const char *name, struct er
             return STATUS_OK;
         alone = status ? 0 : alone + 1;
     }
-    return error_set(err, STATUS_CANCELLED, "The daemon was restarted meanwhile, and this server is not in the cluster");
+    return error_set(err, STATUS_CANCELLED, "The daemon restarted during the join, and this server is not in the cluster");
 }
 
 static int join(struct cli *cli, struct covey_client *client, const json_t *cluster, struct error *err)

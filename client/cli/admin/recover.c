@@ -27,7 +27,7 @@ int offline_run(struct cli *cli, const char *const *arguments, const char *input
     if (invalid)
         *invalid = false;
     if (!path)
-        return error_set(err, STATUS_NOT_FOUND, "cannot find coveyd beside this program");
+        return error_set(err, STATUS_NOT_FOUND, "cannot find coveyd next to this program");
     if (!cli_local(cli, &client, ERROR_IGNORED)) { /* somebody listens; whether it answers does not matter */
         free(path);
         return error_set(err, STATUS_FAILED_PRECONDITION, running_text);
@@ -52,7 +52,7 @@ int offline_run(struct cli *cli, const char *const *arguments, const char *input
     } else if (reply) {
         *reply = json_loadb(result.out.data ? result.out.data : "", result.out.len, 0, NULL);
         if (!*reply)
-            status = error_set(err, STATUS_INTERNAL, "coveyd answered nonsense");
+            status = error_set(err, STATUS_INTERNAL, "coveyd returned an invalid response");
     }
     process_result_free(&result);
     return status;
@@ -73,9 +73,9 @@ int ask_yes(struct cli *cli, const char *question, const char *aborted, struct e
 
 /* ---- edit ---- */
 
-static const char edit_comment[] = "# Other addresses or roles for the members of this cluster; ids and names stay.\n"
-                                   "# Stop all members, make the same edit on each of them, then start them again in any order. The own address alone may be changed here only.\n"
-                                   "# role is voter, stand-by or spare; at least two voters (one in a cluster of two).\n\n";
+static const char edit_comment[] = "# Edit the addresses or roles of the members of this cluster. IDs and names cannot change.\n"
+                                   "# Stop all members, make the same edit on each of them, then start them again in any order. A change to only this member's address is needed only here.\n"
+                                   "# role is voter, stand-by or spare; at least two voters are required (one in a cluster of two).\n\n";
 
 static int edit_once(struct cli *cli, const struct buf *text, bool *invalid, struct error *err)
 {
@@ -131,19 +131,19 @@ int run_admin_cluster_set_address(struct cli *cli, struct error *err)
     const char *const verb[] = {"set-address", cli->argv[0], NULL};
     int status = offline_run(cli, verb, NULL, NULL, NULL, err);
     if (!status)
-        cli_say(cli, "Start the daemon of this member: it tells the others where it is.\n");
+        cli_say(cli, "Start this member's daemon; it will announce its new address to the others.\n");
     return status;
 }
 
 /* ---- recovery from loss of quorum ---- */
 
 static const char recover_warning[] =
-    "Use this only when a majority of the database members is lost for good and cannot be started again.\n"
+    "Use this only when a majority of the database members is permanently lost.\n"
     "\n"
-    "This server becomes the only database member of the cluster, with the copy that it has. What was written shortly before the loss\n"
-    "and had not reached this server is gone, so choose a member that \"list-database\" names; \"covey admin cluster rescue\" finds the\n"
-    "one that has most. Members declared lost stay listed until they are removed by force. Should one of them be started again, its\n"
-    "copy of the database is set aside and made anew from this one.\n"
+    "This server becomes the only database member of the cluster, using its own copy. Writes from shortly before the loss\n"
+    "that had not reached this server are lost, so choose a member that \"list-database\" shows; \"covey admin cluster rescue\" finds the\n"
+    "most recent copy. Lost members stay listed until they are removed with --force. If one of them starts again, its\n"
+    "copy of the database is set aside and replaced with this one.\n"
     "\n";
 
 int run_admin_cluster_recover(struct cli *cli, struct error *err)
@@ -168,8 +168,8 @@ int run_admin_cluster_remove_raft_node(struct cli *cli, struct error *err)
     }
     int status = STATUS_OK;
     if (!cli_switch(cli, "quiet")) {
-        printf("Use this only for a member that is in no list any more while the database still counts it (see \"list-database\").\n"
-               "A member that is listed is removed by \"cluster remove\" instead.\n\n");
+        printf("Use this only for a member that is no longer in the member list but still in the Raft configuration (see \"list-database\").\n"
+               "To remove a listed member, use \"cluster remove\" instead.\n\n");
         status = ask_yes(cli, "Do you want to proceed? (yes/no): ", "Remove raft node operation aborted", err);
     }
     const struct covey_options options = {.timeout_ms = CALL_MS};

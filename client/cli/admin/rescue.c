@@ -49,8 +49,8 @@ static void print_survey(const json_t *survey)
                      : xasprintf("%lld.%lld", (long long)json_integer_value(json_object_get(position, "last_term")), (long long)last);
         char *state = !reachable ? xasprintf("unreachable: %s", json_text(member, "error"))
                       : json_is_true(json_object_get(member, "chosen")) ? xstrdup("newest copy")
-                      : !same && json_integer_value(json_object_get(position, "leader_id")) ? xstrdup("works in an earlier epoch, does not follow")
-                      : !same ? xstrdup("of an earlier epoch, will take a fresh copy")
+                      : !same && json_integer_value(json_object_get(position, "leader_id")) ? xstrdup("running in an earlier epoch, not following")
+                      : !same ? xstrdup("earlier epoch, will get a fresh copy")
                       : !last ? xstrdup("no copy")
                       : best > last ? xasprintf("%lld entries behind", (long long)(best - last)) : xstrdup("equal copy");
         table_add(&table, json_text(member, "name"), json_text(member, "address"), json_text(member, "role"), copy, state);
@@ -87,10 +87,10 @@ int run_admin_cluster_rescue(struct cli *cli, struct error *err)
     const char *refusal = json_text(survey, "refusal");
     bool by_loss = json_is_true(json_object_get(survey, "refusal_by_loss"));
     if (*refusal && !(by_loss && cli_switch(cli, "accept-loss")))
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "%s%s", refusal, by_loss ? " (--accept-loss goes on without them)" : "");
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "%s%s", refusal, by_loss ? " (--accept-loss continues without them)" : "");
     if (!status && !cli_switch(cli, "quiet") && !json_is_true(json_object_get(survey, "done"))) {
-        printf("\n%s becomes the only database member; the other reachable members take fresh copies from it. Members that cannot be reached must\n"
-               "be lost for good: if a majority of them still works somewhere, there will be two clusters.\n\n", chosen_name(survey));
+        printf("\n%s becomes the only database member; the other reachable members get fresh copies from it. Unreachable members must\n"
+               "be permanently lost: if a majority of them is still running somewhere, there will be two clusters.\n\n", chosen_name(survey));
         status = ask_yes(cli, "Do you want to proceed? (yes/no): ", "Rescue aborted", err);
     }
     if (!status)
@@ -98,7 +98,7 @@ int run_admin_cluster_rescue(struct cli *cli, struct error *err)
     if (!status) {
         struct covey_client *client;
         if (!cli_switch(cli, "quiet") && cli_local(cli, &client, ERROR_IGNORED))
-            printf("%s is the only database member now. Start the daemon of this member.\n", chosen_name(done));
+            printf("%s is now the only database member. Start this member's daemon.\n", chosen_name(done));
         else if (!cli_switch(cli, "quiet"))
             printf("%s is the leader; all reachable members follow it.\n", chosen_name(done));
     }
@@ -168,7 +168,7 @@ int run_admin_cluster_backup(struct cli *cli, struct error *err)
     status = receive_file(stream, cli->argv[0], &bytes, err);
     covey_stream_free(stream);
     if (!status)
-        cli_say(cli, "Backup of %lld bytes written to %s. It holds the cluster's private key: keep it as safe as that.\n", (long long)bytes, cli->argv[0]);
+        cli_say(cli, "Backup of %lld bytes written to %s. It contains the cluster's private key; store it securely.\n", (long long)bytes, cli->argv[0]);
     return status;
 }
 
@@ -187,9 +187,9 @@ int run_admin_cluster_restore(struct cli *cli, struct error *err)
         return status;
     if (!cli_switch(cli, "quiet")) {
         printf("Backup of cluster %s, made %s at revision %lld.\n\n"
-               "This server becomes member %s at %s and the only database member, with the state of the backup. What was written since is gone;\n"
-               "what this server's database holds now is set aside. The other members must be stopped; when they start again, they set their copies\n"
-               "aside, too, and take fresh ones. Instances and their disks are not part of a backup.\n\n",
+               "This server becomes member %s at %s and the only database member, with the state of the backup. All later writes are lost, and\n"
+               "this server's current database is set aside. The other members must be stopped; when they start again, they set their copies\n"
+               "aside and get fresh ones. Instances and their disks are not part of a backup.\n\n",
                json_text(about, "cluster_id"), json_text(about, "time"), (long long)json_integer_value(json_object_get(about, "revision")), json_text(about, "member"),
                json_text(about, "address"));
         status = ask_yes(cli, "Do you want to proceed? (yes/no): ", "Restore aborted", err);
@@ -198,7 +198,7 @@ int run_admin_cluster_restore(struct cli *cli, struct error *err)
     if (!status)
         status = offline_run(cli, arguments, NULL, &done, NULL, err);
     if (!status)
-        cli_say(cli, "Restored. Start the daemon of this member, then the others.\n");
+        cli_say(cli, "Restored. Start this member's daemon, then the others.\n");
     json_decref(about);
     json_decref(done);
     return status;

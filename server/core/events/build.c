@@ -132,7 +132,7 @@ static void put_text(object_t *object, struct arena *arena, const char *key, con
     value->kind_case = GOOGLE__PROTOBUF__VALUE__KIND_STRING_VALUE;
     value->string_value = text != NULL ? (char *)text : "";
     if (text == NULL || !utf8_valid(text, strlen(text))) {
-        error_set(err, STATUS_INTERNAL, "%s is no UTF-8", key);
+        error_set(err, STATUS_INTERNAL, "%s is not valid UTF-8", key);
     }
 }
 

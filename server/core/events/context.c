@@ -1,9 +1,10 @@
-/* What a line of the log says beside its name, as an object. Pure. */
+/* Parses the key=value pairs of a log line into a JSON object. Pure. */
 #include "events_private.h"
 
 #include <string.h>
 
-/* The end of a value in quotes, which may have quotes in it: behind its last one, another pair or nothing follows. */
+/* Returns the end of a quoted value. The value may contain quotes; the closing one is followed by another pair or by
+ * the end of the line. */
 static const char *quoted_end(const char *value)
 {
     for (const char *at = value; (at = strstr(at, "\" ")) != NULL; at++) {
@@ -20,7 +21,7 @@ json_t *event_log_context(const char *text)
     json_t *context = json_object();
     for (const char *at = text + strspn(text, " "); *at != '\0'; at += strspn(at, " ")) {
         const size_t key = strcspn(at, "= ");
-        if (at[key] != '=') { /* no pair: some line is plain text */
+        if (at[key] != '=') { /* not a pair: the line is plain text */
             json_object_set_new(context, "text", json_string(at));
             break;
         }

@@ -77,7 +77,7 @@ static bool tell_locked(uint64_t until, struct watcher **slow)
 
 /* ---- publishing ---- */
 
-static const char missed[] = "events were missed: watch again";
+static const char missed[] = "events were missed; start a new watch";
 
 static void call_hooks(void)
 {

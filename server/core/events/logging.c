@@ -1,5 +1,5 @@
-/* Lines of this member's log as events of type logging, for those who watch this member. A line may be written by any
- * thread, whatever it holds; so it is only noted there, and told by a thread that lives as long as somebody listens. */
+/* Publishes this member's log lines as "logging" events to its own watchers. Any thread may log while it holds any
+ * lock, so lines are only queued there. A separate thread, which runs while there are watchers, publishes them. */
 #include "events_private.h"
 #include "proto/core/log.h"
 
@@ -8,26 +8,26 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { LINES_MAX = 1024, LOOK_MS = 1000 };
+enum { LINES_MAX = 1024, SHUTDOWN_CHECK_MS = 1000 };
 
-struct noted {
+struct log_line {
     enum log_level level;
     char *event, *text;
 };
 
 static struct {
-    pthread_mutex_t lock; /* protects the rest but `watchers` */
+    pthread_mutex_t lock; /* protects all fields except `watchers` */
     pthread_cond_t changed;
-    struct noted lines[LINES_MAX]; /* from `first` on, in a circle */
+    struct log_line lines[LINES_MAX]; /* a ring buffer that starts at `first` */
     size_t first, count, lost;
     bool runs;
     atomic_int watchers;
 } logging = {.lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
-static _Thread_local bool told; /* in another way */
+static _Thread_local bool published_elsewhere; /* the current line is published in another way */
 
-static void note(enum log_level level, const char *event, const char *text)
+static void queue_line(enum log_level level, const char *event, const char *text)
 {
-    if (told || atomic_load_explicit(&logging.watchers, memory_order_relaxed) == 0) {
+    if (published_elsewhere || atomic_load_explicit(&logging.watchers, memory_order_relaxed) == 0) {
         return;
     }
     pthread_mutex_lock(&logging.lock);
@@ -35,13 +35,13 @@ static void note(enum log_level level, const char *event, const char *text)
         logging.lost++;
     } else {
         logging.lines[(logging.first + logging.count++) % LINES_MAX] =
-            (struct noted){level, xstrdup(event), xstrdup(text)};
+            (struct log_line){level, xstrdup(event), xstrdup(text)};
     }
     pthread_cond_signal(&logging.changed);
     pthread_mutex_unlock(&logging.lock);
 }
 
-static void tell(struct noted *line)
+static void publish_line(struct log_line *line)
 {
     json_t *metadata = json_pack("{s:s, s:s, s:o}", "message", line->event, "level", event_level_name(line->level),
                                  "context", event_log_context(line->text));
@@ -51,13 +51,13 @@ static void tell(struct noted *line)
     free(line->text);
 }
 
-/* False: nobody listens any more, or the daemon ends. */
-static bool take(struct noted *out, size_t *lost)
+/* Waits for the next line. Returns false when no watcher is left or the daemon stops. */
+static bool dequeue_line(struct log_line *out, size_t *lost)
 {
     pthread_mutex_lock(&logging.lock);
     while (logging.count == 0 && atomic_load(&logging.watchers) > 0 && background_pause(0)) {
         struct timespec until;
-        time_deadline(&until, LOOK_MS);
+        time_deadline(&until, SHUTDOWN_CHECK_MS);
         pthread_cond_clockwait(&logging.changed, &logging.lock, CLOCK_MONOTONIC, &until);
     }
     const bool any = logging.count > 0;
@@ -73,15 +73,15 @@ static bool take(struct noted *out, size_t *lost)
     return any;
 }
 
-static void *tell_main(void *ud)
+static void *publish_main(void *ud)
 {
-    struct noted line;
+    struct log_line line;
     size_t lost = 0;
     (void)ud;
-    while (take(&line, &lost)) {
-        tell(&line);
+    while (dequeue_line(&line, &lost)) {
+        publish_line(&line);
         if (lost > 0) {
-            log_warn("events.logging", "text=\"%zu lines came too fast to be told\"", lost);
+            log_warn("events.logging", "text=\"dropped %zu log lines because the queue was full\"", lost);
         }
     }
     return NULL;
@@ -94,7 +94,7 @@ void event_logging_watchers(int change)
     logging.runs = logging.runs || start;
     pthread_cond_signal(&logging.changed);
     pthread_mutex_unlock(&logging.lock);
-    if (start && background_start("log events", tell_main, NULL) != 0) {
+    if (start && background_start("log events", publish_main, NULL) != 0) {
         pthread_mutex_lock(&logging.lock);
         logging.runs = false;
         pthread_mutex_unlock(&logging.lock);
@@ -103,12 +103,12 @@ void event_logging_watchers(int change)
 
 void event_log_alone(enum log_level level, const char *event, const char *line)
 {
-    told = true;
+    published_elsewhere = true;
     log_event(level, event, "text=\"%s\"", line);
-    told = false;
+    published_elsewhere = false;
 }
 
 void event_logging_start(void)
 {
-    log_hook(note);
+    log_hook(queue_line);
 }

@@ -1,4 +1,4 @@
-/* See ring.h. */
+/* The ordered ring of recent events; see ring.h. */
 #include "ring.h"
 
 #include <stdlib.h>
@@ -26,7 +26,7 @@ size_t ring_above(struct event_ring *ring, uint64_t number)
 {
     size_t low = 0, high = ring->count;
     if (high > 0 && ring_at(ring, high - 1)->number <= number) {
-        return high; /* nearly always */
+        return high; /* the common case */
     }
     while (low < high) {
         size_t middle = low + (high - low) / 2;
@@ -59,7 +59,8 @@ bool ring_keep(struct event_ring *ring, uint64_t number, const void *data, size_
     if (number <= ring->dropped || (at > 0 && ring_at(ring, at - 1)->number == number)) {
         return false;
     }
-    for (size_t i = ring->count; i > at; i--) { /* few: what a follower applied before the leader told it */
+    /* Only a few events move: those that a follower applied before the leader announced them. */
+    for (size_t i = ring->count; i > at; i--) {
         *ring_at(ring, i) = *ring_at(ring, i - 1);
     }
     struct kept_event *kept = ring_at(ring, at);
@@ -120,13 +121,13 @@ void ring_begin(struct event_ring *ring, uint64_t number)
 
 bool ring_owe(struct event_ring *ring, const struct event_range *range, size_t brought)
 {
-    if (range->after <= ring->last) { /* the leader goes on from here, whatever it said before */
+    if (range->after <= ring->last) { /* the leader continues from here, replacing earlier announcements */
         ring->owed_count = 0;
         if (brought == range->logged) {
             return true;
         }
     }
-    if (ring->owed_count == EVENTS_OWED_MAX) { /* it follows the last one */
+    if (ring->owed_count == EVENTS_OWED_MAX) { /* merge it into the last range */
         ring->owed[EVENTS_OWED_MAX - 1].until = range->until;
         ring->owed[EVENTS_OWED_MAX - 1].logged += range->logged;
     } else {
@@ -135,7 +136,7 @@ bool ring_owe(struct event_ring *ring, const struct event_range *range, size_t b
     return false;
 }
 
-/* Whether all of the log in this range are kept. Memory is among the kept ones, too, and does not count. */
+/* Returns whether the ring has all logged events of the range. Transient events are not counted. */
 static bool has_logged(struct event_ring *ring, const struct event_range *range)
 {
     size_t first = ring_above(ring, range->after), end = ring_above(ring, range->until);

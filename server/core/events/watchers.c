@@ -1,5 +1,7 @@
-/* Who watches this member. The lock of events.c covers the list: who joins it misses nothing between the kept events and the next one.
- * Sending never blocks: a full queue ends the watch. A watch ends without the lock. */
+/* The watchers of this member. The lock in events.c protects the list, so a new watcher misses nothing between the
+ * stored events and the next one. Sending never blocks: a full queue ends the watch. A watch is ended outside the lock.
+ */
+#include "covey/v1/event.rpc.h"
 #include "events_private.h"
 #include "server/core/base/project.h"
 #include "server/core/base/view.h"
@@ -9,16 +11,16 @@
 #include <stdlib.h>
 #include <string.h>
 
-struct watcher { /* one reference of the list, one of the call's done hook */
+struct watcher { /* the list and the call's done hook each hold a reference */
     atomic_int references;
     struct rpc_call *call;
     struct event_filter filter;
     char *project;
-    char *instance; /* a guest's watch */
+    char *instance; /* set if a guest is watching */
     char **projects;
     bool listed;
-    bool stands;    /* it was told that it begins; not while this member has no place in the order of events */
-    uint64_t after; /* it has what comes up to here */
+    bool stands;    /* the first message was sent; false while this member has no position in the event order */
+    uint64_t after; /* it has received the events up to this number */
     struct watcher *prev, *next;
 };
 
@@ -46,7 +48,7 @@ static void watcher_unref(struct watcher *watcher)
     }
 }
 
-static int hears_log(const struct watcher *watcher)
+static int wants_logging(const struct watcher *watcher)
 {
     return watcher->filter.admin && (watcher->filter.types & EVENT_LOGGING) != 0;
 }
@@ -63,7 +65,7 @@ static void watcher_remove_locked(struct watcher *watcher)
     }
     watcher->listed = false;
     watchers.count--;
-    event_logging_watchers(-hears_log(watcher));
+    event_logging_watchers(-wants_logging(watcher));
 }
 
 static void on_watch_done(struct rpc_call *call, void *ud)
@@ -82,7 +84,7 @@ static void on_watch_done(struct rpc_call *call, void *ud)
     watcher_unref(watcher);
 }
 
-/* A guest hears nothing of the cluster around it, its own name and project included. */
+/* A guest learns nothing about the cluster, not even its own name and project. */
 static int send_event(const struct watcher *watcher, const Covey__V1__Event *event, struct error *err)
 {
     Covey__V1__Event plain = *event;
@@ -115,15 +117,15 @@ struct watcher *watchers__take_locked(void)
     struct watcher *all = watchers.first;
     for (struct watcher *watcher = all; watcher != NULL; watcher = watcher->next) {
         watcher->listed = false;
-        event_logging_watchers(-hears_log(watcher));
+        event_logging_watchers(-wants_logging(watcher));
     }
     watchers.first = NULL;
     watchers.count = 0;
     return all;
 }
 
-/* The first message says that the watch stands. */
-static int greet(struct watcher *watcher, uint64_t last, struct error *err)
+/* The first message confirms that the watch is established. */
+static int send_greeting(struct watcher *watcher, uint64_t last, struct error *err)
 {
     Covey__V1__Event hello = COVEY__V1__EVENT__INIT;
     hello.number = last;
@@ -136,7 +138,7 @@ void watchers__greet_locked(uint64_t last, struct watcher **slow)
     struct watcher *next;
     for (struct watcher *watcher = watchers.first; watcher != NULL; watcher = next) {
         next = watcher->next;
-        if (!watcher->stands && greet(watcher, last, ERROR_IGNORED) != STATUS_OK) {
+        if (!watcher->stands && send_greeting(watcher, last, ERROR_IGNORED) != STATUS_OK) {
             watcher_remove_locked(watcher);
             watcher->next = *slow;
             *slow = watcher;
@@ -174,7 +176,7 @@ void watchers__renumber_locked(void)
     }
 }
 
-/* ---- rights ---- */
+/* ---- permissions ---- */
 
 static bool same_projects(char *const *a, char *const *b)
 {
@@ -185,8 +187,8 @@ static bool same_projects(char *const *a, char *const *b)
     return a == NULL || b == NULL ? a == b : a[i] == NULL && b[i] == NULL;
 }
 
-/* Whether the watcher's certificate, if it came with one, still gives the rights that it began with. */
-static bool rights_stand(const struct watcher *watcher)
+/* Returns whether the watcher's certificate, if it has one, still grants the permissions that the watch began with. */
+static bool permissions_unchanged(const struct watcher *watcher)
 {
     const struct caller *was = rpc_caller(watcher->call);
     struct caller now = *was;
@@ -211,19 +213,19 @@ static void on_view(void)
     events__lock();
     for (struct watcher *watcher = watchers.first; watcher != NULL; watcher = next) {
         next = watcher->next;
-        if (!rights_stand(watcher)) {
+        if (!permissions_unchanged(watcher)) {
             watcher_remove_locked(watcher);
             watcher->next = ended;
             ended = watcher;
         }
     }
     events__unlock();
-    watchers__end(ended, STATUS_PERMISSION_DENIED, "the certificate's rights have changed: watch again");
+    watchers__end(ended, STATUS_PERMISSION_DENIED, "the certificate's permissions have changed; start a new watch");
 }
 
 /* ---- covey.v1.Events ---- */
 
-static struct watcher *watcher_make(struct rpc_call *call, const Covey__V1__WatchRequest *request, unsigned types)
+static struct watcher *watcher_create(struct rpc_call *call, const Covey__V1__WatchRequest *request, unsigned types)
 {
     const struct caller *caller = rpc_caller(call);
     struct watcher *watcher = xcalloc(1, sizeof *watcher);
@@ -248,7 +250,7 @@ static struct watcher *watcher_make(struct rpc_call *call, const Covey__V1__Watc
     return watcher;
 }
 
-/* Kept events after `from`, in one go with the registration, so that nothing lies between. */
+/* Sends the stored events after `from` and registers the watcher under one lock, so that no event is missed. */
 static int start_locked(struct watcher *watcher, uint64_t from, struct error *err)
 {
     struct arena arena;
@@ -263,10 +265,10 @@ static int start_locked(struct watcher *watcher, uint64_t from, struct error *er
     int status = STATUS_OK;
     watcher->after = from;
     if (from != 0 && (!placed || !events__kept_locked(from, &arena, &list, &count))) {
-        status = error_set(err, STATUS_OUT_OF_RANGE, "events after number %" PRIu64 " are not kept any more", from);
+        status = error_set(err, STATUS_OUT_OF_RANGE, "events after number %" PRIu64 " are no longer available", from);
     }
     if (status == STATUS_OK && placed) {
-        status = greet(watcher, last, err);
+        status = send_greeting(watcher, last, err);
     }
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
         status = event_matches(&watcher->filter, list[i]) ? send_event(watcher, list[i], err) : STATUS_OK;
@@ -280,12 +282,12 @@ static int start_locked(struct watcher *watcher, uint64_t from, struct error *er
         watchers.first = watcher;
         watchers.count++;
         watcher->listed = true;
-        event_logging_watchers(hears_log(watcher));
+        event_logging_watchers(wants_logging(watcher));
     }
     return status;
 }
 
-/* Takes the watcher: it watches, or the call ends with the error. */
+/* Takes ownership of the watcher. On error the call ends with that error. */
 static int watcher_start(struct watcher *watcher, uint64_t from, struct error *err)
 {
     struct rpc_call *call = watcher->call;
@@ -293,7 +295,7 @@ static int watcher_start(struct watcher *watcher, uint64_t from, struct error *e
     int status = start_locked(watcher, from, err);
     events__unlock();
     if (status != STATUS_OK) {
-        watcher->call = rpc_call_ref(call); /* the caller keeps its own */
+        watcher->call = rpc_call_ref(call); /* the caller keeps its own reference */
         watcher_free(watcher);
         return status;
     }
@@ -301,15 +303,14 @@ static int watcher_start(struct watcher *watcher, uint64_t from, struct error *e
     return RPC_LATER;
 }
 
-static int watch(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-                 void *ud)
+static int watch_events(struct rpc_call *call, const Covey__V1__WatchRequest *request, Covey__V1__Event **response,
+                        struct error *err, void *ud)
 {
-    const Covey__V1__WatchRequest *request = (const Covey__V1__WatchRequest *)message;
     unsigned types = 0;
     if (event_types_parse(request->type, &types, err) != STATUS_OK) {
         return err->code;
     }
-    return watcher_start(watcher_make(call, request, types), request->from, err);
+    return watcher_start(watcher_create(call, request, types), request->from, err);
 }
 
 int events_watch_guest(struct rpc_call *call, const char *project, const char *instance, const char *types,
@@ -325,7 +326,9 @@ int events_watch_guest(struct rpc_call *call, const char *project, const char *i
     return watcher_start(watcher, 0, err);
 }
 
-static const struct rpc_binding bindings[] = {{"Watch", watch}};
+static const struct rpc_binding bindings[] = {
+    RPC_METHOD(Api_Events, Watch, watch_events),
+};
 
 void watchers__start(void)
 {

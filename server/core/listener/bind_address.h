@@ -1,4 +1,4 @@
-/* Sockets that listen on an address as it is configured. Thread: any; names are looked up, which may take seconds. */
+/* Opens listening sockets for configured addresses. Thread: any; name resolution may take seconds. */
 #ifndef COVEY_SERVER_LISTENER_BIND_ADDRESS_H
 #define COVEY_SERVER_LISTENER_BIND_ADDRESS_H
 
@@ -6,11 +6,12 @@
 
 struct bind_failure {
     char reason[400];
-    bool in_use; /* somebody has the address, perhaps a socket of our own that is to be replaced */
+    bool in_use; /* the address is in use, perhaps by our own socket that is being replaced */
 };
 
-/* Listens on what `address` ("host:port", canonical) resolves to: a name may stand for several members, so on the first that is this host's; before others on
- * one that `covering` ("" = none) resolves to, since a socket that is to serve two addresses must be at both. -1 and the failure. */
+/* Listens on `address` (canonical "host:port"). A name may resolve to several members, so the first address that
+ * belongs to this host is used. An address that `covering` ("" for none) also resolves to is preferred, because one
+ * socket must then serve both. Returns the socket, or -1 with `failure` set. */
 int bind_address(const char *address, const char *covering, struct bind_failure *why);
 
 #endif

@@ -10,10 +10,10 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { TEXT_BYTES = 128 }; /* as the gateway reads them */
+enum { TEXT_BYTES = 128 }; /* the size that the gateway reads */
 
 static struct {
-    pthread_mutex_t lock; /* protects the following */
+    pthread_mutex_t lock; /* protects the following fields */
     int fd;               /* -1 = no gateway is connected */
     int pid;
 } control = {.lock = PTHREAD_MUTEX_INITIALIZER, .fd = -1};
@@ -82,7 +82,7 @@ bool gateway_socket_pass_pipe(const char *passage, int fd, bool writes)
 {
     char path[64], text[TEXT_BYTES];
     snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
-    /* Opened anew: the gateway must never block, and we may. */
+    /* Reopen the pipe, because the gateway's end must be non-blocking and ours need not be. */
     int other = open(path, (writes ? O_WRONLY : O_RDONLY) | O_NONBLOCK | O_CLOEXEC);
     if (other < 0) {
         return false;
@@ -98,6 +98,6 @@ void gateway_socket_no_pipe(const char *passage)
     char text[TEXT_BYTES];
     snprintf(text, sizeof(text), "no-pipe %s", passage);
     if (!gateway_socket_pass(text, -1)) {
-        log_debug("gateway.passage", "the gateway was not told; it does not wait for long");
+        log_debug("gateway.passage", "the gateway was not notified and will time out shortly");
     }
 }

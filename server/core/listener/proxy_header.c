@@ -1,4 +1,4 @@
-/* See proxy_header.h. */
+/* Parses PROXY protocol headers; see proxy_header.h. */
 #include "proxy_header.h"
 
 #include "proto/core/core.h"
@@ -13,7 +13,7 @@ enum { V1_BYTES_MAX = 107, V2_HEAD_BYTES = 16, V2_BYTES_MAX = 4096, ADDRESS_BYTE
 static const char v1_start[] = "PROXY ";
 static const uint8_t v2_start[12] = {'\r', '\n', '\r', '\n', 0, '\r', '\n', 'Q', 'U', 'I', 'T', '\n'};
 
-static enum proxy_header tell(int family, const char *host, int64_t port, char peer[PROXY_PEER_BYTES])
+static enum proxy_header format_peer(int family, const char *host, int64_t port, char peer[PROXY_PEER_BYTES])
 {
     snprintf(peer, PROXY_PEER_BYTES, family == AF_INET6 ? "[%s]:%d" : "%s:%d", host, (int)port);
     return PROXY_WHOLE;
@@ -40,10 +40,11 @@ static enum proxy_header read_v1(const uint8_t *data, size_t len, size_t *header
     }
     int family = kind[3] == '4' ? AF_INET : AF_INET6;
     bool valid = inet_pton(family, from, &binary) == 1 && parse_i64(port, 0, UINT16_MAX, &number) == 0;
-    return valid ? tell(family, from, number, peer) : PROXY_MALFORMED;
+    return valid ? format_peer(family, from, number, peer) : PROXY_MALFORMED;
 }
 
-/* The start, a byte for version and command, one for the kind of addresses, two for the length of the rest. */
+/* The header has a signature, one byte for version and command, one for the address family, and two for the length of
+ * the rest. */
 static enum proxy_header read_v2(const uint8_t *data, size_t len, size_t *header, char peer[PROXY_PEER_BYTES])
 {
     enum { VERSION = 0x20, LOCAL = 0x20, PROXY = 0x21, TCP4 = 0x11, TCP6 = 0x21, V4_BYTES = 12, V6_BYTES = 36 };
@@ -68,7 +69,7 @@ static enum proxy_header read_v2(const uint8_t *data, size_t len, size_t *header
         return PROXY_MALFORMED;
     }
     const uint8_t *port = addresses + (kind == TCP4 ? 8 : 32);
-    return tell(family, host, port[0] << 8 | port[1], peer);
+    return format_peer(family, host, port[0] << 8 | port[1], peer);
 }
 
 enum proxy_header proxy_header_read(const uint8_t *data, size_t len, size_t *header, char peer[PROXY_PEER_BYTES])
@@ -88,7 +89,7 @@ bool proxy_is_listed(const char *list, const struct sockaddr_storage *peer)
     struct in6_addr own = {0}, listed;
     if (peer->ss_family == AF_INET6) {
         own = ((const struct sockaddr_in6 *)peer)->sin6_addr;
-    } else { /* as a wildcard socket for both kinds shows it */
+    } else { /* an IPv4 client of a dual-stack socket has a mapped address */
         own.s6_addr32[2] = htonl(0xffff);
         own.s6_addr32[3] = ((const struct sockaddr_in *)peer)->sin_addr.s_addr;
     }

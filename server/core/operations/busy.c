@@ -1,4 +1,4 @@
-/* See busy.h. */
+/* Per-object locks for operations; see busy.h. */
 #include "busy.h"
 
 #include "proto/core/core.h"
@@ -13,7 +13,7 @@ enum { NOUNS = 4 };
 struct busy {
     int64_t key;
     char action[24];
-    unsigned count; /* it, and those that joined it */
+    unsigned count; /* the holder and the operations that joined it */
     UT_hash_handle hh;
 };
 
@@ -25,7 +25,7 @@ static struct {
 
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 
-static void init(void)
+static void init_condition(void)
 {
     pthread_condattr_t attr;
     pthread_condattr_init(&attr);
@@ -48,7 +48,7 @@ static struct busy *find_locked(enum busy_noun noun, int64_t id)
     return busy;
 }
 
-static bool in_the_way(const struct busy *busy, const char *joins)
+static bool conflicts(const struct busy *busy, const char *joins)
 {
     return busy != NULL && (joins == NULL || strcmp(busy->action, joins) != 0);
 }
@@ -63,11 +63,11 @@ int busy_enter(enum busy_noun noun, int64_t id, const char *action, const char *
     struct timespec until = {.tv_sec = until_ms / 1000, .tv_nsec = until_ms % 1000 * 1000000};
     struct busy *busy = NULL;
     int status = STATUS_OK;
-    pthread_once(&once, init);
+    pthread_once(&once, init_condition);
     pthread_mutex_lock(&table.lock);
-    while (in_the_way(busy = find_locked(noun, id), joins) && status == STATUS_OK) {
+    while (conflicts(busy = find_locked(noun, id), joins) && status == STATUS_OK) {
         if (pthread_cond_timedwait(&table.changed, &table.lock, &until) != 0 &&
-            in_the_way(busy = find_locked(noun, id), joins)) {
+            conflicts(busy = find_locked(noun, id), joins)) {
             status = error_set(err, STATUS_FAILED_PRECONDITION, "%s is busy running a \"%s\" operation", nouns[noun],
                                busy->action);
         }

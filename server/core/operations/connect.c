@@ -3,6 +3,7 @@
  * The first frame names operation and secret. It is read without a thread; then a short-lived thread finds the member, opens the agent's stream and joins
  * both (rpc_join pumps with back-pressure). Whether the secret is right is the agent's to say. A caller that sends no first frame is ended by the timer. */
 #include "operations_private.h"
+#include "covey/v1/operation.rpc.h"
 
 #include "covey/internal/v1/control.pb-c.h"
 #include "server/core/base/ask.h"
@@ -159,7 +160,7 @@ static void first_frame(struct connect *connect, const ProtobufCMessage *message
         return; /* ended meanwhile */
     }
     const Covey__V1__StreamFrame *frame = (const Covey__V1__StreamFrame *)message;
-    const char *wrong = frame == NULL ? "no first frame" : str_empty(frame->id) ? "missing operation id" : str_empty(frame->secret) ? "missing secret" : NULL;
+    const char *wrong = frame == NULL ? "the stream ended before its first frame" : str_empty(frame->id) ? "missing operation id" : str_empty(frame->secret) ? "missing secret" : NULL;
     if (wrong != NULL) {
         fail(connect, STATUS_INVALID_ARGUMENT, wrong);
         connect_unref(connect);
@@ -205,14 +206,15 @@ int64_t op__connects_due(int64_t now_ms)
     pthread_mutex_unlock(&connects.lock);
     while (due != NULL) {
         next = due->next;
-        fail(due, STATUS_DEADLINE_EXCEEDED, "no first frame came in time");
+        fail(due, STATUS_DEADLINE_EXCEEDED, "timed out waiting for the first frame");
         connect_unref(due);
         due = next;
     }
     return next_ms;
 }
 
-int op__connect(struct rpc_call *call, const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err, void *ud)
+int op__connect(struct rpc_call *call, const Covey__V1__StreamFrame *request, Covey__V1__StreamFrame **response,
+                struct error *err, void *ud)
 {
     struct connect *connect = xcalloc(1, sizeof *connect);
     atomic_init(&connect->references, 4); /* list, done hook, reader, this function */

@@ -164,7 +164,7 @@ static int check_room(const struct op_spec *spec, struct error *err)
         status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d operations", OPERATION_LIVE_MAX);
     }
     if (status == STATUS_OK && spec->kind->session && sessions_locked() >= OPERATION_SESSIONS_MAX) {
-        status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d commands and stops without a time limit are under way", OPERATION_SESSIONS_MAX);
+        status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d commands and stops without a time limit are in progress", OPERATION_SESSIONS_MAX);
     }
     pthread_mutex_unlock(&ops.lock);
     return status;

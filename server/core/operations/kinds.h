@@ -1,4 +1,5 @@
-/* The kinds of stored operations. Their numbers stand in databases: none is ever changed or used again, and one that is used twice does not build. */
+/* The kinds of stored operations. Databases store these numbers, so a number is never changed or reused. A duplicate
+ * does not compile. */
 #ifndef COVEY_SERVER_OPERATIONS_KINDS_H
 #define COVEY_SERVER_OPERATIONS_KINDS_H
 
@@ -81,7 +82,7 @@
 enum operation_kind { OPERATION_KINDS(OPERATION_KIND_MEMBER) };
 #undef OPERATION_KIND_MEMBER
 
-/* The compiler refuses two equal cases. */
+/* The compiler rejects duplicate case labels. */
 static inline bool operation_kind_known(int number)
 {
 #define OPERATION_KIND_CASE(name, number) case (number):

@@ -5,6 +5,7 @@
 #ifndef COVEY_SERVER_OPERATIONS_PRIVATE_H
 #define COVEY_SERVER_OPERATIONS_PRIVATE_H
 
+#include "covey/v1/operation.rpc.h"
 #include "operations.h"
 
 #include <pthread.h>
@@ -114,7 +115,7 @@ void op__respawn_locked(void);
 
 /* wait.c */
 void op__answer(struct waiter *waiters, struct op *op, const struct error *err); /* err NULL: with the operation's state */
-int op__wait(struct rpc_call *call, const Covey__V1__WaitOperationRequest *request, ProtobufCMessage **response, struct error *err);
+int op__wait(struct rpc_call *call, const Covey__V1__WaitOperationRequest *request, Covey__V1__Operation **response, struct error *err);
 /* Runs every waiter that is due; returns when the next one is (monotonic ms), or INT64_MAX. */
 int64_t op__waiters_due(int64_t now_ms);
 /* The timer must look again at `due_ms` at the latest. */
@@ -128,12 +129,12 @@ int op_timeout_parse(const char *text, int64_t *ms, struct error *err);
 /* Within the write that records the end. */
 void op__outcome_keep(const Covey__V1__Operation *operation, const char *project, struct buf *result);
 /* Of an operation that this leader does not know any more. May block; NOT_FOUND when it is not kept, or not for this caller. */
-int op__outcome_recall(struct rpc_call *call, const char *uuid, ProtobufCMessage **response, struct error *err);
+int op__outcome_recall(struct rpc_call *call, const char *uuid, Covey__V1__Operation **response, struct error *err);
 
 /* service.c, connect.c */
 bool op__visible_locked(const struct op *op, const struct caller *caller);
 void op__bind(void);
 int64_t op__connects_due(int64_t now_ms); /* ends streams whose first frame does not come; when to look next */
-int op__connect(struct rpc_call *call, const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err, void *ud);
+Api_Operations_Connect op__connect;
 
 #endif

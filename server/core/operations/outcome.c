@@ -1,6 +1,7 @@
-/* How operations ended, for those who ask late. A client may wait through a member that is cut off, and that member asks again
- * when the operation is forgotten, perhaps at another leader. So the end of an operation that other members asked for is also
- * the result of the write that records it, and the database keeps results of writes for some minutes. */
+/* The outcome of operations, for clients that ask late. A client may wait through a member that is cut off and asks
+ * again, perhaps at another leader, after the operation has expired. If other members asked for an operation, its
+ * outcome is therefore also stored as the result of its final write; the database keeps such results for some minutes.
+ */
 #include "operations_private.h"
 
 #include "covey/internal/v1/control.pb-c.h"
@@ -16,7 +17,7 @@ void op__outcome_keep(const Covey__V1__Operation *operation, const char *project
     outcome.operation = &shown;
     outcome.project = (char *)(uintptr_t)project;
     if (covey__internal__v1__operation_outcome__get_packed_size(&outcome) > OUTCOME_BYTES_MAX) {
-        shown.metadata = NULL; /* whether it succeeded counts most */
+        shown.metadata = NULL; /* the status matters more than the metadata */
     }
     const size_t len = covey__internal__v1__operation_outcome__get_packed_size(&outcome);
     if (len <= OUTCOME_BYTES_MAX) {
@@ -25,13 +26,13 @@ void op__outcome_keep(const Covey__V1__Operation *operation, const char *project
     }
 }
 
-/* Runs only when no write of this key was made. */
+/* Runs only if no write with this key exists. */
 static int never_ended(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     return error_set(err, STATUS_NOT_FOUND, "Operation not found");
 }
 
-int op__outcome_recall(struct rpc_call *call, const char *uuid, ProtobufCMessage **response, struct error *err)
+int op__outcome_recall(struct rpc_call *call, const char *uuid, Covey__V1__Operation **response, struct error *err)
 {
     const struct caller *caller = rpc_caller(call);
     char key[64];
@@ -55,6 +56,6 @@ int op__outcome_recall(struct rpc_call *call, const char *uuid, ProtobufCMessage
         (caller->restricted && (str_empty(outcome->project) || !rpc_sees(caller, outcome->project)))) {
         return error_set(err, STATUS_NOT_FOUND, "Operation not found");
     }
-    *response = &outcome->operation->base;
+    *response = outcome->operation;
     return STATUS_OK;
 }

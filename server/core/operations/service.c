@@ -1,5 +1,6 @@
 /* covey.v1.Operations: list, get, wait, cancel; on the leader, or here for local operations (the dispatcher's route decides by op_is_local). */
 #include "operations_private.h"
+#include "covey/v1/operation.rpc.h"
 #include "server/core/base/project.h"
 #include "tokens.h"
 
@@ -40,14 +41,14 @@ static int find_locked(const char *id, const struct caller *caller, struct op **
     return STATUS_OK;
 }
 
-static int get(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int get(struct rpc_call *call, const Covey__V1__GetOperationRequest *request, Covey__V1__Operation **response,
+               struct error *err, void *ud)
 {
-    const Covey__V1__GetOperationRequest *request = (const Covey__V1__GetOperationRequest *)message;
     struct op *op = NULL;
     pthread_mutex_lock(&ops.lock);
     int status = find_locked(request->id, rpc_caller(call), &op, err);
     if (status == STATUS_OK) {
-        *response = &op__render_locked(op, rpc_arena(call))->base;
+        *response = op__render_locked(op, rpc_arena(call));
     }
     pthread_mutex_unlock(&ops.lock);
     return status;
@@ -107,9 +108,9 @@ static void write_groups(struct op **list, size_t count, bool full, struct buf *
     buf_puts(out, "}");
 }
 
-static int list(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int list(struct rpc_call *call, const Covey__V1__ListOperationsRequest *request,
+                Covey__V1__ListOperationsResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListOperationsRequest *request = (const Covey__V1__ListOperationsRequest *)message;
     struct buf text = {0};
     size_t count = 0;
     pthread_mutex_lock(&ops.lock);
@@ -131,7 +132,7 @@ static int list(struct rpc_call *call, const ProtobufCMessage *message, Protobuf
         covey__v1__list_operations_response__init(out);
         out->operations = codec_struct_from_json(text.data, rpc_arena(call), err);
         status = out->operations != NULL ? STATUS_OK : (int)err->code;
-        *response = &out->base;
+        *response = out;
     }
     buf_free(&text);
     return status;
@@ -139,9 +140,10 @@ static int list(struct rpc_call *call, const ProtobufCMessage *message, Protobuf
 
 /* ---- wait and cancel ---- */
 
-static int wait_handler(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int wait_handler(struct rpc_call *call, const Covey__V1__WaitOperationRequest *request,
+                        Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    return op__wait(call, (const Covey__V1__WaitOperationRequest *)message, response, err);
+    return op__wait(call, request, response, err);
 }
 
 static void cancelled_event(struct rpc_call *call, const char *uuid, const char *project)
@@ -196,9 +198,9 @@ static int cancel_task(struct rpc_call *call, struct op *op, struct error *err)
     return STATUS_OK;
 }
 
-static int cancel(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int cancel(struct rpc_call *call, const Covey__V1__CancelOperationRequest *request, Covey__V1__Empty **response,
+                  struct error *err, void *ud)
 {
-    const Covey__V1__CancelOperationRequest *request = (const Covey__V1__CancelOperationRequest *)message;
     struct op *op = NULL;
     pthread_mutex_lock(&ops.lock);
     int status = find_locked(request->id, rpc_caller(call), &op, err);
@@ -236,7 +238,11 @@ int op_locate(const char *uuid, uint64_t *member, struct error *err)
 }
 
 static const struct rpc_binding bindings[] = {
-    {"ListOperations", list}, {"GetOperation", get}, {"WaitOperation", wait_handler}, {"CancelOperation", cancel}, {"Connect", op__connect},
+    RPC_METHOD(Api_Operations, ListOperations, list),
+    RPC_METHOD(Api_Operations, GetOperation, get),
+    RPC_METHOD(Api_Operations, WaitOperation, wait_handler),
+    RPC_METHOD(Api_Operations, CancelOperation, cancel),
+    RPC_METHOD(Api_Operations, Connect, op__connect),
 };
 
 void op__bind(void)

@@ -155,7 +155,7 @@ static int check_caller_locked(const struct op *op, const struct caller *caller,
     return op != NULL && op__visible_locked(op, caller) ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "Operation not found");
 }
 
-int op__wait(struct rpc_call *call, const Covey__V1__WaitOperationRequest *request, ProtobufCMessage **response, struct error *err)
+int op__wait(struct rpc_call *call, const Covey__V1__WaitOperationRequest *request, Covey__V1__Operation **response, struct error *err)
 {
     int64_t ms = 0;
     if (op_timeout_parse(request->timeout, &ms, err) != STATUS_OK) {
@@ -175,7 +175,7 @@ int op__wait(struct rpc_call *call, const Covey__V1__WaitOperationRequest *reque
         status = check_caller_locked(op, rpc_caller(call), request->secret, err);
     }
     if (status == STATUS_OK && ops.waiter_count >= OPERATION_WAITERS_MAX) {
-        status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d callers wait for operations", OPERATION_WAITERS_MAX);
+        status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d callers are waiting for operations", OPERATION_WAITERS_MAX);
     }
     if (status != STATUS_OK) {
         pthread_mutex_unlock(&ops.lock);

@@ -19,7 +19,7 @@ static const struct {
     {WARNING_REPLICA_STARTED, WARNING_MODERATE, "Instance was started from a replica"},
     {WARNING_IMAGES_LOST, WARNING_MODERATE, "Image files of a member were lost"},
     {WARNING_BACKUPS_LOST, WARNING_HIGH, "Backups of a member were lost"},
-    {WARNING_STORED_VALUE, WARNING_LOW, "Stored value would be refused today"},
+    {WARNING_STORED_VALUE, WARNING_LOW, "Stored value is no longer valid"},
 };
 
 const char *warning_kind_name(enum warning_kind kind)

@@ -1,12 +1,12 @@
-/* Warnings that a member has about itself: told to the leader, which writes those that are news. */
+/* Warnings that a member raises about itself. It reports them to the leader, which stores only changes. */
 #include "warnings.h"
 
-#include "covey/internal/v1/warnings.pb-c.h"
+#include "covey/internal/v1/warnings.rpc.h"
 #include <string.h>
 
 enum { REPORT_MS = 10000 };
 
-struct report {
+struct warning_state {
     struct warning warning;
     bool active;
 };
@@ -35,20 +35,18 @@ int warnings_report(struct daemon *daemon, const struct warning *warning, struct
 
 static int read_active(struct sql *sql, void *ud, struct error *err)
 {
-    struct report *in = ud;
+    struct warning_state *in = ud;
     return warning_active(sql, &in->warning, &in->active, err);
 }
 
-static int report(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                  struct error *err, void *ud)
+static int report_warning(struct rpc_call *call, const Covey__Internal__V1__ReportWarningRequest *request,
+                          Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__ReportWarningRequest *request =
-        (const Covey__Internal__V1__ReportWarningRequest *)message;
-    struct report in = {.warning = {.kind = (enum warning_kind)request->kind,
-                                    .member = request->member,
-                                    .project = request->project[0] != '\0' ? request->project : NULL,
-                                    .entity_url = request->entity[0] != '\0' ? request->entity : NULL,
-                                    .message = request->message}};
+    struct warning_state in = {.warning = {.kind = (enum warning_kind)request->kind,
+                                           .member = request->member,
+                                           .project = request->project[0] != '\0' ? request->project : NULL,
+                                           .entity_url = request->entity[0] != '\0' ? request->entity : NULL,
+                                           .message = request->message}};
     if (warning_kind_name(in.warning.kind)[0] == '\0') {
         return error_set(err, STATUS_INVALID_ARGUMENT, "kind: no warning has the number %lld",
                          (long long)request->kind);
@@ -60,7 +58,9 @@ static int report(struct rpc_call *call, const ProtobufCMessage *message, Protob
     return status;
 }
 
-static const struct rpc_binding bindings[] = {{"Report", report}};
+static const struct rpc_binding bindings[] = {
+    RPC_METHOD(Internal_Warnings, Report, report_warning),
+};
 
 void warnings_report_bind(struct daemon *daemon)
 {

@@ -1,7 +1,7 @@
 /* covey.v1.Warnings: reading, acknowledging and deleting. All handlers run on the leader. */
 #include "warnings.h"
 
-#include "covey/v1/warning.pb-c.h"
+#include "covey/v1/warning.rpc.h"
 #include "server/core/base/change.h"
 #include "server/core/base/timestamp.h"
 #include "server/core/base/etag.h"
@@ -50,9 +50,9 @@ static int read_warnings(struct sql *sql, void *ud, struct error *err)
     return sql_done(s, err);
 }
 
-static int list_warnings(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int list_warnings(struct rpc_call *call, const Covey__V1__ListWarningsRequest *request,
+                         Covey__V1__ListWarningsResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListWarningsRequest *request = (const Covey__V1__ListWarningsRequest *)message;
     struct read read = {.arena = rpc_arena(call), .project = str_empty(request->project) ? NULL : request->project};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_warnings, &read, NULL, err);
     status = status == STATUS_OK ? filter_keep(request->filter, read.list, &read.count, err) : status;
@@ -70,7 +70,7 @@ static int list_warnings(struct rpc_call *call, const ProtobufCMessage *message,
             out->urls[out->n_urls++] = arena_printf(read.arena, "/1.0/warnings/%s", read.list[i]->uuid);
         }
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
@@ -79,16 +79,16 @@ static int not_found(struct error *err)
     return error_set(err, STATUS_NOT_FOUND, "Warning not found");
 }
 
-static int get_warning(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int get_warning(struct rpc_call *call, const Covey__V1__GetWarningRequest *request,
+                       Covey__V1__Warning **response, struct error *err, void *ud)
 {
-    const Covey__V1__GetWarningRequest *request = (const Covey__V1__GetWarningRequest *)message;
     struct read read = {.arena = rpc_arena(call), .uuid = request->uuid};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_warnings, &read, NULL, err);
     if (status == STATUS_OK && read.count == 0) {
         status = not_found(err);
     }
     if (status == STATUS_OK) {
-        *response = &read.list[0]->base;
+        *response = read.list[0];
     }
     return status;
 }
@@ -137,9 +137,9 @@ static void updated(struct rpc_call *call, const void *ud, const struct buf *res
     lifecycle(call, in->status == WARNING_NEW ? "warning-reset" : "warning-acknowledged", in->uuid);
 }
 
-static int update_warning(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int update_warning(struct rpc_call *call, const Covey__V1__UpdateWarningRequest *request,
+                          Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__UpdateWarningRequest *request = (const Covey__V1__UpdateWarningRequest *)message;
     static const struct change_kind update = {.step = "update", .write = update_write, .tell = updated};
     struct change in = {.arena = rpc_arena(call), .uuid = request->uuid, .if_match = request->if_match};
     if (warning_status_parse(request->status, &in.status) != 0 || in.status == WARNING_RESOLVED) {
@@ -154,17 +154,19 @@ static void deleted(struct rpc_call *call, const void *ud, const struct buf *res
     lifecycle(call, "warning-deleted", in->uuid);
 }
 
-static int delete_warning(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int delete_warning(struct rpc_call *call, const Covey__V1__DeleteWarningRequest *request,
+                          Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__DeleteWarningRequest *request = (const Covey__V1__DeleteWarningRequest *)message;
     static const struct change_kind deletion = {.step = "delete", .write = delete_write, .tell = deleted};
     struct change in = {.arena = rpc_arena(call), .uuid = request->uuid};
     return change_start(call, &deletion, &in, sizeof in, err);
 }
 
 static const struct rpc_binding bindings[] = {
-    {"ListWarnings", list_warnings}, {"GetWarning", get_warning}, 
-    {"UpdateWarning", update_warning, .brief = true}, {"DeleteWarning", delete_warning, .brief = true},
+    RPC_METHOD(Api_Warnings, ListWarnings, list_warnings),
+    RPC_METHOD(Api_Warnings, GetWarning, get_warning),
+    RPC_METHOD(Api_Warnings, UpdateWarning, update_warning, .brief = true),
+    RPC_METHOD(Api_Warnings, DeleteWarning, delete_warning, .brief = true),
 };
 
 void warnings_bind(void)

@@ -120,13 +120,13 @@ static int open_image(struct restore *in, const uint8_t *image, size_t len, stru
     if (!str_eq(check, "ok") || orphan != NULL) {
         status = error_set(err, STATUS_DATA_LOSS, "The backup's database is damaged: %s", orphan != NULL ? orphan : check != NULL ? check : "it cannot be read");
     } else if (version < 1 || applied == NULL) {
-        status = error_set(err, STATUS_DATA_LOSS, "The backup's database is none of a cluster");
+        status = error_set(err, STATUS_DATA_LOSS, "The backup's database is not a cluster database");
     } else if (version > db_schema_version()) {
         status = error_set(err, STATUS_FAILED_PRECONDITION, "schema version '%" PRId64 "' is more recent than expected '%d'", version, db_schema_version());
     } else if (!str_eq(cluster, in->info.cluster_id)) {
         status = error_set(err, STATUS_DATA_LOSS, "The backup's header and its database name different clusters");
     } else if (str_empty(cluster)) {
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "The backup is of a server that was in no cluster");
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "The backup is from a server that was not clustered");
     }
     free(check);
     free(orphan);
@@ -144,7 +144,7 @@ static int choose_member(struct restore *in, const char *member, struct error *e
     int status = STATUS_OK;
     snprintf(id, sizeof id, "%" PRIu64, daemon_id(in->daemon));
     if (clustered && !str_eq(cluster, in->info.cluster_id)) {
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "The backup is of another cluster than this server's");
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "The backup is from a different cluster");
     } else if (clustered) {
         in->name = ask_text(in->db, "SELECT name FROM nodes WHERE id = ?1 AND state <> 1", id);
         if (in->name == NULL || (!str_empty(member) && strcmp(member, in->name) != 0)) {
@@ -158,7 +158,7 @@ static int choose_member(struct restore *in, const char *member, struct error *e
         in->name = ask_text(in->db, "SELECT min(name) FROM nodes WHERE state <> 1 HAVING count(*) = 1", NULL);
         char *all = in->name == NULL ? ask_text(in->db, "SELECT group_concat(name, ', ') FROM nodes WHERE state <> 1", NULL) : NULL;
         status = in->name != NULL ? STATUS_OK
-            : error_set(err, STATUS_INVALID_ARGUMENT, "This server is in no cluster: name the member whose place it takes by --member (%s)", all != NULL ? all : "none");
+            : error_set(err, STATUS_INVALID_ARGUMENT, "This server is not clustered: use --member to name the member that it replaces (%s)", all != NULL ? all : "none");
         free(all);
     }
     self = in->name != NULL ? ask_text(in->db, "SELECT id FROM nodes WHERE name = ?1", in->name) : NULL;
@@ -268,7 +268,7 @@ int recovery_check_alone(struct daemon *daemon, uint64_t *newest, struct error *
             recovery_newest(newest, peers[i].position);
         }
         if (peers[i].position != NULL && peers[i].position->leader_id != 0 && peers[i].position->epoch >= own) {
-            status = error_set(err, STATUS_FAILED_PRECONDITION, "The cluster works without this member (%s knows a leader): stop the other members first", peers[i].name);
+            status = error_set(err, STATUS_FAILED_PRECONDITION, "The cluster is running without this member (%s knows a leader): stop the other members first", peers[i].name);
         }
     }
     arena_clear(&arena);
@@ -315,7 +315,7 @@ int backup_restore(struct daemon *daemon, const char *path, const char *member, 
         status = status == STATUS_OK ? build(&in, err) : status;
         char *intent = status == STATUS_OK ? intent_of(&in) : NULL;
         if (status == STATUS_OK) {
-            status = intent != NULL ? recovery_install(daemon, intent, err) : error_set(err, STATUS_INTERNAL, "cannot encode the intention");
+            status = intent != NULL ? recovery_install(daemon, intent, err) : error_set(err, STATUS_INTERNAL, "cannot encode the recovery plan");
         }
         free(intent);
     }

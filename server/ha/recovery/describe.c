@@ -1,5 +1,7 @@
-/* Writes what instances and custom volumes are beside their content: at once when they are made or moved, and after each change of them. The leader notes what lifecycle events name; a thread asks the
- * members concerned, about a second later. Whatever a former leader left undone, a new one does: it describes all once, and members write what differs. */
+/* Stores a description next to the data of each instance and custom volume: immediately when it is created or moved,
+ * and after every change. The leader queues the objects that lifecycle events name, and a thread sends the descriptions
+ * to their members about a second later. A new leader describes every object once, which completes its predecessor's
+ * work; members write only descriptions that differ. */
 #include "found.h"
 
 #include "server/cluster/members.h"
@@ -10,31 +12,32 @@
 #include <string.h>
 
 enum {
-    NOTED_MAX = 256,        /* more: all are described */
-    DESCRIBED_AT_ONCE = 32, /* in one call to a member */
-    BATCH_PAUSE_MS = 50,    /* others need the disks, too */
-    COMMIT_MS = 1000,       /* an event may be noted within its write, which is over then */
+    QUEUED_MAX = 256,       /* beyond this, every object is described */
+    DESCRIBED_AT_ONCE = 32, /* per call to a member */
+    BATCH_PAUSE_MS = 50,    /* leaves disk bandwidth for other work */
+    COMMIT_MS = 1000,       /* an event may be queued inside its write, which has ended by then */
     SETTLE_MS = 10000,      /* a new leader has more urgent work */
 };
 
 typedef Covey__Internal__V1__VolumeDescription Description;
 
-struct noted {
+struct changed_object {
     char *source, *project;
 };
 
 static struct {
-    pthread_mutex_t lock; /* protects the rest */
-    struct noted items[NOTED_MAX];
+    pthread_mutex_t lock; /* protects the other fields */
+    struct changed_object items[QUEUED_MAX];
     size_t count;
     bool all;
-} noted = {.lock = PTHREAD_MUTEX_INITIALIZER};
+} queue = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 #define INSTANCES "/1.0/instances/"
 #define POOLS "/1.0/storage-pools/"
 #define CUSTOM "/volumes/custom/"
 
-/* The URL of the instance or custom volume that `source` is or belongs to, so that all its snapshots share one entry. */
+/* Returns the URL of the instance or custom volume that `source` is or belongs to, so that all its snapshots share one
+ * entry. */
 static char *object_url(const char *source)
 {
     const char *prefix = str_prefix(source, INSTANCES) ? INSTANCES : CUSTOM;
@@ -46,7 +49,7 @@ static char *object_url(const char *source)
     return xasprintf("%.*s", (int)(name + strcspn(name, "/?") - source), source);
 }
 
-static void note(const char *source, const char *project)
+static void queue_object(const char *source, const char *project)
 {
     const bool instance = str_prefix(source, INSTANCES), pool = str_prefix(source, POOLS);
     bool known = false;
@@ -54,35 +57,35 @@ static void note(const char *source, const char *project)
         return;
     }
     char *object = object_url(source);
-    pthread_mutex_lock(&noted.lock);
-    for (size_t i = 0; i < noted.count && !known; i++) {
-        known = str_eq(noted.items[i].source, object) && str_eq(noted.items[i].project, project);
+    pthread_mutex_lock(&queue.lock);
+    for (size_t i = 0; i < queue.count && !known; i++) {
+        known = str_eq(queue.items[i].source, object) && str_eq(queue.items[i].project, project);
     }
-    if (!known && (noted.count == NOTED_MAX || (pool && strstr(source, CUSTOM) == NULL))) {
-        noted.all = true;
+    if (!known && (queue.count == QUEUED_MAX || (pool && strstr(source, CUSTOM) == NULL))) {
+        queue.all = true;
     } else if (!known) {
-        noted.items[noted.count++] = (struct noted){xstrdup(object), xstrdup(project)};
+        queue.items[queue.count++] = (struct changed_object){xstrdup(object), xstrdup(project)};
     }
-    pthread_mutex_unlock(&noted.lock);
+    pthread_mutex_unlock(&queue.lock);
     free(object);
 }
 
-/* ---- what is told ---- */
+/* ---- building descriptions ---- */
 
-struct describing {
+struct description_batch {
     struct arena arena;
-    struct noted items[NOTED_MAX];
+    struct changed_object items[QUEUED_MAX];
     size_t count;
     bool all;
-    struct told {
+    struct addressed_description {
         uint64_t member;
         Description *what;
-    } * told;
-    size_t told_count;
+    } * descriptions;
+    size_t description_count;
 };
 
-static void tell(struct describing *in, uint64_t member, Covey__Internal__V1__VolumeSpec *volume, json_t *about,
-                 const char *project, json_t *snapshots)
+static void add_description(struct description_batch *in, uint64_t member, Covey__Internal__V1__VolumeSpec *volume,
+                            json_t *about, const char *project, json_t *snapshots)
 {
     Description *one = arena_alloc(&in->arena, sizeof *one);
     covey__internal__v1__volume_description__init(one);
@@ -94,11 +97,12 @@ static void tell(struct describing *in, uint64_t member, Covey__Internal__V1__Vo
     one->text = arena_strdup(&in->arena, text != NULL ? text : "");
     free(text);
     json_decref(about);
-    in->told = arena_grow(&in->arena, in->told, in->told_count, sizeof *in->told);
-    in->told[in->told_count++] = (struct told){member, one};
+    in->descriptions = arena_grow(&in->arena, in->descriptions, in->description_count, sizeof *in->descriptions);
+    in->descriptions[in->description_count++] = (struct addressed_description){member, one};
 }
 
-static int tell_instance(struct sql *sql, struct describing *in, const struct instance *one, struct error *err)
+static int describe_instance(struct sql *sql, struct description_batch *in, const struct instance *one,
+                             struct error *err)
 {
     const struct snapshot_filter filter = {.instance = one->id, .operation = ""};
     Covey__Internal__V1__InstanceSpec *spec = NULL;
@@ -117,11 +121,12 @@ static int tell_instance(struct sql *sql, struct describing *in, const struct in
     for (size_t i = 0; i < count; i++) {
         json_object_set_new(ids, snapshots[i].name, json_string(snapshots[i].volume));
     }
-    tell(in, one->member, root, about_instance(sql, one, spec->pool, snapshots, count, &in->arena), one->project, ids);
+    add_description(in, one->member, root, about_instance(sql, one, spec->pool, snapshots, count, &in->arena),
+                    one->project, ids);
     return STATUS_OK;
 }
 
-static int tell_volume(struct sql *sql, struct describing *in, const struct volume *one, struct error *err)
+static int describe_volume(struct sql *sql, struct description_batch *in, const struct volume *one, struct error *err)
 {
     const struct volume_snapshot_filter filter = {.volume = one->id, .operation = ""};
     Covey__Internal__V1__VolumeSpec *spec = NULL;
@@ -139,43 +144,44 @@ static int tell_volume(struct sql *sql, struct describing *in, const struct volu
     for (size_t i = 0; i < count; i++) {
         json_object_set_new(ids, snapshots[i].name, json_string(snapshots[i].volume));
     }
-    tell(in, one->member, spec, about, one->project, ids);
+    add_description(in, one->member, spec, about, one->project, ids);
     return STATUS_OK;
 }
 
-/* ---- what is there ---- */
+/* ---- reading the database ---- */
 
-/* The word behind `prefix` in `text`, up to the next '/' or '?'. */
-static const char *word_behind(struct describing *in, const char *text, const char *prefix)
+/* Returns the word after `prefix` in `text`, up to the next '/' or '?'. */
+static const char *word_after(struct description_batch *in, const char *text, const char *prefix)
 {
     const char *at = strstr(text, prefix);
     return at == NULL ? ""
                       : arena_printf(&in->arena, "%.*s", (int)strcspn(at + strlen(prefix), "/?"), at + strlen(prefix));
 }
 
-static int read_noted(struct sql *sql, struct describing *in, const struct noted *one, struct error *err)
+static int read_queued(struct sql *sql, struct description_batch *in, const struct changed_object *one,
+                       struct error *err)
 {
     struct error gone = ERROR_INIT;
     if (str_prefix(one->source, INSTANCES)) {
         struct instance *instance = NULL;
-        const char *name = word_behind(in, one->source, INSTANCES);
+        const char *name = word_after(in, one->source, INSTANCES);
         return instance_load(sql, project_or_default(one->project), name, &in->arena, &instance, &gone) == STATUS_OK
-                   ? tell_instance(sql, in, instance, err)
+                   ? describe_instance(sql, in, instance, err)
                    : STATUS_OK;
     }
     struct volume *volumes = NULL;
     size_t count = 0;
-    const struct volume_filter filter = {.pool = word_behind(in, one->source, POOLS),
+    const struct volume_filter filter = {.pool = word_after(in, one->source, POOLS),
                                          .project = project_or_default(one->project),
-                                         .name = word_behind(in, one->source, CUSTOM)};
+                                         .name = word_after(in, one->source, CUSTOM)};
     int status = volumes_load(sql, &filter, &in->arena, &volumes, &count, &gone);
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        status = tell_volume(sql, in, &volumes[i], err);
+        status = describe_volume(sql, in, &volumes[i], err);
     }
     return gone.code != STATUS_OK ? STATUS_OK : status;
 }
 
-static int read_all(struct sql *sql, struct describing *in, struct error *err)
+static int read_all(struct sql *sql, struct description_batch *in, struct error *err)
 {
     const struct instance_filter every = {0};
     struct instance *instances = NULL;
@@ -186,24 +192,32 @@ static int read_all(struct sql *sql, struct describing *in, struct error *err)
         ids = arena_grow(&in->arena, ids, id_count, sizeof *ids);
         ids[id_count++] = sql_int(s, 0);
     }
-    int status = sql_done(s, err);
-    for (size_t i = 0; i < id_count && status == STATUS_OK; i++) {
+    if (sql_done(s, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < id_count; i++) {
         struct volume *volume = NULL;
-        status = volume_load(sql, ids[i], &in->arena, &volume, err);
-        status = status == STATUS_OK ? tell_volume(sql, in, volume, err) : status;
+        if (volume_load(sql, ids[i], &in->arena, &volume, err) != STATUS_OK ||
+            describe_volume(sql, in, volume, err) != STATUS_OK) {
+            return (int)err->code;
+        }
     }
-    status = status == STATUS_OK ? instances_load(sql, &every, true, &in->arena, &instances, &count, err) : status;
-    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        status = tell_instance(sql, in, &instances[i], err);
+    if (instances_load(sql, &every, true, &in->arena, &instances, &count, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status;
+    for (size_t i = 0; i < count; i++) {
+        if (describe_instance(sql, in, &instances[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
 static int read_rows(struct sql *sql, void *ud, struct error *err)
 {
-    struct describing *in = ud;
+    struct description_batch *in = ud;
     bool known = false;
-    in->told_count = 0;
+    in->description_count = 0;
     int status = volumes_known(sql, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
@@ -212,28 +226,28 @@ static int read_rows(struct sql *sql, void *ud, struct error *err)
         return read_all(sql, in, err);
     }
     for (size_t i = 0; i < in->count && status == STATUS_OK; i++) {
-        status = read_noted(sql, in, &in->items[i], err);
+        status = read_queued(sql, in, &in->items[i], err);
     }
     return status;
 }
 
-/* ---- the work ---- */
+/* ---- sending ---- */
 
-/* Up to so many of one member in a call. */
-static void send(struct describing *in)
+/* Sends the descriptions to their members, at most DESCRIBED_AT_ONCE per call. */
+static void send_descriptions(struct description_batch *in)
 {
-    for (size_t first = 0; first < in->told_count && daemon_leads(the_daemon); first++) {
+    for (size_t first = 0; first < in->description_count && daemon_leads(the_daemon); first++) {
         Covey__Internal__V1__VolumeDescriptions list = COVEY__INTERNAL__V1__VOLUME_DESCRIPTIONS__INIT;
         Description *volumes[DESCRIBED_AT_ONCE];
-        const uint64_t member = in->told[first].member;
+        const uint64_t member = in->descriptions[first].member;
         struct error err = ERROR_INIT;
         struct arena arena;
         ProtobufCMessage *answer = NULL;
         list.volumes = volumes;
-        for (size_t i = first; i < in->told_count && list.n_volumes < DESCRIBED_AT_ONCE; i++) {
-            if (in->told[i].what != NULL && in->told[i].member == member) {
-                volumes[list.n_volumes++] = in->told[i].what;
-                in->told[i].what = NULL;
+        for (size_t i = first; i < in->description_count && list.n_volumes < DESCRIBED_AT_ONCE; i++) {
+            if (in->descriptions[i].what != NULL && in->descriptions[i].member == member) {
+                volumes[list.n_volumes++] = in->descriptions[i].what;
+                in->descriptions[i].what = NULL;
             }
         }
         if (list.n_volumes == 0) {
@@ -252,7 +266,7 @@ static void send(struct describing *in)
 
 static atomic_bool working;
 
-static void describing_free(struct describing *in)
+static void batch_free(struct description_batch *in)
 {
     for (size_t i = 0; i < in->count; i++) {
         free(in->items[i].source);
@@ -262,56 +276,56 @@ static void describing_free(struct describing *in)
     free(in);
 }
 
-static void describe(struct describing *in)
+static void describe_batch(struct description_batch *in)
 {
     struct error err = ERROR_INIT;
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_rows, in, NULL, &err) == STATUS_OK) {
-        send(in);
+        send_descriptions(in);
     } else {
         log_info("volume.describe", "error=\"%s\"", err.text);
     }
-    describing_free(in);
+    batch_free(in);
 }
 
-static void *work(void *ud)
+static void *describe_main(void *ud)
 {
-    describe(ud);
+    describe_batch(ud);
     atomic_store(&working, false);
     return NULL;
 }
 
-/* What is new is described before anybody hears that it is there. */
+/* Describes a new object before any client learns that it exists. */
 static void describe_now(const char *source, const char *project)
 {
-    struct describing *in = xcalloc(1, sizeof *in);
+    struct description_batch *in = xcalloc(1, sizeof *in);
     arena_init(&in->arena);
-    in->items[in->count++] = (struct noted){xstrdup(source), xstrdup(project)};
-    describe(in);
+    in->items[in->count++] = (struct changed_object){xstrdup(source), xstrdup(project)};
+    describe_batch(in);
 }
 
-static struct describing *take_noted(void)
+static struct description_batch *dequeue_batch(void)
 {
-    struct describing *in = NULL;
-    pthread_mutex_lock(&noted.lock);
-    if (noted.count > 0 || noted.all) {
+    struct description_batch *in = NULL;
+    pthread_mutex_lock(&queue.lock);
+    if (queue.count > 0 || queue.all) {
         in = xcalloc(1, sizeof *in);
         arena_init(&in->arena);
-        memcpy(in->items, noted.items, noted.count * sizeof *noted.items);
-        in->count = noted.count;
-        in->all = noted.all;
-        noted.count = 0;
-        noted.all = false;
+        memcpy(in->items, queue.items, queue.count * sizeof *queue.items);
+        in->count = queue.count;
+        in->all = queue.all;
+        queue.count = 0;
+        queue.all = false;
     }
-    pthread_mutex_unlock(&noted.lock);
+    pthread_mutex_unlock(&queue.lock);
     return in;
 }
 
-void describe_look(struct daemon *daemon, bool serves)
+void describe_tick(struct daemon *daemon, bool serves)
 {
-    static uint64_t term; /* of this member's leadership; all here is the controller's */
+    static uint64_t term; /* of this leadership; only the controller thread uses these variables */
     static int64_t since_ms, taken_ms;
     static bool begun;
-    static struct describing *ripe; /* taken COMMIT_MS ago */
+    static struct description_batch *ripe; /* dequeued COMMIT_MS ago */
     if (daemon_leading_term(daemon) != term) {
         term = daemon_leading_term(daemon);
         since_ms = time_mono_ms();
@@ -322,28 +336,28 @@ void describe_look(struct daemon *daemon, bool serves)
     }
     if (!begun && time_mono_ms() - since_ms >= SETTLE_MS) {
         begun = true;
-        pthread_mutex_lock(&noted.lock);
-        noted.all = true;
-        pthread_mutex_unlock(&noted.lock);
+        pthread_mutex_lock(&queue.lock);
+        queue.all = true;
+        pthread_mutex_unlock(&queue.lock);
     }
     if (time_mono_ms() - taken_ms < COMMIT_MS) {
         return;
     }
-    struct describing *in = ripe;
-    ripe = take_noted();
+    struct description_batch *in = ripe;
+    ripe = dequeue_batch();
     taken_ms = time_mono_ms();
     if (in != NULL) {
         atomic_store(&working, true);
-        if (background_start("describe", work, in) != 0) {
-            atomic_store(&working, false); /* a later event names them again */
-            describing_free(in);
+        if (background_start("describe", describe_main, in) != 0) {
+            atomic_store(&working, false); /* a later event queues them again */
+            batch_free(in);
         }
     }
 }
 
 void describe_bind(void)
 {
-    events_on_lifecycle(note);
+    events_on_lifecycle(queue_object);
     volumes_described_by(describe_now);
-    copies_settled_by(left_settle);
+    copies_settled_by(leftovers_settle);
 }

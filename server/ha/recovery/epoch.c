@@ -86,7 +86,7 @@ static enum epoch_verdict decide(struct daemon *daemon, const struct epoch_findi
         refuse(daemon, other);
     }
     if (verdict == EPOCH_SPLIT && now >= due && atomic_compare_exchange_strong(&next_log_ms, &due, now + SPLIT_LOG_MS)) {
-        log_error("epoch.split", "own=%" PRIu64 " other=%" PRIu64 " leader=%" PRIu64 " error=\"another member was recovered as a cluster of its own while this one worked: stop it"
+        log_error("epoch.split", "own=%" PRIu64 " other=%" PRIu64 " leader=%" PRIu64 " error=\"another member was recovered as a separate cluster while this one was running: stop it"
             " and wipe it\"", own, other, finding->leader);
     }
     return verdict;
@@ -247,7 +247,7 @@ int epoch_standing(struct daemon *daemon, const struct caller *caller, const Cov
         return status;
     }
     if (!daemon_clustered(daemon) || leave_is_removed() || !str_eq(own->cluster_id, request->cluster_id)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "This server is no member of that cluster");
+        return error_set(err, STATUS_FAILED_PRECONDITION, "This server is not a member of that cluster");
     }
     locate_caller(daemon, caller, request);
     out->cluster_id = own->cluster_id;

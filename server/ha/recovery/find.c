@@ -1,6 +1,7 @@
-/* Looks in the pools of all members that can be reached for volumes that no row names. What one says of itself counts only for the volume that it names: copies
- * carry the words of what they were made of. An object whose row names a volume that is nowhere is in the place where one is found: it was moved after the
- * backup from which the database was restored. */
+/* Searches the pools of all reachable members for volumes that no database row refers to. A description counts only for
+ * the volume that it names, because copies carry the description of their source. If an object's row names a volume
+ * that does not exist, the object is where its volume is found: it was moved after the backup from which the database
+ * was restored. */
 #include "found.h"
 
 #include "server/cluster/members.h"
@@ -12,7 +13,7 @@
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 
-enum { LOOK_MS = 60000 };
+enum { SEARCH_TIMEOUT_MS = 60000 };
 
 struct place { /* a pool on a member */
     uint64_t member;
@@ -28,50 +29,55 @@ struct search {
     struct arena *arena;
     struct place *places;
     size_t place_count;
-    const char **known; /* ids of volumes that rows name, sorted */
+    const char **known; /* sorted IDs of the volumes that rows refer to */
     size_t known_count;
 };
 
-/* ---- where ---- */
+/* ---- where to search ---- */
 
-/* Where the pool was made; it may be defined elsewhere and have no volumes there. */
+/* Adds the members on which the pool was created. Members on which it is only defined have no volumes in it. */
 static int add_places(struct sql *sql, struct search *in, const char *name, struct error *err)
 {
     struct phased_row pool = {0};
-    int status = phased_load(sql, &pool_kind, name, &pool, in->arena, err);
+    if (phased_load(sql, &pool_kind, name, &pool, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT n.id, n.name FROM storage_pools_nodes p JOIN nodes n ON n.id = p.node_id"
                                    " WHERE p.storage_pool_id = ?1 AND p.state = ?2 ORDER BY n.id",
                                    "ii", pool.id, (int64_t)PHASED_CREATED);
     const size_t first = in->place_count;
-    while (status == STATUS_OK && sql_next(s)) {
+    while (sql_next(s)) {
         in->places = arena_grow(in->arena, in->places, in->place_count, sizeof *in->places);
         in->places[in->place_count++] =
             (struct place){.member = (uint64_t)sql_int(s, 0), .member_name = arena_strdup(in->arena, sql_text(s, 1))};
     }
-    const int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
-    status = status == STATUS_OK ? done : status;
-    for (size_t i = first; i < in->place_count && status == STATUS_OK; i++) {
-        status = pool_spec_of(sql, pool.id, in->places[i].member, &in->places[i].pool, in->arena, err);
+    if (sql_done(s, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status;
+    for (size_t i = first; i < in->place_count; i++) {
+        if (pool_spec_of(sql, pool.id, in->places[i].member, &in->places[i].pool, in->arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
-/* One that the database does not know: the request says where it is. */
-static int add_unknown(struct search *in, const Covey__Internal__V1__SearchedPool *asked, struct error *err)
+/* Adds a pool that the database does not know, using the location in the request. */
+static int add_unknown(struct search *in, const Covey__Internal__V1__SearchedPool *requested, struct error *err)
 {
     if (daemon_clustered(the_daemon)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Storage pool recovery not supported when clustered");
     }
-    if (pool_name_check(asked->name, err) != STATUS_OK || pool_driver_check(asked->driver, err) != STATUS_OK) {
+    if (pool_name_check(requested->name, err) != STATUS_OK || pool_driver_check(requested->driver, err) != STATUS_OK) {
         return (int)err->code;
     }
     Covey__Internal__V1__PoolSpec *pool = arena_alloc(in->arena, sizeof *pool);
     covey__internal__v1__pool_spec__init(pool);
-    pool->name = asked->name;
-    pool->driver = asked->driver;
-    pool->config = (void *)asked->config; /* entries of all such maps are alike */
-    pool->n_config = asked->n_config;
+    pool->name = requested->name;
+    pool->driver = requested->driver;
+    pool->config = (void *)requested->config; /* all string map entries have the same layout */
+    pool->n_config = requested->n_config;
     in->places = arena_grow(in->arena, in->places, in->place_count, sizeof *in->places);
     in->places[in->place_count++] =
         (struct place){.member = daemon_id(the_daemon), .member_name = "none", .pool = pool};
@@ -83,16 +89,16 @@ static int read_places(struct sql *sql, void *ud, struct error *err)
     static const char volumes[] =
         "SELECT volume FROM instances UNION SELECT value FROM instances_config WHERE key = 'volatile.uuid'"
         " UNION SELECT volume FROM storage_volumes"
-        " UNION SELECT volume FROM volume_copies WHERE epoch = " COPIES_EPOCH /* see left.c */
+        " UNION SELECT volume FROM volume_copies WHERE epoch = " COPIES_EPOCH /* see leftovers.c */
         " UNION SELECT volume FROM instances_replicas ORDER BY 1";
     struct search *in = ud;
     in->place_count = in->known_count = 0;
     for (size_t i = 0; i < in->list->request->n_pools; i++) {
-        const Covey__Internal__V1__SearchedPool *asked = in->list->request->pools[i];
+        const Covey__Internal__V1__SearchedPool *requested = in->list->request->pools[i];
         struct error unknown = ERROR_INIT;
-        int status = add_places(sql, in, asked->name, &unknown);
-        if (status == STATUS_NOT_FOUND && !str_empty(asked->driver)) {
-            status = add_unknown(in, asked, err);
+        int status = add_places(sql, in, requested->name, &unknown);
+        if (status == STATUS_NOT_FOUND && !str_empty(requested->driver)) {
+            status = add_unknown(in, requested, err);
         } else if (status != STATUS_OK) {
             *err = unknown;
         }
@@ -108,27 +114,28 @@ static int read_places(struct sql *sql, void *ud, struct error *err)
     return sql_done(s, err);
 }
 
-/* ---- what is there ---- */
+/* ---- searching the pools ---- */
 
-static int compare(const void *a, const void *b)
+static int compare_ids(const void *a, const void *b)
 {
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
 static bool is_known(const struct search *in, const char *id)
 {
-    return bsearch(&id, in->known, in->known_count, sizeof *in->known, compare) != NULL;
+    return bsearch(&id, in->known, in->known_count, sizeof *in->known, compare_ids) != NULL;
 }
 
-/* Two that say the same name of themselves: the one that was changed later is the object. */
-static void add(struct found_list *list, const struct found *one)
+/* If two volumes claim the same name, the one that was changed later is the object. */
+static void add_found(struct found_list *list, const struct found *one)
 {
     for (size_t i = 0; i < list->count; i++) {
         struct found *other = &list->items[i];
         if (other->kind == one->kind && str_eq(other->project, one->project) && str_eq(other->name, one->name) &&
             (one->kind == VOLUME_ROOT || str_eq(other->pool, one->pool))) {
             const struct found *older = other->written_ns < one->written_ns ? other : one;
-            log_info("volume.left", "volume=%s name=%s text=\"a later one has this name\"", older->id, older->name);
+            log_info("volume.left", "volume=%s name=%s text=\"a newer volume has the same name\"", older->id,
+                     older->name);
             *other = other->written_ns < one->written_ns ? *one : *other;
             return;
         }
@@ -143,10 +150,10 @@ static const char *text_of(const json_t *object, const char *key)
     return text != NULL ? text : "";
 }
 
-static void read_about(struct search *in, const struct place *place, const VolumeSpec *volume,
-                       const Covey__Internal__V1__VolumeDescription *told)
+static void read_description(struct search *in, const struct place *place, const VolumeSpec *volume,
+                             const Covey__Internal__V1__VolumeDescription *description)
 {
-    json_t *about = json_loads(told->text, 0, NULL);
+    json_t *about = json_loads(description->text, 0, NULL);
     const json_t *own = json_object_get(about, ABOUT_OWN),
                  *what = json_object_get(about, volume->kind == VOLUME_ROOT ? "container" : "volume");
     const struct found one = {.kind = volume->kind,
@@ -157,27 +164,27 @@ static void read_about(struct search *in, const struct place *place, const Volum
                               .member_name = place->member_name,
                               .pool = place->pool->name,
                               .about = about,
-                              .written_ns = told->written_at};
+                              .written_ns = description->written_at};
     const bool named = volume->kind == VOLUME_ROOT ? instance_name_check(one.name, ERROR_IGNORED) == STATUS_OK
                                                    : volume_name_check(one.name, ERROR_IGNORED) == STATUS_OK;
     if (str_eq(text_of(own, ABOUT_VOLUME), volume->id) && named && *one.project != '\0') {
         json_array_append(in->list->texts, about);
-        add(in->list, &one);
+        add_found(in->list, &one);
     } else {
-        log_info("volume.left", "volume=%s pool=%s text=\"it does not say what it is\"", volume->id, one.pool);
+        log_info("volume.left", "volume=%s pool=%s text=\"the volume has no valid description\"", volume->id, one.pool);
     }
     json_decref(about);
 }
 
-static int look(struct search *in, struct place *place, struct error *err)
+static int search_pool(struct search *in, struct place *place, struct error *err)
 {
     ProtobufCMessage *answer = NULL;
     if (!member_online(the_daemon, place->member)) {
-        log_info("volume.search", "member=%s text=\"it cannot be reached\"", place->member_name);
+        log_info("volume.search", "member=%s text=\"the member is unreachable\"", place->member_name);
         return STATUS_OK;
     }
-    int status =
-        agent_call(the_daemon, place->member, "ListVolumes", &place->pool->base, &answer, in->arena, LOOK_MS, err);
+    int status = agent_call(the_daemon, place->member, "ListVolumes", &place->pool->base, &answer, in->arena,
+                            SEARCH_TIMEOUT_MS, err);
     if (status != STATUS_OK) {
         return error_prefix(err, "Storage pool \"%s\" on %s", place->pool->name, place->member_name);
     }
@@ -191,11 +198,11 @@ static int look(struct search *in, struct place *place, struct error *err)
             continue;
         }
         volume->pool = place->pool;
-        volume->instance = "unknown"; /* any name does */
+        volume->instance = "unknown"; /* any name will do */
         struct error why = ERROR_INIT;
-        if (agent_call(the_daemon, place->member, "GetVolumeDescription", &volume->base, &answer, in->arena, LOOK_MS,
-                       &why) == STATUS_OK) {
-            read_about(in, place, volume, (const void *)answer);
+        if (agent_call(the_daemon, place->member, "GetVolumeDescription", &volume->base, &answer, in->arena,
+                       SEARCH_TIMEOUT_MS, &why) == STATUS_OK) {
+            read_description(in, place, volume, (const void *)answer);
         } else {
             log_info("volume.left", "volume=%s error=\"%s\"", volume->id, why.text);
         }
@@ -203,9 +210,9 @@ static int look(struct search *in, struct place *place, struct error *err)
     return status;
 }
 
-/* ---- what the database says ---- */
+/* ---- comparing with the database ---- */
 
-static void miss(struct found_list *list, const char *text)
+static void add_missing(struct found_list *list, const char *text)
 {
     for (size_t i = 0; i < list->missing_count; i++) {
         if (str_eq(list->missing[i], text)) {
@@ -216,7 +223,7 @@ static void miss(struct found_list *list, const char *text)
     list->missing[list->missing_count++] = text;
 }
 
-/* Whether the volume that a row names is gone from where it should be. */
+/* Returns whether the volume that a row refers to is missing from the member that should have it. */
 static bool is_lost(const struct search *in, uint64_t member, const char *id)
 {
     bool searched = false;
@@ -232,7 +239,8 @@ static bool is_lost(const struct search *in, uint64_t member, const char *id)
     return searched;
 }
 
-/* The row of the same name. *other: it is there, whole, and another object or another copy. */
+/* Finds the row with the same name. *other is set if that row's volume exists, so that `one` is a different object or a
+ * stale copy. */
 static int find_row(struct sql *sql, const struct search *in, struct found *one, bool *other, struct error *err)
 {
     static const char instances[] =
@@ -256,8 +264,8 @@ static int find_row(struct sql *sql, const struct search *in, struct found *one,
     return sql_done(s, err);
 }
 
-static int check_needs(struct sql *sql, struct found_list *list, const struct found *one, int64_t project,
-                       struct error *err)
+static int check_dependencies(struct sql *sql, struct found_list *list, const struct found *one, int64_t project,
+                              struct error *err)
 {
     const json_t *instance = json_object_get(one->about, "container"), *item;
     const int64_t profiles = project_of_feature(sql, project, "features.profiles");
@@ -270,8 +278,8 @@ static int check_needs(struct sql *sql, struct found_list *list, const struct fo
                                  profiles, json_string_value(item));
         if (status == STATUS_NOT_FOUND) {
             *err = (struct error)ERROR_INIT;
-            miss(list,
-                 arena_printf(list->arena, "Profile \"%s\" in project \"%s\"", json_string_value(item), one->project));
+            add_missing(list, arena_printf(list->arena, "Profile \"%s\" in project \"%s\"", json_string_value(item),
+                                           one->project));
         } else if (status != STATUS_OK) {
             return status;
         }
@@ -285,13 +293,13 @@ static int check_needs(struct sql *sql, struct found_list *list, const struct fo
             return (int)err->code;
         }
         if (count == 0) {
-            miss(list, arena_printf(list->arena, "Network \"%s\" in project \"%s\"", network, one->project));
+            add_missing(list, arena_printf(list->arena, "Network \"%s\" in project \"%s\"", network, one->project));
         }
     }
     return STATUS_OK;
 }
 
-static int judge(struct sql *sql, void *ud, struct error *err)
+static int compare_with_database(struct sql *sql, void *ud, struct error *err)
 {
     struct search *in = ud;
     struct found_list *list = in->list;
@@ -304,13 +312,13 @@ static int judge(struct sql *sql, void *ud, struct error *err)
         if (sql_get_int(sql, &project, err, "SELECT id FROM projects WHERE name = ?1", "s", one.project) ==
             STATUS_NOT_FOUND) {
             *err = (struct error)ERROR_INIT;
-            miss(list, arena_printf(list->arena, "Project \"%s\"", one.project));
+            add_missing(list, arena_printf(list->arena, "Project \"%s\"", one.project));
         } else if (err->code != STATUS_OK || find_row(sql, in, &one, &other, err) != STATUS_OK ||
-                   check_needs(sql, list, &one, project, err) != STATUS_OK) {
+                   check_dependencies(sql, list, &one, project, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (other) { /* e.g. a copy that a move has left */
-            log_info("volume.left", "volume=%s text=\"another one is called %s\"", one.id, one.name);
+        if (other) { /* for example a copy left by a move */
+            log_info("volume.left", "volume=%s text=\"another object is named %s\"", one.id, one.name);
             continue;
         }
         list->items[kept++] = one;
@@ -323,11 +331,15 @@ int found_search(struct found_list *list, struct error *err)
 {
     struct search in = {.list = list, .arena = list->arena};
     list->texts = json_array();
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_places, &in, NULL, err);
-    for (size_t i = 0; i < in.place_count && status == STATUS_OK; i++) {
-        status = look(&in, &in.places[i], err);
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_places, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status == STATUS_OK ? daemon_read(the_daemon, DB_LINEARIZABLE, judge, &in, NULL, err) : status;
+    for (size_t i = 0; i < in.place_count; i++) {
+        if (search_pool(&in, &in.places[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return daemon_read(the_daemon, DB_LINEARIZABLE, compare_with_database, &in, NULL, err);
 }
 
 void found_free(struct found_list *list)

@@ -46,7 +46,7 @@ int rescue_hold(struct daemon *daemon, const char *hold_id, int64_t hold_ms, str
     pthread_mutex_lock(&held.lock);
     int status = STATUS_OK;
     if (now < held.until_ms && strcmp(held.id, hold_id) != 0) {
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "another rescue is under way; try again in %lld s", (long long)(held.until_ms - now) / 1000 + 1);
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "another rescue is in progress; try again in %lld s", (long long)(held.until_ms - now) / 1000 + 1);
     } else {
         snprintf(held.id, sizeof held.id, "%s", hold_id);
         held.until_ms = now + hold_ms;
@@ -85,9 +85,9 @@ int rescue_promote(struct daemon *daemon, const Covey__Internal__V1__PromoteRequ
     struct arena arena;
     Covey__Internal__V1__PositionResponse *own = NULL;
     arena_init(&arena);
-    int status = is_held(request->hold_id) ? position_own(daemon, &arena, &own, err) : error_set(err, STATUS_FAILED_PRECONDITION, "the hold is over");
+    int status = is_held(request->hold_id) ? position_own(daemon, &arena, &own, err) : error_set(err, STATUS_FAILED_PRECONDITION, "the hold has expired");
     if (status == STATUS_OK && (own->last_term != request->last_term || own->last_index != request->last_index || own->leader_id != 0)) {
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "the copy of this member changed meanwhile");
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "this member's copy has changed in the meantime");
     }
     if (status == STATUS_OK) {
         log_warn("rescue.promote", "epoch=%" PRIu64 " new=%" PRIu64 " last_term=%" PRIu64 " last_index=%" PRIu64, epoch, request->new_epoch, own->last_term, own->last_index);
@@ -296,7 +296,7 @@ int rescue_run(struct daemon *daemon, bool stopped, bool accept_loss, struct are
             break;
         }
         if (time_mono_ms() >= until) {
-            status = error_set(err, STATUS_DEADLINE_EXCEEDED, "the new only voter is there, but other members did not follow within %d s; running the same command again shows which", FOLLOW_MS / 1000);
+            status = error_set(err, STATUS_DEADLINE_EXCEEDED, "the new voter is running, but other members did not follow within %d s; run the command again to see which", FOLLOW_MS / 1000);
             break;
         }
         usleep(FOLLOW_POLL_MS * 1000);

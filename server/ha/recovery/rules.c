@@ -181,14 +181,14 @@ static void judge_loss(survey_t *survey, const member_t *chosen, struct arena *a
     }
     size_t majority = voters / 2 + 1;
     if (voters - gone >= majority) {
-        survey->refusal = arena_printf(arena, "%zu of %zu voters can be reached: that is a majority, which recovers by itself", voters - gone, voters);
+        survey->refusal = arena_printf(arena, "%zu of %zu voters can be reached: that is a majority, which recovers automatically", voters - gone, voters);
     } else if (gone >= majority) { /* what was acknowledged last may be on those alone */
-        warn(survey, arena, arena_printf(arena, "%zu of %zu voters cannot be asked (%s): what was acknowledged by them alone, shortly before they were lost, will be missing",
+        warn(survey, arena, arena_printf(arena, "%zu of %zu voters are unreachable (%s): writes that only they acknowledged shortly before the loss will be missing",
             gone, voters, names.data != NULL ? names.data : ""));
     }
     buf_free(&names);
     if (!str_eq(chosen->position->role, "voter")) {
-        warn(survey, arena, arena_printf(arena, "%s is no voter (%s): its copy may be behind by any number of writes", chosen->name,
+        warn(survey, arena, arena_printf(arena, "%s is not a voter (%s): its copy may be behind by any number of writes", chosen->name,
             str_empty(chosen->position->role) ? "no role" : chosen->position->role));
     }
     uint64_t heard = 0;
@@ -239,7 +239,7 @@ void survey_judge(survey_t *survey, struct arena *arena)
     if (leads != NULL && (older || sole)) { /* an earlier rescue came this far */
         survey->done = true;
     } else if (leads != NULL) {
-        survey->refusal = arena_printf(arena, "%s knows a leader: a majority of the voters works", leads->name);
+        survey->refusal = arena_printf(arena, "%s knows a leader: a majority of the voters is running", leads->name);
     } else if (sole) {
         survey->done = true; /* it is about to lead */
     } else {

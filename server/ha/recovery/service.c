@@ -1,5 +1,6 @@
 /* covey.internal.v1.Recovery: thin handlers. */
 #include "found.h"
+#include "covey/internal/v1/recovery.rpc.h"
 #include "recovery.h"
 
 #include "server/core/base/state.h"
@@ -9,59 +10,66 @@
 #include <stdlib.h>
 #include <string.h>
 
-static int position(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int position(struct rpc_call *call, const Covey__Internal__V1__PositionRequest *request,
+                    Covey__Internal__V1__PositionResponse **response, struct error *err, void *ud)
 {
     Covey__Internal__V1__PositionResponse *out = NULL;
     int status = position_own(the_daemon, rpc_arena(call), &out, err);
-    *response = status == STATUS_OK ? &out->base : NULL;
+    *response = status == STATUS_OK ? out : NULL;
     return status;
 }
 
-static int standing(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int standing(struct rpc_call *call, const Covey__Internal__V1__StandingRequest *request,
+                    Covey__Internal__V1__PositionResponse **response, struct error *err, void *ud)
 {
     Covey__Internal__V1__PositionResponse *out = NULL;
-    int status = epoch_standing(the_daemon, rpc_caller(call), (const Covey__Internal__V1__StandingRequest *)message, rpc_arena(call), &out, err);
-    *response = status == STATUS_OK ? &out->base : NULL;
+    int status = epoch_standing(the_daemon, rpc_caller(call), request, rpc_arena(call), &out, err);
+    *response = status == STATUS_OK ? out : NULL;
     return status;
 }
 
-static int hold(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int hold(struct rpc_call *call, const Covey__Internal__V1__HoldRequest *request,
+                Covey__Internal__V1__PositionResponse **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__HoldRequest *request = (const Covey__Internal__V1__HoldRequest *)message;
     int status = rescue_hold(the_daemon, request->hold_id, request->hold_ms, err);
-    return status == STATUS_OK ? position(call, message, response, err, ud) : status;
+    return status == STATUS_OK ? position(call, NULL, response, err, ud) : status;
 }
 
-static int promote(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int promote(struct rpc_call *call, const Covey__Internal__V1__PromoteRequest *request,
+                   Covey__Internal__V1__PositionResponse **response, struct error *err, void *ud)
 {
-    int status = rescue_promote(the_daemon, (const Covey__Internal__V1__PromoteRequest *)message, err);
-    return status == STATUS_OK ? position(call, message, response, err, ud) : status;
+    int status = rescue_promote(the_daemon, request, err);
+    return status == STATUS_OK ? position(call, NULL, response, err, ud) : status;
 }
 
-static int survey(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int survey(struct rpc_call *call, const Covey__V1__Empty *request,
+                  Covey__Internal__V1__SurveyResponse **response, struct error *err, void *ud)
 {
     Covey__Internal__V1__SurveyResponse *out = NULL;
     int status = rescue_survey(the_daemon, rpc_arena(call), &out, err);
-    *response = status == STATUS_OK ? &out->base : NULL;
+    *response = status == STATUS_OK ? out : NULL;
     return status;
 }
 
-static int rescue(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int rescue(struct rpc_call *call, const Covey__Internal__V1__RescueRequest *request,
+                  Covey__Internal__V1__SurveyResponse **response, struct error *err, void *ud)
 {
     Covey__Internal__V1__SurveyResponse *out = NULL;
-    int status = rescue_run(the_daemon, false, ((const Covey__Internal__V1__RescueRequest *)message)->accept_loss, rpc_arena(call), &out, err);
-    *response = status == STATUS_OK ? &out->base : NULL;
+    int status = rescue_run(the_daemon, false, request->accept_loss, rpc_arena(call), &out, err);
+    *response = status == STATUS_OK ? out : NULL;
     return status;
 }
 
-static int backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int backup(struct rpc_call *call, const Covey__V1__Empty *request, Covey__Internal__V1__BackupChunk **response,
+                  struct error *err, void *ud)
 {
     return backup_send(call, err);
 }
 
-static int apply_patch(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int apply_patch(struct rpc_call *call, const Covey__Internal__V1__ApplyPatchRequest *request,
+                       Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    return patch_execute(the_daemon, (const Covey__Internal__V1__ApplyPatchRequest *)message, err);
+    return patch_execute(the_daemon, request, err);
 }
 
 /* ---- stale Raft entries ---- */
@@ -89,10 +97,11 @@ static uint64_t server_by_address(struct daemon *daemon, const char *address, st
     return id;
 }
 
-static int remove_raft_node(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int remove_raft_node(struct rpc_call *call, const Covey__Internal__V1__RemoveRaftNodeRequest *request,
+                            Covey__V1__Empty **response, struct error *err, void *ud)
 {
     char address[300];
-    if (address_canonical(((const Covey__Internal__V1__RemoveRaftNodeRequest *)message)->address, address, sizeof address, err) != STATUS_OK) {
+    if (address_canonical(request->address, address, sizeof address, err) != STATUS_OK) {
         return err->code;
     }
     uint64_t id = server_by_address(the_daemon, address, err);
@@ -118,9 +127,18 @@ static int remove_raft_node(struct rpc_call *call, const ProtobufCMessage *messa
 }
 
 static const struct rpc_binding bindings[] = {
-    {"Position", position}, {"Standing", standing}, {"Hold", hold}, {"Promote", promote}, {"Survey", survey}, {"Rescue", rescue},
-    {"ApplyPatch", apply_patch}, {"RemoveRaftNode", remove_raft_node}, {"Backup", backup}, {"BackupLocal", backup},
-    {"FindVolumes", find_volumes}, {"TakeVolumes", take_volumes},
+    RPC_METHOD(Internal_Recovery, Position, position),
+    RPC_METHOD(Internal_Recovery, Standing, standing),
+    RPC_METHOD(Internal_Recovery, Hold, hold),
+    RPC_METHOD(Internal_Recovery, Promote, promote),
+    RPC_METHOD(Internal_Recovery, Survey, survey),
+    RPC_METHOD(Internal_Recovery, Rescue, rescue),
+    RPC_METHOD(Internal_Recovery, ApplyPatch, apply_patch),
+    RPC_METHOD(Internal_Recovery, RemoveRaftNode, remove_raft_node),
+    RPC_METHOD(Internal_Recovery, Backup, backup),
+    RPC_METHOD(Internal_Recovery, BackupLocal, backup),
+    RPC_METHOD(Internal_Recovery, FindVolumes, find_volumes),
+    RPC_METHOD(Internal_Recovery, TakeVolumes, take_volumes),
 };
 
 static void bind(struct daemon *daemon)
@@ -132,7 +150,7 @@ static void bind(struct daemon *daemon)
 static void tick(struct daemon *daemon, bool serves)
 {
     epoch_look(daemon, serves);
-    describe_look(daemon, serves);
+    describe_tick(daemon, serves);
 }
 
 const struct noun recovery_noun = {.bind = bind, .lead = recovery_lead, .tick = tick, .refused = epoch_follow};

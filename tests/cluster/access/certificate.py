@@ -178,7 +178,7 @@ def certificate_refused_when_one_is_down():
     members_talk(cluster, "after")
     # One that cannot write its files refuses for all.
     os.mkdir(os.path.join(cluster[2].dir, "cluster.crt.staged.tmp"))
-    refused((500, 400, 409), "node2 cannot take the certificate", cluster[1].rest.put, "/1.0/cluster/certificate", body(make_pair("unwritable")))
+    refused((500, 400, 409), "node2 cannot install the certificate", cluster[1].rest.put, "/1.0/cluster/certificate", body(make_pair("unwritable")))
     for member in cluster:
         assert installed(member) == before
     os.rmdir(os.path.join(cluster[2].dir, "cluster.crt.staged.tmp"))

@@ -54,7 +54,7 @@ def rescue_from_a_survivor_that_is_behind():
     result = rescue(behind, stdin="no\n", check=False)
     assert result.returncode == 1 and "Rescue aborted" in result.stderr, result
     assert f"{ahead.name} becomes the only database member" in result.stdout and "entries behind" in result.stdout, result.stdout
-    assert result.stdout.count("unreachable") == 3 and "cannot be asked" in result.stdout, result.stdout
+    assert result.stdout.count("unreachable") == 4 and "voters are unreachable" in result.stdout, result.stdout
     result = rescue(behind, stdin="yes\n")
     assert f"{ahead.name} is the leader" in result.stdout, result.stdout
     behind.wait_ready()
@@ -83,7 +83,7 @@ def rescue_on_a_stopped_member():
     ahead.kill()
     result = rescue(behind, "-q", check=False)  # it has seen a better copy, which is not there any more
     assert result.returncode == 1 and "a more advanced member cannot be reached" in result.stderr and "--accept-loss" in result.stderr, result
-    assert f"{ahead.name} is the only database member now" in rescue(ahead, stdin="yes\n").stdout
+    assert f"{ahead.name} is now the only database member" in rescue(ahead, stdin="yes\n").stdout
     ahead.start()
     behind.wait_ready()
     assert acknowledged <= names(ahead) and acknowledged <= names(behind)
@@ -95,11 +95,11 @@ def rescue_refuses_while_a_majority_works():
     needs_covey("rescue")
     cluster = Cluster(3, config={"cluster.offline_threshold": "11"})
     result = rescue(cluster[2], "-q", check=False)
-    assert result.returncode == 1 and "a majority of the voters works" in result.stderr, result
+    assert result.returncode == 1 and "a majority of the voters is running" in result.stderr, result
     assert all(member.address in result.stdout for member in cluster), result
     cluster[3].kill()
     result = rescue(cluster[3], "-q", check=False)
-    assert result.returncode == 1 and "a majority of the voters works" in result.stderr, result
+    assert result.returncode == 1 and "a majority of the voters is running" in result.stderr, result
     result = cluster[3].admin("cluster", "recover-from-quorum-loss", "-q", check=False)
     assert result.returncode == 1 and "knows a leader" in result.stderr, result
     write(cluster[1], "still", 2)

@@ -475,7 +475,7 @@ static void becomes_daemon(void **state)
     expect(run_input(NULL, "mkdir -p $T/bin $T/lib/covey/compat && cp $C $T/bin/covey && ln -sf ../../../bin/covey $T/lib/covey/compat/lxd && "
                            "printf '#!/bin/sh\\necho \"$@\"\\n' >$T/bin/coveyd && chmod +x $T/bin/coveyd && LXD_DIR=/d $T/lib/covey/compat/lxd --logfile f --group g --debug"),
            0, "--dir /d --logfile f --group g --debug\n", "");
-    expect(run_input(NULL, "rm $T/bin/coveyd; $T/lib/covey/compat/lxd"), 1, "", "Error: cannot find coveyd beside this program\n");
+    expect(run_input(NULL, "rm $T/bin/coveyd; $T/lib/covey/compat/lxd"), 1, "", "Error: cannot find coveyd next to this program\n");
 }
 
 static void remote_and_join(void **state)
@@ -556,8 +556,8 @@ static void administration(void **state)
                           "{\"name\":\"n1\",\"reachable\":true,\"chosen\":true,\"position\":{\"epoch\":2,\"last_term\":3,\"last_index\":9,\"leader_id\":1}},"
                           "{\"name\":\"n2\",\"reachable\":true,\"position\":{\"epoch\":1,\"last_term\":2,\"last_index\":8,\"leader_id\":2}},"
                           "{\"name\":\"n3\",\"reachable\":true,\"position\":{\"epoch\":1,\"last_term\":2,\"last_index\":7}}]}");
-    expect_in(run_input(NULL, "$C admin cluster rescue -q | grep n2"), 0, "works in an earlier epoch, does not follow", "");
-    expect_in(run_input(NULL, "$C admin cluster rescue -q | grep n3"), 0, "of an earlier epoch, will take a fresh copy", "");
+    expect_in(run_input(NULL, "$C admin cluster rescue -q | grep n2"), 0, "running in an earlier epoch, not following", "");
+    expect_in(run_input(NULL, "$C admin cluster rescue -q | grep n3"), 0, "earlier epoch, will get a fresh copy", "");
     /* stopped: straight from the file */
     expect(run_input(NULL, "mkdir -p $T/stopped/database && python3 -c \"import sqlite3,os; d=sqlite3.connect(os.environ['T']+'/stopped/database/local.db'); "
                            "d.execute('create table raft_nodes(id integer primary key, address text, role integer, name text)'); "

@@ -1,42 +1,42 @@
-/* Volumes that were being made when the backup was taken that the database goes back to, or when its last majority died:
- * rows of volume_copies of an earlier epoch. An object may have got such a volume afterwards. Then it says so beside its
- * files, which it does before anybody counts on it and before its former copy goes (describe.c): it stays, and `admin
- * recover` finds it. The others are removed. Thread: the leader's sweep. */
+/* Settles volumes that were being created when the restored backup was taken, or when the last quorum was lost: rows of
+ * volume_copies from an earlier epoch. An object may have switched to such a volume afterwards. In that case the volume
+ * has a description, which is written before anything relies on the volume and before the former copy is deleted
+ * (describe.c); it is kept, and `admin recover` finds it. The other volumes are deleted. Thread: the leader's sweep. */
 #include "found.h"
 
 #include "server/services/instances/snapshots.h"
 #include "server/services/pools/pools.h"
-#include "server/services/volumes/backup_rows.h"
 #include "server/services/transfer/copies.h"
+#include "server/services/volumes/backup_rows.h"
 #include <string.h>
 
 enum {
-    STEP = 13, /* storage/schema/013_replicas.sql: the last of the tables that name volumes */
-    LEFT_MAX = 1000,
-    AGAIN_MS = 60000,
+    SCHEMA_STEP = 13, /* storage/schema/013_replicas.sql adds the last table that refers to volumes */
+    LEFTOVERS_MAX = 1000,
+    RETRY_MS = 60000,
 };
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 
-struct left {
+struct leftover {
     int64_t id;
     uint64_t member;
     const char *owner;
     VolumeSpec *volume;
-    bool named;        /* rows have it again */
-    uint64_t at;       /* where the instance is whose root it is or was to be, … */
-    VolumeSpec *whole; /* … with the root that its row names; NULL: there is no such instance */
-    json_t *about;     /* what the volume says of itself; NULL: nothing */
+    bool named;        /* a row refers to the volume again */
+    uint64_t at;       /* the member of the instance that this root volume was meant for */
+    VolumeSpec *whole; /* that instance's current root volume, or NULL if there is no such instance */
+    json_t *about;     /* the volume's description, or NULL */
     bool asked;
 };
 
-struct lefts {
+struct leftover_list {
     struct arena *arena;
-    struct left *items;
+    struct leftover *items;
     size_t count;
 };
 
-static int find_whole(struct sql *sql, struct left *one, struct arena *arena, struct error *err)
+static int find_current_root(struct sql *sql, struct leftover *one, struct arena *arena, struct error *err)
 {
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
@@ -58,13 +58,13 @@ static int find_whole(struct sql *sql, struct left *one, struct arena *arena, st
     return STATUS_OK;
 }
 
-static int read_left(struct sql *sql, void *ud, struct error *err)
+static int read_leftovers(struct sql *sql, void *ud, struct error *err)
 {
-    struct lefts *in = ud;
-    int64_t pools[LEFT_MAX];
+    struct leftover_list *in = ud;
+    int64_t pools[LEFTOVERS_MAX];
     bool known = false;
     in->count = 0;
-    if (db_schema_has(sql, STEP, &known, err) != STATUS_OK || !known) {
+    if (db_schema_has(sql, SCHEMA_STEP, &known, err) != STATUS_OK || !known) {
         return (int)err->code;
     }
     struct sql_stmt *s = sql_query(sql,
@@ -76,7 +76,7 @@ static int read_left(struct sql *sql, void *ud, struct error *err)
                                    " FROM volume_copies"
                                    " WHERE operation = '' AND epoch < " COPIES_EPOCH " ORDER BY id",
                                    "");
-    while (in->count < LEFT_MAX && sql_next(s)) {
+    while (in->count < LEFTOVERS_MAX && sql_next(s)) {
         VolumeSpec *volume = arena_alloc(in->arena, sizeof *volume);
         covey__internal__v1__volume_spec__init(volume);
         volume->kind = (Covey__Internal__V1__VolumeKind)sql_int(s, 3);
@@ -86,24 +86,28 @@ static int read_left(struct sql *sql, void *ud, struct error *err)
         volume->uuid = arena_strdup(in->arena, sql_text(s, 7));
         pools[in->count] = sql_int(s, 2);
         in->items = arena_grow(in->arena, in->items, in->count, sizeof *in->items);
-        in->items[in->count++] = (struct left){.id = sql_int(s, 0),
-                                               .member = (uint64_t)sql_int(s, 1),
-                                               .owner = volume->uuid,
-                                               .volume = volume,
-                                               .named = sql_int(s, 8) != 0};
+        in->items[in->count++] = (struct leftover){.id = sql_int(s, 0),
+                                                   .member = (uint64_t)sql_int(s, 1),
+                                                   .owner = volume->uuid,
+                                                   .volume = volume,
+                                                   .named = sql_int(s, 8) != 0};
     }
-    int status = sql_done(s, err);
-    for (size_t i = 0; i < in->count && status == STATUS_OK; i++) {
-        struct left *one = &in->items[i];
-        status = pool_spec_of(sql, pools[i], one->member, &one->volume->pool, in->arena, err);
-        status =
-            status == STATUS_OK && one->volume->kind == VOLUME_ROOT ? find_whole(sql, one, in->arena, err) : status;
+    if (sql_done(s, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status;
+    for (size_t i = 0; i < in->count; i++) {
+        struct leftover *one = &in->items[i];
+        if (pool_spec_of(sql, pools[i], one->member, &one->volume->pool, in->arena, err) != STATUS_OK ||
+            (one->volume->kind == VOLUME_ROOT && find_current_root(sql, one, in->arena, err) != STATUS_OK)) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
-/* Snapshots say nothing: their volume names them. Nor do files of backups: rows name those that somebody made, the others were there for an operation. */
-static void ask(const struct lefts *in, struct left *one)
+/* Reads the volume's description. Snapshots have none, because their volume lists them. Backup files have none either:
+ * rows refer to those that users created, and the others were temporary. */
+static void read_description(const struct leftover_list *in, struct leftover *one)
 {
     struct error err = ERROR_INIT;
     json_t *whole = NULL;
@@ -114,13 +118,13 @@ static void ask(const struct lefts *in, struct left *one)
     int status = volume_about(one->member, one->volume, in->arena, &one->about, &err);
     one->asked = status == STATUS_OK || status == STATUS_NOT_FOUND;
     if (one->asked && one->about == NULL &&
-        one->whole != NULL) { /* nobody misses it while the instance's own root is there */
+        one->whole != NULL) { /* it can be deleted only if the instance's current root exists */
         one->asked = volume_about(one->at, one->whole, in->arena, &whole, &err) == STATUS_OK;
         json_decref(whole);
     }
 }
 
-static bool names(const struct left *volume, const char *snapshot)
+static bool lists_snapshot(const struct leftover *volume, const char *snapshot)
 {
     json_t *id = NULL;
     const char *name = NULL;
@@ -133,8 +137,9 @@ static bool names(const struct left *volume, const char *snapshot)
     return false;
 }
 
-/* Whether an object has it, if that is known: for a snapshot when all volumes that were made with it have been asked. */
-static bool judge(const struct lefts *in, const struct left *one, bool *has)
+/* Sets *has if an object uses the volume, and returns whether that is known. For a snapshot it is known once all
+ * volumes that were created with it have been read. */
+static bool find_user(const struct leftover_list *in, const struct leftover *one, bool *has)
 {
     size_t asked = 0;
     *has = one->named || one->about != NULL;
@@ -142,7 +147,7 @@ static bool judge(const struct lefts *in, const struct left *one, bool *has)
         return one->named || one->asked;
     }
     for (size_t i = 0; i < in->count; i++) {
-        const struct left *other = &in->items[i];
+        const struct leftover *other = &in->items[i];
         if (other->volume->kind == VOLUME_SNAPSHOT || !str_eq(other->owner, one->owner)) {
             continue;
         }
@@ -150,13 +155,13 @@ static bool judge(const struct lefts *in, const struct left *one, bool *has)
             return false;
         }
         asked++;
-        *has = *has || names(other, one->volume->id);
+        *has = *has || lists_snapshot(other, one->volume->id);
     }
     return asked > 0;
 }
 
 struct verdicts {
-    const struct lefts *in;
+    const struct leftover_list *in;
     bool *known, *has;
 };
 
@@ -174,27 +179,27 @@ static int write_verdicts(struct sql *sql, void *ud, struct buf *result, struct 
     return status;
 }
 
-void left_settle(void)
+void leftovers_settle(void)
 {
-    static int64_t next_ms; /* the sweep's thread alone comes here */
+    static int64_t next_ms; /* only the sweep thread calls this */
     struct arena arena;
-    struct lefts in = {.arena = &arena};
+    struct leftover_list in = {.arena = &arena};
     struct error err = ERROR_INIT;
     if (time_mono_ms() < next_ms) {
         return;
     }
-    next_ms = time_mono_ms() + AGAIN_MS; /* for those whose member is away */
+    next_ms = time_mono_ms() + RETRY_MS; /* retry for volumes whose member is offline */
     arena_init(&arena);
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_left, &in, NULL, &err);
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_leftovers, &in, NULL, &err);
     struct verdicts verdicts = {&in, arena_alloc(&arena, in.count + 1), arena_alloc(&arena, in.count + 1)};
     for (size_t i = 0; i < in.count && status == STATUS_OK; i++) {
-        ask(&in, &in.items[i]);
+        read_description(&in, &in.items[i]);
     }
     for (size_t i = 0; i < in.count && status == STATUS_OK; i++) {
-        verdicts.known[i] = judge(&in, &in.items[i], &verdicts.has[i]);
+        verdicts.known[i] = find_user(&in, &in.items[i], &verdicts.has[i]);
         log_info("volume.left", "volume=%s text=\"%s\"", in.items[i].volume->id,
-                 !verdicts.known[i] ? "not known yet whose it is"
-                 : verdicts.has[i]  ? "it says what it is"
+                 !verdicts.known[i] ? "its owner is not known yet"
+                 : verdicts.has[i]  ? "kept because an object uses it"
                                     : "removed");
     }
     if (status == STATUS_OK && in.count > 0) {

@@ -1,5 +1,5 @@
-/* admin recover: instances and custom volumes that lie in storage pools and that the database does not know, shown and taken in again. The dialogue is that of
- * `lxd recover`, which scripts answer from standard input. */
+/* `admin recover`: lists the instances and custom volumes that exist in storage pools but not in the database, and
+ * imports them. The dialogue matches that of `lxd recover`, because scripts answer it from standard input. */
 #include "client/cli/admin/commands.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/questions.h"
@@ -12,7 +12,7 @@ static const json_t *source_of(const json_t *pool)
     return json_object_get(json_object_get(pool, "config"), "source");
 }
 
-static void say_pool(const char *kind, const json_t *pool)
+static void print_pool(const char *kind, const json_t *pool)
 {
     const json_t *source = source_of(pool);
     printf(" - %s\"%s\" (backend=\"%s\", source=\"%s\")\n", kind, json_text(pool, "name"), json_text(pool, "driver"),
@@ -21,57 +21,61 @@ static void say_pool(const char *kind, const json_t *pool)
 
 /* ---- pools that the database does not know ---- */
 
-static int ask_config(struct cli *cli, json_t *config, struct error *err)
+static int ask_pool_config(struct cli *cli, json_t *config, struct error *err)
 {
-    int status = STATUS_OK;
-    for (bool more = true; more && !status;) {
+    for (;;) {
         char *pair = NULL;
-        status = cli_ask(cli, "Additional storage pool configuration property (KEY=VALUE, empty when done): ", "",
-                         &pair, err);
-        more = !status && *pair;
-        status = more ? cli_pair(config, pair, err) : status;
+        int status = cli_ask(cli, "Additional storage pool configuration property (KEY=VALUE, empty when done): ", "",
+                             &pair, err);
+        const bool done = status || !*pair;
+        if (!done)
+            status = cli_pair(config, pair, err);
         free(pair);
+        if (status || done)
+            return status;
     }
-    return status;
+}
+
+/* Stores the answer to a question under `key`. */
+static int ask_field(struct cli *cli, const char *question, json_t *object, const char *key, struct error *err)
+{
+    char *answer = NULL;
+    if (cli_ask_text(cli, question, NULL, &answer, err))
+        return (int)err->code;
+    json_object_set_new(object, key, json_string(answer));
+    free(answer);
+    return STATUS_OK;
 }
 
 static int ask_pool(struct cli *cli, json_t *pools, struct error *err)
 {
-    char *name = NULL, *driver = NULL, *source = NULL;
-    int status = cli_ask_text(cli, "Name of the storage pool: ", NULL, &name, err);
-    status =
-        status ? status : cli_ask_text(cli, "Name of the storage backend (dir, btrfs, lvm, …): ", NULL, &driver, err);
-    status = status ? status
-                    : cli_ask_text(cli,
-                                   "Source of the storage pool (block device, volume group, dataset, path, ... as "
-                                   "applicable): ",
-                                   NULL, &source, err);
-    if (!status) {
-        json_t *config = json_pack("{s:s}", "source", source);
-        status = ask_config(cli, config, err);
-        json_array_append_new(pools, json_pack("{s:s, s:s, s:o}", "name", name, "driver", driver, "config", config));
-    }
-    free(name);
-    free(driver);
-    free(source);
-    return status;
+    json_t *config = json_object(), *pool = json_pack("{s:o}", "config", config);
+    json_array_append_new(pools, pool);
+    if (ask_field(cli, "Name of the storage pool: ", pool, "name", err) ||
+        ask_field(cli, "Name of the storage backend (dir, btrfs, lvm, …): ", pool, "driver", err) ||
+        ask_field(cli, "Source of the storage pool (block device, volume group, dataset, path, ... as applicable): ",
+                  config, "source", err))
+        return (int)err->code;
+    return ask_pool_config(cli, config, err);
 }
 
 static int ask_pools(struct cli *cli, struct covey_client *client, json_t *pools, struct error *err)
 {
-    bool more = false;
-    int status = cli_clustered(cli, client, &more, err);
-    for (more = !more; more && !status;) {
-        status = cli_ask_bool(cli, "Would you like to recover another storage pool? (yes/no) [default=no]: ", "no",
-                              &more, err);
-        status = status || !more ? status : ask_pool(cli, pools, err);
+    bool clustered = false;
+    if (cli_clustered(cli, client, &clustered, err))
+        return (int)err->code;
+    for (bool more = !clustered; more;) {
+        if (cli_ask_bool(cli, "Would you like to recover another storage pool? (yes/no) [default=no]: ", "no", &more,
+                         err) ||
+            (more && ask_pool(cli, pools, err)))
+            return (int)err->code;
     }
-    return status;
+    return STATUS_OK;
 }
 
-/* ---- what was found ---- */
+/* ---- search results ---- */
 
-static void say_found(const json_t *found)
+static void print_found(const json_t *found)
 {
     const json_t *one;
     size_t i;
@@ -86,8 +90,8 @@ static void say_found(const json_t *found)
     }
 }
 
-/* Until nothing is missing. *count: of what can be taken in. */
-static int search(struct cli *cli, struct covey_client *client, json_t *pools, size_t *count, struct error *err)
+/* Searches again until no dependency is missing. *count is the number of volumes that can be imported. */
+static int search_volumes(struct cli *cli, struct covey_client *client, json_t *pools, size_t *count, struct error *err)
 {
     for (bool again = true; again;) {
         json_t *reply = NULL;
@@ -99,7 +103,7 @@ static int search(struct cli *cli, struct covey_client *client, json_t *pools, s
                      *found = json_object_get(reply, "UnknownVolumes");
         *count = json_array_size(found);
         again = !status && json_array_size(missing) > 0;
-        say_found(found);
+        print_found(found);
         if (again)
             printf("You are currently missing the following:\n");
         json_array_foreach(missing, i, one)
@@ -118,20 +122,21 @@ static int search(struct cli *cli, struct covey_client *client, json_t *pools, s
     return STATUS_OK;
 }
 
-static int take(struct cli *cli, struct covey_client *client, json_t *pools, struct error *err)
+static int import_volumes(struct cli *cli, struct covey_client *client, json_t *pools, struct error *err)
 {
     json_t *reply = NULL;
     printf("Starting recovery...\n");
     int status = cli_call(cli, client, "covey.internal.v1.Recovery/TakeVolumes", json_pack("{s:O}", "pools", pools),
                           &reply, err);
     const json_t *missing = json_array_get(json_object_get(reply, "DependencyErrors"), 0);
-    if (!status && missing) /* it went meanwhile */
+    if (!status && missing) /* it was deleted after the search */
         status = error_set(err, STATUS_FAILED_PRECONDITION, "Missing: %s", json_string_value(missing));
     json_decref(reply);
     return status;
 }
 
-static int run(struct cli *cli, struct covey_client *client, const json_t *known, json_t *pools, struct error *err)
+static int recover_volumes(struct cli *cli, struct covey_client *client, const json_t *known, json_t *pools,
+                           struct error *err)
 {
     const json_t *pool;
     size_t i, count = 0;
@@ -139,7 +144,7 @@ static int run(struct cli *cli, struct covey_client *client, const json_t *known
     printf("This server currently has the following storage pools:\n");
     json_array_foreach(known, i, pool)
     {
-        say_pool("", pool);
+        print_pool("", pool);
         json_array_append_new(pools, json_pack("{s:s}", "name", json_text(pool, "name")));
     }
     int status = ask_pools(cli, client, pools, err);
@@ -148,38 +153,35 @@ static int run(struct cli *cli, struct covey_client *client, const json_t *known
     printf("The recovery process will be scanning the following storage pools:\n");
     json_array_foreach(known, i, pool)
     {
-        say_pool("EXISTING: ", pool);
+        print_pool("EXISTING: ", pool);
     }
     for (i = json_array_size(known); i < json_array_size(pools); i++)
-        say_pool("NEW: ", json_array_get(pools, i));
+        print_pool("NEW: ", json_array_get(pools, i));
     status = cli_ask_bool(
         cli, "Would you like to continue with scanning for lost volumes? (yes/no) [default=yes]: ", "yes", &go_on, err);
     if (status || !go_on)
         return status;
     printf("Scanning for unknown volumes...\n");
-    status = search(cli, client, pools, &count, err);
+    status = search_volumes(cli, client, pools, &count, err);
     if (status || !count) {
         if (!status)
             printf("No unknown volumes found. Nothing to do.\n");
         return status;
     }
     status = cli_ask_bool(cli, "Would you like those to be recovered? (yes/no) [default=no]: ", "no", &go_on, err);
-    return status || !go_on ? status : take(cli, client, pools, err);
+    return status || !go_on ? status : import_volumes(cli, client, pools, err);
 }
 
 int run_admin_recover(struct cli *cli, struct error *err)
 {
     struct covey_client *client;
     json_t *known = NULL;
-    int status = cli_local(cli, &client, err);
-    status = status ? status
-                    : cli_call(cli, client, "StoragePools/ListStoragePools", json_pack("{s:i}", "recursion", 1), &known,
-                               err);
-    if (!status) {
-        json_t *pools = json_array();
-        status = run(cli, client, json_object_get(known, "pools"), pools, err);
-        json_decref(pools);
-    }
+    if (cli_local(cli, &client, err) ||
+        cli_call(cli, client, "StoragePools/ListStoragePools", json_pack("{s:i}", "recursion", 1), &known, err))
+        return (int)err->code;
+    json_t *pools = json_array();
+    int status = recover_volumes(cli, client, json_object_get(known, "pools"), pools, err);
+    json_decref(pools);
     json_decref(known);
     return status;
 }

@@ -1,11 +1,12 @@
-/* Listening at a start. An address that cannot be had (moved host, network that comes later, name that does not resolve) does not stop it: the member serves
- * the others, warns, and tries again until the address is there or another one is set. */
+/* Opens the listeners at startup. An unavailable address (a moved host, a late network, a name that does not resolve)
+ * does not stop the start: the member serves its other addresses, raises a warning, and retries until the address is
+ * available or another one is configured. */
 #include "listener.h"
 
 #include "server/core/warnings/warnings.h"
 #include <stdlib.h>
 
-enum { AGAIN_MS = 2000 };
+enum { RETRY_MS = 2000 };
 
 static int open_metrics(const struct daemon *daemon, struct error *err)
 {
@@ -15,27 +16,27 @@ static int open_metrics(const struct daemon *daemon, struct error *err)
     return status;
 }
 
-static void *keep_trying(void *ud)
+static void *retry_listeners(void *ud)
 {
     struct error missing;
-    bool told = false;
-    for (bool first = true; first || background_pause(AGAIN_MS); first = false) {
+    bool reported = false;
+    for (bool first = true; first || background_pause(RETRY_MS); first = false) {
         bool was_missing = !first && missing.code != STATUS_OK;
         bool is_missing = listener_try(&missing) != STATUS_OK || open_metrics(ud, &missing) != STATUS_OK;
         if (is_missing && first) {
             log_warn("listener.missing", "error=\"%s\" text=\"trying again\"", missing.text);
         } else if (was_missing && !is_missing) {
-            log_info("listener.found", "text=\"all addresses are there\"");
-            told = false;
+            log_info("listener.found", "text=\"all listen addresses are available\"");
+            reported = false;
         }
-        if (!told) {
+        if (!reported) {
             struct error err = ERROR_INIT;
             const struct warning warning = {.kind = WARNING_ADDRESS_UNAVAILABLE,
                                             .message = is_missing ? missing.text : ""};
             int status = warnings_report(ud, &warning, &err);
-            told = status == STATUS_OK || status == STATUS_UNIMPLEMENTED; /* by an older leader */
+            reported = status == STATUS_OK || status == STATUS_UNIMPLEMENTED; /* an older leader lacks the method */
         }
-        if (told && !is_missing) {
+        if (reported && !is_missing) {
             break;
         }
     }
@@ -50,7 +51,7 @@ int listener_open(struct daemon *daemon, struct error *err)
     free(core);
     free(cluster);
     listener_try(ERROR_IGNORED);
-    return background_start("listeners", keep_trying, daemon) == 0
+    return background_start("listeners", retry_listeners, daemon) == 0
                ? STATUS_OK
                : error_set(err, STATUS_INTERNAL, "cannot start a thread");
 }

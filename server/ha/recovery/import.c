@@ -1,9 +1,10 @@
-/* Takes found volumes in again: rows are made, or name another place. One transaction for all of them; nothing is changed on a disk. */
+/* Imports found volumes by creating rows or pointing them at the new location. One transaction covers all of them, and
+ * nothing changes on disk. */
 #include "found.h"
 
+#include "server/cluster/members.h"
 #include "server/core/base/ask.h"
 #include "server/core/base/timestamp.h"
-#include "server/cluster/members.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -15,7 +16,7 @@ static const char *text_of(const json_t *object, const char *key)
     return text != NULL ? text : "";
 }
 
-/* Of the snapshot; NULL: its volume is not known. */
+/* Returns the ID of the snapshot's volume, or NULL if it is unknown. */
 static const char *snapshot_id(const struct found *one, const char *name)
 {
     const json_t *ids = json_object_get(json_object_get(one->about, ABOUT_OWN), ABOUT_SNAPSHOTS);
@@ -34,8 +35,8 @@ static void read_config(const json_t *from, struct settings *config, struct aren
 
 /* ---- instances ---- */
 
-static int take_settings(struct sql *sql, const struct found *one, int64_t instance, const char *snapshot,
-                         const json_t *volume, struct arena *arena, struct error *err)
+static int import_settings(struct sql *sql, const struct found *one, int64_t instance, const char *snapshot,
+                           const json_t *volume, struct arena *arena, struct error *err)
 {
     struct settings config = {0};
     read_config(volume, &config, arena);
@@ -44,8 +45,8 @@ static int take_settings(struct sql *sql, const struct found *one, int64_t insta
                : volume_settings_write(sql, instance, snapshot, &config, text_of(volume, "description"), err);
 }
 
-static int take_snapshots(struct sql *sql, const struct found *one, int64_t instance, struct arena *arena,
-                          struct error *err)
+static int import_snapshots(struct sql *sql, const struct found *one, int64_t instance, struct arena *arena,
+                            struct error *err)
 {
     json_t *item;
     size_t i;
@@ -70,11 +71,11 @@ static int take_snapshots(struct sql *sql, const struct found *one, int64_t inst
     json_array_foreach(json_object_get(one->about, "volume_snapshots"), i, item)
     {
         const char *name = text_of(item, "name");
-        if (take_settings(sql, one, instance, name, item, arena, err) != STATUS_OK) {
+        if (import_settings(sql, one, instance, name, item, arena, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
-    return take_settings(sql, one, instance, NULL, json_object_get(one->about, "volume"), arena, err);
+    return import_settings(sql, one, instance, NULL, json_object_get(one->about, "volume"), arena, err);
 }
 
 static int insert_instance(struct sql *sql, const struct found *one, int64_t pool, struct arena *arena, int64_t *id,
@@ -91,7 +92,7 @@ static int insert_instance(struct sql *sql, const struct found *one, int64_t poo
         return (int)err->code;
     }
     settings_from_map(&own.config, was->config, was->n_config, arena);
-    settings_set(&own.config, "volatile.last_state.idmap", NULL, arena); /* the volume has it, too */
+    settings_set(&own.config, "volatile.last_state.idmap", NULL, arena); /* the volume stores it too */
     devices_from_map(&own.devices, was->devices, was->n_devices, arena);
     int status = sql_exec(sql, err,
                           "INSERT INTO instances (node_id, project_id, name, architecture, ephemeral, creation_date,"
@@ -99,16 +100,22 @@ static int insert_instance(struct sql *sql, const struct found *one, int64_t poo
                           " VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)",
                           "iisiiiisis", (int64_t)one->member, project, one->name, architecture_id(was->architecture),
                           (int64_t)was->ephemeral, created, used, was->description, pool, one->id);
-    *id = status == STATUS_OK ? sql_last_id(sql) : 0;
-    for (size_t i = 0; i < was->n_profiles && status == STATUS_OK; i++) {
-        status = sql_exec(sql, err,
-                          "INSERT INTO instances_profiles (instance_id, profile_id, apply_order) VALUES (?1, ?2, ?3)",
-                          "iii", *id, profiles[i], (int64_t)i + 1);
+    if (status != STATUS_OK) {
+        return status;
     }
-    return status == STATUS_OK ? spec_store(sql, "instance", *id, &own, arena, err) : status;
+    *id = sql_last_id(sql);
+    for (size_t i = 0; i < was->n_profiles; i++) {
+        if (sql_exec(sql, err,
+                     "INSERT INTO instances_profiles (instance_id, profile_id, apply_order) VALUES (?1, ?2, ?3)", "iii",
+                     *id, profiles[i], (int64_t)i + 1) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return spec_store(sql, "instance", *id, &own, arena, err);
 }
 
-static int take_instance(struct sql *sql, const struct found *one, int64_t pool, struct arena *arena, struct error *err)
+static int import_instance(struct sql *sql, const struct found *one, int64_t pool, struct arena *arena,
+                           struct error *err)
 {
     int64_t id = one->row;
     struct instance *instance = NULL;
@@ -117,18 +124,18 @@ static int take_instance(struct sql *sql, const struct found *one, int64_t pool,
             ? insert_instance(sql, one, pool, arena, &id, err)
             : sql_exec(sql, err, "UPDATE instances SET node_id = ?2, storage_pool_id = ?3, volume = ?4 WHERE id = ?1",
                        "iiis", id, (int64_t)one->member, pool, one->id);
-    status = status == STATUS_OK ? take_snapshots(sql, one, id, arena, err) : status;
-    status = status == STATUS_OK ? instance_load_id(sql, id, arena, &instance, err) : status;
-    if (status == STATUS_OK) {
-        instance_event("created", instance, NULL, NULL);
+    if (status != STATUS_OK || import_snapshots(sql, one, id, arena, err) != STATUS_OK ||
+        instance_load_id(sql, id, arena, &instance, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status;
+    instance_event("created", instance, NULL, NULL);
+    return STATUS_OK;
 }
 
 /* ---- custom volumes ---- */
 
-static int take_volume_snapshots(struct sql *sql, const struct found *one, int64_t volume, struct arena *arena,
-                                 struct error *err)
+static int import_volume_snapshots(struct sql *sql, const struct found *one, int64_t volume, struct arena *arena,
+                                   struct error *err)
 {
     json_t *item;
     size_t i;
@@ -156,7 +163,7 @@ static int take_volume_snapshots(struct sql *sql, const struct found *one, int64
     return STATUS_OK;
 }
 
-static int take_volume(struct sql *sql, const struct found *one, int64_t pool, struct arena *arena, struct error *err)
+static int import_volume(struct sql *sql, const struct found *one, int64_t pool, struct arena *arena, struct error *err)
 {
     const Covey__V1__StorageVolume *was = (const Covey__V1__StorageVolume *)codec_from_json(
         &covey__v1__storage_volume__descriptor, json_object_get(one->about, "volume"), arena, err);
@@ -175,31 +182,34 @@ static int take_volume(struct sql *sql, const struct found *one, int64_t pool, s
                            " creation_date, volume, content_type) VALUES (?1, ?2, ?3, 2, ?4, ?5, ?6, ?7, ?8)",
                            "iiissisi", pool, (int64_t)one->member, project, one->name, was->description, created,
                            one->id, (int64_t)str_eq(was->content_type, "block"));
-    id = id == 0 && status == STATUS_OK ? sql_last_id(sql) : id;
-    status = status == STATUS_OK ? volume_store_config(sql, id, &config, err) : status;
-    status = status == STATUS_OK ? take_volume_snapshots(sql, one, id, arena, err) : status;
-    struct volume *volume = NULL;
-    status = status == STATUS_OK ? volume_load(sql, id, arena, &volume, err) : status;
-    if (status == STATUS_OK) {
-        volume_lifecycle(NULL, "created", volume, NULL, NULL);
+    if (status != STATUS_OK) {
+        return status;
     }
-    return status;
+    id = id == 0 ? sql_last_id(sql) : id;
+    struct volume *volume = NULL;
+    if (volume_store_config(sql, id, &config, err) != STATUS_OK ||
+        import_volume_snapshots(sql, one, id, arena, err) != STATUS_OK ||
+        volume_load(sql, id, arena, &volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    volume_lifecycle(NULL, "created", volume, NULL, NULL);
+    return STATUS_OK;
 }
 
-int found_take(struct sql *sql, const struct found *one, struct arena *arena, struct error *err)
+int found_import(struct sql *sql, const struct found *one, struct arena *arena, struct error *err)
 {
     int64_t pool = 0;
     if (sql_get_int(sql, &pool, err, "SELECT id FROM storage_pools WHERE name = ?1", "s", one->pool) != STATUS_OK) {
         return (int)err->code;
     }
-    int status =
-        one->kind == VOLUME_ROOT ? take_instance(sql, one, pool, arena, err) : take_volume(sql, one, pool, arena, err);
+    int status = one->kind == VOLUME_ROOT ? import_instance(sql, one, pool, arena, err)
+                                          : import_volume(sql, one, pool, arena, err);
     return status == STATUS_OK ? status : error_prefix(err, "\"%s\" in project \"%s\"", one->name, one->project);
 }
 
-/* ---- the calls ---- */
+/* ---- handlers ---- */
 
-static Response *show(const struct found_list *list)
+static Response *build_response(const struct found_list *list)
 {
     Response *out = arena_alloc(list->arena, sizeof *out);
     covey__internal__v1__find_volumes_response__init(out);
@@ -224,28 +234,30 @@ static Response *show(const struct found_list *list)
     return out;
 }
 
-static int search(struct rpc_call *call, const ProtobufCMessage *message, struct found_list *list,
-                  ProtobufCMessage **response, struct error *err)
+static int search_volumes(struct rpc_call *call, const Covey__Internal__V1__FindVolumesRequest *request,
+                          struct found_list *list, Response **response, struct error *err)
 {
-    *list = (struct found_list){.arena = rpc_arena(call),
-                                .request = (const Covey__Internal__V1__FindVolumesRequest *)message};
+    *list = (struct found_list){.arena = rpc_arena(call), .request = request};
     int status = found_search(list, err);
-    *response = status == STATUS_OK ? &show(list)->base : NULL;
+    if (status == STATUS_OK) {
+        *response = build_response(list);
+    }
     return status;
 }
 
-int find_volumes(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-                 void *ud)
+int find_volumes(struct rpc_call *call, const Covey__Internal__V1__FindVolumesRequest *request,
+                 Covey__Internal__V1__FindVolumesResponse **response, struct error *err, void *ud)
 {
     struct found_list list;
-    int status = search(call, message, &list, response, err);
+    int status = search_volumes(call, request, &list, response, err);
     found_free(&list);
     return status;
 }
 
-/* A pool that only the request names: as a volume in it describes it, else as the request does. Its content stays. */
-static int make_pool(const struct rpc_call *call, const struct found_list *list,
-                     const Covey__Internal__V1__SearchedPool *asked, struct error *err)
+/* Creates a pool that only the request names, with the configuration that one of its volumes describes, overridden by
+ * the request. The pool's content is kept. */
+static int create_pool(const struct rpc_call *call, const struct found_list *list,
+                       const Covey__Internal__V1__SearchedPool *asked, struct error *err)
 {
     Covey__V1__CreateStoragePoolRequest create = COVEY__V1__CREATE_STORAGE_POOL_REQUEST__INIT;
     struct settings config = {0};
@@ -255,7 +267,7 @@ static int make_pool(const struct rpc_call *call, const struct found_list *list,
             read_config(json_object_get(list->items[i].about, "pool"), &config, list->arena);
         }
     }
-    settings_set(&config, "volatile.initial_source", NULL, list->arena); /* the creation sets it */
+    settings_set(&config, "volatile.initial_source", NULL, list->arena); /* creation sets it */
     for (size_t i = 0; i < asked->n_config; i++) {
         settings_set(&config, asked->config[i]->key, asked->config[i]->value, list->arena);
     }
@@ -269,42 +281,47 @@ static int make_pool(const struct rpc_call *call, const struct found_list *list,
     return status == STATUS_ALREADY_EXISTS ? STATUS_OK : status;
 }
 
-static int write_all(struct sql *sql, void *ud, struct buf *result, struct error *err)
+static int write_imports(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct found_list *list = ud;
-    int status = STATUS_OK;
-    for (int kind = VOLUME_CUSTOM; kind >= VOLUME_ROOT; kind--) { /* instances may have the custom ones as disks */
-        for (size_t i = 0; i < list->count && status == STATUS_OK; i++) {
-            status = (int)list->items[i].kind == kind ? found_take(sql, &list->items[i], list->arena, err) : status;
+    /* custom volumes first, because instances may attach them */
+    for (int kind = VOLUME_CUSTOM; kind >= VOLUME_ROOT; kind--) {
+        for (size_t i = 0; i < list->count; i++) {
+            const struct found *one = &list->items[i];
+            if ((int)one->kind == kind && found_import(sql, one, list->arena, err) != STATUS_OK) {
+                return (int)err->code;
+            }
         }
     }
-    return status;
+    return STATUS_OK;
 }
 
-struct naming {
+struct link_target {
     const struct found *one;
     struct arena *arena;
     int64_t instance;
     struct volume *volume;
 };
 
-static int read_taken(struct sql *sql, void *ud, struct error *err)
+static int read_imported(struct sql *sql, void *ud, struct error *err)
 {
-    struct naming *in = ud;
+    struct link_target *in = ud;
     int64_t id = 0;
     if (in->one->kind == VOLUME_ROOT) {
         return sql_get_int(sql, &in->instance, err, "SELECT id FROM instances WHERE volume = ?1", "s", in->one->id);
     }
-    int status = sql_get_int(sql, &id, err, "SELECT id FROM storage_volumes WHERE volume = ?1", "s", in->one->id);
-    return status == STATUS_OK ? volume_load(sql, id, in->arena, &in->volume, err) : status;
+    if (sql_get_int(sql, &id, err, "SELECT id FROM storage_volumes WHERE volume = ?1", "s", in->one->id) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_load(sql, id, in->arena, &in->volume, err);
 }
 
-/* Links by their names may be gone. */
-static void name_all(const struct found_list *list)
+/* Recreates the symbolic links by name, which may be missing. */
+static void restore_links(const struct found_list *list)
 {
     for (size_t i = 0; i < list->count; i++) {
-        struct naming in = {.one = &list->items[i], .arena = list->arena};
-        if (daemon_read(the_daemon, DB_LINEARIZABLE, read_taken, &in, NULL, ERROR_IGNORED) != STATUS_OK) {
+        struct link_target in = {.one = &list->items[i], .arena = list->arena};
+        if (daemon_read(the_daemon, DB_LINEARIZABLE, read_imported, &in, NULL, ERROR_IGNORED) != STATUS_OK) {
             continue;
         }
         if (in.volume != NULL) {
@@ -315,22 +332,29 @@ static void name_all(const struct found_list *list)
     }
 }
 
-int take_volumes(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-                 void *ud)
+static int import_all(struct rpc_call *call, struct found_list *list, struct error *err)
+{
+    for (size_t i = 0; i < list->request->n_pools; i++) {
+        const Covey__Internal__V1__SearchedPool *pool = list->request->pools[i];
+        if (!str_empty(pool->driver) && create_pool(call, list, pool, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (daemon_write_call(call, "take", write_imports, list, NULL, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    restore_links(list);
+    log_info("volume.taken", "count=%zu", list->count);
+    return STATUS_OK;
+}
+
+int take_volumes(struct rpc_call *call, const Covey__Internal__V1__FindVolumesRequest *request,
+                 Covey__Internal__V1__FindVolumesResponse **response, struct error *err, void *ud)
 {
     struct found_list list;
-    int status = search(call, message, &list, response, err);
-    const bool takes = status == STATUS_OK && list.missing_count == 0;
-    for (size_t i = 0; i < list.request->n_pools && takes && status == STATUS_OK; i++) {
-        const Covey__Internal__V1__SearchedPool *pool = list.request->pools[i];
-        status = str_empty(pool->driver) ? STATUS_OK : make_pool(call, &list, pool, err);
-    }
-    if (takes && status == STATUS_OK) {
-        status = daemon_write_call(call, "take", write_all, &list, NULL, NULL, err);
-    }
-    if (takes && status == STATUS_OK) {
-        name_all(&list);
-        log_info("volume.taken", "count=%zu", list.count);
+    int status = search_volumes(call, request, &list, response, err);
+    if (status == STATUS_OK && list.missing_count == 0) {
+        status = import_all(call, &list, err);
     }
     found_free(&list);
     return status;
