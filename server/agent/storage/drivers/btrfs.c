@@ -1,5 +1,5 @@
-/* The driver `btrfs`: each volume is a subvolume; snapshots and clones share their bytes and take constant time, subvolumes in them included; limits by quota
- * groups, which are switched on with the first limit of a pool. Any thread. */
+/* The `btrfs` driver: each volume is a subvolume. Snapshots and clones include nested subvolumes, share their data and
+ * take constant time. Limits use quota groups, which are enabled when a pool gets its first limit. Any thread. */
 #include "btrfs.h"
 #include "server/agent/system/kernel_modules.h"
 #include <btrfsutil.h>
@@ -16,7 +16,7 @@
 
 enum { VERSION_BYTES_MAX = 4096, FILESYSTEMS_BYTES_MAX = 64 << 10 };
 
-static bool in_kernel(void)
+static bool kernel_has_btrfs(void)
 {
     struct buf list = {0};
     bool known = file_read("/proc/filesystems", FILESYSTEMS_BYTES_MAX, &list, ERROR_IGNORED) == STATUS_OK &&
@@ -25,18 +25,18 @@ static bool in_kernel(void)
     return known || kernel_modules_need("btrfs", false, ERROR_IGNORED) == STATUS_OK;
 }
 
-static int usable(char **version, struct error *err)
+static int check_usable(char **version, struct error *err)
 {
-    static const char *const ask[] = {"btrfs", "--version", NULL};
+    static const char *const command[] = {"btrfs", "--version", NULL};
     struct buf text = {0};
     struct error why = ERROR_INIT;
-    if (!in_kernel())
+    if (!kernel_has_btrfs())
         return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Storage driver \"btrfs\" is not supported here: the kernel has no btrfs");
-    if (tool__run_for(ask, NULL, &text, HELPER_QUICK_MS_MAX, &why))
-        return error_set(
-            err, STATUS_FAILED_PRECONDITION,
-            "Storage driver \"btrfs\" is not supported here: the program \"btrfs\" (package btrfs-progs) does not run");
+                         "Storage driver \"btrfs\" is not available on this host: the kernel lacks btrfs");
+    if (tool__run_for(command, NULL, &text, HELPER_QUICK_MS_MAX, &why))
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Storage driver \"btrfs\" is not available on this host: the program \"btrfs\" (package "
+                         "btrfs-progs) does not run");
     const char *number = text.data ? strstr(text.data, " v") : NULL;
     if (version)
         *version = number ? xasprintf("%.*s", (int)strcspn(number + 2, " \n"), number + 2) : xstrdup("");
@@ -44,64 +44,66 @@ static int usable(char **version, struct error *err)
     return STATUS_OK;
 }
 
-int btrfs__told(int code, const char *what, struct error *err)
+int btrfs__error(int code, const char *what, struct error *err)
 {
     return error_errno(err, errno, "Failed to %s: %s", what, btrfs_util_strerror((enum btrfs_util_error)code));
 }
 
-static int make(const struct pool *pool, const char *path, int64_t bytes, struct error *err)
+static int create_volume(const struct pool *pool, const char *path, int64_t bytes, struct error *err)
 {
     enum btrfs_util_error code = btrfs_util_create_subvolume(path, 0, NULL, NULL);
     if (code)
-        return btrfs__told(code, "make the volume", err);
+        return btrfs__error(code, "create the volume", err);
     return chmod(path, 0700) < 0 ? error_errno(err, errno, "Failed to set the mode of %s", path) : STATUS_OK;
 }
 
-static int resize(const char *path, int64_t bytes, struct error *err);
+static int resize_volume(const char *path, int64_t bytes, struct error *err);
 
 static int clone_volume(const struct pool *pool, const char *from, const char *to, struct error *err)
 {
-    bool more = btrfs__has_inner(from);
+    bool has_inner = btrfs__has_inner(from);
     enum btrfs_util_error code =
-        btrfs_util_create_snapshot(from, to, more ? BTRFS_UTIL_CREATE_SNAPSHOT_RECURSIVE : 0, NULL, NULL);
+        btrfs_util_create_snapshot(from, to, has_inner ? BTRFS_UTIL_CREATE_SNAPSHOT_RECURSIVE : 0, NULL, NULL);
     if (code)
-        return btrfs__told(code, "clone the volume", err);
-    int status = resize(to, 0, err); /* the kernel has given it the limit of the original */
-    return !status && more ? btrfs__set_like(from, to, true, err) : status;
+        return btrfs__error(code, "clone the volume", err);
+    int status = resize_volume(to, 0, err); /* the clone has inherited the original's limit */
+    return !status && has_inner ? btrfs__copy_read_only(from, to, true, err) : status;
 }
 
 static int open_clone(const char *from, const char *clone, bool open, struct error *err)
 {
-    return btrfs__has_inner(from) ? btrfs__set_like(from, clone, !open, err) : STATUS_OK;
+    return btrfs__has_inner(from) ? btrfs__copy_read_only(from, clone, !open, err) : STATUS_OK;
 }
 
-static int remove_alone(const char *path, struct error *err)
+static int remove_subvolume(const char *path, struct error *err)
 {
     enum btrfs_util_error code = btrfs_util_is_subvolume(path);
     if (code == BTRFS_UTIL_ERROR_NOT_BTRFS || code == BTRFS_UTIL_ERROR_NOT_SUBVOLUME)
-        return error_set(err, STATUS_UNIMPLEMENTED, "%s is no subvolume", path);
+        return error_set(err, STATUS_UNIMPLEMENTED, "%s is not a subvolume", path);
     if (code && errno == ENOENT)
         return STATUS_OK;
-    if (!code && btrfs__has_inner(path) && btrfs__set_like(path, path, false, err)) /* else those in it would stay */
+    /* read-only subvolumes would keep their children */
+    if (!code && btrfs__has_inner(path) && btrfs__copy_read_only(path, path, false, err))
         return err->code;
     if (!code)
         code = btrfs_util_delete_subvolume(path, BTRFS_UTIL_DELETE_SUBVOLUME_RECURSIVE);
-    return code && errno != ENOENT ? btrfs__told(code, "remove a volume", err) : STATUS_OK;
+    return code && errno != ENOENT ? btrfs__error(code, "remove a volume", err) : STATUS_OK;
 }
 
-/* One at a time: who finds that another has just removed a volume in this one would take all of it for gone. */
+/* Removals are serialized. Otherwise ENOENT for a nested subvolume that another thread has just removed would be
+ * mistaken for the whole volume being gone. */
 static int remove_volume(struct host *host, const char *path, struct error *err)
 {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
     pthread_mutex_lock(&lock);
-    const int status = remove_alone(path, err);
+    const int status = remove_subvolume(path, err);
     pthread_mutex_unlock(&lock);
     return status;
 }
 
 /* ---- limits ---- */
 
-static int limit(int fd, uint64_t id, int64_t bytes)
+static int set_qgroup_limit(int fd, uint64_t id, int64_t bytes)
 {
     struct btrfs_ioctl_qgroup_limit_args args = {
         .qgroupid = id,
@@ -109,17 +111,17 @@ static int limit(int fd, uint64_t id, int64_t bytes)
     return ioctl(fd, BTRFS_IOC_QGROUP_LIMIT, &args);
 }
 
-static int switch_on(int fd, struct error *err)
+static int enable_quotas(int fd, struct error *err)
 {
     struct btrfs_ioctl_quota_ctl_args args = {.cmd = BTRFS_QUOTA_CTL_ENABLE};
     if (ioctl(fd, BTRFS_IOC_QUOTA_CTL, &args) < 0)
-        return error_errno(err, errno, "Failed to switch on quotas");
-    if (ioctl(fd, BTRFS_IOC_QUOTA_RESCAN_WAIT) < 0) /* what is there already is counted */
-        return error_errno(err, errno, "Failed to count for quotas");
+        return error_errno(err, errno, "Failed to enable quotas");
+    if (ioctl(fd, BTRFS_IOC_QUOTA_RESCAN_WAIT) < 0) /* wait until existing data has been counted */
+        return error_errno(err, errno, "Failed to scan the pool for quotas");
     return STATUS_OK;
 }
 
-static int resize(const char *path, int64_t bytes, struct error *err)
+static int resize_volume(const char *path, int64_t bytes, struct error *err)
 {
     uint64_t id;
     int status = STATUS_OK, fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -127,18 +129,18 @@ static int resize(const char *path, int64_t bytes, struct error *err)
         return error_errno(err, errno, "Failed to open %s", path);
     enum btrfs_util_error code = btrfs_util_subvolume_id_fd(fd, &id);
     if (code)
-        status = btrfs__told(code, "limit a volume", err);
-    else if (limit(fd, id, bytes) < 0 && bytes) { /* without quotas there is no limit to lift */
-        status = switch_on(fd, err);
-        if (!status && limit(fd, id, bytes) < 0)
-            status = error_errno(err, errno, "Failed to limit a volume");
+        status = btrfs__error(code, "set the volume's quota", err);
+    else if (set_qgroup_limit(fd, id, bytes) < 0 && bytes) { /* if quotas are off, there is no limit to remove */
+        status = enable_quotas(fd, err);
+        if (!status && set_qgroup_limit(fd, id, bytes) < 0)
+            status = error_errno(err, errno, "Failed to set the volume's quota");
     }
     close(fd);
     return status;
 }
 
-/* From the tree of quotas; it is as old as the last commit of the file system, 30 s at most. */
-static int64_t used(const char *path)
+/* Reads the quota tree. The figure dates from the last commit of the file system, at most 30 s ago. */
+static int64_t volume_used(const char *path)
 {
     struct btrfs_ioctl_search_args args = {0};
     uint64_t id;
@@ -173,20 +175,20 @@ static int64_t used(const char *path)
 const struct storage_driver driver_btrfs = {
     .name = "btrfs",
     .cheap_snapshots = true,
-    .usable = usable,
+    .usable = check_usable,
     .folder = btrfs__folder,
     .create = btrfs__create,
     .mount = btrfs__mount,
     .remove = btrfs__remove,
     .update = btrfs__update,
-    .volume_make = make,
+    .volume_make = create_volume,
     .volume_clone = clone_volume,
     .volume_open = open_clone,
     .volume_needs_rest = btrfs__has_inner,
     .volume_remove = remove_volume,
-    .volume_resize = resize,
-    .volume_used = used,
-    .stream_still = btrfs__still,
+    .volume_resize = resize_volume,
+    .volume_used = volume_used,
+    .stream_still = btrfs__snapshot_to_send,
     .stream_related = btrfs__related,
     .stream_send = btrfs__send,
     .stream_receive = btrfs__receive,

@@ -1,5 +1,5 @@
-/* Volumes as streams of btrfs itself, from a read-only snapshot, as a difference to one that both pools have. The kernel
- * writes them; the program `btrfs` reads them. Any thread; the two ends block on their pipe. */
+/* Sends a read-only snapshot as a btrfs stream, optionally as the difference from a snapshot that both pools have. The
+ * kernel writes the stream and the program `btrfs` reads it. Any thread; both ends block on their pipe. */
 #include "btrfs.h"
 #include <btrfsutil.h>
 #include <errno.h>
@@ -9,13 +9,13 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-int btrfs__still(const char *path, const char *to, struct error *err)
+int btrfs__snapshot_to_send(const char *path, const char *to, struct error *err)
 {
     enum btrfs_util_error code = btrfs_util_create_snapshot(path, to, BTRFS_UTIL_CREATE_SNAPSHOT_READ_ONLY, NULL, NULL);
-    return code ? btrfs__told(code, "make a snapshot to be sent", err) : STATUS_OK;
+    return code ? btrfs__error(code, "create the snapshot to send", err) : STATUS_OK;
 }
 
-/* Both are of one volume, or one is of the other. */
+/* Two subvolumes are related if they are snapshots of the same volume, or if one is a snapshot of the other. */
 bool btrfs__related(const char *a, const char *b)
 {
     struct btrfs_util_subvolume_info one, other;
@@ -33,7 +33,7 @@ int btrfs__send(const char *still, const char *before, int pipe, struct error *e
     enum btrfs_util_error code = before ? btrfs_util_subvolume_id(before, &id) : BTRFS_UTIL_OK;
     int fd = code ? -1 : open(still, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (code)
-        return btrfs__told(code, "find what was sent before", err);
+        return btrfs__error(code, "find the snapshot that was sent earlier", err);
     if (fd < 0)
         return error_errno(err, errno, "Failed to open %s", still);
     if (before) {
@@ -48,7 +48,7 @@ int btrfs__send(const char *still, const char *before, int pipe, struct error *e
 
 int btrfs__receive(const char *folder, int pipe, struct error *err)
 {
-    char path[64]; /* opened anew by the program, which inherits nothing */
+    char path[64]; /* the program inherits no descriptors, so it opens the pipe by path */
     snprintf(path, sizeof(path), "/proc/%d/fd/%d", (int)getpid(), pipe);
     const char *const command[] = {"btrfs", "receive", "-q", "-f", path, folder, NULL};
     return tool__run_for(command, NULL, NULL, HELPER_TRANSFER_MS_MAX, err);

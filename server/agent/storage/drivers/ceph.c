@@ -1,77 +1,63 @@
-/* The driver `ceph`: each volume is an image of an OSD pool with a file system of its own, which all members can map. In it are `rootfs`, what users see, and
- * `rest`, a copy of what else belongs to the volume, so that another member can take it over whole (volume_find). Snapshots and copies are clones. Any thread. */
+/* The `ceph` driver: each volume is an RBD image with its own file system, which any member can map. The file system
+ * holds `rootfs`, which users see, and `rest`, a copy of the volume's metadata (the files beside `rootfs`), so that
+ * another member can take over the whole volume. Snapshots and copies are clones. Any thread. */
 #include "ceph.h"
 #include "server/agent/storage/volumes.h"
 #include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #define OBJECT_BYTES (INT64_C(4) << 20)
 enum { GROW_TRIES = 100, GROW_MS = 50 };
 
-static char *folder(const struct host *host, const PoolSpec *spec)
-{
-    return folder__own(host, spec->name);
-}
+/* ---- locks on volume paths ---- */
 
-/* ---- places ---- */
-
-struct place { /* of a volume, while somebody works on it */
-    struct place *next;
+struct path_lock { /* held while a thread works on a volume */
+    struct path_lock *next;
     const char *path;
 };
 static struct {
     pthread_mutex_t lock; /* protects the list */
     pthread_cond_t changed;
-    struct place *all;
-} places = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER, NULL};
+    struct path_lock *all;
+} path_locks = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER, NULL};
 
-static bool is_busy(const char *path)
+static bool is_locked(const char *path)
 {
-    const struct place *one = places.all;
+    const struct path_lock *one = path_locks.all;
     while (one && !str_eq(one->path, path))
         one = one->next;
     return one != NULL;
 }
 
-/* Waits until nobody else works there: a file system that is not mounted for a moment is not to be brought again. */
-static void enter(struct place *own, const char *path)
+/* Waits until no other thread works on the volume, so that a volume that is briefly unmounted is not attached twice. */
+static void lock_path(struct path_lock *own, const char *path)
 {
-    pthread_mutex_lock(&places.lock);
-    while (is_busy(path))
-        pthread_cond_wait(&places.changed, &places.lock);
-    *own = (struct place){places.all, path};
-    places.all = own;
-    pthread_mutex_unlock(&places.lock);
+    pthread_mutex_lock(&path_locks.lock);
+    while (is_locked(path))
+        pthread_cond_wait(&path_locks.changed, &path_locks.lock);
+    *own = (struct path_lock){path_locks.all, path};
+    path_locks.all = own;
+    pthread_mutex_unlock(&path_locks.lock);
 }
 
-static void leave(const struct place *own)
+static void unlock_path(const struct path_lock *own)
 {
-    pthread_mutex_lock(&places.lock);
-    struct place **at = &places.all;
+    pthread_mutex_lock(&path_locks.lock);
+    struct path_lock **at = &path_locks.all;
     while (*at != own)
         at = &(*at)->next;
     *at = own->next;
-    pthread_cond_broadcast(&places.changed);
-    pthread_mutex_unlock(&places.lock);
+    pthread_cond_broadcast(&path_locks.changed);
+    pthread_mutex_unlock(&path_locks.lock);
 }
 
-/* ---- marks ---- */
+/* ---- local state ---- */
 
-static bool is_here(const char *path)
-{
-    char *root = xasprintf("%s/rootfs", path);
-    bool here = disks__mounted(root);
-    free(root);
-    return here;
-}
-
-/* It was mounted before this member was shut out: others may have it by now. */
+/* Whether the volume was mounted before this member was fenced. Another member may hold it by now. */
 static bool is_stale(const struct host *host, const char *volume)
 {
     struct ceph_disk disk;
@@ -82,8 +68,8 @@ static bool is_stale(const struct host *host, const char *volume)
     return stale;
 }
 
-/* A volume's name in the directory: `containers/ID`. */
-static const char *key_of(const char *path)
+/* Returns the volume's key in the directory, such as `containers/ID`. */
+static const char *directory_key(const char *path)
 {
     const char *at = strrchr(path, '/');
     while (at > path && at[-1] != '/')
@@ -91,303 +77,222 @@ static const char *key_of(const char *path)
     return at;
 }
 
-/* All members clone it, nobody has it. */
+/* Whether the path is that of an unpacked image. */
 static bool is_unpacked(const char *path)
 {
-    return str_prefix(key_of(path), volumes__folder(VOLUME_FOLDERS - 1));
+    return str_prefix(directory_key(path), volumes__folder(VOLUME_FOLDERS - 1));
 }
 
-/* ---- mounting ---- */
-
-/* The whole file system, for a moment, where nobody looks. */
-static int open_stage(const struct ceph_disk *disk, char **stage, struct error *err)
-{
-    const struct own_mount *mount = &disk->mount;
-    *stage = xasprintf("/run/%s", disk->image.name);
-    int status = mkdir(*stage, 0700) < 0 && errno != EEXIST ? error_errno(err, errno, "Failed to make %s", *stage)
-                                                            : disks__unmount(*stage, err);
-    return status ? status : own_mount__mount(mount, *stage, err);
-}
-
-static int close_stage(char *stage, int status, struct error *err)
-{
-    int closed = disks__unmount(stage, status ? ERROR_IGNORED : err);
-    if (!closed)
-        rmdir(stage);
-    free(stage);
-    return status ? status : closed;
-}
-
-static int make_folder(const char *in, const char *name, mode_t mode, struct error *err)
-{
-    char *path = xasprintf("%s/%s", in, name);
-    int status =
-        mkdir(path, mode) < 0 && errno != EEXIST ? error_errno(err, errno, "Failed to make %s", path) : STATUS_OK;
-    free(path);
-    return status;
-}
-
-/* `rootfs` appears in the volume's folder, and with `all` what else belongs to it. */
-static int show(const char *volume, const struct ceph_disk *disk, bool all, struct error *err)
-{
-    char *stage = NULL, *root = xasprintf("%s/rootfs", volume);
-    int status = disks__mounted(root) ? STATUS_OK : open_stage(disk, &stage, err);
-    if (stage) {
-        char *inside = xasprintf("%s/rootfs", stage), *rest = xasprintf("%s/rest", stage),
-             *next = xasprintf("%s.next", rest);
-        status = status ? status : make_folder(stage, "rootfs", 0755, err);
-        status = status ? status : make_folder(volume, "rootfs", 0755, err);
-        if (!status && all)
-            status = own_mount__copy_rest(access(rest, F_OK) == 0 ? rest : next, volume, err);
-        status = status ? status : RUN(NULL, err, "mount", "--bind", inside, root);
-        free(inside);
-        free(rest);
-        free(next);
-        status = close_stage(stage, status, err);
-    }
-    free(root);
-    return status;
-}
-
-/* The device that is shown in the volume's folder; NULL: none. Caller frees. */
-static char *device_of(const char *volume)
-{
-    char *root = xasprintf("%s/rootfs", volume), *device = NULL;
-    struct buf out = {0};
-    if (disks__mounted(root) &&
-        RUN(&out, ERROR_IGNORED, "findmnt", "--noheadings", "--output", "SOURCE", "--mountpoint", root) == STATUS_OK)
-        device = xasprintf("%.*s", (int)strcspn(out.data, "[\n"), out.data); /* DEVICE[/rootfs] */
-    buf_free(&out);
-    free(root);
-    return device;
-}
-
-/* The device stays for who shows it elsewhere: a volume that was made twice at the same time. */
-static int hide(const struct host *host, const char *volume, const struct ceph_disk *disk, struct error *err)
-{
-    char *device = device_of(volume);
-    int status = own_mount__end(volume, err);
-    if (!status && (!device || RUN(NULL, ERROR_IGNORED, "findmnt", "--noheadings", "--source", device)))
-        status = ceph__unmap(host, &disk->image, device, disk->owner, err);
-    free(device);
-    return status;
-}
-
-/* ---- making ---- */
+/* ---- creation ---- */
 
 /* The caller frees out.mount. */
 static struct ceph_disk new_disk(const PoolSpec *spec)
 {
     const char *options = pools__key(spec, "volume.block.mount_options");
-    struct ceph_disk disk = {.image = ceph__place(spec)};
+    struct ceph_disk disk = {.image = ceph__locate(spec)};
     disk.mount = (struct own_mount){NULL, xstrdup(ceph__file_system(spec)), xstrdup(options ? options : "discard")};
     ceph__name_new(&disk);
     return disk;
 }
 
-static int make(const struct pool *pool, const char *path, int64_t bytes, struct error *err)
+static int create_image(const struct pool *pool, const struct ceph_image *image, int64_t bytes, struct error *err)
 {
     const char *features = pools__key(pool->spec, "ceph.rbd.features"),
                *data = pools__key(pool->spec, "ceph.osd.data_pool_name");
-    struct ceph_disk disk = new_disk(pool->spec);
     const int64_t objects = (own_mount__size(pool, bytes) + OBJECT_BYTES - 1) / OBJECT_BYTES;
-    char *size = xasprintf("%lldM", (long long)objects * (OBJECT_BYTES >> 20));
+    char size[32];
+    snprintf(size, sizeof(size), "%lldM", (long long)objects * (OBJECT_BYTES >> 20));
     features = features ? features : "layering";
-    int status = ceph__present(pool, err);
-    if (!status)
-        status = mkdir(path, 0700) < 0 ? error_errno(err, errno, "Failed to make the volume")
-                                       : ceph__write_mark(pool->host, path, &disk, err);
-    if (!status)
-        status =
-            data ? RBD(&disk.image, NULL, err, "create", "--size", size, "--image-feature", features, "--data-pool",
-                       data, disk.image.path)
-                 : RBD(&disk.image, NULL, err, "create", "--size", size, "--image-feature", features, disk.image.path);
-    status = status ? status : ceph__map(pool->host, &disk.image, true, &disk.mount.device, err);
-    status = status ? status : own_mount__format(disk.mount.device, disk.mount.type, err);
-    status = status ? status : show(path, &disk, false, err);
-    own_mount__free(&disk.mount);
-    free(size);
-    return status;
+    if (data)
+        return RBD(image, NULL, err, "create", "--size", size, "--image-feature", features, "--data-pool", data,
+                   image->path);
+    return RBD(image, NULL, err, "create", "--size", size, "--image-feature", features, image->path);
 }
 
-static int sync_files(const char *volume, struct error *err)
+static int create_volume(const struct pool *pool, const char *path, int64_t bytes, struct error *err)
 {
-    char *root = xasprintf("%s/rootfs", volume);
-    int fd = open(root, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int status = fd < 0 || syncfs(fd) < 0 ? error_errno(err, errno, "Failed to write %s to its disk", root) : STATUS_OK;
-    if (fd >= 0)
-        close(fd);
-    free(root);
-    return status;
+    if (ceph__present(pool, err) || folder__create_volume(path, err))
+        return (int)err->code;
+    struct ceph_disk disk = new_disk(pool->spec);
+    const bool failed = ceph__write_mark(pool->host, path, &disk, err) || create_image(pool, &disk.image, bytes, err) ||
+                        ceph__map(pool->host, &disk.image, true, &disk.mount.device, err) ||
+                        own_mount__format(disk.mount.device, disk.mount.type, err) ||
+                        ceph__mount(path, &disk, false, err);
+    own_mount__free(&disk.mount);
+    return failed ? (int)err->code : STATUS_OK;
 }
 
-/* What the clone is made of, and what it will be. */
-static int origin_of(const struct pool *pool, const char *from, struct ceph_image *origin, struct ceph_disk *disk,
-                     struct error *err)
+/* Finds the image to clone, and fills `disk` for the clone. The caller frees disk->mount, also after a failure. */
+static int prepare_clone(const struct pool *pool, const char *from, struct ceph_image *origin, struct ceph_disk *disk,
+                         struct error *err)
 {
     if (is_unpacked(from)) {
         *disk = new_disk(pool->spec);
         *origin = ceph__unpacked(pool, from, disk->mount.type);
         return STATUS_OK;
     }
-    int status = ceph__read_mark(from, disk, err);
+    if (ceph__read_mark(from, disk, err))
+        return (int)err->code;
     *origin = disk->image;
     ceph__name_new(disk);
-    return status ? status
-                  : sync_files(from, err); /* what is written from now on may be in it or not, as after a power cut */
+    return ceph__sync(from, err); /* later writes may or may not be in the clone, as after a power failure */
 }
 
 static enum ceph_origin origin_kind(const char *path)
 {
     if (is_unpacked(path))
         return CEPH_ORIGIN_UNPACKED;
-    bool snapshot = str_prefix(key_of(path), volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT));
+    bool snapshot = str_prefix(directory_key(path), volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT));
     return snapshot ? CEPH_ORIGIN_SNAPSHOT : CEPH_ORIGIN_VOLUME;
+}
+
+static int clone_into(const struct pool *pool, const char *from, const char *to, struct ceph_disk *disk,
+                      struct error *err)
+{
+    const bool unpacked = is_unpacked(from); /* its metadata exists only inside its file system */
+    struct ceph_image origin;
+    if (ceph__present(pool, err) || prepare_clone(pool, from, &origin, disk, err))
+        return (int)err->code;
+    if (folder__create_volume(to, err) || ceph__write_mark(pool->host, to, disk, err))
+        return (int)err->code;
+    if (ceph__clone(pool, &origin, origin_kind(from), &disk->image, err) ||
+        ceph__map(pool->host, &disk->image, true, &disk->mount.device, err) || own_mount__renew_uuid(&disk->mount, err))
+        return (int)err->code;
+    if (!unpacked && own_mount__copy_rest(from, to, err))
+        return (int)err->code;
+    return ceph__mount(to, disk, unpacked, err);
 }
 
 static int clone_volume(const struct pool *pool, const char *from, const char *to, struct error *err)
 {
-    const bool unpacked = is_unpacked(from); /* all that belongs to it is in its file system */
-    struct ceph_image origin;
     struct ceph_disk disk = {0};
-    int status = ceph__present(pool, err);
-    status = status ? status : origin_of(pool, from, &origin, &disk, err);
-    if (!status && mkdir(to, 0700) < 0)
-        status = error_errno(err, errno, "Failed to make the volume");
-    status = status ? status : ceph__write_mark(pool->host, to, &disk, err);
-    status = status ? status : ceph__clone(pool, &origin, origin_kind(from), &disk.image, err);
-    status = status ? status : ceph__map(pool->host, &disk.image, true, &disk.mount.device, err);
-    status = status ? status : own_mount__tell_apart(&disk.mount, err);
-    status = status || unpacked ? status : own_mount__copy_rest(from, to, err);
-    status = status ? status : show(to, &disk, unpacked, err);
+    const int status = clone_into(pool, from, to, &disk, err);
     own_mount__free(&disk.mount);
     return status;
 }
 
 /* ---- what other members see ---- */
 
-/* A copy of what is beside `rootfs`, into the file system: there whole, whoever dies. */
-static int keep_rest(const char *volume, struct ceph_disk *disk, struct error *err)
-{
-    char *stage = NULL;
-    disk->mount.device = device_of(volume);
-    int status = disk->mount.device
-                     ? open_stage(disk, &stage, err)
-                     : error_set(err, STATUS_FAILED_PRECONDITION, "Image %s is not mounted here", disk->image.path);
-    if (!stage)
-        return status;
-    char *rest = xasprintf("%s/rest", stage), *next = xasprintf("%s.next", rest);
-    status = status || access(rest, F_OK) < 0 ? status : dir_remove_all(next, err);
-    status = status ? status : make_folder(stage, "rest.next", 0700, err);
-    status = status ? status : own_mount__copy_rest(volume, next, err);
-    status = status ? status : sync_files(volume, err); /* the same file system: a power cut leaves one of both whole */
-    status = status ? status : dir_remove_all(rest, err);
-    if (!status && rename(next, rest) < 0)
-        status = error_errno(err, errno, "Failed to make %s", rest);
-    free(rest);
-    free(next);
-    return close_stage(stage, status, err);
-}
-
-static int keep(const char *volume, struct error *err)
+static int keep_volume(const char *volume, struct error *err)
 {
     struct ceph_disk disk;
     int status = ceph__read_mark(volume, &disk, ERROR_IGNORED);
     if (status == STATUS_NOT_FOUND)
         return STATUS_OK;
-    status = keep_rest(volume, &disk, err);
+    status = ceph__save_metadata(volume, &disk, err);
     own_mount__free(&disk.mount);
     return status;
 }
 
-static int share(const struct pool *pool, const char *volume, const char *path, struct error *err)
+static int publish_disk(const struct pool *pool, const char *volume, const char *path, const struct ceph_disk *disk,
+                        struct error *err)
+{
+    if (is_unpacked(path)) {
+        const struct ceph_image unpacked = ceph__unpacked(pool, path, disk->mount.type);
+        if (ceph__unmount(pool->host, volume, disk, err))
+            return (int)err->code;
+        return ceph__publish(&disk->image, &unpacked, err);
+    }
+    char *entry = xasprintf("%s %s %s", disk->image.name, disk->mount.type, disk->mount.options);
+    const int status = ceph__directory_set(&disk->image, directory_key(path), entry, err);
+    free(entry);
+    return status;
+}
+
+static int share_volume(const struct pool *pool, const char *volume, const char *path, struct error *err)
 {
     struct ceph_disk disk;
-    if (is_unpacked(path) && !is_here(volume)) /* done before */
+    if (is_unpacked(path) && !ceph__is_mounted(volume)) /* already published */
         return STATUS_OK;
-    int status = ceph__read_mark(volume, &disk, err);
-    status = status ? status : keep_rest(volume, &disk, err);
-    if (!status && is_unpacked(path)) {
-        const struct ceph_image unpacked = ceph__unpacked(pool, path, disk.mount.type);
-        status = hide(pool->host, volume, &disk, err);
-        status = status ? status : ceph__publish(&disk.image, &unpacked, err);
-    } else if (!status) {
-        char *entry = xasprintf("%s %s %s", disk.image.name, disk.mount.type, disk.mount.options);
-        status = ceph__directory_set(&disk.image, key_of(path), entry, err);
-        free(entry);
-    }
+    if (ceph__read_mark(volume, &disk, err))
+        return (int)err->code;
+    const bool failed = ceph__save_metadata(volume, &disk, err) || publish_disk(pool, volume, path, &disk, err);
     own_mount__free(&disk.mount);
-    return status;
+    return failed ? (int)err->code : STATUS_OK;
 }
 
 /* Removes the directory's entry for `path` if it names the image of `volume`. */
 static int remove_entry(const char *volume, const char *path, struct error *err)
 {
     struct ceph_disk disk;
-    struct place own;
+    struct path_lock own;
     if (ceph__read_mark(volume, &disk, ERROR_IGNORED) || is_unpacked(volume)) {
         own_mount__free(&disk.mount);
         return STATUS_OK;
     }
-    enter(&own, path); /* who comes second finds it done */
+    lock_path(&own, path); /* a second caller finds the entry removed */
     json_t *entries = ceph__directory(&disk.image, err);
     int status = entries ? STATUS_OK : (int)err->code;
     char *gone = xasprintf(CEPH_GONE "%s", disk.owner);
-    if (!json_object_get(entries, gone) && str_eq(ceph__volume_of(entries, &disk.image), key_of(path)))
-        status = ceph__directory_set(&disk.image, key_of(path), NULL, err);
-    leave(&own);
+    if (!json_object_get(entries, gone) && str_eq(ceph__volume_of(entries, &disk.image), directory_key(path)))
+        status = ceph__directory_set(&disk.image, directory_key(path), NULL, err);
+    unlock_path(&own);
     json_decref(entries);
     free(gone);
     own_mount__free(&disk.mount);
     return status;
 }
 
-static int forget(const char *volume, struct error *err)
+static int forget_volume(const char *volume, struct error *err)
 {
     return remove_entry(volume, volume, err);
 }
 
 static int unshare_volume(const struct pool *pool, const char *volume, const char *path, struct error *err)
 {
-    return is_here(path) ? share(pool, path, path, err) : remove_entry(volume, path, err);
+    return ceph__is_mounted(path) ? share_volume(pool, path, path, err) : remove_entry(volume, path, err);
 }
 
-static int take(const struct pool *pool, const char *path, const char *entry, struct error *err)
+/* Mounts the mapped disk in `temporary`, and renames that to `path`. */
+static int mount_in_place(const struct pool *pool, const struct ceph_disk *disk, const char *temporary,
+                          const char *path, struct error *err)
 {
-    struct ceph_disk disk = {.image = ceph__place(pool->spec)};
-    char hex[17], *save = NULL, *text = xstrdup(entry);
-    const char *name = strtok_r(text, " ", &save), *type = name ? strtok_r(NULL, " ", &save) : NULL;
+    if (folder__create_volume(temporary, err) || ceph__write_mark(pool->host, temporary, disk, err) ||
+        ceph__mount(temporary, disk, true, err))
+        return (int)err->code;
+    return rename(temporary, path) < 0 ? error_errno(err, errno, "Failed to move the volume into place") : STATUS_OK;
+}
+
+static int attach_disk(const struct pool *pool, struct ceph_disk *disk, const char *path, struct error *err)
+{
+    char hex[17];
+    if (ceph__map(pool->host, &disk->image, false, &disk->mount.device, err))
+        return (int)err->code;
     random_hex(hex, 8);
-    char *half = xasprintf("%.*s/" VOLUME_UNFINISHED "%s", (int)(strrchr(path, '/') - path), path, hex);
-    int status = type
-                     ? STATUS_OK
-                     : error_set(err, STATUS_DATA_LOSS, "The directory of OSD pool \"%s\" is damaged", disk.image.pool);
-    if (!status) {
-        ceph__name(&disk.image, name);
-        disk.mount = (struct own_mount){NULL, xstrdup(type), xstrdup(save ? save : "")};
-        status = ceph__map(pool->host, &disk.image, false, &disk.mount.device, err);
+    char *temporary = xasprintf("%.*s/" VOLUME_UNFINISHED "%s", (int)(strrchr(path, '/') - path), path, hex);
+    const int status = mount_in_place(pool, disk, temporary, path, err);
+    if (status && ceph__unmount(pool->host, temporary, disk, ERROR_IGNORED) == STATUS_OK)
+        dir_remove_all(temporary, ERROR_IGNORED);
+    free(temporary);
+    return status;
+}
+
+/* `entry` is the volume's value in the directory: "IMAGE TYPE OPTIONS". */
+static int attach_entry(const struct pool *pool, const char *path, const char *entry, struct error *err)
+{
+    struct ceph_disk disk = {.image = ceph__locate(pool->spec)};
+    char *options = NULL, *text = xstrdup(entry);
+    const char *name = strtok_r(text, " ", &options), *type = name ? strtok_r(NULL, " ", &options) : NULL;
+    if (!type) {
+        free(text);
+        return error_set(err, STATUS_DATA_LOSS, "The volume directory of OSD pool \"%s\" is damaged", disk.image.pool);
     }
-    if (!status && mkdir(half, 0700) < 0)
-        status = error_errno(err, errno, "Failed to make the volume");
-    status = status ? status : ceph__write_mark(pool->host, half, &disk, err);
-    status = status ? status : show(half, &disk, true, err);
-    if (!status && rename(half, path) < 0)
-        status = error_errno(err, errno, "Failed to put the volume into place");
-    if (status && disk.mount.device && hide(pool->host, half, &disk, ERROR_IGNORED) == STATUS_OK)
-        dir_remove_all(half, ERROR_IGNORED);
-    own_mount__free(&disk.mount);
-    free(half);
+    ceph__name(&disk.image, name);
+    disk.mount = (struct own_mount){NULL, xstrdup(type), xstrdup(options ? options : "")};
     free(text);
+    const int status = attach_disk(pool, &disk, path, err);
+    own_mount__free(&disk.mount);
     return status;
 }
 
 static int drop_stale(const struct host *host, const char *path, struct error *err)
 {
     struct ceph_disk disk;
-    int status = ceph__read_mark(path, &disk, err);
-    status = status ? status : hide(host, path, &disk, err);
+    if (ceph__read_mark(path, &disk, err))
+        return (int)err->code;
+    const bool failed = ceph__unmount(host, path, &disk, err) || dir_remove_all(path, err);
     own_mount__free(&disk.mount);
-    return status ? status : dir_remove_all(path, err);
+    return failed ? (int)err->code : STATUS_OK;
 }
 
 void ceph__drop_stale(const struct pool *pool)
@@ -399,7 +304,7 @@ void ceph__drop_stale(const struct pool *pool)
             char *path = xasprintf("%s/%s", folder, entry->d_name);
             struct error err = ERROR_INIT;
             if (entry->d_name[0] != '.' && entry->d_type == DT_DIR && is_stale(pool->host, path) &&
-                (is_here(path) ? drop_stale(pool->host, path, &err) : dir_remove_all(path, &err)))
+                (ceph__is_mounted(path) ? drop_stale(pool->host, path, &err) : dir_remove_all(path, &err)))
                 log_warn("ceph.stale", "path=%s text=\"%s\"", path, err.text);
             free(path);
         }
@@ -409,77 +314,87 @@ void ceph__drop_stale(const struct pool *pool)
     }
 }
 
-static int find(const struct pool *pool, const char *path, struct error *err)
+static int find_volume_locked(const struct pool *pool, const char *path, struct error *err)
 {
-    const struct ceph_image at = ceph__place(pool->spec);
-    struct error why = ERROR_INIT;
-    struct place own;
-    const int present = ceph__present(pool, &why); /* when nobody answers, what is here stays of use */
-    if (is_here(path) && (present || !is_stale(pool->host, path)))
-        return STATUS_OK;
-    if (present) {
-        *err = why;
-        return present;
-    }
-    enter(&own, path); /* one takes it, the others find it here */
-    if (is_here(path) && is_stale(pool->host, path) && drop_stale(pool->host, path, err)) {
-        leave(&own);
+    const struct ceph_image at = ceph__locate(pool->spec);
+    if (ceph__is_mounted(path) && is_stale(pool->host, path) && drop_stale(pool->host, path, err))
         return (int)err->code;
-    }
-    json_t *entries = is_here(path) ? json_object() : ceph__directory(&at, err);
-    const char *entry = json_string_value(json_object_get(entries, key_of(path)));
-    int status = entries ? STATUS_OK : (int)err->code;
-    if (!status && !is_here(path) && access(path, F_OK) == 0) /* of before a start of the host */
-        status = dir_remove_all(path, err);
-    status = status || !entry ? status : take(pool, path, entry, err);
-    leave(&own);
+    if (ceph__is_mounted(path)) /* another thread has attached it */
+        return STATUS_OK;
+    json_t *entries = ceph__directory(&at, err);
+    if (!entries)
+        return (int)err->code;
+    const char *entry = json_string_value(json_object_get(entries, directory_key(path)));
+    int status = access(path, F_OK) == 0 ? dir_remove_all(path, err) : STATUS_OK; /* left from before a reboot */
+    if (!status && entry)
+        status = attach_entry(pool, path, entry, err);
     json_decref(entries);
     return status;
 }
 
-/* It was given up before, or the host has started since it was mounted: then our lock is still there. */
+static int find_volume(const struct pool *pool, const char *path, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    struct path_lock own;
+    const bool unreachable = ceph__present(pool, &why) != STATUS_OK;
+    if (ceph__is_mounted(path) &&
+        (unreachable || !is_stale(pool->host, path))) /* a mounted volume stays usable without Ceph */
+        return STATUS_OK;
+    if (unreachable) {
+        *err = why;
+        return (int)why.code;
+    }
+    lock_path(&own, path);
+    const int status = find_volume_locked(pool, path, err);
+    unlock_path(&own);
+    return status;
+}
+
+/* Releases a volume that is not mounted. If the host rebooted while it was mounted, this member's lock still exists. */
 static int release_lock(const struct pool *pool, const char *path, struct error *err)
 {
-    struct ceph_image image = ceph__place(pool->spec);
+    struct ceph_image image = ceph__locate(pool->spec);
     json_t *entries = ceph__directory(&image, err);
-    const char *entry = json_string_value(json_object_get(entries, key_of(path)));
-    int status = entries ? STATUS_OK : (int)err->code;
-    if (!status && !entry)
-        status = error_set(err, STATUS_NOT_FOUND, "OSD pool \"%s\" has no volume \"%s\"", image.pool, key_of(path));
-    if (!status && entry) {
-        char *name = xasprintf("%.*s", (int)strcspn(entry, " "), entry);
-        ceph__name(&image, name);
-        free(name);
-        status = ceph__unmap(pool->host, &image, NULL, "", err);
-    }
+    if (!entries)
+        return (int)err->code;
+    const char *entry = json_string_value(json_object_get(entries, directory_key(path)));
+    char *name = entry ? xasprintf("%.*s", (int)strcspn(entry, " "), entry) : NULL;
     json_decref(entries);
-    return status ? status : dir_remove_all(path, err);
+    if (!name)
+        return error_set(err, STATUS_NOT_FOUND, "OSD pool \"%s\" has no volume \"%s\"", image.pool,
+                         directory_key(path));
+    ceph__name(&image, name);
+    free(name);
+    if (ceph__unmap(pool->host, &image, NULL, "", err))
+        return (int)err->code;
+    return dir_remove_all(path, err);
 }
 
 static int release_mounted(const struct pool *pool, const char *path, struct error *err)
 {
     struct ceph_disk disk;
-    int status = ceph__read_mark(path, &disk, err);
-    status = status ? status : keep_rest(path, &disk, err);
-    status = status ? status : hide(pool->host, path, &disk, err);
+    if (ceph__read_mark(path, &disk, err))
+        return (int)err->code;
+    const bool failed = ceph__save_metadata(path, &disk, err) || ceph__unmount(pool->host, path, &disk, err) ||
+                        dir_remove_all(path, err);
     own_mount__free(&disk.mount);
-    return status ? status : dir_remove_all(path, err);
+    return failed ? (int)err->code : STATUS_OK;
 }
 
-static int release(const struct pool *pool, const char *path, struct error *err)
+static int release_volume(const struct pool *pool, const char *path, struct error *err)
 {
-    struct place own;
-    enter(&own, path);
-    int status = !is_here(path)               ? release_lock(pool, path, err)
+    struct path_lock own;
+    lock_path(&own, path);
+    int status = !ceph__is_mounted(path)      ? release_lock(pool, path, err)
                  : is_stale(pool->host, path) ? drop_stale(pool->host, path, err)
                                               : release_mounted(pool, path, err);
-    leave(&own);
+    unlock_path(&own);
     return status;
 }
 
 /* ---- removing, sizes ---- */
 
-/* An image that the directory names is a volume, here or on another member: only what is here of it goes. */
+/* An image that the directory names is still a volume, here or on another member, so it is kept. */
 static int remove_image(const struct ceph_image *image, struct error *err)
 {
     json_t *entries = ceph__directory(image, err);
@@ -490,33 +405,37 @@ static int remove_image(const struct ceph_image *image, struct error *err)
     return status;
 }
 
-static int remove_one(const struct host *host, const char *path, struct error *err)
+static int remove_disk(const struct host *host, const char *path, const struct ceph_disk *disk, struct error *err)
 {
-    struct ceph_disk disk;
-    int status = ceph__read_mark(path, &disk, ERROR_IGNORED)
-                     ? error_set(err, STATUS_UNIMPLEMENTED, "%s is no image of Ceph", path)
-                     : STATUS_OK;
-    bool exists = !status && is_here(path);
-    status = status || exists ? status : ceph__exists(&disk.image, &exists, err);
-    if (!status && exists) {
-        status = hide(host, path, &disk, err);
-        status = status ? status : remove_image(&disk.image, err);
-    }
-    own_mount__free(&disk.mount);
-    return status ? status : dir_remove_all(path, err); /* a few small files are left */
+    bool exists = ceph__is_mounted(path);
+    if (!exists && ceph__exists(&disk->image, &exists, err))
+        return (int)err->code;
+    if (exists && (ceph__unmount(host, path, disk, err) || remove_image(&disk->image, err)))
+        return (int)err->code;
+    return dir_remove_all(path, err); /* only a few small files are left */
 }
 
-/* The last moments of a pool meet the removal that runs in the background. */
+static int remove_volume_locked(const struct host *host, const char *path, struct error *err)
+{
+    struct ceph_disk disk;
+    if (ceph__read_mark(path, &disk, ERROR_IGNORED))
+        return error_set(err, STATUS_UNIMPLEMENTED, "%s is not a Ceph volume", path);
+    const int status = remove_disk(host, path, &disk, err);
+    own_mount__free(&disk.mount);
+    return status;
+}
+
+/* Removals are serialized, because deleting a pool can race with the background removal of its volumes. */
 static int remove_volume(struct host *host, const char *path, struct error *err)
 {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
     pthread_mutex_lock(&lock);
-    int status = remove_one(host, path, err);
+    int status = remove_volume_locked(host, path, err);
     pthread_mutex_unlock(&lock);
     return status;
 }
 
-/* The kernel hears of it a moment later. */
+/* The kernel learns of the new size a moment later. */
 static int resize_image(const char *volume, const struct own_mount *mount, int64_t bytes, bool smaller,
                         struct error *err)
 {
@@ -530,42 +449,48 @@ static int resize_image(const char *volume, const struct own_mount *mount, int64
     for (int i = 0; i < GROW_TRIES && !status && own_mount__device_bytes(mount->device) != bytes; i++)
         usleep(GROW_MS * 1000);
     if (!status && own_mount__device_bytes(mount->device) != bytes)
-        status = error_set(err, STATUS_UNAVAILABLE, "Image %s has another size, but its device %s has not got it yet",
-                           disk.image.path, mount->device);
+        status =
+            error_set(err, STATUS_UNAVAILABLE, "Image %s was resized, but its device %s does not have the new size yet",
+                      disk.image.path, mount->device);
     own_mount__free(&disk.mount);
     free(size);
     return status;
 }
 
-static int show_again(const char *volume, const struct own_mount *mount, struct error *err)
+static int remount_volume(const char *volume, const struct own_mount *mount, struct error *err)
 {
     struct ceph_disk disk;
     int status = ceph__read_mark(volume, &disk, err);
     if (!status) {
         disk.mount.device = xstrdup(mount->device);
-        status = show(volume, &disk, false, err);
+        status = ceph__mount(volume, &disk, false, err);
     }
     own_mount__free(&disk.mount);
     return status;
 }
 
-static int resize(const char *path, int64_t bytes, struct error *err)
+static int resize_volume_locked(const char *path, int64_t bytes, struct error *err)
 {
-    static const struct own_device device = {resize_image, show_again};
+    static const struct own_device device = {resize_image, remount_volume};
     struct ceph_disk disk;
-    struct place own;
-    if (!bytes) /* it keeps the size that it has */
-        return STATUS_OK;
-    enter(&own, path);
-    int status = ceph__read_mark(path, &disk, err);
-    disk.mount.device = status ? NULL : device_of(path);
-    if (!status && !disk.mount.device)
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "Image %s is not mounted here", disk.image.path);
+    if (ceph__read_mark(path, &disk, err))
+        return (int)err->code;
+    int status = ceph__find_mounted_device(path, &disk, err);
     if (!status)
         status =
             own_mount__fit(path, &disk.mount, (bytes + OBJECT_BYTES - 1) / OBJECT_BYTES * OBJECT_BYTES, &device, err);
-    leave(&own);
     own_mount__free(&disk.mount);
+    return status;
+}
+
+static int resize_volume(const char *path, int64_t bytes, struct error *err)
+{
+    struct path_lock own;
+    if (!bytes) /* an image cannot be unlimited, so it keeps its size */
+        return STATUS_OK;
+    lock_path(&own, path);
+    const int status = resize_volume_locked(path, bytes, err);
+    unlock_path(&own);
     return status;
 }
 
@@ -575,21 +500,21 @@ const struct storage_driver driver_ceph = {
     .shared = true,
     .sized = true,
     .usable = ceph__usable,
-    .folder = folder,
+    .folder = folder__default,
     .create = ceph__create,
     .remove = ceph__remove,
     .update = ceph__update,
     .space = ceph__space,
-    .volume_make = make,
+    .volume_make = create_volume,
     .volume_clone = clone_volume,
     .volume_remove = remove_volume,
-    .volume_resize = resize,
+    .volume_resize = resize_volume,
     .volume_used = own_mount__used,
-    .volume_share = share,
+    .volume_share = share_volume,
     .volume_unshare = unshare_volume,
-    .volume_forget = forget,
-    .volume_find = find,
-    .volume_keep = keep,
-    .volume_release = release,
-    .image_there = ceph__unpacked_there,
+    .volume_forget = forget_volume,
+    .volume_find = find_volume,
+    .volume_keep = keep_volume,
+    .volume_release = release_volume,
+    .image_there = ceph__unpacked_exists,
 };

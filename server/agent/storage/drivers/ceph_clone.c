@@ -14,7 +14,7 @@ enum {
     /* Restoring flattens earlier, so that snapshots of the restored volume can still be clones. */
     RESTORED_ANCESTORS_MAX = 8,
     SNAPSHOTS_MAX = 510,
-    /* Leaves room for the temporary snapshots of full copies that run at the same time. */
+    /* Leaves a margin for the temporary snapshots of concurrent full copies. */
     KEPT_SNAPSHOTS_MAX = 480,
 };
 
@@ -42,7 +42,7 @@ static int check_snapshot_count(const struct ceph_image *image, size_t count, st
 
 static int find_shared_snapshot(const struct ceph_image *image, bool *ready, struct error *err)
 {
-    json_t *list = ASK(image, "rbd", err, "snap", "ls", image->path);
+    json_t *list = QUERY(image, "rbd", err, "snap", "ls", image->path);
     if (!list)
         return (int)err->code;
     const json_t *shared = NULL;
@@ -81,7 +81,7 @@ static int count_ancestors(const struct ceph_image *image, json_t *info, int lim
     while (info && json_object_get(info, "parent") && ++count < limit) {
         ceph__name(&ancestor, json_string_value(json_object_get(json_object_get(info, "parent"), "image")));
         json_decref(info);
-        info = ASK(&ancestor, "rbd", ERROR_IGNORED, "info", ancestor.path);
+        info = QUERY(&ancestor, "rbd", ERROR_IGNORED, "info", ancestor.path);
     }
     if (!info)
         return limit;
@@ -93,7 +93,7 @@ static int count_ancestors(const struct ceph_image *image, json_t *info, int lim
 static int prepare_own_snapshot(const struct ceph_image *image, const char *snapshot, int ancestors_max, bool *flatten,
                                 struct error *err)
 {
-    json_t *info = ASK(image, "rbd", err, "info", image->path);
+    json_t *info = QUERY(image, "rbd", err, "info", image->path);
     if (!info)
         return (int)err->code;
     size_t count = (size_t)json_integer_value(json_object_get(info, "snapshot_count"));

@@ -1,15 +1,15 @@
-/* Images of Ceph's block devices: their directory, devices, locks and clones; see ceph.h. Any thread; blocks on the network. */
-#include "server/agent/system/kernel_modules.h"
+/* RBD images: their directory, locks, devices and removal; see ceph.h. Any thread; blocks on the network. */
 #include "ceph.h"
+#include "server/agent/system/kernel_modules.h"
 #include <stdlib.h>
 #include <string.h>
 
 enum { ARGUMENTS_MAX = 24, ID_FILE_BYTES_MAX = 64 };
-#define LOCK "covey-"        /* prefix of our locks */
-#define SHUT_OUT_S "2592000" /* longer than a host can have anything left to write */
+#define LOCK "covey-"         /* prefix of covey's locks */
+#define BLOCKLIST_S "2592000" /* longer than a host can have pending writes */
 
-static int run_for(const struct ceph_image *at, const char *program, struct buf *out, int64_t ms, struct error *err,
-                   const char *const argv[])
+static int run_with_limit(const struct ceph_image *at, const char *program, struct buf *out, int64_t ms,
+                          struct error *err, const char *const argv[])
 {
     const char *all[ARGUMENTS_MAX] = {program, "--cluster", at->cluster, "--id", at->user};
     size_t count = 5;
@@ -22,24 +22,24 @@ static int run_for(const struct ceph_image *at, const char *program, struct buf 
 int ceph__run(const struct ceph_image *at, const char *program, struct buf *out, struct error *err,
               const char *const argv[])
 {
-    return run_for(at, program, out, DISK_TOOL_MS_MAX, err, argv);
+    return run_with_limit(at, program, out, DISK_TOOL_MS_MAX, err, argv);
 }
 
 int ceph__flatten(const struct ceph_image *image, struct error *err)
 {
     const char *const argv[] = {"flatten", "--no-progress", image->path, NULL};
-    return run_for(image, "rbd", NULL, HELPER_TRANSFER_MS_MAX, err, argv);
+    return run_with_limit(image, "rbd", NULL, HELPER_TRANSFER_MS_MAX, err, argv);
 }
 
-json_t *ceph__ask(const struct ceph_image *at, const char *program, struct error *err, const char *const argv[])
+json_t *ceph__query(const struct ceph_image *at, const char *program, struct error *err, const char *const argv[])
 {
     struct buf out = {0};
     json_t *answer = NULL;
     if (ceph__run(at, program, &out, err, argv) == STATUS_OK) {
         answer =
-            out.len ? json_loadb(out.data, out.len, 0, NULL) : json_object(); /* nothing found may be no text at all */
+            out.len ? json_loadb(out.data, out.len, 0, NULL) : json_object(); /* an empty result may print nothing */
         if (!answer)
-            error_set(err, STATUS_INTERNAL, "The answer of %s makes no sense", program);
+            error_set(err, STATUS_INTERNAL, "The output of %s is not valid JSON", program);
     }
     buf_free(&out);
     return answer;
@@ -53,7 +53,7 @@ void ceph__name(struct ceph_image *image, const char *name)
 
 int ceph__exists(const struct ceph_image *image, bool *exists, struct error *err)
 {
-    json_t *list = ASK(image, "rbd", err, "ls", image->pool), *one;
+    json_t *list = QUERY(image, "rbd", err, "ls", image->pool), *one;
     size_t i;
     *exists = false;
     json_array_foreach(list, i, one) *exists = *exists || str_eq(json_string_value(one), image->name);
@@ -67,7 +67,7 @@ json_t *ceph__directory(const struct ceph_image *at, struct error *err)
 {
     struct ceph_image directory = *at;
     ceph__name(&directory, CEPH_DIRECTORY);
-    return ASK(&directory, "rbd", err, "image-meta", "list", directory.path);
+    return QUERY(&directory, "rbd", err, "image-meta", "list", directory.path);
 }
 
 int ceph__directory_set(const struct ceph_image *at, const char *key, const char *value, struct error *err)
@@ -94,22 +94,30 @@ const char *ceph__volume_of(json_t *entries, const struct ceph_image *image)
 
 /* ---- locks ---- */
 
+/* Reads this host's ID into `text`, and creates it first if there is none. */
+static int load_host_id(const char *folder, const char *path, struct buf *text, struct error *err)
+{
+    char id[37];
+    const int status = file_read(path, ID_FILE_BYTES_MAX, text, err);
+    if (status != STATUS_NOT_FOUND)
+        return status;
+    *err = (struct error)ERROR_INIT;
+    uuid_new(id);
+    if (dir_make(folder, 0700, err) || file_write_atomic(path, id, strlen(id), 0600, err))
+        return (int)err->code;
+    return file_read(path, ID_FILE_BYTES_MAX, text, err);
+}
+
 int ceph__host(const struct host *host, char id[CEPH_NAME_BYTES], struct error *err)
 {
-    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* one makes the file */
-    char *folder = xasprintf("%s/disks", host->state_dir), *path = xasprintf("%s/ceph-host", folder), made[37];
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* only one thread may create the file */
+    char *folder = xasprintf("%s/disks", host->state_dir), *path = xasprintf("%s/ceph-host", folder);
     struct buf text = {0};
     pthread_mutex_lock(&lock);
-    int status = file_read(path, ID_FILE_BYTES_MAX, &text, err);
-    if (status == STATUS_NOT_FOUND) {
-        *err = (struct error)ERROR_INIT;
-        uuid_new(made);
-        status = dir_make(folder, 0700, err);
-        status = status ? status : file_write_atomic(path, made, strlen(made), 0600, err);
-    }
+    const int status = load_host_id(folder, path, &text, err);
     pthread_mutex_unlock(&lock);
     if (!status)
-        snprintf(id, CEPH_NAME_BYTES, LOCK "%s", text.data ? text.data : made);
+        snprintf(id, CEPH_NAME_BYTES, LOCK "%s", text.data ? text.data : "");
     buf_free(&text);
     free(folder);
     free(path);
@@ -123,28 +131,28 @@ int ceph__rename_host(const struct host *host, const char *gone, struct error *e
     if (!status && str_eq(now, gone)) {
         uuid_new(made);
         status = file_write_atomic(path, made, strlen(made), 0600, err);
-        log_warn("ceph.host", "former=%s text=\"this member was shut out while it was away\"", gone);
+        log_warn("ceph.host", "former=%s text=\"this member was fenced while it was unreachable\"", gone);
     }
     free(path);
     return status;
 }
 
-/* What a dead member has mapped can write nothing from now on, and its lock goes. */
-static int shut_out(const struct ceph_image *image, const char *holder, const char *locker, struct error *err)
+/* Blocklists the dead member's clients of the image, so that they cannot write any more, and removes its lock. */
+static int fence_and_unlock(const struct ceph_image *image, const char *holder, const char *locker, struct error *err)
 {
-    json_t *state = ASK(image, "rbd", err, "status", image->path), *one;
+    json_t *state = QUERY(image, "rbd", err, "status", image->path), *one;
     size_t i;
     int status = state ? STATUS_OK : (int)err->code;
     json_array_foreach(json_object_get(state, "watchers"), i, one)
     {
         const char *address = json_string_value(json_object_get(one, "address"));
         if (!status && address)
-            status = CEPH(image, NULL, err, "osd", "blocklist", "add", address, SHUT_OUT_S);
+            status = CEPH(image, NULL, err, "osd", "blocklist", "add", address, BLOCKLIST_S);
     }
     json_decref(state);
-    return status ? status
-                  : RBD(image, NULL, err, "lock", "rm", "--rbd_blocklist_on_break_lock=false", image->path, holder,
-                        locker);
+    if (status)
+        return status;
+    return RBD(image, NULL, err, "lock", "rm", "--rbd_blocklist_on_break_lock=false", image->path, holder, locker);
 }
 
 int ceph__break_lock(const struct ceph_image *image, const json_t *lock, bool *broken, struct error *err)
@@ -156,7 +164,7 @@ int ceph__break_lock(const struct ceph_image *image, const json_t *lock, bool *b
     int status = entries ? STATUS_OK : (int)err->code;
     *broken = json_object_get(entries, gone) != NULL;
     if (*broken)
-        status = shut_out(image, holder, locker, err);
+        status = fence_and_unlock(image, holder, locker, err);
     json_decref(entries);
     free(gone);
     return status;
@@ -169,7 +177,7 @@ static int lock_image(const struct host *host, const struct ceph_image *image, b
         return (int)err->code;
     if (fresh)
         return RBD(image, NULL, err, "lock", "add", image->path, id);
-    json_t *locks = ASK(image, "rbd", err, "lock", "ls", image->path), *first = json_array_get(locks, 0);
+    json_t *locks = QUERY(image, "rbd", err, "lock", "ls", image->path), *first = json_array_get(locks, 0);
     const char *holder = json_string_value(json_object_get(first, "id"));
     bool broken = false;
     if (holder && !str_eq(holder, id) && ceph__break_lock(image, first, &broken, err)) {
@@ -182,13 +190,13 @@ static int lock_image(const struct host *host, const struct ceph_image *image, b
                  : str_eq(holder, id)
                      ? STATUS_OK
                      : error_set(err, STATUS_FAILED_PRECONDITION,
-                                 "Another member has the volume: image %s is locked by %s from %s", image->path, holder,
-                                 json_string_value(json_object_get(first, "address")));
+                                 "Another member is using the volume: image %s is locked by %s from %s", image->path,
+                                 holder, json_string_value(json_object_get(first, "address")));
     json_decref(locks);
     return status;
 }
 
-/* owner: what this member was called when it has locked it; "" = as now. */
+/* `owner` is this member's lock name when it took the lock, or "" for the current one. */
 static int unlock_image(const struct host *host, const struct ceph_image *image, const char *owner, struct error *err)
 {
     char id[CEPH_NAME_BYTES];
@@ -198,13 +206,13 @@ static int unlock_image(const struct host *host, const struct ceph_image *image,
         return (int)err->code;
     if (*owner)
         snprintf(id, sizeof(id), "%s", owner);
-    json_t *locks = ASK(image, "rbd", err, "lock", "ls", image->path);
+    json_t *locks = QUERY(image, "rbd", err, "lock", "ls", image->path);
     int status = locks ? STATUS_OK : (int)err->code;
     json_array_foreach(locks, i, one)
     {
         const char *locker = json_string_value(json_object_get(one, "locker"));
         if (!status && locker &&
-            str_eq(json_string_value(json_object_get(one, "id")), id)) /* who has set it is at work no more */
+            str_eq(json_string_value(json_object_get(one, "id")), id)) /* the client that took the lock has exited */
             status =
                 RBD(image, NULL, err, "lock", "rm", "--rbd_blocklist_on_break_lock=false", image->path, id, locker);
     }
@@ -221,13 +229,13 @@ static const char *device_type(void)
 
 static int find_device(const struct ceph_image *image, char **device, struct error *err)
 {
-    json_t *list = ASK(image, "rbd", err, "device", "list", "--device-type", device_type()), *one;
+    json_t *list = QUERY(image, "rbd", err, "device", "list", "--device-type", device_type()), *one;
     size_t i;
     *device = NULL;
     json_array_foreach(list, i, one)
     {
         const char *name = json_string_value(json_object_get(one, "name"));
-        name = name ? name : json_string_value(json_object_get(one, "image")); /* of nbd */
+        name = name ? name : json_string_value(json_object_get(one, "image")); /* rbd-nbd's name for the field */
         if (!*device && str_eq(name, image->name) &&
             str_eq(json_string_value(json_object_get(one, "pool")), image->pool))
             *device = xstrdup(json_string_value(json_object_get(one, "device")));
@@ -243,7 +251,7 @@ int ceph__map(const struct host *host, const struct ceph_image *image, bool fres
     *device = NULL;
     if (lock_image(host, image, fresh, err) || (!fresh && find_device(image, device, err)) || *device)
         return (int)err->code;
-    /* A connection of its own: who has to shut out this image shuts out no other one. */
+    /* `noshare` gives the image its own client, so that blocklisting it affects no other image. */
     int status = str_eq(type, "krbd") ? RBD(image, &out, err, "device", "map", "--device-type", type, "--options",
                                             "noshare", image->path)
                                       : RBD(image, &out, err, "device", "map", "--device-type", type, image->path);
@@ -264,15 +272,17 @@ int ceph__unmap(const struct host *host, const struct ceph_image *image, const c
     if (!status && device)
         status = RBD(image, NULL, err, "device", "unmap", "--device-type", device_type(), device);
     free(found);
-    return status ? status : unlock_image(host, image, owner, err);
+    if (status)
+        return status;
+    return unlock_image(host, image, owner, err);
 }
 
 /* ---- removal ---- */
 
-/* Snapshots are there for clones only; *used: one still has its clone. */
+/* RBD snapshots exist only for clones. Sets *used if one of them still has a clone. */
 static int remove_snapshots(const struct ceph_image *image, bool *used, struct error *err)
 {
-    json_t *list = ASK(image, "rbd", err, "snap", "ls", image->path), *one;
+    json_t *list = QUERY(image, "rbd", err, "snap", "ls", image->path), *one;
     size_t i;
     int status = list ? STATUS_OK : (int)err->code;
     *used = false;
@@ -310,7 +320,7 @@ static bool release_origin(struct ceph_image *origin, const json_t *parent)
         log_info("ceph.origin", "image=%s text=\"%s\"", origin->path, why.text);
     if (!str_prefix(origin->name, CEPH_FORMER))
         *origin = kept_image(origin);
-    json_t *info = ASK(origin, "rbd", ERROR_IGNORED, "info", origin->path);
+    json_t *info = QUERY(origin, "rbd", ERROR_IGNORED, "info", origin->path);
     const bool exists = info != NULL;
     json_decref(info);
     return exists;
@@ -321,7 +331,7 @@ int ceph__remove_image(const struct ceph_image *image, struct error *err)
     struct ceph_image next = *image;
     int status = STATUS_OK;
     for (bool more = true; more && !status;) {
-        json_t *info = ASK(&next, "rbd", err, "info", next.path), *parent = json_object_get(info, "parent");
+        json_t *info = QUERY(&next, "rbd", err, "info", next.path), *parent = json_object_get(info, "parent");
         bool used = false;
         more = false;
         status = !info ? (int)err->code

@@ -1,6 +1,6 @@
-/* What the folder of a volume says of its image; see ceph.h. Any thread. */
-#include "server/agent/storage/volumes.h"
+/* The marker file that names a volume's RBD image; see ceph.h. Any thread. */
 #include "ceph.h"
+#include "server/agent/storage/volumes.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -56,18 +56,29 @@ void ceph__name_new(struct ceph_disk *disk)
     ceph__name(&disk->image, name);
 }
 
+static int move_to_temporary(const struct pool *pool, const struct ceph_image *image, const struct ceph_disk *disk,
+                             const char *folder, struct error *err)
+{
+    if (volumes__make_folders(pool->folder, err))
+        return (int)err->code;
+    if (mkdir(folder, 0700) < 0)
+        return error_errno(err, errno, "Failed to create %s", folder);
+    if (ceph__write_mark(pool->host, folder, disk, err))
+        return (int)err->code;
+    return RBD(image, NULL, err, "rename", image->path, disk->image.path);
+}
+
 int ceph__remove_later(const struct pool *pool, const struct ceph_image *image, struct error *err)
 {
     struct ceph_disk disk = {*image, {NULL, ceph__file_system(pool->spec), ""}, ""};
     ceph__name_new(&disk);
     char *folder =
         xasprintf("%s/%s/" VOLUME_UNFINISHED "%s", pool->folder, volumes__folder(VOLUME_FOLDERS - 1), disk.image.name);
-    int status = volumes__make_folders(pool->folder, err);
-    if (!status && mkdir(folder, 0700) < 0)
-        status = error_errno(err, errno, "Failed to make %s", folder);
-    status = status ? status : ceph__write_mark(pool->host, folder, &disk, err);
-    status = status ? status : RBD(image, NULL, err, "rename", image->path, disk.image.path);
-    int dropped = volumes__drop(pool->host, folder, status ? ERROR_IGNORED : err);
+    int status = move_to_temporary(pool, image, &disk, folder, err);
+    if (status)
+        volumes__drop(pool->host, folder, ERROR_IGNORED);
+    else
+        status = volumes__drop(pool->host, folder, err);
     free(folder);
-    return status ? status : dropped;
+    return status;
 }

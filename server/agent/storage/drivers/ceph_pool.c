@@ -1,8 +1,9 @@
-/* Where a ceph pool is: an OSD pool, which covey makes unless it is there, with a directory of volumes (ceph.h). On each member a folder for what belongs to its
- * volumes beside their files. The directory says whose pool it is and which members use it: the last one to leave removes it, and the OSD pool, too, if covey
- * has made that. Any thread; blocks on the network. */
-#include "server/agent/system/kernel_modules.h"
+/* A ceph pool is an OSD pool with a directory of volumes (ceph.h). covey creates the OSD pool unless it exists. Each
+ * member also has a local directory for the files that belong to its volumes. The directory of volumes names the
+ * storage pool and the members that use it. The last member to leave removes it, and also the OSD pool if covey created
+ * that. Any thread; blocks on the network. */
 #include "ceph.h"
+#include "server/agent/system/kernel_modules.h"
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -10,19 +11,20 @@
 #include <time.h>
 #include <unistd.h>
 
-/* Entries of the directory beside volumes. */
+/* Directory entries other than volumes. */
 #define ENTRY_OWNER "pool.owner" /* volatile.ceph.id of the covey pool */
 #define ENTRY_MADE "pool.made"
 #define ENTRY_MEMBER "member."
 #define PG_NUM "32"
-/* Of a request: which member of the cluster this is, one that is dead for sure, and the fingerprint of an image that was deleted. */
+/* Keys in a request: this member's ID, the ID of a member that is known to be dead, and the fingerprint of a deleted
+ * image. */
 #define KEY_MEMBER "volatile.ceph.member"
 #define KEY_GONE "volatile.ceph.gone"
 #define KEY_IMAGE "volatile.ceph.image"
 
 enum {
     PRESENT_MS = 5000, /* shorter than any cluster.offline_threshold */
-    SILENT_MS = 1000,  /* that nobody answers takes half a minute: who has waited meanwhile hears it, too */
+    SILENT_MS = 1000,  /* A timeout takes 30 s. Callers that were waiting for it get the same error for this long. */
 };
 
 static const char *key_or(const PoolSpec *spec, const char *key, const char *usual)
@@ -31,7 +33,7 @@ static const char *key_or(const PoolSpec *spec, const char *key, const char *usu
     return value ? value : usual;
 }
 
-struct ceph_image ceph__place(const PoolSpec *spec)
+struct ceph_image ceph__locate(const PoolSpec *spec)
 {
     struct ceph_image at = {0};
     snprintf(at.cluster, sizeof(at.cluster), "%s", key_or(spec, "ceph.cluster_name", "ceph"));
@@ -52,17 +54,18 @@ int ceph__usable(char **version, struct error *err)
     struct buf text = {0};
     for (size_t i = 0; i < sizeof(programs) / sizeof(programs[0]); i++)
         if (!host__has_tool(programs[i][0]))
-            return error_set(err, STATUS_FAILED_PRECONDITION,
-                             "Storage driver \"ceph\" is not supported here: there is no program \"%s\" (package %s)",
-                             programs[i][0], programs[i][1]);
+            return error_set(
+                err, STATUS_FAILED_PRECONDITION,
+                "Storage driver \"ceph\" is not available on this host: the program \"%s\" (package %s) is missing",
+                programs[i][0], programs[i][1]);
     if (kernel_modules_need("rbd", false, ERROR_IGNORED) &&
         (kernel_modules_need("nbd", false, ERROR_IGNORED) || !host__has_tool("rbd-nbd")))
-        return error_set(
-            err, STATUS_FAILED_PRECONDITION,
-            "Storage driver \"ceph\" is not supported here: the kernel has no module rbd, nor nbd with the program "
-            "\"rbd-nbd\" (package rbd-nbd)");
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Storage driver \"ceph\" is not available on this host: it needs the kernel module rbd, or "
+                         "nbd and the program "
+                         "\"rbd-nbd\" (package rbd-nbd)");
     if (RUN(&text, err, "rbd", "--version"))
-        return error_prefix(err, "Storage driver \"ceph\" is not supported here");
+        return error_prefix(err, "Storage driver \"ceph\" is not available on this host");
     const char *number = text.data ? strstr(text.data, "version ") : NULL;
     number = number ? number + strlen("version ") : "";
     if (version)
@@ -71,9 +74,9 @@ int ceph__usable(char **version, struct error *err)
     return STATUS_OK;
 }
 
-/* ---- making one ---- */
+/* ---- creation ---- */
 
-static bool lists(json_t *list, const char *name)
+static bool contains_name(json_t *list, const char *name)
 {
     json_t *one;
     size_t i;
@@ -81,27 +84,30 @@ static bool lists(json_t *list, const char *name)
     return false;
 }
 
-static int look_for_osd_pool(const struct ceph_image *at, bool *there, struct error *err)
+static int osd_pool_exists(const struct ceph_image *at, bool *there, struct error *err)
 {
-    json_t *list = ASK(at, "ceph", err, "osd", "pool", "ls");
+    json_t *list = QUERY(at, "ceph", err, "osd", "pool", "ls");
     int status = list ? STATUS_OK : (int)err->code;
-    *there = lists(list, at->pool);
+    *there = contains_name(list, at->pool);
     json_decref(list);
     return status;
 }
 
-/* *made: it was not there. Members that are at it at the same time may all think so. */
-static int make_osd_pool(const struct pool *pool, const struct ceph_image *at, bool *made, struct error *err)
+/* Sets *created if the OSD pool did not exist. Several members that do this concurrently may all set it. */
+static int ensure_osd_pool(const struct pool *pool, const struct ceph_image *at, bool *created, struct error *err)
 {
-    bool there = false;
-    int status = look_for_osd_pool(at, &there, err);
-    *made = !status && !there;
-    if (*made)
-        status = CEPH(at, NULL, err, "osd", "pool", "create", at->pool, key_or(pool->spec, "ceph.osd.pg_num", PG_NUM));
-    return status || !*made ? status : RBD(at, NULL, err, "pool", "init", at->pool);
+    bool exists = false;
+    if (osd_pool_exists(at, &exists, err))
+        return (int)err->code;
+    *created = !exists;
+    if (exists)
+        return STATUS_OK;
+    if (CEPH(at, NULL, err, "osd", "pool", "create", at->pool, key_or(pool->spec, "ceph.osd.pg_num", PG_NUM)))
+        return (int)err->code;
+    return RBD(at, NULL, err, "pool", "init", at->pool);
 }
 
-static int make_directory(const struct pool *pool, const struct ceph_image *at, struct error *err)
+static int ensure_directory(const struct pool *pool, const struct ceph_image *at, struct error *err)
 {
     const char *owner = key_or(pool->spec, "volatile.ceph.id", "-");
     struct ceph_image directory = *at;
@@ -131,82 +137,101 @@ static int make_directory(const struct pool *pool, const struct ceph_image *at, 
     return status;
 }
 
-int ceph__create(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err)
+static int register_member(const struct pool *pool, const struct ceph_image *at, const char *id, struct error *err)
 {
-    const struct ceph_image at = ceph__place(pool->spec);
-    const char *source = pools__key(pool->spec, "source"), *named = pools__key(pool->spec, "ceph.osd.pool_name");
-    char id[CEPH_NAME_BYTES];
-    bool made = false;
-    if (source && named && !str_eq(source, named))
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "\"source\" and \"ceph.osd.pool_name\" name two OSD pools: \"%.64s\" and \"%.64s\"", source,
-                         named);
-    int status = ceph__host(pool->host, id, err);
-    status = status ? status : make_osd_pool(pool, &at, &made, err);
-    status = status ? status : make_directory(pool, &at, err);
-    status = status || !made ? status : ceph__directory_set(&at, ENTRY_MADE, "true", err);
-    if (!status) {
-        char *key = xasprintf(ENTRY_MEMBER "%s", id);
-        status = ceph__directory_set(&at, key, key_or(pool->spec, KEY_MEMBER, pool->spec->name), err);
-        free(key);
-    }
-    status = status ? status : dir_make(pool->folder, 0711, err);
-    if (!status) {
-        answer[0] = (struct pool_answer){"source", xstrdup(at.pool)};
-        answer[1] = (struct pool_answer){"volatile.pool.pristine", xstrdup(made ? "true" : "false")};
-    }
+    char *key = xasprintf(ENTRY_MEMBER "%s", id);
+    const int status = ceph__directory_set(at, key, key_or(pool->spec, KEY_MEMBER, pool->spec->name), err);
+    free(key);
     return status;
 }
 
-/* ---- members that were shut out ---- */
+int ceph__create(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err)
+{
+    const struct ceph_image at = ceph__locate(pool->spec);
+    const char *source = pools__key(pool->spec, "source"), *named = pools__key(pool->spec, "ceph.osd.pool_name");
+    char id[CEPH_NAME_BYTES];
+    bool created = false;
+    if (source && named && !str_eq(source, named))
+        return error_set(
+            err, STATUS_INVALID_ARGUMENT,
+            "\"source\" and \"ceph.osd.pool_name\" must name the same OSD pool, not \"%.64s\" and \"%.64s\"", source,
+            named);
+    if (ceph__host(pool->host, id, err) || ensure_osd_pool(pool, &at, &created, err) ||
+        ensure_directory(pool, &at, err))
+        return (int)err->code;
+    if (created && ceph__directory_set(&at, ENTRY_MADE, "true", err))
+        return (int)err->code;
+    if (register_member(pool, &at, id, err) || dir_make(pool->folder, 0711, err))
+        return (int)err->code;
+    answer[0] = (struct pool_answer){"source", xstrdup(at.pool)};
+    answer[1] = (struct pool_answer){"volatile.pool.pristine", xstrdup(created ? "true" : "false")};
+    return STATUS_OK;
+}
 
-struct seen { /* an OSD pool whose directory was looked at */
-    struct seen *next;
+/* ---- fencing ---- */
+
+struct directory_check { /* the cached result of reading a pool's directory */
+    struct directory_check *next;
     char *name;
     int64_t at_ms;    /* 0 = never */
-    bool answered;    /* then */
-    struct error err; /* else */
+    bool answered;    /* whether Ceph answered */
+    struct error err; /* the error if it did not */
 };
 
 static int64_t boot_ms(void)
 {
     struct timespec now;
-    clock_gettime(CLOCK_BOOTTIME, &now); /* goes on while the host sleeps */
+    clock_gettime(CLOCK_BOOTTIME, &now); /* also counts while the host is suspended */
     return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
 /* The caller holds the lock. */
-static struct seen *seen_of(const char *folder)
+static struct directory_check *find_check(const char *folder)
 {
-    static struct seen *all;
-    struct seen *one = all;
+    static struct directory_check *all;
+    struct directory_check *one = all;
     while (one && !str_eq(one->name, folder))
         one = one->next;
     if (!one) {
         one = xcalloc(1, sizeof(*one));
-        *one = (struct seen){.next = all, .name = xstrdup(folder)};
+        *one = (struct directory_check){.next = all, .name = xstrdup(folder)};
         all = one;
     }
     return one;
 }
 
-static int look_for_us(const struct pool *pool, struct error *err)
+static const char *find_entry(const json_t *entries, const char *prefix, const char *id)
 {
-    const struct ceph_image at = ceph__place(pool->spec);
+    char *key = xasprintf("%s%s", prefix, id);
+    const char *value = json_string_value(json_object_get(entries, key));
+    free(key);
+    return value;
+}
+
+/* Takes a new lock name if this member was fenced, and keeps its entry in the directory current. */
+static int renew_registration(const struct pool *pool, const json_t *entries, struct error *err)
+{
+    const struct ceph_image at = ceph__locate(pool->spec);
     const char *member = pools__key(pool->spec, KEY_MEMBER);
     char id[CEPH_NAME_BYTES];
-    json_t *entries = ceph__host(pool->host, id, err) ? NULL : ceph__directory(&at, err);
+    if (ceph__host(pool->host, id, err))
+        return (int)err->code;
+    if (find_entry(entries, CEPH_GONE, id) &&
+        (ceph__rename_host(pool->host, id, err) || ceph__host(pool->host, id, err)))
+        return (int)err->code;
+    if (!member || str_eq(find_entry(entries, ENTRY_MEMBER, id), member))
+        return STATUS_OK;
+    return register_member(pool, &at, id, err);
+}
+
+static int check_registration(const struct pool *pool, struct error *err)
+{
+    const struct ceph_image at = ceph__locate(pool->spec);
+    json_t *entries = ceph__directory(&at, err);
     if (!entries)
         return (int)err->code;
-    char *gone = xasprintf(CEPH_GONE "%s", id);
-    int status = json_object_get(entries, gone) ? ceph__rename_host(pool->host, id, err) : STATUS_OK;
-    status = status ? status : ceph__host(pool->host, id, err);
-    char *own = xasprintf(ENTRY_MEMBER "%s", id);
-    if (!status && member && !str_eq(json_string_value(json_object_get(entries, own)), member))
-        status = ceph__directory_set(&at, own, member, err);
+    const int status = renew_registration(pool, entries, err);
     json_decref(entries);
-    free(gone);
-    free(own);
     return status;
 }
 
@@ -214,27 +239,27 @@ int ceph__present(const struct pool *pool, struct error *err)
 {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
     pthread_mutex_lock(&lock);
-    struct seen *seen = seen_of(pool->folder);
+    struct directory_check *check = find_check(pool->folder);
     const int64_t now_ms = boot_ms();
-    if (!seen->at_ms || now_ms - seen->at_ms > (seen->answered ? PRESENT_MS : SILENT_MS)) {
+    if (!check->at_ms || now_ms - check->at_ms > (check->answered ? PRESENT_MS : SILENT_MS)) {
         char before[CEPH_NAME_BYTES] = "", after[CEPH_NAME_BYTES] = "";
         ceph__host(pool->host, before, ERROR_IGNORED);
-        seen->err = (struct error)ERROR_INIT;
-        const int status = look_for_us(pool, &seen->err);
+        check->err = (struct error)ERROR_INIT;
+        const int status = check_registration(pool, &check->err);
         ceph__host(pool->host, after, ERROR_IGNORED);
-        if (!status && (!seen->answered || !str_eq(before, after)))
+        if (!status && (!check->answered || !str_eq(before, after)))
             ceph__drop_stale(pool);
-        seen->answered = !status;
-        seen->at_ms = status ? boot_ms() : now_ms;
+        check->answered = !status;
+        check->at_ms = status ? boot_ms() : now_ms;
     }
-    if (seen->err.code)
-        *err = seen->err;
-    const int status = (int)seen->err.code;
+    if (check->err.code)
+        *err = check->err;
+    const int status = (int)check->err.code;
     pthread_mutex_unlock(&lock);
     return status;
 }
 
-/* Who comes second finds it done. */
+/* Succeeds if another member has already removed the entry. */
 static int forget_member(const struct ceph_image *at, const char *key, struct error *err)
 {
     struct error why = ERROR_INIT;
@@ -247,9 +272,9 @@ static int forget_member(const struct ceph_image *at, const char *key, struct er
     return (int)err->code;
 }
 
-static int shut_out(const struct pool *pool, const char *member, struct error *err)
+static int fence_member(const struct pool *pool, const char *member, struct error *err)
 {
-    const struct ceph_image at = ceph__place(pool->spec);
+    const struct ceph_image at = ceph__locate(pool->spec);
     const char *key;
     json_t *entries = ceph__directory(&at, err), *value;
     int status = entries ? STATUS_OK : (int)err->code;
@@ -258,19 +283,22 @@ static int shut_out(const struct pool *pool, const char *member, struct error *e
         if (status || !str_prefix(key, ENTRY_MEMBER) || !str_eq(json_string_value(value), member))
             continue;
         char *gone = xasprintf(CEPH_GONE "%s", key + strlen(ENTRY_MEMBER));
-        status = ceph__directory_set(&at, gone, member, err);
-        status = status ? status : forget_member(&at, key, err);
+        if (ceph__directory_set(&at, gone, member, err) || forget_member(&at, key, err))
+            status = (int)err->code;
         free(gone);
     }
     json_decref(entries);
-    return status ? status : ceph__remove_left(pool, err);
+    if (status)
+        return status;
+    return ceph__remove_abandoned(pool, err);
 }
 
 int ceph__update(const struct pool *pool, struct error *err)
 {
     const char *member = pools__key(pool->spec, KEY_GONE), *image = pools__key(pool->spec, KEY_IMAGE);
-    int status = member ? shut_out(pool, member, err) : STATUS_OK;
-    return status || !image ? status : ceph__unpacked_remove(pool, image, err);
+    if (member && fence_member(pool, member, err))
+        return (int)err->code;
+    return image ? ceph__unpacked_remove(pool, image, err) : STATUS_OK;
 }
 
 /* ---- removing ---- */
@@ -283,29 +311,34 @@ static bool has_members(json_t *entries)
     return false;
 }
 
-/* This host gives it up; *last: no other one has it. Several may be the last, and a pool that was refused is another one's. */
-static int leave(const struct pool *pool, const struct ceph_image *directory, bool *last, bool *made, struct error *err)
+/* Removes this host from the directory, and sets *last if no member is left. Several members may each be the last. The
+ * directory is left alone if it belongs to another storage pool, as it does after a refused creation. */
+static int unregister_member(const struct pool *pool, const struct ceph_image *directory, bool *last, bool *made,
+                             struct error *err)
 {
     char id[CEPH_NAME_BYTES];
     bool exists = false;
-    if (ceph__host(pool->host, id, err) || ceph__exists(directory, &exists, err) || !exists)
+    if (ceph__host(pool->host, id, err) || ceph__exists(directory, &exists, err))
         return (int)err->code;
-    char *own = xasprintf(ENTRY_MEMBER "%s", id);
+    if (!exists)
+        return STATUS_OK;
     json_t *entries = ceph__directory(directory, err);
-    int status = entries ? STATUS_OK : (int)err->code;
-    const bool ours =
-        str_eq(json_string_value(json_object_get(entries, ENTRY_OWNER)), key_or(pool->spec, "volatile.ceph.id", "-"));
+    if (!entries)
+        return (int)err->code;
+    const bool ours = str_eq(find_entry(entries, ENTRY_OWNER, ""), key_or(pool->spec, "volatile.ceph.id", "-"));
     *made = json_object_get(entries, ENTRY_MADE) != NULL;
-    if (!status && ours && json_object_get(entries, own)) {
-        status = ceph__directory_set(directory, own, NULL, err);
+    if (ours && find_entry(entries, ENTRY_MEMBER, id)) {
+        char *key = xasprintf(ENTRY_MEMBER "%s", id);
         json_decref(entries);
-        entries = status ? NULL : ceph__directory(directory, err); /* others may have left meanwhile */
-        status = status || entries ? status : (int)err->code;
+        /* Read it again, because other members may have left meanwhile. */
+        entries = ceph__directory_set(directory, key, NULL, err) ? NULL : ceph__directory(directory, err);
+        free(key);
+        if (!entries)
+            return (int)err->code;
     }
-    *last = !status && ours && !has_members(entries);
-    free(own);
+    *last = ours && !has_members(entries);
     json_decref(entries);
-    return status;
+    return STATUS_OK;
 }
 
 static int remove_directory(const struct ceph_image *directory, struct error *err)
@@ -319,42 +352,44 @@ static int remove_directory(const struct ceph_image *directory, struct error *er
     return (int)why.code;
 }
 
-/* Of a pool whose OSD pool was there before it. */
-static int remove_rest(const struct ceph_image *directory, struct error *err)
+/* Removes an OSD pool that covey `made`, or else only covey's images in it. */
+static int remove_shared_state(const struct ceph_image *directory, bool made, struct error *err)
 {
-    const int status = ceph__unpacked_remove_all(directory, err);
-    return status ? status : remove_directory(directory, err);
+    if (made)
+        return CEPH(directory, NULL, err, "osd", "pool", "rm", directory->pool, directory->pool,
+                    "--yes-i-really-really-mean-it");
+    if (ceph__unpacked_remove_all(directory, err))
+        return (int)err->code;
+    return remove_directory(directory, err);
 }
 
 int ceph__remove(const struct pool *pool, struct error *err)
 {
-    struct ceph_image at = ceph__place(pool->spec);
+    struct ceph_image at = ceph__locate(pool->spec);
     struct error why = ERROR_INIT;
-    bool there = false, last = false, made = false;
+    bool exists = false, last = false, made = false;
     ceph__name(&at, CEPH_DIRECTORY);
-    int status = ceph__usable(NULL, err);
-    status = status ? status : look_for_osd_pool(&at, &there, err);
-    if (!status && there && leave(pool, &at, &last, &made, &why)) {
-        status = look_for_osd_pool(&at, &there, err);
-        if (!status && there) { /* else another member has removed it meanwhile */
+    if (ceph__usable(NULL, err) || osd_pool_exists(&at, &exists, err))
+        return (int)err->code;
+    if (exists && unregister_member(pool, &at, &last, &made, &why)) {
+        if (osd_pool_exists(&at, &exists, err))
+            return (int)err->code;
+        if (exists) { /* otherwise another member has removed it meanwhile */
             *err = why;
-            status = (int)why.code;
+            return (int)why.code;
         }
     }
-    if (!status && last)
-        status = made ? CEPH(&at, NULL, err, "osd", "pool", "rm", at.pool, at.pool, "--yes-i-really-really-mean-it")
-                      : remove_rest(&at, err);
-    if (!status && rmdir(pool->folder) < 0 && errno != ENOENT)
-        status = error_errno(err, errno, "Failed to remove %s", pool->folder);
-    return status;
+    if (last && remove_shared_state(&at, made, err))
+        return (int)err->code;
+    return folder__remove_empty(pool->folder, err);
 }
 
-/* ---- room ---- */
+/* ---- disk space ---- */
 
 int ceph__space(const struct pool *pool, int64_t *used, int64_t *total, struct error *err)
 {
-    const struct ceph_image at = ceph__place(pool->spec);
-    json_t *all = ASK(&at, "ceph", err, "df"), *one;
+    const struct ceph_image at = ceph__locate(pool->spec);
+    json_t *all = QUERY(&at, "ceph", err, "df"), *one;
     size_t i;
     bool found = false;
     if (!all)

@@ -1,19 +1,19 @@
-/* The driver `dir`: volumes are plain folders, copied file by file; a limit for them holds where the file system has project quotas. Any thread. */
+/* The `dir` driver: volumes are plain directories, which are copied file by file. Size limits apply only if the file
+ * system has project quotas. Any thread. */
 #include "drivers.h"
 #include "project_quota.h"
 #include <errno.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
-static int usable(char **version, struct error *err)
+static int check_usable(char **version, struct error *err)
 {
     if (version)
         *version = xstrdup("1");
     return STATUS_OK;
 }
 
-static int create(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err)
+static int create_pool(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err)
 {
     char *own = folder__own(pool->host, pool->spec->name);
     int status =
@@ -34,18 +34,18 @@ static int remove_pool(const struct pool *pool, struct error *err)
     return status;
 }
 
-static int make(const struct pool *pool, const char *path, int64_t bytes, struct error *err)
+static int create_volume(const struct pool *pool, const char *path, int64_t bytes, struct error *err)
 {
-    return mkdir(path, 0700) < 0 ? error_errno(err, errno, "Failed to make the volume") : STATUS_OK;
+    return folder__create_volume(path, err);
 }
 
 const struct storage_driver driver_dir = {
     .name = "dir",
-    .usable = usable,
+    .usable = check_usable,
     .folder = folder__given,
-    .create = create,
+    .create = create_pool,
     .remove = remove_pool,
-    .volume_make = make,
+    .volume_make = create_volume,
     .volume_remove = folder__remove,
     .volume_resize = project_quota_set,
     .volume_used = project_quota_used,

@@ -1,4 +1,4 @@
-/* Tools, loop files and mounts for drivers whose pools are file systems or disks of their own; see disks.h. */
+/* Tools, loop files and mounts for drivers whose pools are separate file systems or disks; see disks.h. */
 #include "disks.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 enum { UNMOUNT_TRIES = 40, UNMOUNT_AGAIN_MS = 50 };
-#define LOOP_BYTES_MIN (INT64_C(5) << 30) /* of a file without `size`: a fifth of what is free, between these */
+#define LOOP_BYTES_MIN (INT64_C(5) << 30) /* without `size`, a fifth of the free space, within these bounds */
 #define LOOP_BYTES_MAX (INT64_C(30) << 30)
 
 int disks__run(struct buf *out, struct error *err, const char *const argv[])
@@ -18,7 +18,7 @@ int disks__run(struct buf *out, struct error *err, const char *const argv[])
     return tool__run_for(argv, NULL, out, DISK_TOOL_MS_MAX, err);
 }
 
-/* The first line of what a program prints; "" when it fails. */
+/* Returns the first line of a program's output, or "" if it failed. Frees `out`. */
 static char *first_line(struct buf *out, int status)
 {
     char *text = status || !out->data ? xstrdup("") : xasprintf("%.*s", (int)strcspn(out->data, "\n"), out->data);
@@ -31,6 +31,13 @@ char *disks__property(const char *device, const char *name)
     struct buf out = {0};
     int status = RUN(&out, ERROR_IGNORED, "blkid", "-p", "-o", "value", "-s", name, device);
     return first_line(&out, status);
+}
+
+int disks__missing(const struct pool *pool, const char *kind, const char *name, struct error *err)
+{
+    return error_set(err, STATUS_NOT_FOUND,
+                     "Storage pool \"%s\" is not available on this member: its %s \"%.200s\" is missing",
+                     pool->spec->name, kind, name);
 }
 
 bool disks__is_device(const char *path)
@@ -53,7 +60,7 @@ int disks__unmount(const char *folder, struct error *err)
             continue;
         if (errno != EBUSY || i == UNMOUNT_TRIES)
             return error_errno(err, errno, "Failed to unmount %s", folder);
-        usleep(UNMOUNT_AGAIN_MS * 1000); /* whoever has just looked at it */
+        usleep(UNMOUNT_AGAIN_MS * 1000); /* a process may be using it briefly */
     }
     return STATUS_OK;
 }
@@ -74,44 +81,53 @@ bool loop__is_source(const struct host *host, const PoolSpec *spec)
     return own;
 }
 
-static int size_of(const struct pool *pool, int64_t *bytes, struct error *err)
+static int choose_loop_size(const struct pool *pool, int64_t *bytes, struct error *err)
 {
     const char *text = pools__key(pool->spec, "size");
     struct statvfs disk;
     if (text)
         return size_parse(text, bytes)
-                   ? error_set(err, STATUS_INVALID_ARGUMENT, "Invalid size of a storage pool: \"%.64s\"", text)
+                   ? error_set(err, STATUS_INVALID_ARGUMENT, "Invalid storage pool size: \"%.64s\"", text)
                    : STATUS_OK;
     if (statvfs(pool->host->state_dir, &disk) < 0)
-        return error_errno(err, errno, "Failed to look at %s", pool->host->state_dir);
+        return error_errno(err, errno, "Failed to inspect %s", pool->host->state_dir);
     *bytes = (int64_t)(disk.f_bavail * disk.f_frsize / 5);
     *bytes = *bytes < LOOP_BYTES_MIN ? LOOP_BYTES_MIN : *bytes > LOOP_BYTES_MAX ? LOOP_BYTES_MAX : *bytes;
     return STATUS_OK;
 }
 
-/* A file with a whole file system appears under its name, or none. */
-static int make(const struct pool *pool, const char *path, int64_t bytes,
-                int (*format)(const char *pool, const char *path, struct error *err), struct error *err)
+static int create_sparse_file(const struct pool *pool, const char *path, int64_t bytes, struct error *err)
 {
-    char *disks = xasprintf("%s/disks", pool->host->state_dir),
-         *half = xasprintf("%s/.tmp-%s", disks, pool->spec->name);
-    int status = dir_make(disks, 0700, err), fd = -1;
-    if (!status && unlink(half) < 0 && errno != ENOENT)
-        status = error_errno(err, errno, "Failed to remove %s", half);
-    if (!status && ((fd = open(half, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600)) < 0 || ftruncate(fd, bytes) < 0))
-        status = error_errno(err, errno, "Failed to make a file of %lld bytes for storage pool \"%s\"",
+    if (unlink(path) < 0 && errno != ENOENT)
+        return error_errno(err, errno, "Failed to remove %s", path);
+    int status = STATUS_OK, fd = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (fd < 0 || ftruncate(fd, bytes) < 0)
+        status = error_errno(err, errno, "Failed to create a file of %lld bytes for storage pool \"%s\"",
                              (long long)bytes, pool->spec->name);
     if (fd >= 0)
         close(fd);
-    status = status || !format ? status : format(pool->spec->name, half, err);
-    crash_point("pool:formatted");
-    if (!status && rename(half, path) < 0)
-        status = error_errno(err, errno, "Failed to make %s", path);
-    status = status ? status : host__sync_dir(disks, err);
+    return status;
+}
+
+/* The file gets its name only when it has been formatted completely. */
+static int create_loop_file(const struct pool *pool, const char *path, int64_t bytes,
+                            int (*format)(const char *pool, const char *path, struct error *err), struct error *err)
+{
+    char *disks = xasprintf("%s/disks", pool->host->state_dir);
+    char *temporary = xasprintf("%s/.tmp-%s", disks, pool->spec->name);
+    int status;
+    if (dir_make(disks, 0700, err) || create_sparse_file(pool, temporary, bytes, err) ||
+        (format && format(pool->spec->name, temporary, err))) {
+        status = (int)err->code;
+    } else {
+        crash_point("pool:formatted");
+        status = rename(temporary, path) < 0 ? error_errno(err, errno, "Failed to create %s", path)
+                                             : host__sync_dir(disks, err);
+    }
     if (status)
-        unlink(half);
+        unlink(temporary);
     free(disks);
-    free(half);
+    free(temporary);
     return status;
 }
 
@@ -121,15 +137,23 @@ int loop__make(const struct pool *pool, int (*format)(const char *pool, const ch
     char *path = loop__path(pool->host, pool->spec->name);
     struct stat st;
     int64_t bytes = 0;
-    int status = stat(path, &st) == 0 ? STATUS_OK : size_of(pool, &bytes, err);
+    int status = stat(path, &st) == 0 ? STATUS_OK : choose_loop_size(pool, &bytes, err);
     if (!status && bytes)
-        status = make(pool, path, bytes, format, err);
+        status = create_loop_file(pool, path, bytes, format, err);
     if (!status) {
         const char *size = pools__key(pool->spec, "size");
         answer[0] = (struct pool_answer){"source", xstrdup(path)};
         answer[1] = (struct pool_answer){"size", size ? xstrdup(size)
                                                       : xasprintf("%lldB", (long long)(bytes ? bytes : st.st_size))};
     }
+    free(path);
+    return status;
+}
+
+int loop__remove_file(const struct pool *pool, struct error *err)
+{
+    char *path = loop__path(pool->host, pool->spec->name);
+    int status = unlink(path) < 0 && errno != ENOENT ? error_errno(err, errno, "Failed to remove %s", path) : STATUS_OK;
     free(path);
     return status;
 }
@@ -172,9 +196,9 @@ int loop__grow_file(const struct pool *pool, char **path, struct error *err)
     if (!size)
         status = STATUS_OK;
     else if (stat(file, &st) < 0)
-        status = error_errno(err, errno, "Failed to look at %s", file);
+        status = error_errno(err, errno, "Failed to inspect %s", file);
     else if (size_parse(size, &bytes))
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "Invalid size of a storage pool: \"%.64s\"", size);
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "Invalid storage pool size: \"%.64s\"", size);
     else if (bytes < st.st_size)
         status = error_set(err, STATUS_INVALID_ARGUMENT, "Storage pool \"%s\" has %lld bytes: a pool can only grow",
                            pool->spec->name, (long long)st.st_size);
@@ -192,7 +216,7 @@ int loop__grow(const struct pool *pool, char **device, struct error *err)
     int status = loop__grow_file(pool, &path, err);
     *device = NULL;
     if (!status && path && !(*device = loop__device(path)))
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "No device shows %s", path);
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "No loop device is attached to %s", path);
     if (!status && path)
         status = RUN(NULL, err, "losetup", "--set-capacity", *device);
     if (status) {

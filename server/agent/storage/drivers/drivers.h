@@ -1,26 +1,29 @@
-/* Storage drivers: what differs between file systems, as a struct of functions. pools.c and volumes.c do the rest once for all: names, marks, the way a
- * volume comes into being and goes. A driver is one file and one line of the table (table.c). Any thread; everything blocks on the disk. */
-#ifndef COVEY_SERVER_HOST_DRIVERS_H
-#define COVEY_SERVER_HOST_DRIVERS_H
+/* The interface of storage drivers: the operations that differ between file systems. The code in the parent directory
+ * does the rest once for all drivers: names, marker files, and the steps that create and delete a volume. Any thread;
+ * every function may block on the disk. */
+#ifndef COVEY_STORAGE_DRIVERS_H
+#define COVEY_STORAGE_DRIVERS_H
 
 #include "server/agent/host_private.h"
 
 enum { POOL_ANSWER_KEYS = 4 };
 
-struct pool { /* for the length of a call */
+struct pool { /* valid for the duration of one call */
     struct host *host;
     const PoolSpec *spec;
     const struct storage_driver *driver;
-    char *folder; /* where its volumes are; in the state directory, or one that the administrator gave */
+    char *folder; /* holds the volumes; in the state directory, or supplied by the administrator */
+    /* Takes a volume out of its place now, and removes it in the background. */
+    int (*drop_volume)(struct host *host, const char *path, struct error *err);
 };
 
-/* What a driver has decided when it made a pool; values are owned, NULL ends them early. */
+/* A configuration key that the driver chose while it created the pool. The value is owned. A NULL value ends a list. */
 struct pool_answer {
     const char *key;
     char *value;
 };
 
-/* Volumes that lie in a volume, by their path there, outer ones first. */
+/* The subvolumes nested in a volume, by their paths within it. Outer ones come first. */
 struct inner_volumes {
     struct inner_volume {
         char *path;
@@ -32,73 +35,76 @@ void inner_volumes_free(struct inner_volumes *inner);
 
 struct storage_driver {
     const char *name;
-    const char *unbuilt;  /* a reason: the driver is known by name only, and all below is NULL */
-    bool cheap_snapshots; /* a clone takes constant time and shares its bytes */
+    const char *unbuilt;  /* if set, what is not implemented; all other fields are then NULL */
+    bool cheap_snapshots; /* a clone takes constant time and shares its data */
     bool shared;          /* all members see the same volumes */
-    bool sized;           /* a volume has room for as much as it was made for, whatever is free in the pool */
+    bool sized;           /* a volume's capacity is its size, whatever is free in the pool */
 
-    /* Whether this host has what the driver needs. *version (may be NULL): caller frees. */
+    /* Checks that this host has what the driver needs. `version` may be NULL; the caller frees *version. */
     int (*usable)(char **version, struct error *err);
 
-    /* Pools. `folder` says where it is, whether it is there or not; the caller frees. `create` makes it a folder that is empty or this pool's from an
-     * earlier try. `mount` (NULL: nothing to do) is called when the folder has no mark of the pool, e.g. after a start of the host. `remove` gets a
-     * pool without volumes, and one that cannot be mounted any more. */
+    /* Pools.
+     * `folder` returns the pool's directory, whether or not it exists; the caller frees it.
+     * `create` leaves a directory that is empty, or that an earlier attempt created for this pool.
+     * `mount` (optional) is called when the directory lacks the pool's marker, for example after a reboot.
+     * `remove` is called for a pool without volumes, or for one that can no longer be mounted. */
     char *(*folder)(const struct host *host, const PoolSpec *spec);
     int (*create)(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err);
     int (*mount)(const struct pool *pool, struct error *err);
     int (*remove)(const struct pool *pool, struct error *err);
-    /* NULL: nothing to do. The host goes down, and a pool that was mounted from this device is not any more. */
+    /* Optional. Called at host shutdown, after the pool on this device was unmounted. */
     int (*leave)(const char *device, struct error *err);
-    int (*update)(const struct pool *pool, struct error *err); /* NULL: no key has an effect */
-    /* In bytes; NULL: what the file system of its folder says. */
+    int (*update)(const struct pool *pool, struct error *err); /* optional; applies changed keys */
+    /* Reports bytes. If it is NULL, the figures come from the file system of the pool's directory. */
     int (*space)(const struct pool *pool, int64_t *used, int64_t *total, struct error *err);
-    bool (*clones)(const struct pool *pool); /* whether volume_clone is of use in this pool; NULL: in all */
+    bool (*clones)(const struct pool *pool); /* whether volume_clone works in this pool; NULL means always */
 
-    /* Volumes: folders that can be renamed within the folder that they are in. */
-    int (*volume_make)(const struct pool *pool, const char *path, int64_t bytes,
-                       struct error *err); /* empty, mode 0700; 0 = no size is known */
-    int (*volume_clone)(const struct pool *pool, const char *from, const char *to,
-                        struct error *err); /* NULL: the files are copied */
-    /* All in a clone of `from` may be written, while other content comes into it; then only what may be in `from`. NULL: it is so. */
+    /* Volumes are directories that can be renamed within their parent. `volume_make` creates an empty one with mode
+     * 0700; `bytes` is 0 if no size is known. Without `volume_clone`, files are copied. */
+    int (*volume_make)(const struct pool *pool, const char *path, int64_t bytes, struct error *err);
+    int (*volume_clone)(const struct pool *pool, const char *from, const char *to, struct error *err);
+    /* Optional. With `open`, makes everything in a clone of `from` writable, so that it can be filled. Without it,
+     * makes the parts read-only again that are read-only in `from`. */
     int (*volume_open)(const char *from, const char *clone, bool open, struct error *err);
-    bool (*volume_needs_rest)(const char *path); /* NULL: never; its instance must not run during a clone */
-    /* Absent is fine. DEADLINE_EXCEEDED: call it again; UNIMPLEMENTED: made by another driver. */
+    bool (*volume_needs_rest)(const char *path); /* optional; whether its instance must be frozen for a clone */
+    /* Succeeds if the volume does not exist. DEADLINE_EXCEEDED means "call again", and UNIMPLEMENTED means that the
+     * volume belongs to another driver. */
     int (*volume_remove)(struct host *host, const char *path, struct error *err);
     int (*volume_resize)(const char *path, int64_t bytes,
-                         struct error *err);  /* 0 = no limit. UNIMPLEMENTED: no quota here */
-    int64_t (*volume_used)(const char *path); /* bytes; -1 = not known without reading all of it */
+                         struct error *err);  /* 0 means no limit; UNIMPLEMENTED if quotas are unavailable */
+    int64_t (*volume_used)(const char *path); /* bytes, or -1 if that would take reading the whole volume */
 
-    /* Volumes of pools that all members see; all NULL elsewhere. A member has a volume from volume_find to volume_release, and no other one has it then. */
-    int (*volume_share)(const struct pool *pool, const char *volume, const char *path,
-                        struct error *err); /* `volume` is about to be the one at `path`, for all members */
+    /* For pools that all members share; NULL otherwise. A member holds a volume exclusively from volume_find until
+     * volume_release. `volume_share` tells all members that `volume` is about to become the volume at `path`. */
+    int (*volume_share)(const struct pool *pool, const char *volume, const char *path, struct error *err);
     /* Undoes volume_share when `volume` did not become the volume at `path`. */
     int (*volume_unshare)(const struct pool *pool, const char *volume, const char *path, struct error *err);
-    int (*volume_forget)(const char *path, struct error *err); /* it is to be removed: no member finds it any more */
-    /* Brings what another member, or this one before its host started, has made; there may be none. */
+    int (*volume_forget)(const char *path, struct error *err); /* hides it from all members before its removal */
+    /* Attaches the volume that another member created, or this member before a reboot. Succeeds if there is none. */
     int (*volume_find)(const struct pool *pool, const char *path, struct error *err);
-    int (*volume_keep)(const char *path, struct error *err); /* what is beside `rootfs` has changed */
+    int (*volume_keep)(const char *path, struct error *err); /* saves changes to the files beside `rootfs` */
     int (*volume_release)(const struct pool *pool, const char *path, struct error *err);
-    /* All members clone the unpacked image at `path`, which is no folder and which volume_share has made. */
+    /* Checks whether volume_share has published the unpacked image `path`, which all members clone. */
     int (*image_there)(const struct pool *pool, const char *path, bool *there, struct error *err);
 
-    /* Streams from one pool of this driver to another. All NULL: files travel. What is sent is a copy that nobody changes, without volumes in it, whose name
-     * comes with it; `before` (may be NULL) was sent there earlier and is related. Both ends block on their pipe. */
+    /* Streams between two pools of this driver. If these are NULL, files are sent instead. `stream_still` takes a
+     * read-only snapshot without nested volumes, which is sent with its name. `before` may be NULL, or is a related
+     * snapshot that was sent to the same receiver. Both ends block on their pipe. */
     int (*stream_still)(const char *path, const char *to, struct error *err);
     bool (*stream_related)(const char *a, const char *b);
     int (*stream_send)(const char *still, const char *before, int pipe, struct error *err);
     int (*stream_receive)(const char *folder, int pipe, struct error *err); /* into this empty volume */
 
-    /* Volumes in volumes. All NULL: there are none. One is made of `from` (NULL: empty) where nothing or an empty folder is. */
+    /* Nested volumes; NULL if the driver has none. `inner_make` clones `from`, or creates an empty one if that is NULL.
+     * The path must not exist, or must be an empty directory. */
     int (*inner_list)(const char *volume, struct inner_volumes *out, struct error *err);
     int (*inner_make)(const char *volume, const char *path, const char *from, struct error *err);
     int (*inner_lock)(const char *volume, const char *path, bool read_only, struct error *err);
 };
 
-extern const struct storage_driver driver_dir, driver_btrfs, driver_lvm, driver_zfs, driver_ceph;
-
-/* The driver of that name; NULL for unknown ones and those that are not built. */
+/* Returns the driver with that name, or NULL with an error if it is unknown or not implemented. */
 const struct storage_driver *driver__find(const char *name, struct error *err);
-/* A volume of any driver: for folders of which only the place is known. */
+/* These act on a volume of any driver, for callers that know only its path. */
 int driver__remove_volume(struct host *host, const char *path, struct error *err);
 int driver__forget_volume(const char *path, struct error *err);
 int driver__keep_volume(const char *path, struct error *err);
@@ -110,15 +116,20 @@ void pool__close(struct pool *pool);
 int pool__there(const struct pool *pool, struct error *err); /* again, before something is made in it */
 bool pool__clones(const struct pool *pool);                  /* whether copies within it are clones */
 
-/* ---- folders.c: what drivers share ---- */
-char *folder__own(const struct host *host, const char *pool); /* a pool's place in the state directory; caller frees */
+/* ---- directories.c ---- */
+/* Returns the pool's path in the state directory. The caller frees it. */
+char *folder__own(const struct host *host, const char *pool);
 char *folder__given(const struct host *host,
-                    const PoolSpec *spec); /* its `source` without last slashes, else folder__own */
-/* A source that the administrator gave: an existing folder outside of the state directory. */
+                    const PoolSpec *spec); /* `source` without trailing slashes, or else folder__own */
+char *folder__default(const struct host *host, const PoolSpec *spec); /* folder__own for the pool */
+int folder__create_volume(const char *path, struct error *err);       /* creates a volume's directory with mode 0700 */
+int folder__remove_empty(const char *path, struct error *err);        /* succeeds if the directory does not exist */
+/* Checks a directory that the administrator supplied: it must exist and be outside the state directory. */
 int folder__check_given(const struct host *host, const char *path, struct error *err);
-/* Mounts the volumes of a pool that have file systems of their own (own_mount.c), where they are not; one that fails is logged and left. */
+/* Mounts those volumes of a pool that have their own file systems (own_mount.c). Failures are logged and skipped. */
 void own_mount__begin_all(const char *pool);
 int own_mount__end_all(const char *pool, struct error *err);
-int folder__remove(struct host *host, const char *path, struct error *err); /* with all that is in it, for a while */
+/* recursive; DEADLINE_EXCEEDED means "call again" */
+int folder__remove(struct host *host, const char *path, struct error *err);
 
 #endif

@@ -1,5 +1,6 @@
-/* The driver `lvm`: each volume is a logical volume with a file system of its own; in a thin pool snapshots and clones share their bytes and take constant
- * time, in pools without one they are copied file by file. A volume always has a size: that of its file system. Any thread. */
+/* The `lvm` driver: each volume is a logical volume with its own file system, so it always has a size. In a thin pool,
+ * snapshots and clones share their data and take constant time. Without one, they are copied file by file. Any thread.
+ */
 #include "lvm.h"
 #include "server/agent/system/kernel_modules.h"
 #include <errno.h>
@@ -9,9 +10,9 @@
 #include <unistd.h>
 
 #define FILESYSTEM "ext4"
-#define MOUNT_OPTIONS "discard" /* what is deleted is free for others */
+#define MOUNT_OPTIONS "discard" /* returns deleted blocks to the pool */
 
-static int usable(char **version, struct error *err)
+static int check_usable(char **version, struct error *err)
 {
     static const char *const programs[][3] = {{"lvcreate", "--version", "lvm2"},
                                               {"thin_check", "-V", "thin-provisioning-tools"},
@@ -20,7 +21,7 @@ static int usable(char **version, struct error *err)
     struct error why = ERROR_INIT;
     if (kernel_modules_need("dm_thin_pool", false, ERROR_IGNORED))
         return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Storage driver \"lvm\" is not supported here: the kernel has no dm_thin_pool");
+                         "Storage driver \"lvm\" is not available on this host: the kernel lacks dm_thin_pool");
     for (size_t i = 0; i < sizeof(programs) / sizeof(programs[0]); i++) {
         why = (struct error)ERROR_INIT;
         if (tool__run_for((const char *const[]){programs[i][0], programs[i][1], NULL}, NULL, &text, HELPER_QUICK_MS_MAX,
@@ -28,7 +29,7 @@ static int usable(char **version, struct error *err)
             buf_free(&text);
             return error_set(
                 err, STATUS_FAILED_PRECONDITION,
-                "Storage driver \"lvm\" is not supported here: the program \"%s\" (package %s) does not run",
+                "Storage driver \"lvm\" is not available on this host: the program \"%s\" (package %s) does not run",
                 programs[i][0], programs[i][2]);
         }
     }
@@ -41,19 +42,14 @@ static int usable(char **version, struct error *err)
     return STATUS_OK;
 }
 
-static char *folder(const struct host *host, const PoolSpec *spec)
-{
-    return folder__own(host, spec->name);
-}
-
-static bool clones(const struct pool *pool)
+static bool has_thin_pool(const struct pool *pool)
 {
     return lvm__thin_pool(pool->spec) != NULL;
 }
 
-/* ---- making ---- */
+/* ---- creation ---- */
 
-/* A name that no other volume has. */
+/* Chooses a unique name. */
 static void name_volume(const struct pool *pool, struct own_mount *mount, char name[32])
 {
     char hex[17];
@@ -63,8 +59,8 @@ static void name_volume(const struct pool *pool, struct own_mount *mount, char n
     mount->device = xasprintf("/dev/%s/%s", lvm__group(pool->host, pool->spec), name);
 }
 
-/* A new ext4 has a folder that is no part of what the volume holds; a check makes it anew. */
-static int begin(const char *path, const struct own_mount *mount, struct error *err)
+/* Mounts the volume and removes ext4's lost+found, which is not part of the content. e2fsck creates it again. */
+static int mount_volume(const char *path, const struct own_mount *mount, struct error *err)
 {
     char *found = xasprintf("%s/rootfs/lost+found", path);
     int status = own_mount__begin(path, mount, err);
@@ -74,74 +70,74 @@ static int begin(const char *path, const struct own_mount *mount, struct error *
     return status;
 }
 
-static int make(const struct pool *pool, const char *path, int64_t bytes, struct error *err)
+static int create_volume(const struct pool *pool, const char *path, int64_t bytes, struct error *err)
 {
     const char *type = pools__key(pool->spec, "volume.block.filesystem"),
                *options = pools__key(pool->spec, "volume.block.mount_options");
+    if (lvm__check_space(pool, err) || folder__create_volume(path, err))
+        return (int)err->code;
     struct own_mount mount = {NULL, xstrdup(type ? type : FILESYSTEM), xstrdup(options ? options : MOUNT_OPTIONS)};
     char name[32];
     name_volume(pool, &mount, name);
-    int status = lvm__has_room(pool, err);
-    if (!status && mkdir(path, 0700) < 0)
-        status = error_errno(err, errno, "Failed to make the volume");
-    status = status ? status : own_mount__write(path, &mount, err);
-    status = status ? status : lvm__make_volume(pool, name, own_mount__size(pool, bytes), mount.type, err);
-    status = status ? status : begin(path, &mount, err);
+    const bool failed = own_mount__write(path, &mount, err) ||
+                        lvm__make_volume(pool, name, own_mount__size(pool, bytes), mount.type, err) ||
+                        mount_volume(path, &mount, err);
     own_mount__free(&mount);
+    return failed ? (int)err->code : STATUS_OK;
+}
+
+/* `mount` is that of the origin at first, and that of the clone afterwards. */
+static int snapshot_device(const struct pool *pool, const char *to, struct own_mount *mount, struct error *err)
+{
+    char name[32], *origin = xstrdup(mount->device);
+    name_volume(pool, mount, name);
+    int status = own_mount__write(to, mount, err);
+    if (!status) /* the kernel freezes the file system while it takes the snapshot */
+        status = RUN(NULL, err, "lvcreate", "--yes", "--snapshot", "--setactivationskip", "n", "--name", name, origin);
+    free(origin);
     return status;
 }
 
 static int clone_volume(const struct pool *pool, const char *from, const char *to, struct error *err)
 {
     struct own_mount mount;
-    char name[32], *origin = NULL;
-    int status = own_mount__read(from, &mount, err);
-    status = status ? status : lvm__has_room(pool, err);
-    if (!status && mkdir(to, 0700) < 0)
-        status = error_errno(err, errno, "Failed to make the volume");
-    if (!status) {
-        origin = xstrdup(mount.device);
-        name_volume(pool, &mount, name);
-        status = own_mount__write(to, &mount, err);
-    }
-    /* The kernel stops the file system for the moment in which it is copied. */
-    status =
-        status ? status
-               : RUN(NULL, err, "lvcreate", "--yes", "--snapshot", "--setactivationskip", "n", "--name", name, origin);
-    status = status ? status : own_mount__tell_apart(&mount, err);
-    status = status ? status : own_mount__copy_rest(from, to, err);
-    status = status ? status : own_mount__begin(to, &mount, err);
+    if (own_mount__read(from, &mount, err))
+        return (int)err->code;
+    const bool failed = lvm__check_space(pool, err) || folder__create_volume(to, err) ||
+                        snapshot_device(pool, to, &mount, err) || own_mount__renew_uuid(&mount, err) ||
+                        own_mount__copy_rest(from, to, err) || own_mount__begin(to, &mount, err);
     own_mount__free(&mount);
-    free(origin);
-    return status;
+    return failed ? (int)err->code : STATUS_OK;
 }
 
-static int remove_one(const char *path, struct error *err)
+static int remove_device(const char *device, struct error *err)
+{
+    char *name = lvm__report("lvs", "lv_name", device);
+    const bool exists = *name != 0;
+    free(name);
+    return exists ? RUN(NULL, err, "lvremove", "--yes", device) : STATUS_OK;
+}
+
+static int remove_volume_locked(const char *path, struct error *err)
 {
     struct own_mount mount;
-    int status = own_mount__read(path, &mount, ERROR_IGNORED);
-    if (status || !str_prefix(mount.device, "/dev/")) {
+    if (own_mount__read(path, &mount, ERROR_IGNORED) || !str_prefix(mount.device, "/dev/")) {
         own_mount__free(&mount);
-        return error_set(err, STATUS_UNIMPLEMENTED, "%s is no logical volume", path);
+        return error_set(err, STATUS_UNIMPLEMENTED, "%s is not a logical volume", path);
     }
-    status = own_mount__end(path, err);
-    if (!status) {
-        char *there = lvm__ask("lvs", "lv_name", mount.device);
-        if (*there)
-            status = RUN(NULL, err, "lvremove", "--yes", mount.device);
-        free(there);
-    }
-    status = status ? status : own_mount__forget(path, err);
+    const bool failed = own_mount__end(path, err) || remove_device(mount.device, err) || own_mount__forget(path, err);
     own_mount__free(&mount);
-    return status ? status : dir_remove_all(path, err); /* a few small files are left */
+    if (failed)
+        return (int)err->code;
+    return dir_remove_all(path, err); /* only a few small files are left */
 }
 
-/* The last moments of a pool meet the removal that runs in the background. */
+/* Removals are serialized, because deleting a pool can race with the background removal of its volumes. */
 static int remove_volume(struct host *host, const char *path, struct error *err)
 {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
     pthread_mutex_lock(&lock);
-    int status = remove_one(path, err);
+    int status = remove_volume_locked(path, err);
     pthread_mutex_unlock(&lock);
     return status;
 }
@@ -158,16 +154,15 @@ static int resize_device(const char *path, const struct own_mount *mount, int64_
     return status;
 }
 
-static int resize(const char *path, int64_t bytes, struct error *err)
+static int resize_volume(const char *path, int64_t bytes, struct error *err)
 {
-    static const struct own_device device = {resize_device, begin};
+    static const struct own_device device = {resize_device, mount_volume};
     struct own_mount mount;
-    if (!bytes) /* it keeps the size that it has */
+    if (!bytes) /* a logical volume cannot be unlimited, so it keeps its size */
         return STATUS_OK;
-    int status = own_mount__read(path, &mount, err);
-    if (!status)
-        bytes = lvm__round_size_for(mount.device, bytes);
-    status = status ? status : own_mount__fit(path, &mount, bytes, &device, err);
+    if (own_mount__read(path, &mount, err))
+        return (int)err->code;
+    const int status = own_mount__fit(path, &mount, lvm__round_size_for(mount.device, bytes), &device, err);
     own_mount__free(&mount);
     return status;
 }
@@ -176,17 +171,17 @@ const struct storage_driver driver_lvm = {
     .name = "lvm",
     .cheap_snapshots = true,
     .sized = true,
-    .usable = usable,
-    .folder = folder,
+    .usable = check_usable,
+    .folder = folder__default,
     .create = lvm__create,
     .mount = lvm__mount,
     .remove = lvm__remove,
     .update = lvm__update,
     .space = lvm__space,
-    .clones = clones,
-    .volume_make = make,
+    .clones = has_thin_pool,
+    .volume_make = create_volume,
     .volume_clone = clone_volume,
     .volume_remove = remove_volume,
-    .volume_resize = resize,
+    .volume_resize = resize_volume,
     .volume_used = own_mount__used,
 };

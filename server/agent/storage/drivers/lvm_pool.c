@@ -1,21 +1,22 @@
-/* Where an lvm pool is: a volume group on a loop file in the state directory (without `source`), on a block device, or one that the administrator has made. In it
- * are a thin pool (unless `lvm.use_thinpool` is false), a small volume for the pool's folder, and the volumes. Groups and thin pools that covey has made
- * carry a tag, and go with the pool. Any thread. */
+/* An lvm pool is a volume group: on a loop file in the state directory (without `source`), on a block device, or
+ * created by the administrator. It holds a thin pool (unless `lvm.use_thinpool` is false), a small volume for the
+ * pool's directory, and the volumes. Groups and thin pools that covey created have a tag, and are deleted with the
+ * pool. Any thread. */
 #include "lvm.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-#define THIN_POOL "LXDThinPool" /* as stock servers call it, so that their pools and ours are looked after alike */
-#define MADE "covey"            /* tag of what is ours to remove */
+#define THIN_POOL "LXDThinPool" /* LXD's name, so that the same administration tools work for both */
+#define OWNER_TAG "covey"       /* marks what covey created and may remove */
 #define EXTENT_BYTES (INT64_C(4) << 20)
 #define FOLDER_BYTES (INT64_C(1) << 30)
-#define FOLDER_BYTES_PLAIN (INT64_C(128) << 20) /* where they are taken at once */
+#define FOLDER_BYTES_PLAIN (INT64_C(128) << 20) /* without a thin pool, the space is allocated immediately */
 
-enum place { LOOP_FILE, DEVICE, GROUP };
+enum source_kind { LOOP_FILE, DEVICE, GROUP };
 
-static enum place place_of(const struct host *host, const PoolSpec *spec)
+static enum source_kind source_kind_of(const struct host *host, const PoolSpec *spec)
 {
     if (loop__is_source(host, spec))
         return LOOP_FILE;
@@ -25,7 +26,7 @@ static enum place place_of(const struct host *host, const PoolSpec *spec)
 const char *lvm__group(const struct host *host, const PoolSpec *spec)
 {
     const char *name = pools__key(spec, "lvm.vg_name");
-    return name ? name : place_of(host, spec) == GROUP ? pools__key(spec, "source") : spec->name;
+    return name ? name : source_kind_of(host, spec) == GROUP ? pools__key(spec, "source") : spec->name;
 }
 
 const char *lvm__thin_pool(const PoolSpec *spec)
@@ -37,7 +38,7 @@ const char *lvm__thin_pool(const PoolSpec *spec)
     return name ? name : THIN_POOL;
 }
 
-char *lvm__ask(const char *program, const char *column, const char *what)
+char *lvm__report(const char *program, const char *column, const char *what)
 {
     struct buf out = {0};
     int status = RUN(&out, ERROR_IGNORED, program, "--noheadings", "--nosuffix", "--units", "b", "-o", column, what);
@@ -47,17 +48,17 @@ char *lvm__ask(const char *program, const char *column, const char *what)
     return found;
 }
 
-static int64_t ask_number(const char *program, const char *column, const char *what)
+static int64_t report_number(const char *program, const char *column, const char *what)
 {
-    char *text = lvm__ask(program, column, what);
+    char *text = lvm__report(program, column, what);
     int64_t number = strtoll(text, NULL, 10);
     free(text);
     return number;
 }
 
-static bool exists(const char *group, const char *volume)
+static bool volume_exists(const char *group, const char *volume)
 {
-    char *what = xasprintf("%s/%s", group, volume), *name = lvm__ask("lvs", "lv_name", what);
+    char *what = xasprintf("%s/%s", group, volume), *name = lvm__report("lvs", "lv_name", what);
     bool found = *name != 0;
     free(what);
     free(name);
@@ -80,18 +81,18 @@ int64_t lvm__round_size_for(const char *device, int64_t bytes)
     bytes = lvm__round_size(bytes);
     if (bytes == own_mount__device_bytes(device))
         return bytes;
-    int64_t extent = ask_number("lvs", "vg_extent_size", device), stripes = ask_number("lvs", "stripes", device);
+    int64_t extent = report_number("lvs", "vg_extent_size", device), stripes = report_number("lvs", "stripes", device);
     return extent > 0 ? round_up(bytes, extent * (stripes > 1 ? stripes : 1)) : bytes;
 }
 
-static char *folder_volume(const struct pool *pool)
+static char *directory_volume_name(const struct pool *pool)
 {
     return xasprintf("covey-pool-%s", pool->spec->name);
 }
 
-/* ---- making one ---- */
+/* ---- creation ---- */
 
-static int make_group(const struct pool *pool, const char *group, const char *device, struct error *err)
+static int create_group(const struct pool *pool, const char *group, const char *device, struct error *err)
 {
     if (!device)
         return error_set(err, STATUS_INVALID_ARGUMENT, "The requested volume group \"%s\" does not exist", group);
@@ -99,7 +100,7 @@ static int make_group(const struct pool *pool, const char *group, const char *de
     int status = *type && !str_eq(type, "LVM2_member")
                      ? error_set(err, STATUS_FAILED_PRECONDITION,
                                  "Source \"%.200s\" has an existing filesystem or use: %s", device, type)
-                     : RUN(NULL, err, "vgcreate", "--addtag", MADE, group, device);
+                     : RUN(NULL, err, "vgcreate", "--addtag", OWNER_TAG, group, device);
     free(type);
     return status;
 }
@@ -108,24 +109,25 @@ static int make_group(const struct pool *pool, const char *group, const char *de
 static bool is_empty_group(const struct pool *pool, const char *group)
 {
     const char *thin = lvm__thin_pool(pool->spec);
-    int64_t count = ask_number("vgs", "lv_count", group);
-    return count == 0 || (count == 1 && thin && exists(group, thin));
+    int64_t count = report_number("vgs", "lv_count", group);
+    return count == 0 || (count == 1 && thin && volume_exists(group, thin));
 }
 
-/* The group is made by us (now or in an earlier try), or given by the administrator: then it has to be empty, or shared on purpose. */
-static int find_group(const struct pool *pool, const char *group, enum place place, const char *device,
-                      struct error *err)
+/* Creates the group unless an earlier attempt did. A group that the administrator supplied must be empty, unless
+ * `lvm.vg.force_reuse` is set. */
+static int ensure_group(const struct pool *pool, const char *group, enum source_kind kind, const char *device,
+                        struct error *err)
 {
     const char *reuse = pools__key(pool->spec, "lvm.vg.force_reuse");
     bool shared = false;
-    char *name = lvm__ask("vgs", "vg_name", group), *tags = lvm__ask("vgs", "vg_tags", group),
-         *folder = folder_volume(pool);
+    char *name = lvm__report("vgs", "vg_name", group), *tags = lvm__report("vgs", "vg_tags", group),
+         *folder = directory_volume_name(pool);
     int status = STATUS_OK;
     if (!*name)
-        status = make_group(pool, group, device, err);
-    else if (place != GROUP && !str_eq(tags, MADE))
+        status = create_group(pool, group, device, err);
+    else if (kind != GROUP && !str_eq(tags, OWNER_TAG))
         status = error_set(err, STATUS_ALREADY_EXISTS, "Volume group \"%s\" already exists", group);
-    else if (place == GROUP && !exists(group, folder) && !is_empty_group(pool, group) &&
+    else if (kind == GROUP && !volume_exists(group, folder) && !is_empty_group(pool, group) &&
              (!reuse || parse_bool(reuse, &shared) || !shared))
         status = error_set(err, STATUS_FAILED_PRECONDITION, "Volume group \"%s\" is not empty", group);
     free(name);
@@ -134,63 +136,72 @@ static int find_group(const struct pool *pool, const char *group, enum place pla
     return status;
 }
 
-static int make_thin_pool(const struct pool *pool, const char *group, const char *thin, struct error *err)
+static int create_thin_pool(const char *name, int64_t metadata_bytes, struct error *err)
+{
+    char metadata[32];
+    snprintf(metadata, sizeof(metadata), "%lldb", (long long)lvm__round_size(metadata_bytes));
+    const int status = metadata_bytes
+                           ? RUN(NULL, err, "lvcreate", "--yes", "--addtag", OWNER_TAG, "--type", "thin-pool",
+                                 "--poolmetadatasize", metadata, "--extents", "100%FREE", "--thinpool", name)
+                           : RUN(NULL, err, "lvcreate", "--yes", "--addtag", OWNER_TAG, "--type", "thin-pool",
+                                 "--extents", "100%FREE", "--thinpool", name);
+    if (status)
+        return status;
+    /* Writes to a full pool must fail instead of hanging. */
+    return RUN(NULL, err, "lvchange", "--errorwhenfull", "y", name);
+}
+
+static int ensure_thin_pool(const struct pool *pool, const char *group, const char *thin, struct error *err)
 {
     const char *size = pools__key(pool->spec, "lvm.thinpool_metadata_size");
-    char *name = xasprintf("%s/%s", group, thin), *metadata = NULL;
     int64_t bytes = 0;
-    int status = STATUS_OK;
     if (size && size_parse(size, &bytes))
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "Invalid lvm.thinpool_metadata_size: \"%.64s\"", size);
-    metadata = xasprintf("%lldb", (long long)lvm__round_size(bytes));
-    char *type = lvm__ask("lvs", "segtype", name);
-    if (!status && *type && !str_eq(type, "thin-pool"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid lvm.thinpool_metadata_size: \"%.64s\"", size);
+    char *name = xasprintf("%s/%s", group, thin), *type = lvm__report("lvs", "segtype", name);
+    int status = STATUS_OK;
+    if (!*type)
+        status = create_thin_pool(name, bytes, err);
+    else if (!str_eq(type, "thin-pool"))
         status = error_set(err, STATUS_INVALID_ARGUMENT, "Invalid lvm.thinpool_name: \"%s\" is not a thin pool", name);
-    if (!status && !*type) {
-        status = bytes ? RUN(NULL, err, "lvcreate", "--yes", "--addtag", MADE, "--type", "thin-pool",
-                             "--poolmetadatasize", metadata, "--extents", "100%FREE", "--thinpool", name)
-                       : RUN(NULL, err, "lvcreate", "--yes", "--addtag", MADE, "--type", "thin-pool", "--extents",
-                             "100%FREE", "--thinpool", name);
-        /* Who writes to a full pool is told so, and does not hang. */
-        status = status ? status : RUN(NULL, err, "lvchange", "--errorwhenfull", "y", name);
-    }
     free(name);
     free(type);
-    free(metadata);
     return status;
 }
 
-int lvm__make_volume(const struct pool *pool, const char *name, int64_t bytes, const char *type, struct error *err)
+static int create_logical_volume(const struct pool *pool, const char *name, int64_t bytes, struct error *err)
 {
     const char *group = lvm__group(pool->host, pool->spec), *thin = lvm__thin_pool(pool->spec),
                *stripes = pools__key(pool->spec, "volume.lvm.stripes"),
                *stripe = pools__key(pool->spec, "volume.lvm.stripes.size");
-    char *size = xasprintf("%lldb", (long long)lvm__round_size(bytes)), *device = xasprintf("/dev/%s/%s", group, name),
-         *stripe_size = NULL;
+    char size[32], stripe_size[32];
     int64_t stripe_bytes = 0;
-    if (stripe && size_parse(stripe, &stripe_bytes) == 0)
-        stripe_size = xasprintf("%lldb", (long long)stripe_bytes);
-    int status;
+    snprintf(size, sizeof(size), "%lldb", (long long)lvm__round_size(bytes));
     if (thin)
-        status = RUN(NULL, err, "lvcreate", "--yes", "--virtualsize", size, "--thinpool", thin, "--name", name, group);
-    else if (stripes && stripe_size)
-        status = RUN(NULL, err, "lvcreate", "--yes", "--size", size, "--stripes", stripes, "--stripesize", stripe_size,
-                     "--name", name, group);
-    else
-        status = RUN(NULL, err, "lvcreate", "--yes", "--size", size, "--stripes", stripes ? stripes : "1", "--name",
-                     name, group);
-    status = status ? status : own_mount__format(device, type, err);
-    free(size);
+        return RUN(NULL, err, "lvcreate", "--yes", "--virtualsize", size, "--thinpool", thin, "--name", name, group);
+    if (!stripes || !stripe || size_parse(stripe, &stripe_bytes))
+        return RUN(NULL, err, "lvcreate", "--yes", "--size", size, "--stripes", stripes ? stripes : "1", "--name", name,
+                   group);
+    snprintf(stripe_size, sizeof(stripe_size), "%lldb", (long long)stripe_bytes);
+    return RUN(NULL, err, "lvcreate", "--yes", "--size", size, "--stripes", stripes, "--stripesize", stripe_size,
+               "--name", name, group);
+}
+
+int lvm__make_volume(const struct pool *pool, const char *name, int64_t bytes, const char *type, struct error *err)
+{
+    if (create_logical_volume(pool, name, bytes, err))
+        return (int)err->code;
+    char *device = xasprintf("/dev/%s/%s", lvm__group(pool->host, pool->spec), name);
+    const int status = own_mount__format(device, type, err);
     free(device);
-    free(stripe_size);
     return status;
 }
 
-static int make_folder(const struct pool *pool, const char *group, struct error *err)
+static int ensure_directory_volume(const struct pool *pool, const char *group, struct error *err)
 {
-    char *name = folder_volume(pool), *device = xasprintf("/dev/%s/%s", group, name), *type = NULL;
+    char *name = directory_volume_name(pool), *device = xasprintf("/dev/%s/%s", group, name), *type = NULL;
     int status = STATUS_OK;
-    if (exists(group, name) && *(type = disks__property(device, "TYPE")) == 0) /* of a try that was broken off */
+    /* left by an interrupted attempt */
+    if (volume_exists(group, name) && *(type = disks__property(device, "TYPE")) == 0)
         status = RUN(NULL, err, "lvremove", "--yes", device);
     if (!status && (!type || !*type))
         status =
@@ -201,38 +212,41 @@ static int make_folder(const struct pool *pool, const char *group, struct error 
     return status;
 }
 
-int lvm__create(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err)
+static int ensure_loop_group(const struct pool *pool, const char *group, struct pool_answer answer[POOL_ANSWER_KEYS],
+                             struct error *err)
 {
-    const enum place place = place_of(pool->host, pool->spec);
-    const char *source = pools__key(pool->spec, "source"), *named = pools__key(pool->spec, "lvm.vg_name"),
-               *group = lvm__group(pool->host, pool->spec), *thin = lvm__thin_pool(pool->spec);
-    char *device = place == DEVICE ? xstrdup(source) : NULL;
-    size_t answers = 1;
-    if (place == GROUP && named && !str_eq(source, named))
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "\"source\" and \"lvm.vg_name\" name two volume groups: \"%.64s\" and \"%.64s\"", source,
-                         named);
-    int status = STATUS_OK;
-    if (place == LOOP_FILE) {
-        char *path = loop__path(pool->host, pool->spec->name);
-        status = loop__make(pool, NULL, answer, err);
-        status = status ? status : loop__attach(path, &device, err);
-        answers = 2;
-        free(path);
-    } else
-        answer[0] = (struct pool_answer){"source", xstrdup(group)}; /* the device may have another name tomorrow */
-    status = status ? status : find_group(pool, group, place, device, err);
-    if (!status && thin)
-        status = make_thin_pool(pool, group, thin, err);
-    status = status ? status : make_folder(pool, group, err);
-    if (!status) {
-        answer[answers++] = (struct pool_answer){"lvm.vg_name", xstrdup(group)};
-        if (thin)
-            answer[answers] = (struct pool_answer){"lvm.thinpool_name", xstrdup(thin)};
-        status = lvm__mount(pool, err);
-    }
+    if (loop__make(pool, NULL, answer, err))
+        return (int)err->code;
+    char *path = loop__path(pool->host, pool->spec->name), *device = NULL;
+    int status = loop__attach(path, &device, err);
+    if (!status)
+        status = ensure_group(pool, group, LOOP_FILE, device, err);
+    free(path);
     free(device);
     return status;
+}
+
+int lvm__create(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err)
+{
+    const enum source_kind kind = source_kind_of(pool->host, pool->spec);
+    const char *source = pools__key(pool->spec, "source"), *named = pools__key(pool->spec, "lvm.vg_name"),
+               *group = lvm__group(pool->host, pool->spec), *thin = lvm__thin_pool(pool->spec);
+    size_t answers = kind == LOOP_FILE ? 2 : 1;
+    if (kind == GROUP && named && !str_eq(source, named))
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "\"source\" and \"lvm.vg_name\" must name the same volume group, not \"%.64s\" and \"%.64s\"",
+                         source, named);
+    if (kind != LOOP_FILE) /* store the group, because device names can change */
+        answer[0] = (struct pool_answer){"source", xstrdup(group)};
+    if (kind == LOOP_FILE ? ensure_loop_group(pool, group, answer, err)
+                          : ensure_group(pool, group, kind, kind == DEVICE ? source : NULL, err))
+        return (int)err->code;
+    if ((thin && ensure_thin_pool(pool, group, thin, err)) || ensure_directory_volume(pool, group, err))
+        return (int)err->code;
+    answer[answers++] = (struct pool_answer){"lvm.vg_name", xstrdup(group)};
+    if (thin)
+        answer[answers] = (struct pool_answer){"lvm.thinpool_name", xstrdup(thin)};
+    return lvm__mount(pool, err);
 }
 
 /* ---- mounting and removing ---- */
@@ -247,26 +261,34 @@ static int activate_volumes(const struct pool *pool, const char *group, struct e
     return status;
 }
 
-/* Its loop file has a device, and the kernel knows the group's volumes. */
-static int activate(const struct pool *pool, const char *group, struct error *err)
+/* Attaches the pool's loop file, if it has one. */
+static int attach_loop_file(const struct pool *pool, struct error *err)
 {
-    char *path = loop__path(pool->host, pool->spec->name), *device = NULL, *name = NULL;
-    int status = STATUS_OK;
-    if (place_of(pool->host, pool->spec) == LOOP_FILE)
-        status = access(path, F_OK) < 0 ? error_set(err, STATUS_NOT_FOUND,
-                                                    "Storage pool \"%s\" is not there on this member: its file %s is "
-                                                    "missing",
-                                                    pool->spec->name, path)
-                                        : loop__attach(path, &device, err);
-    if (!status && *(name = lvm__ask("vgs", "vg_name", group)) == 0)
-        status = error_set(err, STATUS_NOT_FOUND,
-                           "Storage pool \"%s\" is not there on this member: its volume group \"%s\" is missing",
-                           pool->spec->name, group);
-    status = status ? status : activate_volumes(pool, group, err);
+    if (source_kind_of(pool->host, pool->spec) != LOOP_FILE)
+        return STATUS_OK;
+    char *path = loop__path(pool->host, pool->spec->name), *device = NULL;
+    const int status =
+        access(path, F_OK) < 0 ? disks__missing(pool, "file", path, err) : loop__attach(path, &device, err);
     free(path);
     free(device);
-    free(name);
     return status;
+}
+
+static bool group_exists(const char *group)
+{
+    char *name = lvm__report("vgs", "vg_name", group);
+    const bool found = *name != 0;
+    free(name);
+    return found;
+}
+
+static int activate_pool(const struct pool *pool, const char *group, struct error *err)
+{
+    if (attach_loop_file(pool, err))
+        return (int)err->code;
+    if (!group_exists(group))
+        return disks__missing(pool, "volume group", group, err);
+    return activate_volumes(pool, group, err);
 }
 
 int lvm__mount(const struct pool *pool, struct error *err)
@@ -274,9 +296,9 @@ int lvm__mount(const struct pool *pool, struct error *err)
     const char *group = lvm__group(pool->host, pool->spec);
     if (disks__mounted(pool->folder))
         return STATUS_OK;
-    if (dir_make(pool->folder, 0711, err) || activate(pool, group, err))
+    if (dir_make(pool->folder, 0711, err) || activate_pool(pool, group, err))
         return err->code;
-    char *name = folder_volume(pool), *device = xasprintf("/dev/%s/%s", group, name);
+    char *name = directory_volume_name(pool), *device = xasprintf("/dev/%s/%s", group, name);
     int status = RUN(NULL, err, "mount", "-t", "ext4", device, pool->folder);
     if (status)
         status = error_prefix(err, "Failed to mount storage pool \"%s\"", pool->spec->name);
@@ -290,17 +312,18 @@ int lvm__mount(const struct pool *pool, struct error *err)
 static int remove_volume(const char *group, const char *name, struct error *err)
 {
     char *what = xasprintf("%s/%s", group, name);
-    int status = exists(group, name) ? RUN(NULL, err, "lvremove", "--yes", what) : STATUS_OK;
+    int status = volume_exists(group, name) ? RUN(NULL, err, "lvremove", "--yes", what) : STATUS_OK;
     free(what);
     return status;
 }
 
-/* Only what we have made, and only when nothing else is in it. */
+/* Removes the thin pool only if covey created it and it is empty. */
 static int remove_thin_pool(const char *group, const char *thin, struct error *err)
 {
-    char *what = xasprintf("%s/%s", group, thin), *tags = lvm__ask("lvs", "lv_tags", what);
-    int status =
-        str_eq(tags, MADE) && ask_number("lvs", "thin_count", what) == 0 ? remove_volume(group, thin, err) : STATUS_OK;
+    char *what = xasprintf("%s/%s", group, thin), *tags = lvm__report("lvs", "lv_tags", what);
+    int status = str_eq(tags, OWNER_TAG) && report_number("lvs", "thin_count", what) == 0
+                     ? remove_volume(group, thin, err)
+                     : STATUS_OK;
     free(what);
     free(tags);
     return status;
@@ -308,57 +331,57 @@ static int remove_thin_pool(const char *group, const char *thin, struct error *e
 
 static int remove_group(const char *group, struct error *err)
 {
-    char *tags = lvm__ask("vgs", "vg_tags", group), *device = lvm__ask("vgs", "pv_name", group);
-    int status = STATUS_OK;
-    if (str_eq(tags, MADE) && ask_number("vgs", "lv_count", group) == 0) {
-        status = RUN(NULL, err, "vgremove", "--yes", group);
-        status = status ? status : RUN(NULL, err, "pvremove", "--yes", device);
-    }
+    char *tags = lvm__report("vgs", "vg_tags", group), *device = lvm__report("vgs", "pv_name", group);
+    const bool unused = str_eq(tags, OWNER_TAG) && report_number("vgs", "lv_count", group) == 0;
+    const bool failed =
+        unused && (RUN(NULL, err, "vgremove", "--yes", group) || RUN(NULL, err, "pvremove", "--yes", device));
     free(tags);
     free(device);
-    return status;
+    return failed ? (int)err->code : STATUS_OK;
 }
 
 static int remove_loop(const struct pool *pool, struct error *err)
 {
     char *path = loop__path(pool->host, pool->spec->name), *device = loop__device(path);
-    int status = device ? RUN(NULL, err, "losetup", "--detach", device) : STATUS_OK;
-    if (!status && unlink(path) < 0 && errno != ENOENT)
-        status = error_errno(err, errno, "Failed to remove %s", path);
+    const int status = device ? RUN(NULL, err, "losetup", "--detach", device) : STATUS_OK;
     free(path);
     free(device);
-    return status;
+    if (status)
+        return status;
+    return loop__remove_file(pool, err);
+}
+
+static int remove_from_group(const struct pool *pool, const char *group, struct error *err)
+{
+    const char *thin = lvm__thin_pool(pool->spec);
+    char *name = directory_volume_name(pool);
+    const int status = remove_volume(group, name, err);
+    free(name);
+    if (status || (thin && remove_thin_pool(group, thin, err)))
+        return (int)err->code;
+    return remove_group(group, err);
 }
 
 int lvm__remove(const struct pool *pool, struct error *err)
 {
-    const char *group = lvm__group(pool->host, pool->spec), *thin = lvm__thin_pool(pool->spec);
-    char *folder = folder_volume(pool), *name = lvm__ask("vgs", "vg_name", group);
-    int status = disks__unmount(pool->folder, err);
-    if (!status && *name) {
-        status = remove_volume(group, folder, err);
-        status = status || !thin ? status : remove_thin_pool(group, thin, err);
-        status = status ? status : remove_group(group, err);
-    }
-    if (!status && place_of(pool->host, pool->spec) == LOOP_FILE)
-        status = remove_loop(pool, err);
-    if (!status && rmdir(pool->folder) < 0 && errno != ENOENT)
-        status = error_errno(err, errno, "Failed to remove %s", pool->folder);
-    free(folder);
-    free(name);
-    return status;
+    const char *group = lvm__group(pool->host, pool->spec);
+    if (disks__unmount(pool->folder, err) || (group_exists(group) && remove_from_group(pool, group, err)))
+        return (int)err->code;
+    if (source_kind_of(pool->host, pool->spec) == LOOP_FILE && remove_loop(pool, err))
+        return (int)err->code;
+    return folder__remove_empty(pool->folder, err);
 }
 
-/* ---- room ---- */
+/* ---- disk space ---- */
 
 int lvm__update(const struct pool *pool, struct error *err)
 {
     const char *group = lvm__group(pool->host, pool->spec), *thin = lvm__thin_pool(pool->spec);
     char *device = NULL, *name = xasprintf("%s/%s", group, thin ? thin : "");
-    int status = place_of(pool->host, pool->spec) == LOOP_FILE ? loop__grow(pool, &device, err) : STATUS_OK;
+    int status = source_kind_of(pool->host, pool->spec) == LOOP_FILE ? loop__grow(pool, &device, err) : STATUS_OK;
     if (!status && device)
         status = RUN(NULL, err, "pvresize", device);
-    if (!status && device && thin && ask_number("vgs", "vg_free", group) > 0)
+    if (!status && device && thin && report_number("vgs", "vg_free", group) > 0)
         status = RUN(NULL, err, "lvextend", "--extents", "+100%FREE", name);
     free(device);
     free(name);
@@ -369,23 +392,23 @@ int lvm__space(const struct pool *pool, int64_t *used, int64_t *total, struct er
 {
     const char *group = lvm__group(pool->host, pool->spec), *thin = lvm__thin_pool(pool->spec);
     char *what = thin ? xasprintf("%s/%s", group, thin) : xstrdup(group), *part = NULL;
-    *total = thin ? ask_number("lvs", "lv_size", what) : ask_number("vgs", "vg_size", what);
+    *total = thin ? report_number("lvs", "lv_size", what) : report_number("vgs", "vg_size", what);
     if (thin) {
-        part = lvm__ask("lvs", "data_percent", what);
+        part = lvm__report("lvs", "data_percent", what);
         *used = (int64_t)((double)*total * strtod(part, NULL) / 100);
     } else
-        *used = *total - ask_number("vgs", "vg_free", what);
+        *used = *total - report_number("vgs", "vg_free", what);
     free(part);
     free(what);
-    return *total > 0
-               ? STATUS_OK
-               : error_set(err, STATUS_INTERNAL, "LVM does not say how large storage pool \"%s\" is", pool->spec->name);
+    return *total > 0 ? STATUS_OK
+                      : error_set(err, STATUS_INTERNAL, "LVM did not report the size of storage pool \"%s\"",
+                                  pool->spec->name);
 }
 
-int lvm__has_room(const struct pool *pool, struct error *err)
+int lvm__check_space(const struct pool *pool, struct error *err)
 {
     int64_t used, total;
-    if (!lvm__thin_pool(pool->spec)) /* LVM itself says it */
+    if (!lvm__thin_pool(pool->spec)) /* lvcreate reports a full group itself */
         return STATUS_OK;
     if (lvm__space(pool, &used, &total, err))
         return err->code;

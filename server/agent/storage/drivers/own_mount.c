@@ -1,6 +1,6 @@
-/* Volumes that each have a file system of their own, mounted at `rootfs` in the volume's folder; see disks.h. */
-#include "server/agent/storage/volumes.h"
+/* Volumes that each have their own file system, mounted at `rootfs` in the volume's directory; see disks.h. */
 #include "disks.h"
+#include "server/agent/storage/volumes.h"
 #include <dirent.h>
 #include <errno.h>
 #include <stdlib.h>
@@ -70,7 +70,7 @@ int own_mount__begin(const char *volume, const struct own_mount *mount, struct e
     char *root = xasprintf("%s/rootfs", volume);
     int status = STATUS_OK;
     if (mkdir(root, 0755) < 0 && errno != EEXIST)
-        status = error_errno(err, errno, "Failed to make %s", root);
+        status = error_errno(err, errno, "Failed to create %s", root);
     else if (!disks__mounted(root))
         status = own_mount__mount(mount, root, err);
     free(root);
@@ -95,7 +95,7 @@ int own_mount__copy_rest(const char *from, const char *to, struct error *err)
     return status;
 }
 
-static int begin_one(const char *volume, struct error *err)
+static int mount_volume(const char *volume, struct error *err)
 {
     struct own_mount mount;
     int status = own_mount__read(volume, &mount, err);
@@ -108,8 +108,9 @@ static int begin_one(const char *volume, struct error *err)
     return STATUS_OK;
 }
 
-/* Visits the pool's volumes until one fails; half-made ones with `all`. */
-static int each(const char *pool, bool all, int (*visit)(const char *volume, struct error *err), struct error *err)
+/* Visits the pool's volumes until a visit fails. `all` includes unfinished volumes. */
+static int for_each_volume(const char *pool, bool all, int (*visit)(const char *volume, struct error *err),
+                           struct error *err)
 {
     int status = STATUS_OK;
     for (size_t kind = 0; kind < VOLUME_FOLDERS; kind++) {
@@ -135,12 +136,12 @@ static int each(const char *pool, bool all, int (*visit)(const char *volume, str
 
 void own_mount__begin_all(const char *pool)
 {
-    each(pool, false, begin_one, ERROR_IGNORED);
+    for_each_volume(pool, false, mount_volume, ERROR_IGNORED);
 }
 
 int own_mount__end_all(const char *pool, struct error *err)
 {
-    return each(pool, true, own_mount__end, err);
+    return for_each_volume(pool, true, own_mount__end, err);
 }
 
 int64_t own_mount__used(const char *volume)

@@ -1,4 +1,4 @@
-/* File systems of volumes that each have one of their own: how they are made, told apart, and get another size. Any thread; blocks on the disk. */
+/* Creates and resizes the file systems of volumes that each have their own. Any thread; blocks on the disk. */
 #include "disks.h"
 #include <fcntl.h>
 #include <linux/fs.h>
@@ -7,7 +7,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-#define SIZE_DEFAULT (INT64_C(10) << 30) /* when nothing says one */
+#define SIZE_DEFAULT (INT64_C(10) << 30) /* if neither the volume nor the pool sets a size */
 
 int64_t own_mount__size(const struct pool *pool, int64_t bytes)
 {
@@ -21,14 +21,14 @@ int64_t own_mount__size(const struct pool *pool, int64_t bytes)
 int own_mount__format(const char *device, const char *type, struct error *err)
 {
     char *mkfs = xasprintf("mkfs.%s", type);
-    int status = str_eq(type, "ext4") /* all of it is the volume's, and its inodes are made when they are needed */
+    int status = str_eq(type, "ext4") /* no reserved blocks, and inodes are initialized lazily */
                      ? RUN(NULL, err, mkfs, "-q", "-m", "0", "-E", "lazy_itable_init=1,nodiscard", device)
                      : RUN(NULL, err, mkfs, "-q", "-f", device);
     free(mkfs);
     return status;
 }
 
-int own_mount__tell_apart(const struct own_mount *mount, struct error *err)
+int own_mount__renew_uuid(const struct own_mount *mount, struct error *err)
 {
     return str_eq(mount->type, "btrfs") ? RUN(NULL, err, "btrfstune", "-f", "-u", mount->device) : STATUS_OK;
 }
@@ -44,8 +44,8 @@ int64_t own_mount__device_bytes(const char *device)
     return (int64_t)bytes;
 }
 
-static int grow(const char *volume, const struct own_mount *mount, int64_t bytes, const struct own_device *device,
-                struct error *err)
+static int grow_volume(const char *volume, const struct own_mount *mount, int64_t bytes,
+                       const struct own_device *device, struct error *err)
 {
     char *root = xasprintf("%s/rootfs", volume);
     int status = device->resize(volume, mount, bytes, false, err);
@@ -57,55 +57,63 @@ static int grow(const char *volume, const struct own_mount *mount, int64_t bytes
     return status;
 }
 
-/* It moves what lies behind the new end: one that is killed at that leaves a damaged file system. */
+/* resize2fs moves the data beyond the new end. Killing it would damage the file system, so it has a long time limit. */
 static int shrink_files(const char *device, const char *blocks, struct error *err)
 {
     const char *const command[] = {"resize2fs", device, blocks, NULL};
     return tool__run_for(command, NULL, NULL, HELPER_TRANSFER_MS_MAX, err);
 }
 
-/* ext4 is not mounted meanwhile, so nobody may work in the volume; a daemon that dies then mounts it at its next start. */
+static int shrink_unmounted(const char *volume, const struct own_mount *mount, const char *blocks, int64_t bytes,
+                            const struct own_device *device, struct error *err)
+{
+    /* The first run may repair something, and then exits with a status other than 0. */
+    RUN(NULL, ERROR_IGNORED, "e2fsck", "-f", "-p", mount->device);
+    if (RUN(NULL, err, "e2fsck", "-f", "-p", mount->device) || shrink_files(mount->device, blocks, err))
+        return (int)err->code;
+    return device->resize(volume, mount, bytes, true, err);
+}
+
+/* ext4 must be unmounted to shrink, so the volume must not be in use. After a crash, the next start mounts it. */
 static int shrink_ext4(const char *volume, const struct own_mount *mount, const char *blocks, int64_t bytes,
                        const struct own_device *device, struct error *err)
 {
-    struct error again = ERROR_INIT;
-    int status = own_mount__end(volume, err);
-    if (!status) { /* the first time it may mend something, and then does not end well */
-        RUN(NULL, ERROR_IGNORED, "e2fsck", "-f", "-p", mount->device);
-        status = RUN(NULL, err, "e2fsck", "-f", "-p", mount->device);
+    if (own_mount__end(volume, err) || shrink_unmounted(volume, mount, blocks, bytes, device, err)) {
+        device->begin(volume, mount, ERROR_IGNORED);
+        return (int)err->code;
     }
-    status = status ? status : shrink_files(mount->device, blocks, err);
-    status = status ? status : device->resize(volume, mount, bytes, true, err);
-    if (device->begin(volume, mount, &again) && !status) {
-        *err = again;
-        status = (int)again.code;
-    }
-    return status;
+    return device->begin(volume, mount, err);
 }
 
-static int shrink(const char *volume, const struct own_mount *mount, int64_t bytes, const struct own_device *device,
-                  struct error *err)
+static int shrink_btrfs(const char *volume, const struct own_mount *mount, const char *blocks, int64_t bytes,
+                        const struct own_device *device, struct error *err)
 {
-    char *blocks = xasprintf("%lldK", (long long)(bytes >> 10)), *root = xasprintf("%s/rootfs", volume);
-    int status;
-    if (str_eq(mount->type, "ext4"))
-        status = shrink_ext4(volume, mount, blocks, bytes, device, err);
-    else if (str_eq(mount->type, "btrfs")) {
-        status = RUN(NULL, err, "btrfs", "filesystem", "resize", blocks, root);
-        status = status ? status : device->resize(volume, mount, bytes, true, err);
-    } else
-        status = error_set(err, STATUS_FAILED_PRECONDITION,
-                           "A volume with a file system of type %s cannot be made smaller", mount->type);
-    free(blocks);
+    char *root = xasprintf("%s/rootfs", volume);
+    const int status = RUN(NULL, err, "btrfs", "filesystem", "resize", blocks, root);
     free(root);
-    return status;
+    if (status)
+        return status;
+    return device->resize(volume, mount, bytes, true, err);
+}
+
+static int shrink_volume(const char *volume, const struct own_mount *mount, int64_t bytes,
+                         const struct own_device *device, struct error *err)
+{
+    char blocks[32];
+    snprintf(blocks, sizeof(blocks), "%lldK", (long long)(bytes >> 10));
+    if (str_eq(mount->type, "ext4"))
+        return shrink_ext4(volume, mount, blocks, bytes, device, err);
+    if (str_eq(mount->type, "btrfs"))
+        return shrink_btrfs(volume, mount, blocks, bytes, device, err);
+    return error_set(err, STATUS_FAILED_PRECONDITION, "A volume with the file system %s cannot be made smaller",
+                     mount->type);
 }
 
 int own_mount__fit(const char *volume, const struct own_mount *mount, int64_t bytes, const struct own_device *device,
                    struct error *err)
 {
     const int64_t now = own_mount__device_bytes(mount->device);
-    return bytes > now   ? grow(volume, mount, bytes, device, err)
-           : bytes < now ? shrink(volume, mount, bytes, device, err)
+    return bytes > now   ? grow_volume(volume, mount, bytes, device, err)
+           : bytes < now ? shrink_volume(volume, mount, bytes, device, err)
                          : STATUS_OK;
 }

@@ -13,25 +13,25 @@
 #include <unistd.h>
 
 enum {
-    PROJECT_QUOTAS = 2,       /* PRJQUOTA of the kernel's headers, which do not go with those of the library */
-    PROJECT_ID_MIN = 1 << 20, /* lower ones are for people, in /etc/projects */
+    PROJECT_QUOTAS = 2,       /* PRJQUOTA; the kernel's header conflicts with libc's */
+    PROJECT_ID_MIN = 1 << 20, /* lower IDs are left to administrators (/etc/projects) */
     PROJECT_ID_TRIES = 64,
     QUOTA_BLOCK = 1024,
-    DEPTH_MAX = 500, /* one descriptor a level */
+    DEPTH_MAX = 500, /* each level needs a descriptor */
 };
 
-static int quota(int fd, int command, uint32_t id, struct dqblk *values)
+static int control_quota(int fd, int command, uint32_t id, struct dqblk *values)
 {
     return (int)syscall(SYS_quotactl_fd, fd, QCMD((unsigned)command, PROJECT_QUOTAS), id, values);
 }
 
-static uint32_t id_of(int fd)
+static uint32_t get_project_id(int fd)
 {
     struct fsxattr attributes;
     return ioctl(fd, FS_IOC_FSGETXATTR, &attributes) < 0 ? 0 : attributes.fsx_projid;
 }
 
-static int set_id(int fd, uint32_t id, bool folder)
+static int set_project_id(int fd, uint32_t id, bool folder)
 {
     struct fsxattr attributes;
     if (ioctl(fd, FS_IOC_FSGETXATTR, &attributes) < 0)
@@ -41,29 +41,29 @@ static int set_id(int fd, uint32_t id, bool folder)
     return ioctl(fd, FS_IOC_FSSETXATTR, &attributes);
 }
 
-/* An id that nothing counts for; 0 = there are no quotas here. */
-static uint32_t free_id(int fd)
+/* Returns an ID without usage or limit, or 0 if the file system has no project quotas. */
+static uint32_t find_unused_id(int fd)
 {
     for (int i = 0; i < PROJECT_ID_TRIES; i++) {
         struct dqblk now = {0};
         uint32_t id;
         random_bytes(&id, sizeof(id));
         id = id % (INT32_MAX - PROJECT_ID_MIN) + PROJECT_ID_MIN;
-        if (quota(fd, Q_GETQUOTA, id, &now) < 0)
-            return errno == ENOENT ? id : 0; /* xfs has no record of it */
+        if (control_quota(fd, Q_GETQUOTA, id, &now) < 0)
+            return errno == ENOENT ? id : 0; /* XFS has no record of an unused ID */
         if (!now.dqb_curspace && !now.dqb_curinodes && !now.dqb_bhardlimit)
             return id;
     }
     return 0;
 }
 
-/* Folders first, so that what is made in them meanwhile inherits the id. The tree is an instance's: nothing is followed, nothing but folders and plain files
- * is opened. Takes `fd`. */
-static int mark_tree(int fd, uint32_t id, int depth, struct error *err)
+/* Sets the ID on each directory before its content, so that files created meanwhile inherit it. An instance controls
+ * the tree, so no link is followed and only directories and regular files are opened. Takes `fd`. */
+static int assign_tree(int fd, uint32_t id, int depth, struct error *err)
 {
     DIR *dir = fdopendir(fd);
-    if (!dir || depth > DEPTH_MAX || set_id(fd, id, true) < 0) {
-        error_errno(err, depth > DEPTH_MAX ? ELOOP : errno, "Failed to give a folder to a project");
+    if (!dir || depth > DEPTH_MAX || set_project_id(fd, id, true) < 0) {
+        error_errno(err, depth > DEPTH_MAX ? ELOOP : errno, "Failed to set the quota project of a directory");
         if (dir)
             closedir(dir);
         else
@@ -79,17 +79,17 @@ static int mark_tree(int fd, uint32_t id, int depth, struct error *err)
         if (place < 0 || fstat(place, &st) < 0 || (!S_ISDIR(st.st_mode) && !S_ISREG(st.st_mode))) {
             if (place >= 0)
                 close(place);
-            continue; /* gone meanwhile, or takes no room */
+            continue; /* it was deleted meanwhile, or uses no disk space */
         }
         snprintf(path, sizeof(path), "/proc/self/fd/%d", place);
         int one = open(path, O_RDONLY | O_CLOEXEC | (S_ISDIR(st.st_mode) ? O_DIRECTORY : O_NONBLOCK));
         close(place);
         if (one >= 0 && S_ISDIR(st.st_mode)) {
-            mark_tree(one, id, depth + 1, err);
+            assign_tree(one, id, depth + 1, err);
             continue;
         }
-        if (one < 0 || set_id(one, id, false) < 0)
-            error_errno(err, errno, "Failed to give a file to a project");
+        if (one < 0 || set_project_id(one, id, false) < 0)
+            error_errno(err, errno, "Failed to set the quota project of a file");
         if (one >= 0)
             close(one);
     }
@@ -103,10 +103,10 @@ int project_quota_begin(const char *path, struct error *err)
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0)
         return error_errno(err, errno, "Failed to open %s", path);
-    uint32_t id = id_of(fd) ? 0 : free_id(fd);
+    uint32_t id = get_project_id(fd) ? 0 : find_unused_id(fd);
     if (!id)
         close(fd);
-    else if (mark_tree(fd, id, 0, &local))
+    else if (assign_tree(fd, id, 0, &local))
         *err = local;
     return local.code;
 }
@@ -118,7 +118,7 @@ int project_quota_set(const char *path, int64_t bytes, struct error *err)
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0)
         return error_errno(err, errno, "Failed to open %s", path);
-    uint32_t id = id_of(fd);
+    uint32_t id = get_project_id(fd);
     struct dqblk values = {.dqb_valid = QIF_BLIMITS,
                            .dqb_bhardlimit = (uint64_t)(bytes + QUOTA_BLOCK - 1) / QUOTA_BLOCK};
     int status = STATUS_OK;
@@ -126,8 +126,8 @@ int project_quota_set(const char *path, int64_t bytes, struct error *err)
         status = bytes
                      ? error_set(err, STATUS_UNIMPLEMENTED, "The file system of the storage pool has no project quotas")
                      : STATUS_OK;
-    else if (quota(fd, Q_SETQUOTA, id, &values) < 0)
-        status = error_errno(err, errno, "Failed to limit a volume");
+    else if (control_quota(fd, Q_SETQUOTA, id, &values) < 0)
+        status = error_errno(err, errno, "Failed to set the volume's quota");
     close(fd);
     return status;
 }
@@ -135,9 +135,9 @@ int project_quota_set(const char *path, int64_t bytes, struct error *err)
 int64_t project_quota_used(const char *path)
 {
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    uint32_t id = fd >= 0 ? id_of(fd) : 0;
+    uint32_t id = fd >= 0 ? get_project_id(fd) : 0;
     struct dqblk now = {0};
-    int64_t used = id && quota(fd, Q_GETQUOTA, id, &now) == 0 ? (int64_t)now.dqb_curspace : -1;
+    int64_t used = id && control_quota(fd, Q_GETQUOTA, id, &now) == 0 ? (int64_t)now.dqb_curspace : -1;
     if (fd >= 0)
         close(fd);
     return used;

@@ -1,11 +1,13 @@
-/* The table of storage drivers. A new one is a line here and a file; `dir` is behind those who know their volumes, since it removes any folder. Any thread. */
+/* The table of storage drivers. `dir` comes after the drivers that recognize their own volumes, because it removes any
+ * directory. Any thread. */
 #include "drivers.h"
 #include <pthread.h>
 #include <stdlib.h>
 
-enum { LOOK_AGAIN_MS = 30 * 1000 }; /* whether the host has what drivers need: tools may be installed while we run */
+enum { PROBE_INTERVAL_MS = 30 * 1000 }; /* tools may be installed while the daemon runs */
 
-static const struct storage_driver cephfs = {.name = "cephfs", .unbuilt = "file systems of Ceph"};
+extern const struct storage_driver driver_dir, driver_btrfs, driver_lvm, driver_zfs, driver_ceph;
+static const struct storage_driver cephfs = {.name = "cephfs", .unbuilt = "Ceph file systems"};
 
 static const struct storage_driver *const drivers[] = {&driver_btrfs, &driver_lvm, &driver_zfs,
                                                        &driver_ceph,  &driver_dir, &cephfs};
@@ -18,7 +20,7 @@ const struct storage_driver *driver__find(const char *name, struct error *err)
             continue;
         if (!drivers[i]->unbuilt)
             return drivers[i];
-        error_set(err, STATUS_FAILED_PRECONDITION, "Storage driver \"%s\" is not supported yet: not built yet: %s",
+        error_set(err, STATUS_FAILED_PRECONDITION, "Storage driver \"%s\" is not supported: %s are not implemented",
                   name, drivers[i]->unbuilt);
         return NULL;
     }
@@ -61,16 +63,16 @@ int driver__keep_volume(const char *path, struct error *err)
 
 size_t host_storage_drivers(struct host_storage_driver out[HOST_STORAGE_DRIVERS_MAX])
 {
-    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* the two below */
-    static struct host_storage_driver known[DRIVERS];        /* what is found stays */
-    static int64_t again;
-    _Static_assert((int)DRIVERS <= (int)HOST_STORAGE_DRIVERS_MAX, "room for all drivers");
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* protects the next two variables */
+    static struct host_storage_driver known[DRIVERS];        /* a usable driver is not probed again */
+    static int64_t next_probe_ms;
+    _Static_assert((int)DRIVERS <= (int)HOST_STORAGE_DRIVERS_MAX, "the result must hold all drivers");
     size_t count = 0;
     pthread_mutex_lock(&lock);
-    bool look = time_mono_ms() >= again;
+    bool probe = time_mono_ms() >= next_probe_ms;
     for (size_t i = 0; i < DRIVERS; i++) {
         char *version = NULL;
-        if (look && !known[i].name && !drivers[i]->unbuilt &&
+        if (probe && !known[i].name && !drivers[i]->unbuilt &&
             drivers[i]->usable(&version, ERROR_IGNORED) == STATUS_OK) {
             known[i] = (struct host_storage_driver){.name = drivers[i]->name, .remote = drivers[i]->shared};
             snprintf(known[i].version, sizeof(known[i].version), "%s", version);
@@ -79,7 +81,7 @@ size_t host_storage_drivers(struct host_storage_driver out[HOST_STORAGE_DRIVERS_
         if (known[i].name)
             out[count++] = known[i];
     }
-    again = look ? time_mono_ms() + LOOK_AGAIN_MS : again;
+    next_probe_ms = probe ? time_mono_ms() + PROBE_INTERVAL_MS : next_probe_ms;
     pthread_mutex_unlock(&lock);
     return count;
 }

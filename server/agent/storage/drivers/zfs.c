@@ -1,8 +1,9 @@
-/* The driver `zfs`: each volume is a dataset; snapshots and clones share their bytes and take constant time. What covey calls a snapshot is a clone, too, so any
- * volume can go before any other: one with clones leaves them what they share. Any thread. */
+/* The `zfs` driver: each volume is a dataset. Snapshots and clones share their data and take constant time. A covey
+ * snapshot is also a ZFS clone, so volumes can be deleted in any order: a deleted volume passes the shared data to its
+ * clones. Any thread. */
 #include "zfs.h"
-#include "server/agent/system/kernel_modules.h"
 #include "server/agent/storage/volumes.h"
+#include "server/agent/system/kernel_modules.h"
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -12,20 +13,20 @@
 
 enum { ARGUMENTS_MAX = 12 };
 #define TYPE "zfs"
-#define RESERVES "covey:reserves" /* property of a dataset: room for all that it may take is kept free */
+#define RESERVES "covey:reserves" /* dataset property: reserve the volume's whole size */
 
-static int usable(char **version, struct error *err)
+static int check_usable(char **version, struct error *err)
 {
     struct buf text = {0};
     if (kernel_modules_need("zfs", true, ERROR_IGNORED))
         return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Storage driver \"zfs\" is not supported here: the kernel has no zfs");
+                         "Storage driver \"zfs\" is not available on this host: the kernel lacks ZFS");
     struct error why = ERROR_INIT;
     if (tool__run_for((const char *const[]){"zfs", "version", NULL}, NULL, &text, HELPER_QUICK_MS_MAX, &why)) {
         buf_free(&text);
-        return error_set(
-            err, STATUS_FAILED_PRECONDITION,
-            "Storage driver \"zfs\" is not supported here: the program \"zfs\" (package zfsutils-linux) does not run");
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Storage driver \"zfs\" is not available on this host: the program \"zfs\" (package "
+                         "zfsutils-linux) does not run");
     }
     const char *number = text.data && str_prefix(text.data, "zfs-") ? text.data + strlen("zfs-") : "";
     if (version)
@@ -34,21 +35,16 @@ static int usable(char **version, struct error *err)
     return STATUS_OK;
 }
 
-static char *folder(const struct host *host, const PoolSpec *spec)
-{
-    return folder__own(host, spec->name);
-}
+/* ---- creation ---- */
 
-/* ---- making ---- */
-
-static bool is_set(const struct pool *pool, const char *key)
+static bool key_is_true(const struct pool *pool, const char *key)
 {
     const char *text = pools__key(pool->spec, key);
     bool value = false;
     return text && parse_bool(text, &value) == 0 && value;
 }
 
-/* A name that no other volume has. */
+/* Chooses a unique name. */
 static void name_volume(const struct pool *pool, struct own_mount *mount)
 {
     char hex[17], *own = zfs__own(pool->host, pool->spec);
@@ -57,9 +53,9 @@ static void name_volume(const struct pool *pool, struct own_mount *mount)
     free(own);
 }
 
-/* Runs the command, which ends in NULL, with what the pool's keys say of new volumes, and with the names of its origin (may be NULL) and its own. */
-static int make_dataset(const struct pool *pool, const char *const command[], const char *origin, const char *name,
-                        struct error *err)
+/* Runs the NULL-terminated command with the pool's settings for new volumes, then `origin` (may be NULL) and `name`. */
+static int create_dataset(const struct pool *pool, const char *const command[], const char *origin, const char *name,
+                          struct error *err)
 {
     const char *argv[ARGUMENTS_MAX], *size = pools__key(pool->spec, "volume.zfs.blocksize");
     size_t count = 0;
@@ -73,7 +69,7 @@ static int make_dataset(const struct pool *pool, const char *const command[], co
         argv[count++] = "-o";
         argv[count++] = record;
     }
-    if (is_set(pool, "volume.zfs.reserve_space")) {
+    if (key_is_true(pool, "volume.zfs.reserve_space")) {
         argv[count++] = "-o";
         argv[count++] = RESERVES "=on";
     }
@@ -86,20 +82,19 @@ static int make_dataset(const struct pool *pool, const char *const command[], co
     return status;
 }
 
-static int make(const struct pool *pool, const char *path, int64_t bytes, struct error *err)
+static int create_volume(const struct pool *pool, const char *path, int64_t bytes, struct error *err)
 {
+    static const char *const command[] = {"zfs", "create", NULL};
     struct own_mount mount;
     name_volume(pool, &mount);
-    int status = mkdir(path, 0700) < 0 ? error_errno(err, errno, "Failed to make the volume") : STATUS_OK;
-    status = status ? status : own_mount__write(path, &mount, err);
-    status =
-        status ? status : make_dataset(pool, (const char *const[]){"zfs", "create", NULL}, NULL, mount.device, err);
-    status = status ? status : own_mount__begin(path, &mount, err);
+    const bool failed = folder__create_volume(path, err) || own_mount__write(path, &mount, err) ||
+                        create_dataset(pool, command, NULL, mount.device, err) || own_mount__begin(path, &mount, err);
     own_mount__free(&mount);
-    return status;
+    return failed ? (int)err->code : STATUS_OK;
 }
 
-/* Whether an instance or custom volume is copied as a whole, as `zfs.clone_copy` says; snapshots and what comes of images are clones. */
+/* Whether `zfs.clone_copy` demands a full copy. Snapshots, and volumes created from snapshots or images, are always
+ * clones. */
 static bool is_whole_copy(const struct pool *pool, const char *from, const char *to)
 {
     const char *text = pools__key(pool->spec, "zfs.clone_copy");
@@ -117,14 +112,15 @@ static bool is_whole_copy(const struct pool *pool, const char *from, const char 
 static int copy_dataset(const struct pool *pool, const char *shared, const char *name, struct error *err)
 {
     const char *const command[] = {"sh", "-c", "zfs send \"$0\" | zfs receive -u \"$@\"", shared, NULL};
+    if (create_dataset(pool, command, NULL, name, err))
+        return (int)err->code;
     char *received = xasprintf("%s%s", name, strchr(shared, '@'));
-    int status = make_dataset(pool, command, NULL, name, err);
-    status = status ? status : RUN(NULL, err, "zfs", "destroy", received);
+    const int status = RUN(NULL, err, "zfs", "destroy", received);
     free(received);
     return status;
 }
 
-/* The snapshot that they share goes with the last clone that needs it. */
+/* The shared snapshot is marked for deferred destruction, so it is removed with its last clone. */
 static int clone_dataset(const struct pool *pool, const char *origin, const char *name, bool whole, struct error *err)
 {
     static const char *const clone[] = {"zfs", "clone", NULL};
@@ -132,7 +128,7 @@ static int clone_dataset(const struct pool *pool, const char *origin, const char
     struct error why = ERROR_INIT;
     int status = zfs__run(pool, (const char *const[]){"zfs", "snapshot", shared, NULL}, err);
     if (!status) {
-        status = whole ? copy_dataset(pool, shared, name, err) : make_dataset(pool, clone, shared, name, err);
+        status = whole ? copy_dataset(pool, shared, name, err) : create_dataset(pool, clone, shared, name, err);
         if (RUN(NULL, &why, "zfs", "destroy", "-d", shared) && !status) {
             *err = why;
             status = why.code;
@@ -145,24 +141,22 @@ static int clone_dataset(const struct pool *pool, const char *origin, const char
 static int clone_volume(const struct pool *pool, const char *from, const char *to, struct error *err)
 {
     struct own_mount origin, mount;
-    int status = own_mount__read(from, &origin, err);
-    if (status)
-        return status;
+    if (own_mount__read(from, &origin, err))
+        return (int)err->code;
     name_volume(pool, &mount);
-    status = mkdir(to, 0700) < 0 ? error_errno(err, errno, "Failed to make the volume") : STATUS_OK;
-    status = status ? status : own_mount__write(to, &mount, err);
-    status = status ? status : clone_dataset(pool, origin.device, mount.device, is_whole_copy(pool, from, to), err);
-    status = status ? status : own_mount__copy_rest(from, to, err);
-    status = status ? status : own_mount__begin(to, &mount, err);
+    const bool failed = folder__create_volume(to, err) || own_mount__write(to, &mount, err) ||
+                        clone_dataset(pool, origin.device, mount.device, is_whole_copy(pool, from, to), err) ||
+                        own_mount__copy_rest(from, to, err) || own_mount__begin(to, &mount, err);
     own_mount__free(&origin);
     own_mount__free(&mount);
-    return status;
+    return failed ? (int)err->code : STATUS_OK;
 }
 
 /* ---- removing ---- */
 
-/* A clone of the newest snapshot that has any; NULL: nothing depends on the dataset. Caller frees. */
-static char *heir_of(const char *dataset)
+/* Returns a clone of the newest snapshot that has clones, or NULL if nothing depends on the dataset. The caller frees
+ * it. */
+static char *find_newest_clone(const char *dataset)
 {
     struct buf out = {0};
     char *found = NULL, *rest = NULL;
@@ -176,12 +170,12 @@ static char *heir_of(const char *dataset)
     return found;
 }
 
-/* The heir gets the snapshots that it shares with others, whose clones are its own then. */
-static int destroy(const char *dataset, struct error *err)
+/* Promotes the newest clone first. It takes over the shared snapshots, and with them the other clones. */
+static int destroy_dataset(const char *dataset, struct error *err)
 {
-    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* an heir does not go meanwhile */
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* keeps that clone from being destroyed meanwhile */
     pthread_mutex_lock(&lock);
-    char *type = zfs__ask("type", dataset), *heir = *type ? heir_of(dataset) : NULL;
+    char *type = zfs__property("type", dataset), *heir = *type ? find_newest_clone(dataset) : NULL;
     int status = heir ? RUN(NULL, err, "zfs", "promote", heir) : STATUS_OK;
     if (!status && *type)
         status = RUN(NULL, err, "zfs", "destroy", "-r", dataset);
@@ -194,37 +188,36 @@ static int destroy(const char *dataset, struct error *err)
 static int remove_volume(struct host *host, const char *path, struct error *err)
 {
     struct own_mount mount;
-    int status = own_mount__read(path, &mount, ERROR_IGNORED);
-    if (status || !str_eq(mount.type, TYPE)) {
+    if (own_mount__read(path, &mount, ERROR_IGNORED) || !str_eq(mount.type, TYPE)) {
         own_mount__free(&mount);
-        return error_set(err, STATUS_UNIMPLEMENTED, "%s is no dataset", path);
+        return error_set(err, STATUS_UNIMPLEMENTED, "%s is not a ZFS dataset", path);
     }
-    status = own_mount__end(path, err);
-    status = status ? status : destroy(mount.device, err);
-    status = status ? status : own_mount__forget(path, err);
+    const bool failed = own_mount__end(path, err) || destroy_dataset(mount.device, err) || own_mount__forget(path, err);
     own_mount__free(&mount);
-    return status ? status : dir_remove_all(path, err); /* a few small files are left */
+    if (failed)
+        return (int)err->code;
+    return dir_remove_all(path, err); /* only a few small files are left */
 }
 
 /* ---- limits ---- */
 
-static char *assignment(const char *property, int64_t bytes)
+static char *size_property(const char *property, int64_t bytes)
 {
     return bytes > 0 ? xasprintf("%s=%lld", property, (long long)bytes) : xasprintf("%s=none", property);
 }
 
-/* Counts what the volume shows, shared or not, and no snapshots. */
-static int resize(const char *path, int64_t bytes, struct error *err)
+/* The limit counts all data that the volume references, shared or not, but no snapshots. */
+static int resize_volume(const char *path, int64_t bytes, struct error *err)
 {
     struct own_mount mount;
     if (own_mount__read(path, &mount, err))
         return err->code;
-    char *reserves = zfs__ask(RESERVES, mount.device), *limit = assignment("refquota", bytes),
-         *room = assignment("refreservation", str_eq(reserves, "on") ? bytes : 0);
-    int status = RUN(NULL, err, "zfs", "set", limit, room, mount.device);
+    char *reserves = zfs__property(RESERVES, mount.device), *limit = size_property("refquota", bytes),
+         *reservation = size_property("refreservation", str_eq(reserves, "on") ? bytes : 0);
+    int status = RUN(NULL, err, "zfs", "set", limit, reservation, mount.device);
     free(reserves);
     free(limit);
-    free(room);
+    free(reservation);
     own_mount__free(&mount);
     return status;
 }
@@ -232,17 +225,17 @@ static int resize(const char *path, int64_t bytes, struct error *err)
 const struct storage_driver driver_zfs = {
     .name = "zfs",
     .cheap_snapshots = true,
-    .usable = usable,
-    .folder = folder,
+    .usable = check_usable,
+    .folder = folder__default,
     .create = zfs__create,
     .mount = zfs__mount,
     .remove = zfs__remove,
     .leave = zfs__leave,
     .update = zfs__update,
     .space = zfs__space,
-    .volume_make = make,
+    .volume_make = create_volume,
     .volume_clone = clone_volume,
     .volume_remove = remove_volume,
-    .volume_resize = resize,
+    .volume_resize = resize_volume,
     .volume_used = own_mount__used,
 };

@@ -1,16 +1,16 @@
-/* What the two files of the zfs driver share: pools (zfs_pool.c) and volumes (zfs.c). */
-#ifndef COVEY_SERVER_HOST_ZFS_H
-#define COVEY_SERVER_HOST_ZFS_H
+/* Functions shared by the files of the zfs driver. */
+#ifndef COVEY_STORAGE_ZFS_H
+#define COVEY_STORAGE_ZFS_H
 
 #include "disks.h"
 
-/* The pool or dataset that holds the storage pool; the text is the spec's. */
+/* Returns the ZFS pool or dataset that holds the storage pool. The string belongs to `spec`. */
 const char *zfs__root(const struct host *host, const PoolSpec *spec);
-/* The dataset in it that holds the storage pool's folder, and below it a dataset for each volume. Caller frees. */
+/* Returns its child dataset that holds the pool's directory and is the parent of all volumes. The caller frees it. */
 char *zfs__own(const struct host *host, const PoolSpec *spec);
-/* A property of a dataset or snapshot, in bytes where it is a size; "" without a value, or without the dataset. Caller frees. */
-char *zfs__ask(const char *property, const char *what);
-/* As RUN; a pool without room is RESOURCE_EXHAUSTED. */
+/* Returns a property of a dataset or snapshot, with sizes in bytes, or "" if either is missing. The caller frees it. */
+char *zfs__property(const char *property, const char *what);
+/* Like RUN, but returns RESOURCE_EXHAUSTED if the pool is full. */
 int zfs__run(const struct pool *pool, const char *const argv[], struct error *err);
 
 int zfs__create(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err);

@@ -1,6 +1,7 @@
-/* Where a zfs pool is: a pool of ZFS on a loop file in the state directory (without `source`) or on a block device, or a pool or dataset that the administrator
- * has made. In it is one dataset of ours, `covey`, with the pool's folder, and in that the volumes' datasets. What covey has made carries a mark, and goes
- * with the storage pool. Any thread. */
+/* A zfs pool is a ZFS pool on a loop file in the state directory (without `source`) or on a block device, or it is a
+ * pool or dataset that the administrator created. The child dataset `covey` holds the pool's directory and is the
+ * parent of the volumes' datasets. What covey created has a marker property, and is deleted with the storage pool. Any
+ * thread. */
 #include "zfs.h"
 #include <errno.h>
 #include <stdlib.h>
@@ -8,16 +9,16 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define MADE "covey:pool"     /* property: the storage pool that it was made for */
-#define EXPORT "covey:export" /* property: whether the pool of ZFS is exported when the host goes down */
+#define OWNER_PROPERTY "covey:pool"    /* names the storage pool that it was created for */
+#define EXPORT_PROPERTY "covey:export" /* whether to export the ZFS pool at host shutdown */
 
 enum {
-    FULL_BYTES = 1 << 20,  /* with less than this free, ZFS makes nothing new */
-    SPARE_BYTES = 32 << 20 /* of each pool, for our folder alone */
+    FULL_BYTES = 1 << 20,  /* with less free space, ZFS creates nothing */
+    SPARE_BYTES = 32 << 20 /* reserved in each pool for the pool's directory */
 };
-enum place { LOOP_FILE, DEVICE, GIVEN };
+enum source_kind { LOOP_FILE, DEVICE, GIVEN };
 
-static enum place place_of(const struct host *host, const PoolSpec *spec)
+static enum source_kind source_kind_of(const struct host *host, const PoolSpec *spec)
 {
     if (loop__is_source(host, spec))
         return LOOP_FILE;
@@ -27,7 +28,7 @@ static enum place place_of(const struct host *host, const PoolSpec *spec)
 const char *zfs__root(const struct host *host, const PoolSpec *spec)
 {
     const char *name = pools__key(spec, "zfs.pool_name");
-    return name ? name : place_of(host, spec) == GIVEN ? pools__key(spec, "source") : spec->name;
+    return name ? name : source_kind_of(host, spec) == GIVEN ? pools__key(spec, "source") : spec->name;
 }
 
 char *zfs__own(const struct host *host, const PoolSpec *spec)
@@ -35,7 +36,7 @@ char *zfs__own(const struct host *host, const PoolSpec *spec)
     return xasprintf("%s/covey", zfs__root(host, spec));
 }
 
-static char *ask(const char *source, const char *property, const char *what)
+static char *get_property(const char *source, const char *property, const char *what)
 {
     struct buf out = {0};
     int status = RUN(&out, ERROR_IGNORED, "zfs", "get", "-Hp", "-s", source, "-o", "value", property, what);
@@ -45,16 +46,16 @@ static char *ask(const char *source, const char *property, const char *what)
     return found;
 }
 
-char *zfs__ask(const char *property, const char *what)
+char *zfs__property(const char *property, const char *what)
 {
-    return ask("local,default,inherited,received,none", property, what);
+    return get_property("local,default,inherited,received,none", property, what);
 }
 
 int zfs__run(const struct pool *pool, const char *const argv[], struct error *err)
 {
     int status = tool__run_for(argv, NULL, NULL, HELPER_TRANSFER_MS_MAX, err); /* it may copy a whole volume */
     if (status) {
-        char *rest = zfs__ask("available", zfs__root(pool->host, pool->spec));
+        char *rest = zfs__property("available", zfs__root(pool->host, pool->spec));
         if (*rest && strtoll(rest, NULL, 10) < FULL_BYTES)
             status =
                 error_set(err, STATUS_RESOURCE_EXHAUSTED, "No space left in storage pool \"%s\"", pool->spec->name);
@@ -63,30 +64,30 @@ int zfs__run(const struct pool *pool, const char *const argv[], struct error *er
     return status;
 }
 
-static bool exists(const char *dataset)
+static bool dataset_exists(const char *dataset)
 {
-    char *type = zfs__ask("type", dataset);
+    char *type = zfs__property("type", dataset);
     const bool found = *type != 0;
     free(type);
     return found;
 }
 
-/* Made by us, for this storage pool. */
+/* Whether covey created the dataset for this storage pool. */
 static bool is_ours(const struct pool *pool, const char *dataset)
 {
-    char *made = ask("local", MADE, dataset);
+    char *made = get_property("local", OWNER_PROPERTY, dataset);
     const bool ours = str_eq(made, pool->spec->name);
     free(made);
     return ours;
 }
 
-/* ---- making one ---- */
+/* ---- creation ---- */
 
-static int make_zpool(const struct pool *pool, const char *name, const char *path, struct error *err)
+static int create_zpool(const struct pool *pool, const char *name, const char *path, struct error *err)
 {
-    char *made = xasprintf(MADE "=%s", pool->spec->name), *type = disks__property(path, "TYPE");
+    char *made = xasprintf(OWNER_PROPERTY "=%s", pool->spec->name), *type = disks__property(path, "TYPE");
     int status = STATUS_OK;
-    if (str_eq(type, "zfs_member")) /* of an earlier try, before the host was started again */
+    if (str_eq(type, "zfs_member")) /* left by an attempt before a reboot */
         status = RUN(NULL, err, "zpool", "import", "-N", "-d", path, name);
     else if (*type)
         status = error_set(err, STATUS_FAILED_PRECONDITION, "Source \"%.200s\" has an existing filesystem or use: %s",
@@ -106,19 +107,21 @@ static int check_device(const char *path, struct error *err)
                : error_set(err, STATUS_INVALID_ARGUMENT, "Source \"%.200s\" isn't a block device", path);
 }
 
-/* A new pool of ZFS, or ours from an earlier try. */
-static int create_on(const struct pool *pool, const char *root, const char *path, struct error *err)
+/* Creates a ZFS pool, or accepts the one that an earlier attempt created. */
+static int ensure_zpool(const struct pool *pool, const char *root, const char *path, struct error *err)
 {
     if (strchr(root, '/'))
         return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "\"zfs.pool_name\" can name a dataset only where \"source\" names it, too: \"%.200s\"", root);
-    int status = exists(root) ? STATUS_OK : make_zpool(pool, root, path, err);
-    return status || is_ours(pool, root)
-               ? status
-               : error_set(err, STATUS_ALREADY_EXISTS, "ZFS pool \"%.200s\" already exists", root);
+                         "\"zfs.pool_name\" can name a dataset only if \"source\" names the same one: \"%.200s\"",
+                         root);
+    if (!dataset_exists(root) && create_zpool(pool, root, path, err))
+        return (int)err->code;
+    if (!is_ours(pool, root))
+        return error_set(err, STATUS_ALREADY_EXISTS, "ZFS pool \"%.200s\" already exists", root);
+    return STATUS_OK;
 }
 
-/* Nothing is in it but what we have made. */
+/* Checks that the dataset has no children except covey's. */
 static int check_empty(const char *root, struct error *err)
 {
     struct buf out = {0};
@@ -133,14 +136,15 @@ static int check_empty(const char *root, struct error *err)
     return status;
 }
 
-/* A pool of the administrator's, or a dataset in one, which may have to be made. */
-static int find_given(const struct pool *pool, const char *root, struct error *err)
+/* Accepts the administrator's pool or a dataset in it, and creates the dataset if it is missing. */
+static int ensure_given_root(const struct pool *pool, const char *root, struct error *err)
 {
-    char *made = xasprintf(MADE "=%s", pool->spec->name), *zpool = xasprintf("%.*s", (int)strcspn(root, "/"), root);
+    char *made = xasprintf(OWNER_PROPERTY "=%s", pool->spec->name),
+         *zpool = xasprintf("%.*s", (int)strcspn(root, "/"), root);
     int status = STATUS_OK;
-    if (!exists(zpool) && RUN(NULL, ERROR_IGNORED, "zpool", "import", zpool))
+    if (!dataset_exists(zpool) && RUN(NULL, ERROR_IGNORED, "zpool", "import", zpool))
         status = error_set(err, STATUS_INVALID_ARGUMENT, "The requested ZFS pool \"%.200s\" does not exist", zpool);
-    else if (!exists(root))
+    else if (!dataset_exists(root))
         status = RUN(NULL, err, "zfs", "create", "-o", "mountpoint=none", "-o", made, root);
     else
         status = check_empty(root, err);
@@ -149,61 +153,68 @@ static int find_given(const struct pool *pool, const char *root, struct error *e
     return status;
 }
 
-/* `zfs.export` is kept where it is known when no request names the pool. */
-static const char *export_mark(const PoolSpec *spec)
+/* `zfs.export` is stored as a property, because no request supplies the pool's configuration at shutdown. */
+static const char *export_property(const PoolSpec *spec)
 {
     const char *text = pools__key(spec, "zfs.export");
     bool wanted = true;
-    return text && parse_bool(text, &wanted) == 0 && !wanted ? EXPORT "=off" : EXPORT "=on";
+    return text && parse_bool(text, &wanted) == 0 && !wanted ? EXPORT_PROPERTY "=off" : EXPORT_PROPERTY "=on";
 }
 
-/* Volumes inherit what it says. */
-static int make_folder(const struct pool *pool, struct error *err)
+/* Volumes inherit this dataset's properties. */
+static int ensure_own_dataset(const struct pool *pool, struct error *err)
 {
-    char *own = zfs__own(pool->host, pool->spec), *made = xasprintf(MADE "=%s", pool->spec->name);
+    char *own = zfs__own(pool->host, pool->spec), *made = xasprintf(OWNER_PROPERTY "=%s", pool->spec->name);
     int status = STATUS_OK;
-    if (!exists(own))
-        status = RUN(NULL, err, "zfs", "create", "-o", made, "-o", export_mark(pool->spec), "-o", "mountpoint=legacy",
-                     "-o", "acltype=posixacl", "-o", "xattr=sa", "-o", "relatime=on", "-o", "setuid=on", "-o",
-                     "exec=on", "-o", "devices=on", own);
+    if (!dataset_exists(own))
+        status = RUN(NULL, err, "zfs", "create", "-o", made, "-o", export_property(pool->spec), "-o",
+                     "mountpoint=legacy", "-o", "acltype=posixacl", "-o", "xattr=sa", "-o", "relatime=on", "-o",
+                     "setuid=on", "-o", "exec=on", "-o", "devices=on", own);
     else if (!is_ours(pool, own))
-        status = error_set(err, STATUS_ALREADY_EXISTS, "ZFS dataset \"%.200s\" is another storage pool's", own);
+        status = error_set(err, STATUS_ALREADY_EXISTS, "ZFS dataset \"%.200s\" belongs to another storage pool", own);
     free(own);
     free(made);
     return status;
 }
 
+/* Sets `source` in the answer, and `size` for a loop file. */
+static int ensure_root(const struct pool *pool, enum source_kind kind, struct pool_answer answer[POOL_ANSWER_KEYS],
+                       struct error *err)
+{
+    const char *source = pools__key(pool->spec, "source"), *root = zfs__root(pool->host, pool->spec);
+    if (kind == LOOP_FILE) {
+        if (loop__make(pool, NULL, answer, err))
+            return (int)err->code;
+        char *path = loop__path(pool->host, pool->spec->name);
+        const int status = ensure_zpool(pool, root, path, err);
+        free(path);
+        return status;
+    }
+    if (kind == GIVEN && !str_eq(source, root))
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "\"source\" and \"zfs.pool_name\" must name the same dataset, not \"%.64s\" and \"%.64s\"",
+                         source, root);
+    answer[0] = (struct pool_answer){"source", xstrdup(root)}; /* device names can change */
+    if (kind == GIVEN)
+        return ensure_given_root(pool, root, err);
+    if (check_device(source, err))
+        return (int)err->code;
+    return ensure_zpool(pool, root, source, err);
+}
+
 int zfs__create(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err)
 {
-    const enum place place = place_of(pool->host, pool->spec);
-    const char *source = pools__key(pool->spec, "source"), *root = zfs__root(pool->host, pool->spec);
-    size_t answers = 1;
-    int status = STATUS_OK;
-    if (place == GIVEN && !str_eq(source, root))
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "\"source\" and \"zfs.pool_name\" name two places: \"%.64s\" and \"%.64s\"", source, root);
-    if (place == LOOP_FILE) {
-        char *path = loop__path(pool->host, pool->spec->name);
-        status = loop__make(pool, NULL, answer, err);
-        status = status ? status : create_on(pool, root, path, err);
-        answers = 2;
-        free(path);
-    } else { /* the device may have another name tomorrow */
-        answer[0] = (struct pool_answer){"source", xstrdup(root)};
-        status = place == GIVEN ? find_given(pool, root, err) : check_device(source, err);
-        status = status || place == GIVEN ? status : create_on(pool, root, source, err);
-    }
-    status = status ? status : make_folder(pool, err);
-    if (!status) {
-        answer[answers] = (struct pool_answer){"zfs.pool_name", xstrdup(root)};
-        status = zfs__mount(pool, err);
-    }
-    return status;
+    const enum source_kind kind = source_kind_of(pool->host, pool->spec);
+    if (ensure_root(pool, kind, answer, err) || ensure_own_dataset(pool, err))
+        return (int)err->code;
+    answer[kind == LOOP_FILE ? 2 : 1] =
+        (struct pool_answer){"zfs.pool_name", xstrdup(zfs__root(pool->host, pool->spec))};
+    return zfs__mount(pool, err);
 }
 
 /* ---- mounting and removing ---- */
 
-/* Whether a disk of this host has it. */
+/* Whether the ZFS pool is on a disk of this host. */
 static bool is_importable(const char *zpool)
 {
     struct buf out = {0};
@@ -214,62 +225,60 @@ static bool is_importable(const char *zpool)
     return found;
 }
 
-/* After a start of the host, unless that has done it. */
-static int import(const struct pool *pool, struct error *err)
+/* Imports the ZFS pool after a reboot, unless the host has already done so. */
+static int import_zpool(const struct pool *pool, struct error *err)
 {
-    const char *name = pool->spec->name, *root = zfs__root(pool->host, pool->spec);
-    char *path = loop__path(pool->host, name), *zpool = xasprintf("%.*s", (int)strcspn(root, "/"), root);
-    const bool loop = place_of(pool->host, pool->spec) == LOOP_FILE;
-    int status = STATUS_OK;
+    const char *root = zfs__root(pool->host, pool->spec);
+    char *path = loop__path(pool->host, pool->spec->name), *zpool = xasprintf("%.*s", (int)strcspn(root, "/"), root);
+    const bool loop = source_kind_of(pool->host, pool->spec) == LOOP_FILE;
+    int status;
     if (loop && access(path, F_OK) < 0)
-        status = error_set(err, STATUS_NOT_FOUND,
-                           "Storage pool \"%s\" is not there on this member: its file %s is missing", name, path);
-    else if (exists(zpool))
+        status = disks__missing(pool, "file", path, err);
+    else if (dataset_exists(zpool))
         status = STATUS_OK;
     else if (loop)
         status = RUN(NULL, err, "zpool", "import", "-N", "-f", "-d", path, zpool);
+    else if (is_importable(zpool))
+        status = RUN(NULL, err, "zpool", "import", zpool);
     else
-        status = is_importable(zpool)
-                     ? RUN(NULL, err, "zpool", "import", zpool)
-                     : error_set(err, STATUS_NOT_FOUND,
-                                 "Storage pool \"%s\" is not there on this member: its ZFS pool \"%.200s\" is missing",
-                                 name, zpool);
+        status = disks__missing(pool, "ZFS pool", zpool, err);
     free(path);
     free(zpool);
     return status;
 }
 
-/* Volumes of a full pool can go: ZFS renames no folder without some 10 MB free. A pool that has no more than this keeps nothing. */
-static void keep_spare(const char *own)
+/* Deleting a volume renames its directory, for which ZFS needs about 10 MB of free space. The reservation keeps that
+ * possible in a full pool. A pool that is too small for it gets none. */
+static void reserve_spare_space(const char *own)
 {
     struct error why = ERROR_INIT;
-    char *taken = zfs__ask("referenced", own),
-         *room = xasprintf("refreservation=%lld", strtoll(taken, NULL, 10) + SPARE_BYTES);
-    if (RUN(NULL, &why, "zfs", "set", room, own))
+    char *taken = zfs__property("referenced", own),
+         *reservation = xasprintf("refreservation=%lld", strtoll(taken, NULL, 10) + SPARE_BYTES);
+    if (RUN(NULL, &why, "zfs", "set", reservation, own))
         log_info("zfs.spare", "dataset=%s text=\"%s\"", own, why.text);
     free(taken);
-    free(room);
+    free(reservation);
 }
 
 int zfs__mount(const struct pool *pool, struct error *err)
 {
     if (disks__mounted(pool->folder))
         return STATUS_OK;
-    if (dir_make(pool->folder, 0711, err) || import(pool, err))
+    if (dir_make(pool->folder, 0711, err) || import_zpool(pool, err))
         return err->code;
     char *own = zfs__own(pool->host, pool->spec);
     int status = RUN(NULL, err, "mount", "-t", "zfs", own, pool->folder);
     if (status)
         status = error_prefix(err, "Failed to mount storage pool \"%s\"", pool->spec->name);
     else {
-        keep_spare(own);
+        reserve_spare_space(own);
         own_mount__begin_all(pool->folder);
     }
     free(own);
     return status;
 }
 
-/* Only what we have made, and only when nothing else is in it. */
+/* Removes the ZFS pool or dataset only if covey created it and it is empty. */
 static int remove_root(const struct pool *pool, const char *root, struct error *err)
 {
     if (!is_ours(pool, root) || check_empty(root, ERROR_IGNORED))
@@ -277,45 +286,47 @@ static int remove_root(const struct pool *pool, const char *root, struct error *
     return strchr(root, '/') ? RUN(NULL, err, "zfs", "destroy", root) : RUN(NULL, err, "zpool", "destroy", root);
 }
 
-int zfs__remove(const struct pool *pool, struct error *err)
+static int remove_own_dataset(const struct pool *pool, struct error *err)
 {
-    const char *root = zfs__root(pool->host, pool->spec);
-    char *own = zfs__own(pool->host, pool->spec), *path = loop__path(pool->host, pool->spec->name);
-    int status = disks__unmount(pool->folder, err);
-    if (!status && is_ours(pool, own))
-        status = RUN(NULL, err, "zfs", "destroy", "-r", own);
-    status = status ? status : remove_root(pool, root, err);
-    if (!status && place_of(pool->host, pool->spec) == LOOP_FILE && unlink(path) < 0 && errno != ENOENT)
-        status = error_errno(err, errno, "Failed to remove %s", path);
-    if (!status && rmdir(pool->folder) < 0 && errno != ENOENT)
-        status = error_errno(err, errno, "Failed to remove %s", pool->folder);
+    char *own = zfs__own(pool->host, pool->spec);
+    const int status = is_ours(pool, own) ? RUN(NULL, err, "zfs", "destroy", "-r", own) : STATUS_OK;
     free(own);
-    free(path);
     return status;
 }
 
-/* ---- the host goes down ---- */
+int zfs__remove(const struct pool *pool, struct error *err)
+{
+    if (disks__unmount(pool->folder, err) || remove_own_dataset(pool, err) ||
+        remove_root(pool, zfs__root(pool->host, pool->spec), err))
+        return (int)err->code;
+    if (source_kind_of(pool->host, pool->spec) == LOOP_FILE && loop__remove_file(pool, err))
+        return (int)err->code;
+    return folder__remove_empty(pool->folder, err);
+}
+
+/* ---- host shutdown ---- */
 
 int zfs__leave(const char *device, struct error *err)
 {
-    char *wanted = zfs__ask(EXPORT, device), *root = xasprintf("%.*s", (int)(strrchr(device, '/') - device), device);
-    const bool whole = !strchr(root, '/'); /* a dataset's pool has other users */
+    char *wanted = zfs__property(EXPORT_PROPERTY, device),
+         *root = xasprintf("%.*s", (int)(strrchr(device, '/') - device), device);
+    const bool whole = !strchr(root, '/'); /* the pool of a dataset has other users */
     int status = whole && !str_eq(wanted, "off") ? RUN(NULL, err, "zpool", "export", root) : STATUS_OK;
     free(wanted);
     free(root);
     return status;
 }
 
-/* ---- room ---- */
+/* ---- disk space ---- */
 
 int zfs__update(const struct pool *pool, struct error *err)
 {
     char *path = NULL;
     char *own = zfs__own(pool->host, pool->spec);
-    int status = RUN(NULL, err, "zfs", "set", export_mark(pool->spec), own);
-    if (!status && place_of(pool->host, pool->spec) == LOOP_FILE)
+    int status = RUN(NULL, err, "zfs", "set", export_property(pool->spec), own);
+    if (!status && source_kind_of(pool->host, pool->spec) == LOOP_FILE)
         status = loop__grow_file(pool, &path, err);
-    if (!status && path) /* also when it has this size already: what was broken off before its end is done now */
+    if (!status && path) /* even if the size is unchanged, to finish an interrupted resize */
         status = RUN(NULL, err, "zpool", "online", "-e", zfs__root(pool->host, pool->spec), path);
     free(own);
     free(path);
@@ -325,12 +336,12 @@ int zfs__update(const struct pool *pool, struct error *err)
 int zfs__space(const struct pool *pool, int64_t *used, int64_t *total, struct error *err)
 {
     const char *root = zfs__root(pool->host, pool->spec);
-    char *taken = zfs__ask("used", root), *rest = zfs__ask("available", root);
+    char *taken = zfs__property("used", root), *rest = zfs__property("available", root);
     *used = strtoll(taken, NULL, 10);
     *total = *used + strtoll(rest, NULL, 10);
     free(taken);
     free(rest);
-    return *total > 0
-               ? STATUS_OK
-               : error_set(err, STATUS_INTERNAL, "ZFS does not say how large storage pool \"%s\" is", pool->spec->name);
+    return *total > 0 ? STATUS_OK
+                      : error_set(err, STATUS_INTERNAL, "ZFS did not report the size of storage pool \"%s\"",
+                                  pool->spec->name);
 }

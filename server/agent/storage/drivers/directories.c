@@ -1,9 +1,11 @@
-/* Folders that hold pools: where they are, which ones an administrator may give. Any thread. */
+/* Directories of pools and volumes, and the rules for a directory that an administrator supplies. Any thread. */
 #include "drivers.h"
+#include <errno.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 char *folder__own(const struct host *host, const char *pool)
 {
@@ -32,8 +34,8 @@ int folder__check_given(const struct host *host, const char *path, struct error 
         return error_set(err, STATUS_INVALID_ARGUMENT, "Source path \"%.200s\" isn't a directory", path);
     size_t len = strlen(state);
     if (str_prefix(real, state) && (real[len] == '/' || real[len] == 0))
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Source path \"%.200s\" is inside of the server's state directory", path);
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Source path \"%.200s\" is inside the server's state directory",
+                         path);
     return STATUS_OK;
 }
 
@@ -43,4 +45,19 @@ int folder__remove(struct host *host, const char *path, struct error *err)
     if (!in)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", path);
     return host__helper(host, "remove-tree", in, HELPER_REMOVE_SLICE_MS, NULL, err);
+}
+
+char *folder__default(const struct host *host, const PoolSpec *spec)
+{
+    return folder__own(host, spec->name);
+}
+
+int folder__create_volume(const char *path, struct error *err)
+{
+    return mkdir(path, 0700) < 0 ? error_errno(err, errno, "Failed to create the volume") : STATUS_OK;
+}
+
+int folder__remove_empty(const char *path, struct error *err)
+{
+    return rmdir(path) < 0 && errno != ENOENT ? error_errno(err, errno, "Failed to remove %s", path) : STATUS_OK;
 }
