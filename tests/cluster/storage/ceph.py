@@ -111,17 +111,20 @@ def where(member, name):
 
 
 def copies_that_run(cluster, name):
-    """Members on whose hosts a container of that name has a monitor."""
-    found = []
+    """Returns the member of each monitor process of a container of that name."""
+    found = {}
     for process in os.listdir("/proc"):
         try:
             with open(f"/proc/{process}/cmdline", encoding="utf-8", errors="replace") as file:
                 words = file.read().replace("\0", " ").split()
-        except OSError:
+            with open(f"/proc/{process}/stat", encoding="utf-8", errors="replace") as file:
+                parent = file.read().rpartition(")")[2].split()[1]
+        except (OSError, IndexError):
             continue
         if words[:2] == ["[lxc", "monitor]"] and words[-1].endswith(name):
-            found += [member.name for member in cluster if words[2].startswith(f"{member.dir}/")]
-    return sorted(set(found))  # a child of the monitor has the same command line until it executes its program
+            found.update({process: (parent, one.name) for one in cluster if words[2].startswith(f"{one.dir}/")})
+    # A child of a monitor, such as the container's init, has the same command line until it executes its program.
+    return sorted(member for parent, member in found.values() if parent not in found)
 
 
 def what_a_dead_member_had_goes_on_elsewhere(cluster):

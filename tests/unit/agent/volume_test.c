@@ -10,7 +10,8 @@ typedef Covey__Internal__V1__PoolSpec Pool;
 enum {
     CUSTOM = COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM,
     SNAPSHOT = COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT,
-    DRIVERS_MAX = 8
+    DRIVERS_MAX = 8,
+    RBD_UNCHANGED_POLLS_MAX = 90, /* one second apart */
 };
 
 static char drivers[DRIVERS_MAX][16];
@@ -149,6 +150,22 @@ static bool nothing_left(const Pool *pool, const char *folder)
     return rmdir(path) == 0 && mkdir(path, 0711) == 0;
 }
 
+/* Waits until a ceph pool has `count` RBD images besides its directory and unpacked images. The limit applies to the
+ * time without any change, because images are removed one after another in the background. */
+static void wait_for_rbd_images(const Pool *pool, int count)
+{
+    if (!str_eq(pool->driver, "ceph"))
+        return;
+    shell(arena_printf(&w.arena,
+                       "pool=%s; unchanged=0; last=; while images=$(rbd ls $pool); do"
+                       "  test $(echo \"$images\" | grep -vc -e ^" CEPH_UNPACKED " -e ^" CEPH_DIRECTORY
+                       ") = %d && exit;"
+                       "  test \"$images\" = \"$last\" && unchanged=$((unchanged + 1)) || unchanged=0;"
+                       "  test $unchanged -lt %d || break; last=$images; sleep 1; done;"
+                       " rbd ls --long $pool; rbd image-meta list $pool/" CEPH_DIRECTORY "; false",
+                       pool->name, count, RBD_UNCHANGED_POLLS_MAX));
+}
+
 /* ---- custom volumes ---- */
 
 static void test_custom(void **state)
@@ -196,6 +213,7 @@ static void test_custom(void **state)
     FAILS(STATUS_ABORTED, "was removed while it was made", world_call("CreateVolume", &one->base, NULL));
     assert_int_equal(count_in(pool), 0);
     WAIT_FOR(nothing_left(pool, "custom") && nothing_left(pool, "snapshots"));
+    wait_for_rbd_images(pool, 0);
 }
 
 struct reader {
@@ -234,6 +252,7 @@ static void test_read(void **state)
     OK(world_call("DeleteVolume", &saved->base, NULL));
     OK(world_call("DeleteVolume", &one->base, NULL));
     FAILS(STATUS_NOT_FOUND, "has no volume", volumes__read(w.host, one, read_undisturbed, &reader, &w.err));
+    wait_for_rbd_images(pool, 0); /* the refused restore leaves nothing */
 }
 
 /* From one pool into another, whatever their drivers are. */
@@ -325,14 +344,12 @@ static void test_clone_of_image(void **state)
     host_image_info_free(&info);
 }
 
-/* Volumes are others than unpacked images, and the pool's directory. */
+/* Checks the number of RBD images that hold this unpacked image, and waits for the number of other images. */
 static void has_images(Pool *pool, const char *fingerprint, int unpacked, int volumes)
 {
-    const char *all =
-        arena_printf(&w.arena, "test \"$(rbd ls %s | grep -vc ^%s)\" = %d", pool->name, CEPH_UNPACKED, volumes + 1);
     shell(arena_printf(&w.arena, "test \"$(rbd ls %s | grep -c ^%s%.40s)\" = %d", pool->name, CEPH_UNPACKED,
                        fingerprint, unpacked));
-    WAIT_FOR(system(all) == 0);
+    wait_for_rbd_images(pool, volumes);
 }
 
 /* On ceph all members clone one unpacked image. It goes when it is deleted for all, and what was cloned from it stays. */
@@ -461,7 +478,8 @@ static void test_mounts(void **state)
     for (int i = 0; i < 2; i++)
         OK(world_call("UpdatePool", &bigger->base, NULL));
     after = before;
-    WAIT_FOR((space(pool, &after), after > before)); /* ZFS takes the room a moment later */
+    /* ZFS uses the new space a moment later, and its total varies by some kilobytes until then. */
+    WAIT_FOR((space(pool, &after), after > before + (50 << 20)));
     if (is_btrfs) {
         assert_int_equal(before, 300 << 20);
         assert_int_equal(after, 400 << 20);
@@ -746,7 +764,7 @@ int main(int argc, char **argv)
     snprintf(drivers[4], sizeof(drivers[4]), "ceph");
     const struct CMUnitTest tests[] = {
         OVER(test_custom),
-        OVER_OWN(test_read),
+        OVER(test_read),
         OVER(test_other_pool),
         OVER(test_instance),
         OVER_OWN(test_clone_of_image),
