@@ -1,9 +1,7 @@
-/* See device_options.h. */
+/* The options of each device type. See device_options.h. */
 #include "device_options.h"
-#include "device_rules.h"
-#include "proto/core/core.h"
-#include "value_rules.h"
 
+#include "device_rules.h"
 #include <arpa/inet.h>
 #include <ctype.h>
 #include <stdio.h>
@@ -12,29 +10,7 @@
 
 enum { MAC_TEXT_LEN = 17, INTERFACE_NAME_MAX = 15, MTU_MIN = 68, MTU_MAX = 65535, VLAN_MAX = 4094 };
 
-static bool is_bool(const char *value)
-{
-    bool out;
-    return parse_bool(value, &out) == 0;
-}
-
-static bool is_number(const char *value)
-{
-    int64_t out;
-    return parse_i64(value, 0, INT64_MAX, &out) == 0;
-}
-
-static bool is_mtu(const char *value)
-{
-    int64_t out;
-    return parse_i64(value, MTU_MIN, MTU_MAX, &out) == 0;
-}
-
-static bool is_size(const char *value)
-{
-    int64_t out;
-    return size_parse(value, &out) == 0;
-}
+#define NIC_TYPES "bridged ipvlan macvlan p2p physical routed sriov"
 
 static bool is_interface(const char *value)
 {
@@ -70,7 +46,7 @@ static bool is_ipv6(const char *value)
     return inet_pton(AF_INET6, value, &address) == 1;
 }
 
-/* Of a mount inside: no way up, no control characters. */
+/* A path without ".." components and control characters. */
 static bool is_path(const char *value)
 {
     if (!*value)
@@ -87,21 +63,7 @@ static bool is_path(const char *value)
     return true;
 }
 
-static bool is_nictype(const char *value)
-{
-    static const char *const known[] = {"bridged", "macvlan", "physical", "p2p", "ipvlan", "routed", "sriov", "ovn"};
-    for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++)
-        if (str_eq(value, known[i]))
-            return true;
-    return false;
-}
-
-static bool is_infiniband(const char *value)
-{
-    return str_eq(value, "physical") || str_eq(value, "sriov");
-}
-
-/* What IP addresses of an interface may be: one or several, or none at all. */
+/* A comma-separated list of addresses, or "none". */
 static bool is_addresses(const char *value, bool (*is_address)(const char *))
 {
     char item[INET6_ADDRSTRLEN + sizeof("/128")];
@@ -120,7 +82,7 @@ static bool is_addresses(const char *value, bool (*is_address)(const char *))
     return true;
 }
 
-/* Networks with the length of their prefix. */
+/* A subnet in CIDR notation. */
 static bool is_route(const char *value)
 {
     char address[48];
@@ -190,7 +152,7 @@ static bool is_vendor(const char *value)
     return strlen(value) == 4 && value[strspn(value, "0123456789abcdefABCDEF")] == 0;
 }
 
-/* With its domain or without. */
+/* The PCI domain is optional. */
 static bool is_pci(const char *value)
 {
     int end = 0;
@@ -200,32 +162,13 @@ static bool is_pci(const char *value)
            sscanf(address, "%2x:%2x.%1x%n", &part, &part, &part, &end) == 3 && end == 7;
 }
 
-static bool is_bind(const char *value)
-{
-    return str_eq(value, "host") || str_eq(value, "instance") || str_eq(value, "container") || str_eq(value, "guest");
-}
-
-static bool is_gputype(const char *value)
-{
-    return str_eq(value, "physical") || str_eq(value, "mdev") || str_eq(value, "mig") || str_eq(value, "sriov");
-}
-
 static bool is_io_rate(const char *value)
 {
     struct io_rate rate;
     return io_rate_parse(value, &rate) == 0;
 }
 
-static bool is_propagation(const char *value)
-{
-    static const char *const known[] = {"private", "shared", "slave", "unbindable"};
-    for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++)
-        if (str_eq(value, known[i]) || (value[0] == 'r' && str_eq(value + 1, known[i])))
-            return true;
-    return false;
-}
-
-/* What mount gets after -o. */
+/* Options as for `mount -o`. */
 static bool is_options(const char *value)
 {
     return str_plain(value) && !strchr(value, ' ');
@@ -237,7 +180,7 @@ bool vlan_valid(const char *value)
     return parse_i64(value, 1, VLAN_MAX, &number) == 0;
 }
 
-/* Of a port of a bridge: "none" takes it out of the usual one. */
+/* The untagged VLAN of a bridge port; "none" removes the port from the default VLAN. */
 static bool is_port_vlan(const char *value)
 {
     return str_eq(value, "none") || vlan_valid(value);
@@ -260,202 +203,272 @@ static bool is_vlans(const char *value)
     }
 }
 
-static bool is_table(const char *value)
+/* In an error, the rule follows "it must be". */
+static const struct value_type boolean = {VALUE_BOOL, "true or false"};
+static const struct value_type number = {VALUE_INTEGER, "a number from 0 on", .max = INT64_MAX};
+static const struct value_type mtu = {VALUE_INTEGER, "a number of 68 to 65535", .min = MTU_MIN, .max = MTU_MAX};
+static const struct value_type byte_size = {VALUE_SIZE, "a size like 10GiB"};
+static const struct value_type interface_name = {
+    VALUE_STRING, "a name of at most 15 letters, without blanks, \"/\" and \":\"", is_interface};
+static const struct value_type mac_address = {VALUE_STRING, "an address like 00:16:3e:12:34:56", device_is_mac};
+static const struct value_type ipv4_address = {VALUE_STRING, "an IPv4 address", is_ipv4};
+static const struct value_type ipv6_address = {VALUE_STRING, "an IPv6 address", is_ipv6};
+static const struct value_type inner_path = {VALUE_STRING, "a path without \"..\"", is_path};
+static const struct value_type nic_type = {VALUE_STRING,
+                                           "one of bridged, ipvlan, macvlan, p2p, physical, routed, sriov",
+                                           .choices = NIC_TYPES, .unimplemented = "ovn"};
+static const struct value_type infiniband_type = {VALUE_STRING, "physical or sriov", .choices = "physical sriov"};
+static const struct value_type ipv4_addresses = {VALUE_STRING, "IPv4 addresses with commas between, or none", is_ipv4s};
+static const struct value_type ipv6_addresses = {VALUE_STRING, "IPv6 addresses with commas between, or none", is_ipv6s};
+static const struct value_type ipv4_routes = {VALUE_STRING, "networks like 10.0.0.0/24 with commas between",
+                                              is_ipv4_routes};
+static const struct value_type ipv6_routes = {VALUE_STRING, "networks like fd42::/64 with commas between",
+                                              is_ipv6_routes};
+static const struct value_type bit_rate = {VALUE_STRING, "a rate like 100Mbit", is_rate};
+static const struct value_type nic_gateway = {VALUE_STRING, "auto, none or an address", is_gateway};
+static const struct value_type file_mode = {VALUE_STRING, "permissions like 0644", is_mode};
+static const struct value_type host_path = {VALUE_STRING, "an absolute path without \"..\"", is_host_path};
+static const struct value_type hardware_id = {VALUE_STRING, "four hexadecimal digits", is_vendor};
+static const struct value_type pci_address = {VALUE_STRING, "an address like 0000:01:00.0", is_pci};
+static const struct value_type proxy_side = {VALUE_STRING, "host or instance", .choices = "host instance",
+                                             .aliases = "container guest"};
+static const struct value_type gpu_type = {VALUE_STRING, "physical", .choices = "physical",
+                                           .unimplemented = "mdev mig sriov"};
+static const struct value_type disk_rate = {VALUE_STRING, "a rate like 30MB or 100iops", is_io_rate};
+static const struct value_type propagation = {
+    VALUE_STRING, "one of private, shared, slave, unbindable, each with an r before it, too",
+    .choices = "private shared slave unbindable rprivate rshared rslave runbindable"};
+static const struct value_type mount_options = {VALUE_STRING, "options as mount takes them after -o, without blanks",
+                                                is_options};
+static const struct value_type port_vlan = {VALUE_STRING, "none or a number of 1 to 4094", is_port_vlan};
+static const struct value_type vlan_list = {VALUE_STRING, "numbers of 1 to 4094 like 5,10-20", is_vlans};
+static const struct value_type routing_table = {VALUE_INTEGER, "a number from 1 on", .min = 1, .max = UINT32_MAX};
+static const struct value_type ipvlan_mode = {VALUE_STRING, "l2 or l3s", .choices = "l2 l3s"};
+
+#define TYPE_OPTION                                                                                                    \
+    {                                                                                                                  \
+        "type", &any_string, NULL, KEY_LIVE, "The device type.", .required = true                                      \
+    }
+#define OPTION_ROWS(rows) KEY_ROWS(rows), .value_bytes_max = DEVICE_VALUE_MAX, .empty_wildcard = true
+
+static const struct config_key none_rows[] = {TYPE_OPTION, USER_KEYS};
+static const struct key_table none_options = {OPTION_ROWS(none_rows)};
+
+static const struct config_key disk_rows[] = {
+    {"path", &inner_path, NULL, KEY_LIVE, "Mount point in the instance; `/` for the root disk.", .required = true},
+    {"source", &inner_path, NULL, KEY_LIVE,
+     "A file or directory of the host (bind mount), a custom volume of `pool`, or `tmpfs:`."},
+    {"pool", &any_string, NULL, KEY_LIVE, "Storage pool of the root disk or of the custom volume."},
+    {"size", &byte_size, NULL, KEY_LIVE, "Size limit of the root disk or of a tmpfs."},
+    {"size.state", &byte_size, NULL, KEY_IGNORED, "Accepted but ignored (virtual machines)."},
+    {"limits.read", &disk_rate, NULL, KEY_LIVE,
+     "Read limit, in bytes a second (`30MB`) or operations a second (`100iops`)."},
+    {"limits.write", &disk_rate, NULL, KEY_LIVE,
+     "Write limit, in bytes a second (`30MB`) or operations a second (`100iops`)."},
+    {"limits.max", &disk_rate, NULL, KEY_LIVE, "Sets and overrides both `limits.read` and `limits.write`."},
+    {"boot.priority", &number, NULL, KEY_IGNORED, "Accepted but ignored (virtual machines)."},
+    {"readonly", &boolean, "false", KEY_LIVE, "Mount read-only."},
+    {"required", &boolean, "true", KEY_LIVE, "Refuse to start if the source is missing."},
+    {"optional", &boolean, "false", KEY_LIVE, "Deprecated opposite of `required`."},
+    {"recursive", &boolean, "false", KEY_LIVE, "Include the mounts below the source."},
+    {"shift", &boolean, "false", KEY_LIVE, "Apply the container's UID/GID map to the files (idmapped mount)."},
+    {"propagation", &propagation, NULL, KEY_LIVE,
+     "Mount propagation: `private`, `shared`, `slave` or `unbindable`, or their recursive forms with an `r` in front."},
+    {"raw.mount.options", &mount_options, NULL, KEY_LIVE, "Additional mount options."},
+    {"ceph.user_name", &any_string, NULL, KEY_REFUSED, "Ceph sources."},
+    {"ceph.cluster_name", &any_string, NULL, KEY_REFUSED, "Ceph sources."},
+    TYPE_OPTION,
+    USER_KEYS,
+};
+const struct key_table disk_options = {OPTION_ROWS(disk_rows)};
+
+static const struct config_key nic_rows[] = {
+    {"network", &any_string, NULL, KEY_LIVE,
+     "Managed network to connect to. It replaces `nictype`, `parent` and `mtu`."},
+    {"nictype", &nic_type, NULL, KEY_LIVE,
+     "Type of the interface: `bridged`, `ipvlan`, `macvlan`, `p2p`, `physical`, `routed` or `sriov`."},
+    {"parent", &interface_name, NULL, KEY_LIVE, "Host interface or bridge."},
+    {"name", &interface_name, NULL, KEY_LIVE, "Interface name in the instance."},
+    {"hwaddr", &mac_address, NULL, KEY_LIVE, "MAC address."},
+    {"host_name", &interface_name, NULL, KEY_LIVE, "Name of the host's end of the veth pair."},
+    {"mtu", &mtu, NULL, KEY_LIVE, "MTU of the interface."},
+    {"boot.priority", &number, NULL, KEY_IGNORED, "Accepted but ignored (virtual machines)."},
+    {"queue.tx.length", &number, NULL, KEY_LIVE, "Length of the transmit queue.", .only = "bridged p2p routed"},
+    {"ipv4.address", &ipv4_addresses, NULL, KEY_LIVE,
+     "Static IPv4 lease (bridged), or comma-separated addresses (routed, ipvlan). With ipvlan mode `l2`, each may have "
+     "a prefix length.",
+     .only = "bridged routed ipvlan"},
+    {"ipv6.address", &ipv6_addresses, NULL, KEY_LIVE,
+     "Static IPv6 lease (bridged), or comma-separated addresses (routed, ipvlan). With ipvlan mode `l2`, each may have "
+     "a prefix length.",
+     .only = "bridged routed ipvlan"},
+    {"ipv4.gateway", &nic_gateway, NULL, KEY_LIVE,
+     "Default IPv4 gateway: `auto`, `none`, or with ipvlan mode `l2` an address.", .only = "routed ipvlan"},
+    {"ipv6.gateway", &nic_gateway, NULL, KEY_LIVE,
+     "Default IPv6 gateway: `auto`, `none`, or with ipvlan mode `l2` an address.", .only = "routed ipvlan"},
+    {"ipv4.routes", &ipv4_routes, NULL, KEY_LIVE, "Comma-separated IPv4 subnets that the host routes to the NIC.",
+     .only = "bridged p2p routed"},
+    {"ipv6.routes", &ipv6_routes, NULL, KEY_LIVE, "Comma-separated IPv6 subnets that the host routes to the NIC.",
+     .only = "bridged p2p routed"},
+    {"limits.ingress", &bit_rate, NULL, KEY_LIVE, "Limit on incoming traffic: `100Mbit`.",
+     .only = "bridged p2p routed"},
+    {"limits.egress", &bit_rate, NULL, KEY_LIVE, "Limit on outgoing traffic.", .only = "bridged p2p routed"},
+    {"limits.max", &bit_rate, NULL, KEY_LIVE, "Sets and overrides both `limits.ingress` and `limits.egress`.",
+     .only = "bridged p2p routed"},
+    {"security.mac_filtering", &boolean, "false", KEY_LIVE, "Prevent MAC address spoofing.", .only = "bridged sriov"},
+    {"security.ipv4_filtering", &boolean, "false", KEY_LIVE, "Prevent IPv4 address spoofing.", .only = "bridged"},
+    {"security.ipv6_filtering", &boolean, "false", KEY_LIVE, "Prevent IPv6 address spoofing.", .only = "bridged"},
+    {"security.port_isolation", &boolean, "false", KEY_LIVE, "Block traffic to other isolated NICs of the bridge.",
+     .only = "bridged"},
+    {"vlan", &port_vlan, NULL, KEY_LIVE, "VLAN ID; for a bridged NIC the untagged VLAN, or `none`.",
+     .only = "bridged macvlan physical routed ipvlan sriov"},
+    {"vlan.tagged", &vlan_list, NULL, KEY_LIVE, "Tagged VLANs of a bridged NIC: `5,10-20`.", .only = "bridged"},
+    {"gvrp", &boolean, "false", KEY_LIVE, "Register the VLAN with GVRP.", .only = "macvlan physical routed ipvlan"},
+    {"mode", &ipvlan_mode, "l3s", KEY_LIVE, "ipvlan mode: `l3s` or `l2`.", .only = "ipvlan"},
+    {"ipv4.host_address", &ipv4_address, "169.254.0.1", KEY_LIVE, "IPv4 address of the host's end of the NIC.",
+     .only = "routed"},
+    {"ipv6.host_address", &ipv6_address, "fe80::1", KEY_LIVE, "IPv6 address of the host's end of the NIC.",
+     .only = "routed"},
+    {"ipv4.host_table", &routing_table, NULL, KEY_LIVE,
+     "Additional routing table of the host that gets the NIC's IPv4 routes.", .only = "routed ipvlan"},
+    {"ipv6.host_table", &routing_table, NULL, KEY_LIVE,
+     "Additional routing table of the host that gets the NIC's IPv6 routes.", .only = "routed ipvlan"},
+    {"ipv4.routes.external", &ipv4_routes, NULL, KEY_LIVE, "Further IPv4 subnets that the host routes to the NIC.",
+     .only = "bridged"},
+    {"ipv6.routes.external", &ipv6_routes, NULL, KEY_LIVE, "Further IPv6 subnets that the host routes to the NIC.",
+     .only = "bridged"},
+    {"ipv4.neighbor_probe", &boolean, "true", KEY_LIVE,
+     "Check that the NIC's IPv4 addresses are unused on the parent's network.", .only = "routed"},
+    {"ipv6.neighbor_probe", &boolean, "true", KEY_LIVE,
+     "Check that the NIC's IPv6 addresses are unused on the parent's network.", .only = "routed"},
+    {"maas.subnet.ipv4", &any_string, NULL, KEY_REFUSED, "MAAS."},
+    {"maas.subnet.ipv6", &any_string, NULL, KEY_REFUSED, "MAAS."},
+    {"security.acls", &any_string, NULL, KEY_REFUSED, "ACLs of OVN NICs.", .only = "ovn"},
+    {"security.acls.default.ingress.action", &any_string, NULL, KEY_REFUSED, "ACLs of OVN NICs.", .only = "ovn"},
+    {"security.acls.default.egress.action", &any_string, NULL, KEY_REFUSED, "ACLs of OVN NICs.", .only = "ovn"},
+    {"security.acls.default.ingress.logged", &boolean, NULL, KEY_REFUSED, "ACLs of OVN NICs.", .only = "ovn"},
+    {"security.acls.default.egress.logged", &boolean, NULL, KEY_REFUSED, "ACLs of OVN NICs.", .only = "ovn"},
+    {"security.trusted", &boolean, NULL, KEY_REFUSED, "Trusted SR-IOV functions."},
+    TYPE_OPTION,
+    USER_KEYS,
+};
+const struct key_table nic_options = {OPTION_ROWS(nic_rows), .variants = NIC_TYPES};
+
+static const struct config_key proxy_rows[] = {
+    {"listen", &any_string, NULL, KEY_LIVE,
+     "Where to accept connections: `tcp:0.0.0.0:80,8000-8010`, `udp:ADDRESS:PORTS`, `unix:/path` or `unix:@name`.",
+     .required = true},
+    {"connect", &any_string, NULL, KEY_LIVE, "Where to forward connections, in the same form as `listen`.",
+     .required = true},
+    {"bind", &proxy_side, "host", KEY_LIVE, "The side that listens: `host` or `instance`."},
+    {"nat", &boolean, "false", KEY_LIVE, "Forward with firewall rules instead of a proxy process."},
+    {"mode", &file_mode, "0644", KEY_LIVE, "Permissions of the listening Unix socket."},
+    {"uid", &number, "0", KEY_LIVE, "Owner of the listening Unix socket."},
+    {"gid", &number, "0", KEY_LIVE, "Group of the listening Unix socket."},
+    {"security.uid", &number, "0", KEY_LIVE, "UID of the proxy process."},
+    {"security.gid", &number, "0", KEY_LIVE, "GID of the proxy process."},
+    {"proxy_protocol", &boolean, "false", KEY_LIVE, "Send the client's address with the HAProxy PROXY protocol."},
+    TYPE_OPTION,
+    USER_KEYS,
+};
+const struct key_table proxy_options = {OPTION_ROWS(proxy_rows)};
+
+static const struct config_key unix_rows[] = {
+    {"source", &host_path, NULL, KEY_LIVE, "Path of the device on the host. Default: `path`."},
+    {"path", &inner_path, NULL, KEY_LIVE, "Path of the device in the instance. Default: `source`."},
+    {"major", &number, NULL, KEY_LIVE, "Major device number, together with `minor`. Default: that of the source."},
+    {"minor", &number, NULL, KEY_LIVE, "Minor device number."},
+    {"uid", &number, "0", KEY_LIVE, "Owner in the instance."},
+    {"gid", &number, "0", KEY_LIVE, "Group in the instance."},
+    {"mode", &file_mode, "0660", KEY_LIVE, "Permissions in the instance."},
+    {"required", &boolean, "true", KEY_LIVE, "Refuse to start if the device is missing."},
+    TYPE_OPTION,
+    USER_KEYS,
+};
+const struct key_table unix_options = {OPTION_ROWS(unix_rows)};
+
+static const struct config_key hotplug_rows[] = {
+    {"vendorid", &hardware_id, NULL, KEY_LIVE, "Vendor ID: four hexadecimal digits."},
+    {"productid", &hardware_id, NULL, KEY_LIVE, "Product ID: four hexadecimal digits."},
+    {"uid", &number, "0", KEY_LIVE, "Owner in the instance."},
+    {"gid", &number, "0", KEY_LIVE, "Group in the instance."},
+    {"mode", &file_mode, "0660", KEY_LIVE, "Permissions in the instance."},
+    {"required", &boolean, "false", KEY_LIVE, "Refuse to start if no device matches."},
+    TYPE_OPTION,
+    USER_KEYS,
+};
+const struct key_table hotplug_options = {OPTION_ROWS(hotplug_rows)};
+
+static const struct config_key gpu_rows[] = {
+    {"gputype", &gpu_type, "physical", KEY_LIVE, "Type of GPU access. Only `physical` is implemented."},
+    {"vendorid", &hardware_id, NULL, KEY_LIVE, "Select GPUs by vendor ID."},
+    {"productid", &hardware_id, NULL, KEY_LIVE, "Select GPUs by product ID."},
+    {"id", &number, NULL, KEY_LIVE, "Select a GPU by its DRM card number."},
+    {"pci", &pci_address, NULL, KEY_LIVE, "Select a GPU by its PCI address."},
+    {"mdev", &any_string, NULL, KEY_REFUSED, "Mediated GPUs."},
+    {"mig.gi", &any_string, NULL, KEY_REFUSED, "MIG instances."},
+    {"mig.ci", &any_string, NULL, KEY_REFUSED, "MIG instances."},
+    {"mig.uuid", &any_string, NULL, KEY_REFUSED, "MIG instances."},
+    {"uid", &number, "0", KEY_LIVE, "Owner in the instance."},
+    {"gid", &number, "0", KEY_LIVE, "Group in the instance."},
+    {"mode", &file_mode, "0660", KEY_LIVE, "Permissions in the instance."},
+    TYPE_OPTION,
+    USER_KEYS,
+};
+const struct key_table gpu_options = {OPTION_ROWS(gpu_rows)};
+
+static const struct config_key infiniband_rows[] = {
+    {"nictype", &infiniband_type, NULL, KEY_LIVE, "Type of the interface: `physical` or `sriov`.", .required = true},
+    {"parent", &interface_name, NULL, KEY_LIVE, "Host interface.", .required = true},
+    {"name", &interface_name, NULL, KEY_LIVE, "Interface name in the instance."},
+    {"mtu", &mtu, NULL, KEY_LIVE, "MTU of the interface."},
+    {"hwaddr", &any_string, NULL, KEY_REFUSED, "A fixed hardware address."},
+    TYPE_OPTION,
+    USER_KEYS,
+};
+const struct key_table infiniband_options = {OPTION_ROWS(infiniband_rows)};
+
+static const struct config_key tpm_rows[] = {
+    {"path", &inner_path, NULL, KEY_LIVE, "Path of the TPM device in the instance.", .required = true},
+    {"pathrm", &inner_path, NULL, KEY_LIVE, "Path of the TPM resource manager in the instance."},
+    TYPE_OPTION,
+    USER_KEYS,
+};
+const struct key_table tpm_options = {OPTION_ROWS(tpm_rows)};
+
+static const struct device_type device_types[] = {
+    {"none", &none_options},
+    {"disk", &disk_options},
+    {"nic", &nic_options},
+    {"proxy", &proxy_options},
+    {"unix-char", &unix_options},
+    {"unix-block", &unix_options},
+    {"unix-hotplug", &hotplug_options},
+    {"usb", &hotplug_options},
+    {"gpu", &gpu_options},
+    {"infiniband", &infiniband_options},
+    {"tpm", &tpm_options},
+    {"pci", NULL},
+};
+
+const struct device_type *device_type_find(const char *name)
 {
-    int64_t number;
-    return parse_i64(value, 1, UINT32_MAX, &number) == 0;
-}
-
-static bool is_mode_of_ipvlan(const char *value)
-{
-    return str_eq(value, "l2") || str_eq(value, "l3s");
-}
-
-/* What a refused value should have been. */
-static const struct value_rule wishes[] = {
-    {is_bool, "true or false"},
-    {is_number, "a number from 0 on"},
-    {is_mtu, "a number of 68 to 65535"},
-    {is_size, "a size like 10GiB"},
-    {is_interface, "a name of at most 15 letters, without blanks, \"/\" and \":\""},
-    {device_is_mac, "an address like 00:16:3e:12:34:56"},
-    {is_ipv4, "an IPv4 address"},
-    {is_ipv6, "an IPv6 address"},
-    {is_path, "a path without \"..\""},
-    {is_nictype, "one of bridged, ipvlan, macvlan, p2p, physical, routed, sriov"},
-    {is_infiniband, "physical or sriov"},
-    {is_ipv4s, "IPv4 addresses with commas between, or none"},
-    {is_ipv6s, "IPv6 addresses with commas between, or none"},
-    {is_ipv4_routes, "networks like 10.0.0.0/24 with commas between"},
-    {is_ipv6_routes, "networks like fd42::/64 with commas between"},
-    {is_rate, "a rate like 100Mbit"},
-    {is_gateway, "auto, none or an address"},
-    {is_mode, "permissions like 0644"},
-    {is_host_path, "an absolute path without \"..\""},
-    {is_vendor, "four hexadecimal digits"},
-    {is_pci, "an address like 0000:01:00.0"},
-    {is_bind, "host or instance"},
-    {is_gputype, "physical"},
-    {is_io_rate, "a rate like 30MB or 100iops"},
-    {is_propagation, "one of private, shared, slave, unbindable, each with an r before it, too"},
-    {is_options, "options as mount takes them after -o, without blanks"},
-    {is_port_vlan, "none or a number of 1 to 4094"},
-    {is_vlans, "numbers of 1 to 4094 like 5,10-20"},
-    {is_table, "a number from 1 on"},
-    {is_mode_of_ipvlan, "l2 or l3s"},
-};
-
-static const struct option_rule none_options[] = {{"type", NULL, true}, {NULL, NULL, false}};
-static const struct option_rule disk_options[] = {
-    {"type", NULL, true},
-    {"path", is_path, true},
-    {"source", is_path, true},
-    {"pool", NULL, true},
-    {"size", is_size, true},
-    {"size.state", is_size, true},
-    {"limits.read", is_io_rate, true},
-    {"limits.write", is_io_rate, true},
-    {"limits.max", is_io_rate, true},
-    {"boot.priority", is_number, true},
-    {"readonly", is_bool, true},
-    {"required", is_bool, true},
-    {"optional", is_bool, true},
-    {"recursive", is_bool, true},
-    {"shift", is_bool, true},
-    {"propagation", is_propagation, true},
-    {"raw.mount.options", is_options, true},
-    {"ceph.user_name", NULL, false},
-    {"ceph.cluster_name", NULL, false},
-    {NULL, NULL, false},
-};
-static const struct option_rule nic_options[] = {
-    {"type", NULL, true},
-    {"network", NULL, true},
-    {"nictype", is_nictype, true},
-    {"parent", is_interface, true},
-    {"name", is_interface, true},
-    {"hwaddr", device_is_mac, true},
-    {"host_name", is_interface, true},
-    {"mtu", is_mtu, true},
-    {"boot.priority", is_number, true},
-    {"queue.tx.length", is_number, true},
-    {"ipv4.address", is_ipv4s, true},
-    {"ipv6.address", is_ipv6s, true},
-    {"ipv4.gateway", is_gateway, true},
-    {"ipv6.gateway", is_gateway, true},
-    {"ipv4.routes", is_ipv4_routes, true},
-    {"ipv6.routes", is_ipv6_routes, true},
-    {"limits.ingress", is_rate, true},
-    {"limits.egress", is_rate, true},
-    {"limits.max", is_rate, true},
-    {"security.mac_filtering", is_bool, true},
-    {"security.ipv4_filtering", is_bool, true},
-    {"security.ipv6_filtering", is_bool, true},
-    {"security.port_isolation", is_bool, true},
-    {"vlan", is_port_vlan, true},
-    {"vlan.tagged", is_vlans, true},
-    {"gvrp", is_bool, true},
-    {"mode", is_mode_of_ipvlan, true},
-    {"ipv4.host_address", is_ipv4, true},
-    {"ipv6.host_address", is_ipv6, true},
-    {"ipv4.host_table", is_table, true},
-    {"ipv6.host_table", is_table, true},
-    {"ipv4.routes.external", is_ipv4_routes, true},
-    {"ipv6.routes.external", is_ipv6_routes, true},
-    {"ipv4.neighbor_probe", is_bool, true},
-    {"ipv6.neighbor_probe", is_bool, true},
-    {"maas.subnet.ipv4", NULL, false},
-    {"maas.subnet.ipv6", NULL, false},
-    {"security.acls", NULL, false},
-    {"security.acls.default.ingress.action", NULL, false},
-    {"security.acls.default.egress.action", NULL, false},
-    {"security.acls.default.ingress.logged", is_bool, false},
-    {"security.acls.default.egress.logged", is_bool, false},
-    {"security.trusted", is_bool, false},
-    {NULL, NULL, false},
-};
-static const struct option_rule proxy_options[] = {
-    {"type", NULL, true},
-    {"listen", NULL, true},
-    {"connect", NULL, true},
-    {"bind", is_bind, true},
-    {"nat", is_bool, true},
-    {"mode", is_mode, true},
-    {"uid", is_number, true},
-    {"gid", is_number, true},
-    {"security.uid", is_number, true},
-    {"security.gid", is_number, true},
-    {"proxy_protocol", is_bool, true},
-    {NULL, NULL, false},
-};
-static const struct option_rule unix_options[] = {
-    {"type", NULL, true},       {"source", is_host_path, true}, {"path", is_path, true},
-    {"major", is_number, true}, {"minor", is_number, true},     {"uid", is_number, true},
-    {"gid", is_number, true},   {"mode", is_mode, true},        {"required", is_bool, true},
-    {NULL, NULL, false},
-};
-static const struct option_rule hotplug_options[] = {
-    /* usb too */
-    {"type", NULL, true},     {"vendorid", is_vendor, true}, {"productid", is_vendor, true}, {"uid", is_number, true},
-    {"gid", is_number, true}, {"mode", is_mode, true},       {"required", is_bool, true},    {NULL, NULL, false},
-};
-static const struct option_rule gpu_options[] = {
-    {"type", NULL, true},           {"gputype", is_gputype, true}, {"vendorid", is_vendor, true},
-    {"productid", is_vendor, true}, {"id", is_number, true},       {"pci", is_pci, true},
-    {"mdev", NULL, false},          {"mig.gi", NULL, false},       {"mig.ci", NULL, false},
-    {"mig.uuid", NULL, false},      {"uid", is_number, true},      {"gid", is_number, true},
-    {"mode", is_mode, true},        {NULL, NULL, false},
-};
-static const struct option_rule infiniband_options[] = {
-    {"type", NULL, true},
-    {"nictype", is_infiniband, true},
-    {"parent", is_interface, true},
-    {"name", is_interface, true},
-    {"mtu", is_mtu, true},
-    {"hwaddr", NULL, false},
-    {NULL, NULL, false},
-};
-static const struct option_rule tpm_options[] = {
-    {"type", NULL, true}, {"path", is_path, true}, {"pathrm", is_path, true}, {NULL, NULL, false}};
-
-static const struct type_rule types[] = {
-    {"none", none_options, true},
-    {"disk", disk_options, true},
-    {"nic", nic_options, true},
-    {"proxy", proxy_options, true},
-    {"unix-char", unix_options, true},
-    {"unix-block", unix_options, true},
-    {"unix-hotplug", hotplug_options, true},
-    {"usb", hotplug_options, true},
-    {"gpu", gpu_options, true},
-    {"infiniband", infiniband_options, true},
-    {"tpm", tpm_options, true},
-    {"pci", NULL, false},
-};
-
-const struct type_rule *device_type_find(const char *name)
-{
-    for (size_t i = 0; name && i < sizeof(types) / sizeof(types[0]); i++)
-        if (str_eq(types[i].type, name))
-            return &types[i];
+    for (size_t i = 0; i < sizeof device_types / sizeof *device_types; i++)
+        if (str_eq(device_types[i].name, name))
+            return &device_types[i];
     return NULL;
 }
 
-const struct option_rule *device_option_find(const struct type_rule *type, const char *key)
+int device_option_check(const struct key_table *options, const char *name, const char *value, struct error *err)
 {
-    for (const struct option_rule *rule = type->options; rule->key; rule++)
-        if (str_eq(rule->key, key))
-            return rule;
-    return NULL;
-}
-
-bool device_option_is_off(const struct option_rule *rule, const char *value)
-{
-    bool on = true;
-    return rule->check == is_bool && parse_bool(value, &on) == 0 && !on;
-}
-
-const char *device_value_wanted(const struct option_rule *rule)
-{
-    return value_wanted(wishes, sizeof wishes / sizeof *wishes, rule->check);
+    const struct config_key *key = NULL;
+    const enum key_verdict verdict = key_validate(options, NULL, name, value, &key, err);
+    if (verdict == KEY_UNKNOWN)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid device option \"%.64s\"", name);
+    /* User data is limited only by the size of the request. */
+    if (verdict == KEY_VALID || verdict == KEY_NOT_IMPLEMENTED || str_prefix(name, "user."))
+        return STATUS_OK;
+    return error_set(err, STATUS_INVALID_ARGUMENT,
+                     "Invalid value for device option \"%.32s\": Invalid value \"%.64s\": it must be %s", name, value,
+                     key->type->rule != NULL ? key->type->rule : "a shorter text in one line");
 }

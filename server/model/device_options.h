@@ -1,28 +1,21 @@
-/* Which options each type of device knows, and what their values must be. Pure; for device_rules.c. */
-#ifndef COVEY_SERVER_HOST_DEVICE_OPTIONS_H
-#define COVEY_SERVER_HOST_DEVICE_OPTIONS_H
+/* The device types and their options. device_rules.h has the rules between options and between devices. Pure. */
+#ifndef COVEY_SERVER_MODEL_DEVICE_OPTIONS_H
+#define COVEY_SERVER_MODEL_DEVICE_OPTIONS_H
 
-#include <stdbool.h>
+#include "key_table.h"
 
-typedef bool (*value_check)(const char *value);
-
-struct option_rule {
-    const char *key;
-    value_check check; /* NULL: any text */
-    bool supported;    /* by this version's agent */
+struct device_type {
+    const char *name;
+    const struct key_table *options; /* NULL for a type that only virtual machines can use */
 };
 
-/* Without options it is known by name only: nothing about it is checked, nothing is started. */
-struct type_rule {
-    const char *type;
-    const struct option_rule *options; /* ends with a NULL key */
-    bool supported;
-};
+/* unix_options is for unix-char and unix-block; hotplug_options is for unix-hotplug and usb. */
+extern const struct key_table disk_options, nic_options, proxy_options, unix_options, hotplug_options, gpu_options,
+    infiniband_options, tpm_options;
 
-const struct type_rule *device_type_find(const char *name); /* NULL: there is none */
-const struct option_rule *device_option_find(const struct type_rule *type, const char *key);
-bool device_is_mac(const char *value); /* six pairs of hexadecimal digits with colons */
-bool device_option_is_off(const struct option_rule *rule, const char *value); /* a switch, and off */
-const char *device_value_wanted(const struct option_rule *rule); /* "it must be …", for a value that it refuses */
+const struct device_type *device_type_find(const char *name); /* NULL for an unknown type */
+/* Validates one option. What is well-formed but not implemented passes; device_supported() refuses it. */
+int device_option_check(const struct key_table *options, const char *name, const char *value, struct error *err);
+bool device_is_mac(const char *value); /* six pairs of hexadecimal digits, separated by colons */
 
 #endif

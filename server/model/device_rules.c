@@ -64,30 +64,17 @@ static int check_nic(const struct device *device, struct error *err)
     return STATUS_OK;
 }
 
-/* Where interfaces with options of their own can have them; those of managed networks are bridged, or refuse at the start. */
-static const struct {
-    const char *key, *nictypes;
-} nic_only[] = {
-    {"ipv4.address", "bridged routed ipvlan"}, {"ipv6.address", "bridged routed ipvlan"}, {"ipv4.gateway", "routed ipvlan"}, {"ipv6.gateway", "routed ipvlan"}, {"ipv4.routes", "bridged p2p routed"}, {"ipv6.routes", "bridged p2p routed"},
-    {"limits.ingress", "bridged p2p routed"}, {"limits.egress", "bridged p2p routed"}, {"limits.max", "bridged p2p routed"},
-    {"security.mac_filtering", "bridged sriov"}, {"security.ipv4_filtering", "bridged"}, {"security.ipv6_filtering", "bridged"}, {"security.port_isolation", "bridged"},
-    {"queue.tx.length", "bridged p2p routed"}, {"vlan", "bridged macvlan physical routed ipvlan sriov"}, {"vlan.tagged", "bridged"},
-    {"gvrp", "macvlan physical routed ipvlan"}, {"mode", "ipvlan"}, {"ipv4.host_address", "routed"}, {"ipv6.host_address", "routed"},
-    {"ipv4.host_table", "routed ipvlan"}, {"ipv6.host_table", "routed ipvlan"}, {"ipv4.routes.external", "bridged"}, {"ipv6.routes.external", "bridged"},
-    {"ipv4.neighbor_probe", "routed"}, {"ipv6.neighbor_probe", "routed"}, {"security.acls", "ovn"}, {"security.acls.default.ingress.action", "ovn"}, {"security.acls.default.egress.action", "ovn"},
-    {"security.acls.default.ingress.logged", "ovn"}, {"security.acls.default.egress.logged", "ovn"},
-};
-
+/* Refuses options that the NIC type does not have. The NIC of a managed network counts as bridged here. */
 static int check_nic_options(const struct device *device, struct error *err)
 {
     const char *nictype = device_get(device, "nictype");
     char text[160];
-    for (size_t i = 0; i < sizeof(nic_only) / sizeof(nic_only[0]); i++) {
+    for (size_t i = 0; i < nic_options.count; i++) {
         bool off = false;
-        const char *value = device_get(device, nic_only[i].key);
-        if (!value || strstr(nic_only[i].nictypes, nictype ? nictype : "bridged") || (parse_bool(value, &off) == 0 && !off))
+        const char *value = device_get(device, nic_options.keys[i].name);
+        if (!value || key_has_variant(&nic_options.keys[i], nictype ? nictype : "bridged") || (parse_bool(value, &off) == 0 && !off))
             continue;
-        snprintf(text, sizeof(text), "Option \"%s\" cannot be used with nictype \"%s\"", nic_only[i].key, nictype ? nictype : "bridged");
+        snprintf(text, sizeof(text), "Option \"%s\" cannot be used with nictype \"%s\"", nic_options.keys[i].name, nictype ? nictype : "bridged");
         return device__invalid(device, err, "%s", text);
     }
     const char *vlan = device_get(device, "vlan");
@@ -162,25 +149,12 @@ int device_check(const struct device *device, struct error *err)
         return device__invalid(device, err, "Too many options%s", "");
     if (!type_name)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Missing device type for device \"%s\"", device->name);
-    const struct type_rule *type = device_type_find(type_name);
+    const struct device_type *type = device_type_find(type_name);
     if (!type)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid device type %.64s", type_name);
-    for (size_t i = 0; type->options && i < device->option_count; i++) {
-        const struct device_option *option = &device->options[i];
-        const struct option_rule *rule = device_option_find(type, option->key);
-        char text[256];
-        if (!rule && str_prefix(option->key, "user."))
-            continue;
-        if (!rule)
-            return device__invalid(device, err, "Invalid device option \"%.64s\"", option->key);
-        if (str_empty(option->value))
-            continue;
-        if (strlen(option->value) > DEVICE_VALUE_MAX || (rule->check && !rule->check(option->value))) {
-            snprintf(text, sizeof(text), "Invalid value for device option \"%.32s\": Invalid value \"%.64s\": it must be %s", option->key, option->value,
-                     device_value_wanted(rule));
-            return device__invalid(device, err, "%s", text);
-        }
-    }
+    for (size_t i = 0; type->options && i < device->option_count; i++)
+        if (device_option_check(type->options, device->options[i].key, device->options[i].value, err))
+            return error_prefix(err, "Device validation failed for \"%.64s\"", device->name);
     for (size_t i = 0; i < sizeof(checks) / sizeof(checks[0]); i++)
         if (str_eq(checks[i].type, type_name) && checks[i].check(device, err))
             return err->code;
@@ -232,25 +206,26 @@ int devices_check(const struct device *devices, size_t count, bool need_root, st
 
 int device_supported(const struct device *device, struct error *err)
 {
-    const struct type_rule *type = device_type_find(device_get(device, "type"));
+    const struct device_type *type = device_type_find(device_get(device, "type"));
     const char *nictype = device_get(device, "nictype"), *gputype = device_get(device, "gputype");
-    if (type && str_eq(type->type, "pci"))
+    if (type && str_eq(type->name, "pci"))
         return device__invalid(device, err, "Unsupported device type%s", ": devices of type pci are for virtual machines");
-    if (!type || !type->supported)
-        return device__invalid(device, err, "not built yet: device type \"%s\"", type ? type->type : "");
-    if (str_eq(type->type, "disk") && device_get(device, "source") && !device_get(device, "pool") && is_ceph(device_get(device, "source")))
+    if (!type)
+        return device__invalid(device, err, "not built yet: device type \"%s\"", "");
+    if (str_eq(type->name, "disk") && device_get(device, "source") && !device_get(device, "pool") && is_ceph(device_get(device, "source")))
         return device__invalid(device, err, "not built yet: source \"%s\": sources on Ceph", device_get(device, "source"));
     if (str_eq(nictype, "ovn"))
         return device__invalid(device, err, "not built yet: nictype \"%s\"", nictype);
     if (gputype && !str_eq(gputype, "physical"))
         return device__invalid(device, err, "not built yet: gputype \"%s\"", gputype);
     for (size_t i = 0; i < device->option_count; i++) {
-        const struct option_rule *rule = device_option_find(type, device->options[i].key);
-        if (!rule || rule->supported || str_empty(device->options[i].value))
+        const struct config_key *rule = key_find(type->options, NULL, device->options[i].key);
+        bool on = true;
+        if (!rule || rule->effect != KEY_REFUSED || str_empty(device->options[i].value))
             continue;
-        if (device_option_is_off(rule, device->options[i].value))
+        if (rule->type->kind == VALUE_BOOL && parse_bool(device->options[i].value, &on) == 0 && !on)
             continue; /* switched off is what we do anyway */
-        return device__invalid(device, err, "not built yet: option \"%s\"", rule->key);
+        return device__invalid(device, err, "not built yet: option \"%s\"", rule->name);
     }
     return STATUS_OK;
 }

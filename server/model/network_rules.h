@@ -3,9 +3,11 @@
 #define COVEY_SERVER_NETWORK_RULES_H
 
 #include "device_rules.h"
+#include "key_table.h"
 
 enum network_type { NETWORK_BRIDGE = 0, NETWORK_MACVLAN = 1, NETWORK_SRIOV = 2, NETWORK_OVN = 3, NETWORK_PHYSICAL = 4 }; /* stored */
 enum { NETWORK_NAME_MAX = 15, NETWORK_VALUE_BYTES_MAX = 4096, NETWORK_KEYS_MAX = 256, NETWORK_LIST_MAX = 64, SUBNET_TEXT_MAX = 64 };
+enum { NETWORK_MTU_MIN = 68, NETWORK_MTU_MAX = 65535 };
 
 const char *network_type_name(int64_t type);
 /* "" = bridge. UNIMPLEMENTED for types that are known and not built. */

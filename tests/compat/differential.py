@@ -3,9 +3,9 @@
 Every difference must be in differential_known.py, and every entry there must be in docs/guide/differences.md.
 """
 import concurrent.futures
+import fnmatch
 import os
 import re
-import runpy
 
 import differential_effects
 import differential_values
@@ -18,10 +18,10 @@ from harness import Cluster, main, needs_covey, test
 from namespaces import inside
 from peer_daemons import PeerDaemon
 
-# The scopes of the test that cover each key table; the other scopes are devices.
-TABLE_SCOPES = {"server": ("server",), "instances": ("profile", "instance"), "projects": ("project",),
-                "pools": ("pool",), "volumes": ("volume",), "members": ("member",),
-                "networks": ("bridge", "served-bridge", "tunnel", "macvlan", "physical")}
+# The scopes of the test that cover each entity of the key metadata, by the first words of its name.
+ENTITY_SCOPES = {"server": ("server",), "instance": ("profile", "instance"), "project": ("project",),
+                 "storage_volume": ("volume",), "storage": ("pool",), "cluster": ("member",),
+                 "network": ("bridge", "served-bridge", "tunnel", "macvlan", "physical")}
 
 
 def on_both(observe):
@@ -56,15 +56,18 @@ def unlisted_differences(by_lxd, by_covey):
 @test(60)
 def differential_tables():
     """No key of covey's tables is left out, and the manual lists the same differences as the test."""
+    needs_covey("it reads covey's key tables")
     scopes = [*differential_values.SCOPES, differential_values.MEMBER]
     missing = []
-    table_keys = runpy.run_path(os.path.join(harness.ROOT, "docs", "keys.py"))["table_keys"]
-    for table, names in table_keys().items():
-        device_type = table.removeprefix("devices.")
-        tried = {key for scope in scopes for key in scope.keys
-                 if scope.name in TABLE_SCOPES.get(table, ()) or scope.base.get("type") == device_type}
-        missing += [f"{table}: {name}" for name in names
-                    if not any(key.startswith(name[:-1]) if name.endswith("*") else key == name for key in tried)]
+    configs = Cluster(1, formed=False)[1].rest.get("/1.0/metadata/configuration")["configs"]
+    for entity, groups in configs.items():
+        covering = next((names for start, names in ENTITY_SCOPES.items() if entity.startswith(start)), ())
+        for group, content in groups.items():
+            types = {"unix-char-block": ("unix-char", "unix-block")}.get(group, (group,))
+            tried = {key for scope in scopes for key in scope.keys
+                     if (scope.base.get("type") in types if entity == "devices" else scope.name in covering)}
+            names = {name for key in content["keys"] for name in key} - {"type", "user.*"}
+            missing += [f"{entity} {group}: {name}" for name in names if not fnmatch.filter(tried, name)]
     assert not missing, f"differential_inputs.py lacks {missing}"
     with open(os.path.join(harness.ROOT, "docs", "guide", "differences.md"), encoding="utf-8") as page:
         rows = re.findall(r"^\| \*\*(.+?)\*\* \| .+ \| .+ \|$", page.read(), re.MULTILINE)

@@ -56,9 +56,9 @@ NOT_ANNOUNCED = {
         instances_state_total instance_state_cpu_time""",
     "Incus's names for the guest API": "restrict_dev_incus dev_incus_events dev_incus_images",
     "other additions": """
-        container_syscall_intercept_hugetlbfs metadata_configuration image_template_permissions
+        container_syscall_intercept_hugetlbfs image_template_permissions
         instance_memory_swap_bytes instances_lxcfs_per_instance cluster_rebalance image_import_alias
         init_preseed_storage_volumes init_preseed_profile_project api_filtering_extended""",
 }
 # Announced by released versions, although it is only a heading in LXD's documentation.
-OWN = {"proxy_priv_drop"}
+OWN = {"network_bridge_overlay", "proxy_priv_drop"}

@@ -1,6 +1,7 @@
 /* Completion: words of the command table, and names asked from the server (briefly; silence when it does not answer). */
 #include "client/cli/core/command.h"
 #include "client/cli/core/complete.h"
+#include "client/cli/core/complete_keys.h"
 #include "client/cli/core/remote.h"
 #include <stdlib.h>
 #include <string.h>
@@ -52,44 +53,6 @@ static void offer_names(struct cli *cli, const char *placeholder, const char *ty
     json_decref(reply);
 }
 
-/* Whose keys a command is about. */
-static const char *section_of(const struct command *command, int argc, char **argv)
-{
-    static const char *const sections[][2] = {
-        {"config ", "Instances and profiles"}, {"profile ", "Instances and profiles"}, {"network ", "Networks"}, {"storage volume ", "Custom volumes"},
-        {"storage ", "Storage pools"},         {"project ", "Projects"},                {"", "Instances and profiles"}, /* launch -c */
-    };
-    if (str_prefix(command->path, "config ") && (argc == 0 || strpbrk(argv[0], ".=")))
-        return "Server";
-    size_t i = 0;
-    while (!str_prefix(command->path, sections[i][0]))
-        i++;
-    return sections[i][1];
-}
-
-/* "limits.cpu=", then the values of those that are true or false; the bare names when no value follows. */
-static void offer_keys(const char *section, const char *typed, bool with_value, FILE *out)
-{
-    for (size_t i = 0; i < config_key_total; i++) {
-        const struct config_key *key = &config_keys[i];
-        size_t len = strcspn(key->name, "*");
-        if (strcmp(key->section, section) != 0)
-            continue;
-        const bool open = key->name[len], value = with_value && !open && strncmp(typed, key->name, len) == 0 && typed[len] == '=';
-        char *word = xasprintf("%.*s%s", (int)len, key->name, with_value && !open ? "=" : "");
-        if (!value) {
-            offer(word, typed, out);
-        } else if (key->is_switch) {
-            for (int on = 1; on >= 0; on--) {
-                char *whole = xasprintf("%s%s", word, on ? "true" : "false");
-                offer(whole, typed, out);
-                free(whole);
-            }
-        }
-        free(word);
-    }
-}
-
 /* The n-th word of the usage line's arguments; the last one repeats when it ends with "...". */
 static char *placeholder_at(const char *args, int n)
 {
@@ -122,7 +85,7 @@ static void offer_value(struct cli *cli, int count, char **words, FILE *out)
             for (size_t f = 0; f < sizeof(formats) / sizeof(*formats); f++)
                 offer(formats[f], typed, out);
         } else if (strcmp(flag->id, "config") == 0) {
-            offer_keys(section_of(command, 1, (char *[]){""}), typed, true, out);
+            complete_keys(command->path, false, typed, true, out);
         } else {
             char *placeholder = xasprintf("<%s>", flag->value);
             offer_names(cli, placeholder, typed, out);
@@ -174,12 +137,12 @@ void complete_words(struct cli *cli, int count, char **words, FILE *out)
             for (size_t i = 0; i < completion_script_count; i++)
                 offer(completion_scripts[i].shell, typed, out);
         else if (strstr(placeholder, "<key>"))
-            offer_keys(section_of(command, parsed.argc, parsed.argv), typed, strstr(placeholder, "<value>") != NULL, out);
+            complete_keys(command->path, str_prefix(command->path, "config ") && (parsed.argc == 0 || strpbrk(parsed.argv[0], ".=")), typed, strstr(placeholder, "<value>") != NULL, out);
         else if (*placeholder)
             offer_names(cli, str_prefix(placeholder, "[<remote>:]<") ? placeholder + 11 : placeholder, typed, out);
         free(placeholder);
         if (str_prefix(command->path, "config ") && parsed.argc == 0 && strstr(command->args, "<key>")) /* the server's, without an instance */
-            offer_keys("Server", typed, strstr(command->args, "<value>") != NULL, out);
+            complete_keys(command->path, true, typed, strstr(command->args, "<value>") != NULL, out);
     }
     free(parsed.flags);
     free(parsed.argv);

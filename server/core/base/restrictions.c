@@ -1,15 +1,8 @@
 /* See restrictions.h. */
 #include "restrictions.h"
 
+#include "server/model/key_table.h"
 #include <string.h>
-
-/* All others: "block". */
-static const struct setting defaults[] = {
-    {"restricted.cluster.groups", ""},      {"restricted.containers.privilege", "unprivileged"},
-    {"restricted.devices.disk", "managed"}, {"restricted.devices.disk.paths", ""},
-    {"restricted.devices.nic", "managed"},  {"restricted.idmap.gid", ""},
-    {"restricted.idmap.uid", ""},           {"restricted.networks.access", ""},
-};
 
 void restrictions_from(struct restrictions *out, const struct settings *config, struct arena *arena)
 {
@@ -43,11 +36,8 @@ int restrictions_load(struct sql *sql, int64_t project, struct restrictions *out
 
 const char *restriction_value(const struct restrictions *restrictions, const char *key)
 {
-    const char *value = settings_get(&restrictions->keys, key);
-    for (size_t i = 0; value == NULL && i < sizeof defaults / sizeof *defaults; i++) {
-        value = strcmp(defaults[i].key, key) == 0 ? defaults[i].value : NULL;
-    }
-    return value != NULL ? value : "block";
+    const char *value = key_value(&project_keys, key, settings_get(&restrictions->keys, key));
+    return value != NULL ? value : "";
 }
 
 bool restriction_blocks(const struct restrictions *restrictions, const char *key)

@@ -56,11 +56,11 @@ static int read_key(const char *name, const value_t *value, const json_t *now, s
     }
     char canonical[300];
     bool flag = false;
-    if (key->type == KEY_ADDRESS && !str_empty(text) && 
+    if (key->type->kind == VALUE_ADDRESS && !str_empty(text) && 
         address_with_port(text, key->port != 0 ? key->port : ADDRESS_PORT, canonical, sizeof canonical, &reason) == STATUS_OK) {
         json_object_set_new(out->written, name, json_string(text));
         text = canonical;
-    } else if (key->type == KEY_BOOL && !str_empty(text) && parse_bool(text, &flag) == 0) {
+    } else if (key->type->kind == VALUE_BOOL && !str_empty(text) && parse_bool(text, &flag) == 0) {
         text = flag ? "true" : "false"; /* one spelling, so that it can be compared with the default */
     }
     json_object_set_new(key->local ? out->local : out->global, name, json_string(text));
@@ -135,7 +135,7 @@ json_t *server__visible_config(const json_t *global, const json_t *local)
         json_object_foreach((json_t *)sources[i], name, value) {
             const struct config_key *key = config_key_find(name);
             const char *text = json_string_value(value);
-            if (str_empty(text) || (key != NULL && !key->hidden && strcmp(key->fallback, text) == 0)) {
+            if (str_empty(text) || (key != NULL && !key->hidden && str_eq(key->fallback, text))) {
                 continue;
             }
             if (key != NULL && key->hidden) {

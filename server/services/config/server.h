@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_CONFIG_SERVER_H
 #define COVEY_SERVER_CONFIG_SERVER_H
 
-#include "covey/v1/server.pb-c.h"
+#include "covey/v1/server.rpc.h"
 #include "server/core/base/daemon.h"
 #include <jansson.h>
 
@@ -52,6 +52,8 @@ struct config_change {
  * server__visible_config() makes it, or NULL) are taken as they are: a full update brings all keys, and an older version may have stored what is refused now. */
 int config_change_read(const Google__Protobuf__Struct *config, const json_t *now, bool replace, struct config_change *out, struct error *err);
 void config_change_clear(struct config_change *change);
+
+Api_Server_GetConfigurationMetadata server__get_key_metadata; /* metadata.c */
 
 void control__bind(void);
 

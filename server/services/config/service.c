@@ -18,8 +18,8 @@
 json_t *server__local_config(void)
 {
     json_t *out = json_object();
-    for (size_t i = 0; i < config_key_count(); i++) {
-        const struct config_key *key = config_key_at(i);
+    for (size_t i = 0; i < server_keys.count; i++) {
+        const struct config_key *key = &server_keys.keys[i];
         char *value = key->local ? local_config_get(the_daemon->local, key->name) : NULL;
         if (value != NULL && value[0] != '\0') {
             json_object_set_new(out, key->name, json_string(value));
@@ -43,20 +43,19 @@ static json_t *visible_config(void)
     return out;
 }
 
-static int list_versions(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int list_versions(struct rpc_call *call, const Covey__V1__ListVersionsRequest *request, Covey__V1__ListVersionsResponse **response, struct error *err, void *ud)
 {
     Covey__V1__ListVersionsResponse *out = arena_alloc(rpc_arena(call), sizeof *out);
     covey__v1__list_versions_response__init(out);
     out->urls = arena_alloc(rpc_arena(call), sizeof *out->urls);
     out->urls[out->n_urls++] = (char *)"/1.0";
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
-static int get_server(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int get_server(struct rpc_call *call, const Covey__V1__GetServerRequest *request, Covey__V1__ServerInfo **response, struct error *err, void *ud)
 {
     static char *auth_methods[] = {(char *)"tls"};
-    const Covey__V1__GetServerRequest *request = (const Covey__V1__GetServerRequest *)message;
     const struct caller *caller = rpc_caller(call);
     struct arena *arena = rpc_arena(call);
     Covey__V1__ServerInfo *out = arena_alloc(arena, sizeof *out);
@@ -79,7 +78,7 @@ static int get_server(struct rpc_call *call, const ProtobufCMessage *message, Pr
         out->config = server__struct(config, arena);
         json_decref(config);
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
@@ -166,9 +165,9 @@ static int set_global(struct rpc_call *call, const struct config_change *change,
 
 static int store_local(const struct config_change *change, const json_t *local, struct error *err)
 {
-    for (size_t i = 0; i < config_key_count(); i++) {
-        const char *key = config_key_at(i)->name;
-        if (config_key_at(i)->local && strcmp(after(change, local, key), before(local, key)) != 0 &&
+    for (size_t i = 0; i < server_keys.count; i++) {
+        const char *key = server_keys.keys[i].name;
+        if (server_keys.keys[i].local && strcmp(after(change, local, key), before(local, key)) != 0 &&
             daemon_set_local_config(the_daemon, key, after(change, local, key), err) != STATUS_OK) {
             return err->code;
         }
@@ -214,9 +213,8 @@ static int apply(struct rpc_call *call, const struct config_change *change, cons
     return status;
 }
 
-static int update_server(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int update_server(struct rpc_call *call, const Covey__V1__UpdateServerRequest *request, Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__UpdateServerRequest *request = (const Covey__V1__UpdateServerRequest *)message;
     struct config_change change;
     if (!mask_has(request->update_mask, "config")) {
         return STATUS_OK;
@@ -239,16 +237,21 @@ static int update_server(struct rpc_call *call, const ProtobufCMessage *message,
     return status;
 }
 
-static int get_resources(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int get_resources(struct rpc_call *call, const Covey__V1__GetResourcesRequest *request, Covey__V1__Resources **response, struct error *err, void *ud)
 {
     json_t *found = host_resources("");
-    *response = codec_from_json(&covey__v1__resources__descriptor, found, rpc_arena(call), err);
+    *response = (Covey__V1__Resources *)codec_from_json(&covey__v1__resources__descriptor, found, rpc_arena(call), err);
     json_decref(found);
     return *response != NULL ? STATUS_OK : err->code;
 }
 
 static const struct rpc_binding bindings[] = {
-    {"ListVersions", list_versions}, {"GetServer", get_server}, {"UpdateServer", update_server}, {"GetResources", get_resources}};
+    RPC_METHOD(Api_Server, ListVersions, list_versions),
+    RPC_METHOD(Api_Server, GetServer, get_server),
+    RPC_METHOD(Api_Server, UpdateServer, update_server),
+    RPC_METHOD(Api_Server, GetResources, get_resources),
+    RPC_METHOD(Api_Server, GetConfigurationMetadata, server__get_key_metadata),
+};
 
 static void bind_methods(struct daemon *daemon)
 {

@@ -167,12 +167,8 @@ static bool is_pending(const struct update *in, uint64_t member)
 /* Where the pool's volumes are: hosts do not follow a change. */
 static bool is_place(const char *key)
 {
-    static const char *const keys[] = {"source", "volatile.initial_source", "zfs.pool_name", "lvm.vg_name", "lvm.thinpool_name", "ceph.osd.pool_name"};
-    size_t i = 0, count = sizeof keys / sizeof *keys;
-    while (i < count && strcmp(keys[i], key) != 0) {
-        i++;
-    }
-    return i < count;
+    const struct config_key *row = key_find(&pool_keys, NULL, key);
+    return row != NULL && row->fixed;
 }
 
 /* What may be changed here, key by key (spec/api.md 9.3, last paragraph). */

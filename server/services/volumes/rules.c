@@ -1,10 +1,8 @@
-/* Names and keys of custom volumes. Pure. */
-#include "snapshot_names.h"
+/* Validates the names, types and configurations of custom volumes. The keys are in server/model/storage_keys.c. */
 #include "volumes.h"
 
-#include "server/model/device_rules.h"
-#include "server/model/schedule.h"
-#include "server/services/pools/rules.h"
+#include "proto/core/size.h"
+#include "server/model/storage_keys.h"
 #include <string.h>
 
 int volume_name_check(const char *name, struct error *err)
@@ -49,97 +47,11 @@ int volume_changeable(const char *type, struct error *err)
                            "Storage volumes of type \"%.64s\" cannot be changed with the storage API", type);
 }
 
-static int check_size(const char *value, struct error *err)
-{
-    int64_t bytes = 0;
-    return size_parse(value, &bytes) == 0 ? STATUS_OK
-                                          : error_set(err, STATUS_INVALID_ARGUMENT, "not a size such as 10GiB");
-}
-
-static int check_expiry(const char *value, struct error *err)
-{
-    int64_t ends = 0;
-    return snapshot_expiry(value, 0, &ends, ERROR_IGNORED) == STATUS_OK
-               ? STATUS_OK
-               : error_set(err, STATUS_INVALID_ARGUMENT, "not a duration such as \"2w 3d\"");
-}
-
-static int check_schedule(const char *value, struct error *err)
-{
-    if (schedule_check(value, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return schedule_at_start(value) ? error_set(err, STATUS_INVALID_ARGUMENT, "@startup is only for instances")
-                                    : STATUS_OK;
-}
-
-static int check_bool(const char *value, struct error *err)
-{
-    bool flag = false;
-    return parse_bool(value, &flag) == 0 ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "not true or false");
-}
-
-static int check_record_size(const char *value, struct error *err)
-{
-    return pool_key_check("zfs", "volume.zfs.blocksize", value, err);
-}
-
-static const struct volume_key {
-    const char *key;
-    int (*check)(const char *value, struct error *err); /* NULL: a key of LXD that is not implemented */
-} keys[] = {
-    {"size", check_size},
-    {VOLUME_SHIFTED, check_bool},
-    {VOLUME_UNMAPPED, check_bool},
-    {"snapshots.expiry", check_expiry},
-    {"snapshots.pattern", snapshot_pattern_check},
-    {"snapshots.schedule", check_schedule},
-    {"zfs.blocksize", check_record_size},
-    {"zfs.remove_snapshots", check_bool},
-    {"zfs.reserve_space", check_bool},
-    {"zfs.use_refquota", check_bool},
-    {"block.filesystem", NULL},
-    {"block.mount_options", NULL},
-};
-
-static const struct volume_key *find_key(const char *key)
-{
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
-        if (strcmp(keys[i].key, key) == 0) {
-            return &keys[i];
-        }
-    }
-    return NULL;
-}
-
-static bool is_for_driver(const char *key, const char *driver)
-{
-    return !str_prefix(key, "zfs.") || str_eq(driver, "zfs");
-}
-
 bool volume_key_supported(const char *key, const char *driver)
 {
-    const struct volume_key *known = find_key(key);
-    return str_prefix(key, "user.") || (known != NULL && known->check != NULL && is_for_driver(key, driver));
-}
-
-static int check_setting(const struct setting *item, struct error *err)
-{
-    const struct volume_key *known = find_key(item->key);
-    struct error why = ERROR_INIT;
-    if (known == NULL && (!str_prefix(item->key, "user.") || strlen(item->key) > SETTING_KEY_MAX)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid option for volume: \"%.200s\"", item->key);
-    }
-    if (known != NULL && known->check == NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Volume option \"%s\" is not built yet", item->key);
-    }
-    if (strlen(item->value) > SETTING_VALUE_MAX) {
-        error_set(&why, STATUS_INVALID_ARGUMENT, "longer than %d bytes", SETTING_VALUE_MAX);
-    } else if (known == NULL || known->check(item->value, &why) == STATUS_OK) {
-        return STATUS_OK;
-    }
-    return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value for volume option \"%.200s\": \"%.64s\" (%.200s)",
-                     item->key, item->value, why.text);
+    const struct config_key *known = key_find(&volume_keys, driver, key);
+    /* User data with an overlong name is reported by validation instead of being dropped. */
+    return str_prefix(key, "user.") || (known != NULL && known->effect != KEY_REFUSED);
 }
 
 int volume_config_check(const struct settings *config, struct error *err)
@@ -148,7 +60,7 @@ int volume_config_check(const struct settings *config, struct error *err)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Too many configuration keys (at most %d)", SETTINGS_MAX);
     }
     for (size_t i = 0; i < config->count; i++) {
-        if (check_setting(&config->items[i], err) != STATUS_OK) {
+        if (volume_key_check(config->items[i].key, config->items[i].value, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -167,7 +79,8 @@ int volume_config_fits(const struct settings *config, const struct settings *bef
 {
     for (size_t i = 0; i < config->count; i++) {
         const char *key = config->items[i].key;
-        if (!is_for_driver(key, driver) && settings_get(before, key) == NULL) {
+        const struct config_key *known = key_find(&volume_keys, NULL, key);
+        if (known != NULL && !key_has_variant(known, driver) && settings_get(before, key) == NULL) {
             return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid option for volume: \"%.200s\"", key);
         }
     }

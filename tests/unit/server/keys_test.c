@@ -125,12 +125,12 @@ static void values_are_checked(void **state)
 
 static void every_default_is_valid(void **state)
 {
-    for (size_t i = 0; i < config_key_count(); i++) {
+    for (size_t i = 0; i < server_keys.count; i++) {
         struct error err = ERROR_INIT;
-        const struct config_key *key = config_key_at(i);
+        const struct config_key *key = &server_keys.keys[i];
         assert_int_equal(config_key_check(key, key->fallback, &err), STATUS_OK);
         assert_ptr_equal(config_key_find(key->name), key);
-        assert_true(i == 0 || strcmp(config_key_at(i - 1)->name, key->name) < 0);
+        assert_true(i == 0 || strcmp(server_keys.keys[i - 1].name, key->name) < 0);
     }
 }
 

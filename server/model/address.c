@@ -1,5 +1,5 @@
 /* Listen addresses (spec/cluster.md 1.5). Pure but for address_covered with host names, which resolves them. Thread: any. */
-#include "keys.h"
+#include "address.h"
 
 #include <arpa/inet.h>
 #include <ctype.h>
@@ -59,11 +59,6 @@ static bool split(const char *text, char host[HOST_MAX + 1], char port[16])
     host[len] = '\0';
     snprintf(port, 16, "%s", tail);
     return true;
-}
-
-int address_canonical(const char *text, char *out, size_t size, struct error *err)
-{
-    return address_with_port(text, ADDRESS_PORT, out, size, err);
 }
 
 int address_with_port(const char *text, int otherwise, char *out, size_t size, struct error *err)

@@ -1,5 +1,5 @@
 /* Expiry expressions (spec/cluster.md 2): "<number><unit>" separated by single or more spaces, each unit once; days and longer by the calendar. Pure. */
-#include "keys.h"
+#include "expiry.h"
 
 #include <string.h>
 #include <time.h>

@@ -1,0 +1,467 @@
+/* The keys of instances and profiles, and the parsers of their values. See key_rules.h. */
+#include "key_rules.h"
+
+#include "device_rules.h"
+#include "id_ranges.h"
+#include "schedule.h"
+#include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+    PRIORITY_MAX = 10,
+    PERCENT_MAX = 10000,  /* gives the largest CPU weight of cgroup v2 */
+    PERIOD_MS_MAX = 1000, /* the longest period that the kernel accepts */
+    RAW_LXC_BYTES_MAX = 64 << 10,
+    FUSE_ITEM_MAX = 64, /* bytes of one "type=program" pair */
+};
+
+/* ---- values ---- */
+
+static int invalid_value(struct error *err, const char *what, const char *value)
+{
+    return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value%s \"%.200s\"", what, value);
+}
+
+static int check_cpus(const char *value, struct error *err)
+{
+    int64_t count;
+    return cpu_limit_parse(value, &count, err);
+}
+
+static int check_allowance(const char *value, struct error *err)
+{
+    struct cpu_allowance allowance;
+    return cpu_allowance_parse(value, &allowance) == 0
+               ? STATUS_OK
+               : error_set(err, STATUS_INVALID_ARGUMENT, "Invalid allowance: %.200s", value);
+}
+
+/* The label that a group of instances shares. */
+static int check_word(const char *value, struct error *err)
+{
+    enum { WORD_MAX = 63 };
+    size_t len = strlen(value);
+    for (size_t i = 0; i < len; i++)
+        if (!isalnum((unsigned char)value[i]) && !strchr("-_.", value[i]))
+            return error_set(err, STATUS_INVALID_ARGUMENT,
+                             "Invalid value \"%.64s\": only letters, digits, \"-\", \"_\" and \".\" are allowed",
+                             value);
+    return len <= WORD_MAX ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Longer than %d characters", WORD_MAX);
+}
+
+/* The value becomes one line of a file. */
+static int check_line(const char *value, struct error *err)
+{
+    return strpbrk(value, "\r\n") ? error_set(err, STATUS_INVALID_ARGUMENT, "Must not have line breaks") : STATUS_OK;
+}
+
+/* "ext4=fuse2fs,ntfs=ntfs-3g" */
+static int check_fuse(const char *value, struct error *err)
+{
+    for (const char *at = value; *at; at += strcspn(at, ","), at += *at == ',') {
+        at += strspn(at, " ");
+        size_t type = strcspn(at, "=, "), length = strcspn(at, ", ");
+        if (type == 0 || length >= FUSE_ITEM_MAX || type + 1 >= length || memchr(at + type + 1, '=', length - type - 1))
+            return error_set(err, STATUS_INVALID_ARGUMENT, "\"%.*s\" is not of the form \"filesystem=program\"",
+                             (int)(length < FUSE_ITEM_MAX ? length : FUSE_ITEM_MAX), at);
+    }
+    return check_line(value, err);
+}
+
+/* "N", "unlimited", or two of them, the soft and the hard limit. */
+static int check_resource_limit(const char *value, struct error *err)
+{
+    int64_t limits[2] = {0, INT64_MAX};
+    const char *rest = value;
+    for (int i = 0; i < 2; i++) {
+        char part[24];
+        size_t length = strcspn(rest, ":");
+        snprintf(part, sizeof(part), "%.*s", (int)(length < sizeof(part) ? length : 0), rest);
+        if (str_eq(part, "unlimited"))
+            limits[i] = INT64_MAX;
+        else if (parse_i64(part, 0, INT64_MAX, &limits[i]))
+            return invalid_value(err, ": not a limit like 4096, 1024:4096 or unlimited", value);
+        rest += length;
+        if (!*rest)
+            break;
+        if (i == 1)
+            return invalid_value(err, ": more than a soft and a hard limit in", value);
+        rest++;
+    }
+    return limits[0] <= limits[1] ? STATUS_OK : invalid_value(err, ": the soft limit is above the hard one in", value);
+}
+
+static int check_modules(const char *value, struct error *err)
+{
+    for (const char *at = value;; at++) {
+        at += strspn(at, " ");
+        size_t length = 0;
+        while (isalnum((unsigned char)at[length]) || at[length] == '_' || at[length] == '-')
+            length++;
+        if (!length || at[0] == '-')
+            return invalid_value(err, ": not a list of kernel modules", value);
+        at += length;
+        at += strspn(at, " ");
+        if (!at[strspn(at, ", ")])
+            return STATUS_OK;
+        if (*at != ',')
+            return invalid_value(err, ": not a list of kernel modules", value);
+    }
+}
+
+static int check_idmap(const char *value, struct error *err)
+{
+    struct id_ranges ids = {0};
+    int status = id_ranges_add_lines(&ids, value, err);
+    id_ranges_free(&ids);
+    return status;
+}
+
+/* Each line names a system call, optionally with an action and argument filters, or an architecture in brackets. */
+static int check_syscalls(const char *value, struct error *err)
+{
+    static const char *const actions[] = {"", "allow", "errno", "kill", "trap"};
+    for (const char *at = value; *at; at += strcspn(at, "\n"), at += *at == '\n') {
+        char name[48] = "", action[16] = "", number[8] = "", line[128];
+        snprintf(line, sizeof(line), "%.*s", (int)strcspn(at, "\n"), at);
+        line[strcspn(line, "#")] = 0;
+        int fields = sscanf(line, " %47s %15[a-z] %7[0-9]", name, action, number);
+        bool known = fields < 1 || name[0] == '[';
+        for (size_t i = 0; i < sizeof(actions) / sizeof(actions[0]); i++)
+            known = known || (str_eq(action, actions[i]) && (fields == 3) == str_eq(action, "errno"));
+        if (!known || (fields > 0 && name[0] != '[' && name[strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_")]))
+            return invalid_value(err, ": not a system call like \"mount errno 1\":", line);
+    }
+    return STATUS_OK;
+}
+
+/* Reads "25ms" or "25" and advances *text. */
+static int read_milliseconds(const char **text, int64_t max, int64_t *out)
+{
+    char digits[8];
+    const size_t length = strspn(*text, "0123456789");
+    snprintf(digits, sizeof(digits), "%.*s", (int)(length < sizeof(digits) ? length : 0), *text);
+    *text += length;
+    *text += str_prefix(*text, "ms") ? strlen("ms") : 0;
+    return parse_i64(digits, 1, max, out);
+}
+
+int cpu_allowance_parse(const char *text, struct cpu_allowance *out)
+{
+    char digits[8];
+    size_t length = strspn(text, "0123456789");
+    *out = (struct cpu_allowance){0};
+    if (str_eq(text + length, "%")) {
+        snprintf(digits, sizeof(digits), "%.*s", (int)(length < sizeof(digits) ? length : 0), text);
+        if (parse_i64(digits, 0, PERCENT_MAX, &out->percent))
+            return -1;
+        out->percent = out->percent > 0 ? out->percent : 1; /* 0% asks for the smallest share */
+        return 0;
+    }
+    if (read_milliseconds(&text, INT32_MAX, &out->run_ms) || *text++ != '/')
+        return -1;
+    return read_milliseconds(&text, PERIOD_MS_MAX, &out->of_ms) || *text ? -1 : 0;
+}
+
+int memory_limit_parse(const char *text, int64_t total, int64_t *bytes)
+{
+    char digits[8];
+    int64_t percent;
+    size_t length = strspn(text, "0123456789");
+    if (!str_eq(text + length, "%"))
+        return size_parse(text, bytes) == 0 && *bytes > 0 ? 0 : -1;
+    if (length >= sizeof(digits))
+        return -1;
+    snprintf(digits, sizeof(digits), "%.*s", (int)length, text);
+    if (parse_i64(digits, 1, PERCENT_MAX, &percent))
+        return -1;
+    *bytes = total / 100 * percent;
+    return 0;
+}
+
+/* lxc.net.N.ipv4.address and the like, which configure a NIC without changing what it is connected to. */
+static bool is_nic_address(const char *key, size_t length)
+{
+    static const char *const options[] = {".ipv4.address", ".ipv4.gateway", ".ipv6.address", ".ipv6.gateway"};
+    if (!str_prefix(key, "lxc.net."))
+        return false;
+    const char *index = key + strlen("lxc.net."), *option = index + strspn(index, "0123456789");
+    for (size_t i = 0; i < sizeof(options) / sizeof(options[0]) && option > index; i++)
+        if (str_prefix(option, options[i]) && option + strlen(options[i]) == key + length)
+            return true;
+    return false;
+}
+
+int raw_lxc_check(const char *text, struct error *err)
+{
+    static const char *const refused[] = {"lxc.net",     "lxc.log.file",    "lxc.log.syslog",
+                                          "lxc.console", "lxc.rootfs.path", "lxc.idmap"};
+    if (strlen(text) > RAW_LXC_BYTES_MAX)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Longer than %d bytes", RAW_LXC_BYTES_MAX);
+    for (const char *line = text; *line; line += strcspn(line, "\r\n"), line += strspn(line, "\r\n")) {
+        line += strspn(line, " \t");
+        if (!*line || strchr("#\r\n", *line))
+            continue;
+        size_t key = strcspn(line, " \t=\r\n");
+        if (!str_prefix(line, "lxc.") || line[key + strspn(line + key, " \t")] != '=')
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid raw.lxc line: %.*s", (int)strcspn(line, "\r\n"),
+                             line);
+        for (size_t i = 0; i < sizeof(refused) / sizeof(refused[0]); i++)
+            if (str_prefix(line, refused[i]) && !is_nic_address(line, key))
+                return error_set(err, STATUS_INVALID_ARGUMENT, "Setting %.*s is not allowed in raw.lxc", (int)key,
+                                 line);
+    }
+    return STATUS_OK;
+}
+
+static bool is_process_limit(const char *value)
+{
+    return str_eq(value, "-1") || atoll(value) > 0; /* -1 means no limit */
+}
+
+static bool is_memory_limit(const char *value)
+{
+    int64_t bytes;
+    return memory_limit_parse(value, 0, &bytes) == 0;
+}
+
+static bool is_idmap_size(const char *value)
+{
+    int64_t count;
+    return str_eq(value, "auto") || parse_i64(value, 0, UINT32_MAX, &count) == 0;
+}
+
+static int check_not_stateful(const char *value, struct error *err)
+{
+    if (str_eq(value, "stateful-stop"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Stateful stops are not supported: use stop or force-stop");
+    return STATUS_OK;
+}
+
+static int check_backup_schedule(const char *value, struct error *err)
+{
+    return schedule_check(value, err) == STATUS_OK && schedule_at_start(value)
+               ? error_set(err, STATUS_INVALID_ARGUMENT, "Backups are not made at starts: \"@startup\"")
+               : (int)err->code;
+}
+
+static int check_replica_schedule(const char *value, struct error *err)
+{
+    return schedule_check(value, err) == STATUS_OK && schedule_at_start(value)
+               ? error_set(err, STATUS_INVALID_ARGUMENT, "Replicas are not made at starts: \"@startup\"")
+               : (int)err->code;
+}
+
+/* ---- keys ---- */
+
+/* In an error, the quoted value follows the rule. */
+#define INVALID "Invalid value"
+#define INVALID_INTEGER "Invalid value for an integer"
+
+static const struct value_type boolean = {VALUE_BOOL, "Invalid value for a boolean"};
+static const struct value_type integer = {VALUE_INTEGER, INVALID_INTEGER, .min = INT64_MIN, .max = INT64_MAX};
+static const struct value_type uint32 = {VALUE_INTEGER, INVALID_INTEGER, .max = UINT32_MAX};
+static const struct value_type backup_count = {VALUE_INTEGER, INVALID_INTEGER, .min = 1, .max = 1000};
+static const struct value_type replica_count = {VALUE_INTEGER, INVALID_INTEGER, .max = 16};
+static const struct value_type process_limit = {VALUE_INTEGER, INVALID_INTEGER, is_process_limit, .min = -1,
+                                                .max = INT32_MAX};
+static const struct value_type priority = {VALUE_INTEGER, "Invalid value: must be between 0 and 10, not",
+                                           .max = PRIORITY_MAX};
+static const struct value_type byte_size = {VALUE_SIZE, "Invalid value: not a size"};
+static const struct value_type memory_limit = {VALUE_STRING, INVALID, is_memory_limit};
+static const struct value_type idmap_size = {VALUE_STRING, INVALID_INTEGER, is_idmap_size};
+static const struct value_type enforcement = {VALUE_STRING, INVALID, .choices = "hard soft"};
+static const struct value_type evacuation_mode = {VALUE_STRING, INVALID,
+                                                  .choices = "auto migrate live-migrate stop force-stop"};
+static const struct value_type shutdown_action = {VALUE_STRING, INVALID, .check = check_not_stateful,
+                                                  .choices = "stop force-stop"};
+static const struct value_type spread_scope = {VALUE_STRING, INVALID, .choices = "member failure-domain"};
+static const struct value_type cpu_limit = {VALUE_STRING, .check = check_cpus};
+static const struct value_type cpu_time = {VALUE_STRING, .check = check_allowance};
+static const struct value_type resource_limit = {VALUE_STRING, .check = check_resource_limit};
+static const struct value_type group_label = {VALUE_STRING, .check = check_word};
+static const struct value_type one_line = {VALUE_STRING, .check = check_line};
+static const struct value_type fuse_list = {VALUE_STRING, .check = check_fuse};
+static const struct value_type module_list = {VALUE_STRING, .check = check_modules};
+static const struct value_type backup_schedule = {VALUE_STRING, .check = check_backup_schedule};
+static const struct value_type replica_schedule = {VALUE_STRING, .check = check_replica_schedule};
+static const struct value_type snapshot_schedule = {VALUE_STRING, .check = schedule_check};
+static const struct value_type idmap_lines = {VALUE_LINES, .check = check_idmap};
+static const struct value_type lxc_lines = {VALUE_LINES, .check = raw_lxc_check};
+static const struct value_type syscall_lines = {VALUE_LINES, .check = check_syscalls};
+
+static const struct config_key rows[] = {
+    {"agent.nic_config", &boolean, NULL, KEY_IGNORED, "Accepted but ignored (virtual machines)."},
+    {"backups.keep", &backup_count, "3", KEY_LIVE, "Number of backups from `backups.schedule` to keep."},
+    {"backups.schedule", &backup_schedule, NULL, KEY_LIVE,
+     "When to create backups: an alias such as `@daily`, or a five-field cron expression."},
+    {"boot.autorestart", &boolean, "false", KEY_LIVE, "Restart the instance automatically when it exits unexpectedly."},
+    {"boot.autostart", &boolean, NULL, KEY_LIVE,
+     "Start the instance when its member starts. Default: only if it was running before."},
+    {"boot.autostart.delay", &integer, "0", KEY_LIVE, "Seconds to wait before the next instance is started."},
+    {"boot.autostart.priority", &integer, "0", KEY_LIVE, "Instances with a higher value start first."},
+    {"boot.host_shutdown_action", &shutdown_action, "stop", KEY_LIVE,
+     "How the instance is stopped when its member shuts down: `stop` or `force-stop`."},
+    {"boot.host_shutdown_timeout", &integer, "30", KEY_LIVE,
+     "Seconds to wait for a clean stop when its member shuts down; -1 waits for the maximum of one hour."},
+    {"boot.stop.priority", &integer, "0", KEY_LIVE, "Instances with a higher value stop first."},
+    {"cloud-init.network-config", &any_lines, NULL, KEY_NEXT_START, "Network configuration for cloud-init."},
+    {"cloud-init.user-data", &any_lines, NULL, KEY_NEXT_START, "User data for cloud-init."},
+    {"cloud-init.vendor-data", &any_lines, NULL, KEY_NEXT_START, "Vendor data for cloud-init; user data overrides it."},
+    {"cluster.evacuate", &evacuation_mode, "auto", KEY_LIVE,
+     "What an evacuation does with the instance: `auto`, `migrate`, `live-migrate`, `stop` or `force-stop`."},
+    {"environment.*", &one_line, NULL, KEY_LIVE,
+     "Environment variables for `exec`, and from the next start for the init process. Values cannot contain line "
+     "breaks."},
+    {"image.*", &any_string, NULL, KEY_LIVE, "Properties of the image from which the instance was created.",
+     .instance_only = true},
+    {"limits.cpu", &cpu_limit, NULL, KEY_LIVE, "Number of CPUs (`2`), or a set of CPUs (`0-1`, `0,3`)."},
+    {"limits.cpu.allowance", &cpu_time, NULL, KEY_LIVE,
+     "Share of CPU time under contention (`50%`), or a hard limit (`25ms/100ms`)."},
+    {"limits.cpu.priority", &priority, "10", KEY_LIVE, "CPU priority under contention, 0 to 10."},
+    {"limits.disk.priority", &priority, NULL, KEY_LIVE, "Disk I/O priority under contention, 0 to 10."},
+    {"limits.hugepages.64KB", &byte_size, NULL, KEY_LIVE, "Limit on huge pages of 64KB, in bytes."},
+    {"limits.hugepages.1MB", &byte_size, NULL, KEY_LIVE, "Limit on huge pages of 1MB, in bytes."},
+    {"limits.hugepages.2MB", &byte_size, NULL, KEY_LIVE, "Limit on huge pages of 2MB, in bytes."},
+    {"limits.hugepages.1GB", &byte_size, NULL, KEY_LIVE, "Limit on huge pages of 1GB, in bytes."},
+    {"limits.kernel.*", &resource_limit, NULL, KEY_NEXT_START,
+     "Resource limits (`ulimit`), as one value or soft and hard: `limits.kernel.nofile=1024:4096`."},
+    {"limits.memory", &memory_limit, NULL, KEY_LIVE,
+     "Memory limit: a size (`512MiB`) or a percentage of the host's RAM (`10%`)."},
+    {"limits.memory.enforce", &enforcement, "hard", KEY_LIVE,
+     "Whether the memory limit is `hard` or `soft`. An instance may exceed a soft limit while the host has free "
+     "memory."},
+    {"limits.memory.hugepages", &boolean, NULL, KEY_IGNORED, "Accepted but ignored (virtual machines)."},
+    {"limits.memory.swap", &boolean, "true", KEY_LIVE, "Whether the instance's memory may be swapped out."},
+    {"limits.memory.swap.priority", &priority, "10", KEY_LIVE,
+     "Swap priority, 0 to 10 (cgroup v1 only). With a higher value, memory is swapped out later."},
+    {"limits.network.priority", &priority, NULL, KEY_LIVE, "Priority of outgoing traffic, 0 to 10."},
+    {"limits.processes", &process_limit, NULL, KEY_LIVE, "Maximum number of processes and threads; -1 means no limit."},
+    {"linux.kernel_modules", &module_list, NULL, KEY_LIVE,
+     "Comma-separated kernel modules that the host loads for the instance."},
+    {"linux.sysctl.*", &one_line, NULL, KEY_NEXT_START,
+     "Kernel parameters for the container: `linux.sysctl.net.ipv4.ip_forward=1`."},
+    {"migration.incremental.memory", &boolean, NULL, KEY_IGNORED, "Accepted but ignored (live migration)."},
+    {"migration.incremental.memory.goal", &uint32, NULL, KEY_IGNORED, "Accepted but ignored (live migration)."},
+    {"migration.incremental.memory.iterations", &uint32, NULL, KEY_IGNORED, "Accepted but ignored (live migration)."},
+    {"migration.stateful", &boolean, NULL, KEY_IGNORED, "Accepted but ignored (live migration)."},
+    {"nvidia.driver.capabilities", &one_line, "compute,utility", KEY_NEXT_START,
+     "Driver capabilities that `nvidia.runtime` provides."},
+    {"nvidia.require.cuda", &one_line, NULL, KEY_NEXT_START, "CUDA version that `nvidia.runtime` requires."},
+    {"nvidia.require.driver", &one_line, NULL, KEY_NEXT_START, "Driver version that `nvidia.runtime` requires."},
+    {"nvidia.runtime", &boolean, "false", KEY_NEXT_START, "Pass the host's NVIDIA libraries into the container."},
+    {"placement.spread", &spread_scope, NULL, KEY_LIVE,
+     "Anti-affinity: place instances that have this key on different members (`member`) or in different failure "
+     "domains (`failure-domain`)."},
+    {"placement.spread.among", &group_label, NULL, KEY_LIVE,
+     "Apply the anti-affinity only among instances with the same value."},
+    {"placement.spread.strict", &boolean, "false", KEY_LIVE, "Refuse a placement that violates the anti-affinity."},
+    {"placement.together", &group_label, NULL, KEY_LIVE,
+     "Affinity: place instances with the same value on the same member."},
+    {"placement.together.strict", &boolean, "false", KEY_LIVE, "Refuse a placement that violates the affinity."},
+    {"raw.apparmor", &any_lines, NULL, KEY_NEXT_START,
+     "Additional rules for the AppArmor profile. Hosts without AppArmor refuse deny rules."},
+    {"raw.idmap", &idmap_lines, NULL, KEY_NEXT_START,
+     "Host UIDs and GIDs to map into the container, one range on each line: `both 1000 1000`."},
+    {"raw.lxc", &lxc_lines, NULL, KEY_NEXT_START,
+     "Additional liblxc configuration. Keys for the root file system, the ID map, the console, the log file and NICs "
+     "(except their addresses and gateways) are refused."},
+    {"raw.qemu", &any_lines, NULL, KEY_IGNORED, "Accepted but ignored (virtual machines)."},
+    {"raw.qemu.conf", &any_lines, NULL, KEY_IGNORED, "Accepted but ignored (virtual machines)."},
+    {"raw.seccomp", &any_lines, NULL, KEY_NEXT_START,
+     "A complete seccomp policy, which replaces the `security.syscalls.*` lists."},
+    {"replica.members", &replica_count, "0", KEY_LIVE, "Number of other members that keep a replica for failover."},
+    {"replica.schedule", &replica_schedule, "*/15 * * * *", KEY_LIVE,
+     "When to update replicas: an alias such as `@hourly`, or a five-field cron expression."},
+    {"security.agent.metrics", &boolean, NULL, KEY_IGNORED, "Accepted but ignored (virtual machines)."},
+    {"security.devlxd", &boolean, "true", KEY_LIVE, "Serve the guest API at `/dev/lxd/sock`."},
+    {"security.devlxd.images", &boolean, "false", KEY_LIVE,
+     "Allow public images to be downloaded through the guest API."},
+    {"security.idmap.base", &uint32, NULL, KEY_NEXT_START, "First host ID of the container's UID/GID map."},
+    {"security.idmap.isolated", &boolean, "false", KEY_NEXT_START, "Use a UID/GID map that no other container shares."},
+    {"security.idmap.size", &idmap_size, "auto", KEY_NEXT_START,
+     "Number of IDs in an isolated UID/GID map; `auto` means 65536."},
+    {"security.nesting", &boolean, "false", KEY_NEXT_START, "Allow containers inside the container."},
+    {"security.privileged", &boolean, "false", KEY_NEXT_START,
+     "Run without a user namespace: the container's root is the host's root. Use it only for fully trusted workloads."},
+    {"security.protection.delete", &boolean, "false", KEY_LIVE, "Prevent deletion of the instance."},
+    {"security.protection.shift", &boolean, "false", KEY_LIVE,
+     "Refuse a start that would have to change the owners of the instance's files."},
+    {"security.secureboot", &boolean, NULL, KEY_IGNORED, "Accepted but ignored (virtual machines)."},
+    {"security.syscalls.allow", &syscall_lines, NULL, KEY_NEXT_START,
+     "The only system calls that are allowed, one on each line."},
+    {"security.syscalls.blacklist", &syscall_lines, NULL, KEY_NEXT_START, "Former name of `security.syscalls.deny`."},
+    {"security.syscalls.blacklist_compat", &boolean, NULL, KEY_NEXT_START,
+     "Former name of `security.syscalls.deny_compat`."},
+    {"security.syscalls.blacklist_default", &boolean, NULL, KEY_NEXT_START,
+     "Former name of `security.syscalls.deny_default`."},
+    {"security.syscalls.deny", &syscall_lines, NULL, KEY_NEXT_START, "System calls that are denied, one on each line."},
+    {"security.syscalls.deny_compat", &boolean, "false", KEY_NEXT_START, "Deny the system calls of 32-bit programs."},
+    {"security.syscalls.deny_default", &boolean, "true", KEY_NEXT_START, "Deny system calls that could harm the host."},
+    {"security.syscalls.intercept.bpf", &boolean, "false", KEY_NEXT_START,
+     "Load BPF programs on the container's behalf, of the types that `security.syscalls.intercept.bpf.devices` "
+     "allows."},
+    {"security.syscalls.intercept.bpf.devices", &boolean, "false", KEY_NEXT_START,
+     "Allow BPF programs that control a cgroup's device access."},
+    {"security.syscalls.intercept.mknod", &boolean, "false", KEY_NEXT_START,
+     "Create harmless device nodes on the container's behalf."},
+    {"security.syscalls.intercept.mount", &boolean, "false", KEY_NEXT_START,
+     "Mount file systems of block devices on the container's behalf."},
+    {"security.syscalls.intercept.mount.allowed", &one_line, NULL, KEY_NEXT_START,
+     "File system types that are mounted on the container's behalf: `ext4,btrfs`. The host's kernel then parses data "
+     "that the container controls."},
+    {"security.syscalls.intercept.mount.fuse", &fuse_list, NULL, KEY_NEXT_START,
+     "File system types that a FUSE program in the container mounts instead: `ext4=fuse2fs`. The container needs "
+     "`mount.fuse` and `/dev/fuse`."},
+    {"security.syscalls.intercept.mount.shift", &boolean, "false", KEY_NEXT_START,
+     "Apply the container's UID/GID map to intercepted mounts."},
+    {"security.syscalls.intercept.sched_setscheduler", &boolean, "false", KEY_NEXT_START,
+     "Allow real-time scheduling priorities."},
+    {"security.syscalls.intercept.setxattr", &boolean, "false", KEY_NEXT_START,
+     "Set the extended attributes that overlayfs needs."},
+    {"security.syscalls.intercept.sysinfo", &boolean, "false", KEY_NEXT_START,
+     "Make `sysinfo` report the container's limits instead of the host's figures."},
+    {"security.syscalls.whitelist", &syscall_lines, NULL, KEY_NEXT_START, "Former name of `security.syscalls.allow`."},
+    /* The services validate the expiry and the pattern; a stored value never prevents a start. */
+    {"snapshots.expiry", &any_string, NULL, KEY_LIVE, "How long snapshots are kept: `2w`, `1d 12H`."},
+    {"snapshots.pattern", &any_string, "snap%d", KEY_LIVE, "Pattern for snapshot names."},
+    {"snapshots.schedule", &snapshot_schedule, NULL, KEY_LIVE,
+     "When to create snapshots: aliases such as `@daily` and `@startup`, or five-field cron expressions."},
+    {"snapshots.schedule.stopped", &boolean, "false", KEY_LIVE,
+     "Create scheduled snapshots also while the instance is stopped."},
+    USER_KEYS,
+    {"volatile.*", &any_string, NULL, KEY_NEXT_START, "Internal state that covey maintains.", .instance_only = true},
+};
+const struct key_table instance_keys = {KEY_ROWS(rows)};
+
+/* The wildcard part of some keys is written to liblxc's configuration, so it is restricted. */
+static bool wildcard_valid(const char *key)
+{
+    static const char *const resources[] = {"as",      "core",     "cpu",        "data",   "fsize", "locks",
+                                            "memlock", "msgqueue", "nice",       "nofile", "nproc", "rss",
+                                            "rtprio",  "rttime",   "sigpending", "stack"};
+    if (str_prefix(key, "limits.kernel.")) {
+        for (size_t i = 0; i < sizeof(resources) / sizeof(resources[0]); i++)
+            if (str_eq(key + strlen("limits.kernel."), resources[i]))
+                return true;
+        return false;
+    }
+    if (str_prefix(key, "linux.sysctl."))
+        for (const char *c = key; *c; c++)
+            if (!isalnum((unsigned char)*c) && !strchr("._-/", *c))
+                return false;
+    return !str_prefix(key, "environment.") || (str_plain(key) && !strchr(key, '='));
+}
+
+int instance_key_check(const char *name, const char *value, bool profile, struct error *err)
+{
+    const struct config_key *key = NULL;
+    const enum key_verdict verdict = key_validate(&instance_keys, NULL, name, value, &key, err);
+    if (verdict == KEY_UNKNOWN || (profile && key->instance_only) || !wildcard_valid(name))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Unknown configuration key: %.255s", name);
+    if (verdict == KEY_BREAKS_RULE)
+        error_set(err, STATUS_INVALID_ARGUMENT, "%s \"%.200s\"", key->type->rule, value);
+    return verdict == KEY_VALID ? STATUS_OK : error_prefix(err, "Invalid config: %s", name);
+}

@@ -1,0 +1,467 @@
+/* The types, names and keys of networks. See network_rules.h. */
+#include "network_rules.h"
+
+#include <arpa/inet.h>
+#include <ctype.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { DOMAIN_BYTES_MAX = 253, KEY_NAME_BYTES_MAX = 255 };
+
+/* ---- types and names ---- */
+
+static const struct {
+    int64_t type;
+    const char *name;
+    bool implemented;
+} types[] = {
+    {NETWORK_BRIDGE, "bridge", true}, {NETWORK_MACVLAN, "macvlan", true},   {NETWORK_SRIOV, "sriov", false},
+    {NETWORK_OVN, "ovn", false},      {NETWORK_PHYSICAL, "physical", true},
+};
+
+const char *network_type_name(int64_t type)
+{
+    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++)
+        if (types[i].type == type)
+            return types[i].name;
+    return "unknown";
+}
+
+int network_type_parse(const char *name, int64_t *type, struct error *err)
+{
+    *type = NETWORK_BRIDGE;
+    if (str_empty(name))
+        return STATUS_OK;
+    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
+        if (!str_eq(types[i].name, name))
+            continue;
+        *type = types[i].type;
+        return types[i].implemented
+                   ? STATUS_OK
+                   : error_set(err, STATUS_UNIMPLEMENTED, "not implemented: networks of type \"%s\"", name);
+    }
+    return error_set(err, STATUS_INVALID_ARGUMENT, "Unrecognised network type \"%.64s\"", name);
+}
+
+static bool interface_chars(const char *name)
+{
+    for (const char *c = name; *c; c++)
+        if (!isascii((unsigned char)*c) || (!isalnum((unsigned char)*c) && !strchr("-_.", *c)))
+            return false;
+    return name[0] != '-' && name[0] != '.';
+}
+
+int network_name_check(const char *name, struct error *err)
+{
+    size_t len = strlen(name);
+    if (!len)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "No name provided");
+    if (len < 2)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Network interface is too short (minimum 2 characters)");
+    if (len > NETWORK_NAME_MAX)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Network interface is too long (maximum 15 characters)");
+    /* In the kernel's sysctl paths, "all" and "default" stand for every interface. */
+    if (!interface_chars(name) || str_eq(name, "all") || str_eq(name, "default"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Network interface contains invalid characters");
+    return STATUS_OK;
+}
+
+/* ---- values ---- */
+
+static bool is_interface(const char *value)
+{
+    size_t len = strlen(value);
+    return len >= 1 && len <= NETWORK_NAME_MAX && interface_chars(value);
+}
+
+static bool is_mac(const char *value)
+{
+    unsigned part[6];
+    int end = 0;
+    if (strlen(value) != 17 || !str_plain(value) ||
+        sscanf(value, "%2x:%2x:%2x:%2x:%2x:%2x%n", &part[0], &part[1], &part[2], &part[3], &part[4], &part[5], &end) !=
+            6 ||
+        end != 17)
+        return false;
+    return (part[0] & 1) == 0 && strspn(value, "0:") < 17; /* neither multicast nor all zeros */
+}
+
+static bool is_address(const char *value, int family)
+{
+    struct subnet subnet;
+    return address_parse(value, &subnet) == 0 && subnet.family == family;
+}
+
+static bool is_ipv4(const char *value)
+{
+    return is_address(value, AF_INET);
+}
+
+static bool is_ipv6(const char *value)
+{
+    return is_address(value, AF_INET6);
+}
+
+/* A loopback, multicast or unspecified address. */
+static bool is_special(const struct subnet *address)
+{
+    static const uint8_t zeros[15];
+    const uint8_t *byte = address->address;
+    return address->family == AF_INET ? byte[0] == 0 || byte[0] == 127 || byte[0] >= 224
+                                      : byte[0] == 0xff || (memcmp(byte, zeros, sizeof zeros) == 0 && byte[15] <= 1);
+}
+
+/* The bridge's own address, which cannot be the network or broadcast address. */
+static bool is_own_cidr(const char *value, int family)
+{
+    struct subnet subnet;
+    if (str_eq(value, "none") || str_eq(value, "auto"))
+        return true;
+    return subnet_parse(value, &subnet) == 0 && subnet.family == family && subnet.prefix > 0 &&
+           subnet_usable(&subnet, &subnet) && !is_special(&subnet);
+}
+
+static bool is_cidr4(const char *value)
+{
+    return is_own_cidr(value, AF_INET);
+}
+
+static bool is_cidr6(const char *value)
+{
+    return is_own_cidr(value, AF_INET6);
+}
+
+/* Tests every item of a comma-separated list. Spaces around items are allowed. */
+static bool all_items(const char *value, bool (*check)(const char *item))
+{
+    size_t count = 0;
+    for (const char *at = value;; at++) {
+        char item[128];
+        at += strspn(at, " ");
+        size_t len = strcspn(at, ","), bare = len;
+        while (bare && at[bare - 1] == ' ')
+            bare--;
+        if (bare >= sizeof(item) || ++count > NETWORK_LIST_MAX)
+            return false;
+        memcpy(item, at, bare);
+        item[bare] = 0;
+        if (!check(item))
+            return false;
+        at += len;
+        if (!*at)
+            return true;
+    }
+}
+
+static bool is_network(const char *value, int family)
+{
+    struct subnet subnet, network;
+    if (subnet_parse(value, &subnet) || subnet.family != family)
+        return false;
+    subnet_network(&subnet, &network);
+    return memcmp(subnet.address, network.address, sizeof(subnet.address)) == 0;
+}
+
+static bool is_network4(const char *value)
+{
+    return is_network(value, AF_INET);
+}
+
+static bool is_network6(const char *value)
+{
+    return is_network(value, AF_INET6);
+}
+
+static bool are_networks4(const char *value)
+{
+    return all_items(value, is_network4);
+}
+
+static bool are_networks6(const char *value)
+{
+    return all_items(value, is_network6);
+}
+
+bool subnet_list_valid(const char *list, int family)
+{
+    return family == AF_INET ? are_networks4(list) : are_networks6(list);
+}
+
+static bool are_interfaces(const char *value)
+{
+    return all_items(value, is_interface);
+}
+
+static bool is_range(const char *value, int family)
+{
+    struct subnet first, last;
+    return range_parse(value, &first, &last) == 0 && first.family == family;
+}
+
+static bool is_range4(const char *value)
+{
+    return is_range(value, AF_INET);
+}
+
+static bool is_range6(const char *value)
+{
+    return is_range(value, AF_INET6);
+}
+
+static bool are_ranges4(const char *value)
+{
+    return all_items(value, is_range4);
+}
+
+static bool are_ranges6(const char *value)
+{
+    return all_items(value, is_range6);
+}
+
+/* A lease time for dnsmasq: seconds, a number with m, h, d or w, or "infinite". */
+static bool is_expiry(const char *value)
+{
+    size_t digits = strspn(value, "0123456789");
+    return str_eq(value, "infinite") ||
+           (digits && digits <= 9 && (!value[digits] || (strchr("smhdwSMHDW", value[digits]) && !value[digits + 1])));
+}
+
+static bool is_domain(const char *value)
+{
+    size_t len = strlen(value);
+    if (!len || len > DOMAIN_BYTES_MAX || value[0] == '.' || value[0] == '-')
+        return false;
+    for (const char *c = value; *c; c++)
+        if (!isascii((unsigned char)*c) || (!isalnum((unsigned char)*c) && *c != '-' && *c != '.' && *c != '_'))
+            return false;
+    return true;
+}
+
+static bool are_domains(const char *value)
+{
+    return all_items(value, is_domain);
+}
+
+static bool is_acl(const char *value)
+{
+    return value[0] != '\0' &&
+           value[strspn(value, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-")] == '\0';
+}
+
+static bool are_acls(const char *value)
+{
+    return all_items(value, is_acl);
+}
+
+static bool is_any_ip(const char *value)
+{
+    return is_ipv4(value) || is_ipv6(value);
+}
+
+/* ---- keys ---- */
+
+/* In an error, the rule follows "it must be". */
+static const struct value_type boolean = {VALUE_BOOL, "true or false"};
+static const struct value_type nat_order = {VALUE_STRING, "before or after", .choices = "before after"};
+static const struct value_type bridge_driver = {VALUE_STRING, "native", .choices = "native",
+                                                .unimplemented = "openvswitch"};
+static const struct value_type bridge_mode = {VALUE_STRING, "standard or overlay", .choices = "standard overlay",
+                                              .unimplemented = "fan"};
+static const struct value_type interface_list = {VALUE_STRING, "names of interfaces with commas between",
+                                                 are_interfaces};
+static const struct value_type interface_name = {VALUE_STRING, "the name of an interface", is_interface};
+static const struct value_type mac_address = {VALUE_STRING, "an address like 00:16:3e:12:34:56", is_mac};
+static const struct value_type mtu = {VALUE_INTEGER, "a number of 68 to 65535", .min = NETWORK_MTU_MIN,
+                                      .max = NETWORK_MTU_MAX};
+static const struct value_type bridge_ipv4 = {VALUE_STRING, "none, auto or an address of the bridge like 10.20.0.1/24",
+                                              is_cidr4};
+static const struct value_type bridge_ipv6 = {VALUE_STRING, "none, auto or an address of the bridge like fd42::1/64",
+                                              is_cidr6};
+static const struct value_type ipv4_address = {VALUE_STRING, "an IPv4 address", is_ipv4};
+static const struct value_type ipv6_address = {VALUE_STRING, "an IPv6 address", is_ipv6};
+static const struct value_type ipv4_ranges = {VALUE_STRING, "ranges like 10.20.0.10-10.20.0.99 with commas between",
+                                              are_ranges4};
+static const struct value_type ipv6_ranges = {VALUE_STRING, "ranges like fd42::10-fd42::99 with commas between",
+                                              are_ranges6};
+static const struct value_type ipv4_subnets = {VALUE_STRING, "networks like 10.0.0.0/24 with commas between",
+                                               are_networks4};
+static const struct value_type ipv6_subnets = {VALUE_STRING, "networks like fd42::/64 with commas between",
+                                               are_networks6};
+static const struct value_type lease_time = {VALUE_STRING, "infinite, or seconds, or a number with m, h, d or w",
+                                             is_expiry};
+static const struct value_type dns_mode = {VALUE_STRING, "managed, dynamic or none", .choices = "managed dynamic none"};
+static const struct value_type domain_name = {VALUE_STRING, "a domain's name", is_domain};
+static const struct value_type domain_list = {VALUE_STRING, "names of domains with commas between", are_domains};
+static const struct value_type acl_list = {VALUE_STRING, "names of ACLs with commas between", are_acls};
+static const struct value_type acl_action = {VALUE_STRING, "allow, reject or drop", .choices = "allow reject drop"};
+static const struct value_type vlan_id = {VALUE_INTEGER, "a number of 1 to 4094", .min = 1, .max = 4094};
+static const struct value_type ip_address = {VALUE_STRING, "an IP address", is_any_ip};
+static const struct value_type tunnel_protocol = {VALUE_STRING, "vxlan or gre", .choices = "vxlan gre"};
+static const struct value_type udp_port = {VALUE_INTEGER, "a number from 1 to 65535", .min = 1, .max = 65535};
+static const struct value_type time_to_live = {VALUE_INTEGER, "a number from 0 to 255", .max = 255};
+static const struct value_type vxlan_id = {VALUE_INTEGER, "a number from 0 to 16777215", .max = (1 << 24) - 1};
+static const struct value_type overlay_id = {VALUE_INTEGER, "a number from 1 to 16777215", .min = 1,
+                                             .max = (1 << 24) - 1};
+
+static const struct config_key rows[] = {
+    {"ipv4.nat.order", &nat_order, "before", KEY_IGNORED,
+     "Accepted but ignored: the NAT rules are in a separate nftables table.", .only = "bridge"},
+    {"ipv6.nat.order", &nat_order, "before", KEY_IGNORED,
+     "Accepted but ignored: the NAT rules are in a separate nftables table.", .only = "bridge"},
+    {"bridge.driver", &bridge_driver, "native", KEY_LIVE, "Bridge driver. Only `native` is implemented.",
+     .only = "bridge"},
+    {"bridge.mode", &bridge_mode, "standard", KEY_AT_CREATION,
+     "`standard`, or `overlay` for one layer 2 network across all members, over VXLAN.", .only = "bridge",
+     .fixed = true},
+    {"bridge.external_interfaces", &interface_list, NULL, KEY_LIVE,
+     "Comma-separated host interfaces to add to the bridge.", .only = "bridge", .local = true},
+    {"bridge.hwaddr", &mac_address, NULL, KEY_LIVE, "MAC address of the bridge.", .only = "bridge"},
+    {"bridge.mtu", &mtu, "1500", KEY_LIVE,
+     "MTU of the bridge. On an overlay, the default is the smallest MTU of the members' interfaces minus the tunnel's "
+     "headers.",
+     .only = "bridge"},
+    {"ipv4.address", &bridge_ipv4, NULL, KEY_LIVE,
+     "Address of the bridge with its prefix length (`10.20.0.1/24`), `auto` for an unused subnet, or `none`.",
+     .only = "bridge"},
+    {"ipv4.nat", &boolean, "false", KEY_LIVE,
+     "Apply NAT to outgoing traffic. Enabled when the subnet is chosen automatically.", .only = "bridge"},
+    {"ipv4.nat.address", &ipv4_address, NULL, KEY_LIVE, "Source address for NAT, instead of the host's.",
+     .only = "bridge"},
+    {"ipv4.dhcp", &boolean, "true", KEY_LIVE, "Assign addresses by DHCP.", .only = "bridge"},
+    {"ipv4.dhcp.ranges", &ipv4_ranges, NULL, KEY_LIVE, "Comma-separated DHCP ranges: `10.20.0.100-10.20.0.200`.",
+     .only = "bridge"},
+    {"ipv4.dhcp.expiry", &lease_time, "1h", KEY_LIVE, "Lifetime of DHCP leases.", .only = "bridge"},
+    {"ipv4.dhcp.gateway", &ipv4_address, NULL, KEY_LIVE, "Default gateway announced by DHCP.", .only = "bridge"},
+    {"ipv4.firewall", &boolean, "true", KEY_LIVE, "Create firewall rules for the bridge.", .only = "bridge"},
+    {"ipv4.routing", &boolean, "true", KEY_LIVE, "Route traffic into and out of the bridge.", .only = "bridge"},
+    {"ipv4.routes", &ipv4_subnets, NULL, KEY_LIVE, "Further comma-separated subnets to route to the bridge.",
+     .only = "bridge"},
+    {"ipv6.address", &bridge_ipv6, NULL, KEY_LIVE,
+     "Address of the bridge with its prefix length, `auto` for an unused subnet, or `none`.", .only = "bridge"},
+    {"ipv6.nat", &boolean, "false", KEY_LIVE, "Apply NAT to outgoing IPv6 traffic.", .only = "bridge"},
+    {"ipv6.nat.address", &ipv6_address, NULL, KEY_LIVE, "Source address for NAT, instead of the host's.",
+     .only = "bridge"},
+    {"ipv6.dhcp", &boolean, "true", KEY_LIVE, "Provide further network settings by DHCPv6.", .only = "bridge"},
+    {"ipv6.dhcp.stateful", &boolean, "false", KEY_LIVE, "Assign addresses by DHCPv6 instead of SLAAC.",
+     .only = "bridge"},
+    {"ipv6.dhcp.ranges", &ipv6_ranges, NULL, KEY_LIVE, "Comma-separated DHCPv6 ranges.", .only = "bridge"},
+    {"ipv6.dhcp.expiry", &lease_time, "1h", KEY_LIVE, "Lifetime of DHCPv6 leases.", .only = "bridge"},
+    {"ipv6.firewall", &boolean, "true", KEY_LIVE, "Create IPv6 firewall rules for the bridge.", .only = "bridge"},
+    {"ipv6.routing", &boolean, "true", KEY_LIVE, "Route IPv6 traffic into and out of the bridge.", .only = "bridge"},
+    {"ipv6.routes", &ipv6_subnets, NULL, KEY_LIVE, "Further comma-separated subnets to route to the bridge.",
+     .only = "bridge"},
+    {"dns.mode", &dns_mode, "managed", KEY_LIVE,
+     "Source of DNS records: instance names (`managed`), names that clients send (`dynamic`), or `none`.",
+     .only = "bridge"},
+    {"dns.domain", &domain_name, "lxd", KEY_LIVE, "DNS domain appended to instance names.", .only = "bridge"},
+    {"dns.search", &domain_list, NULL, KEY_LIVE, "Comma-separated search domains announced to clients.",
+     .only = "bridge"},
+    {"raw.dnsmasq", &any_lines, NULL, KEY_LIVE, "Additional dnsmasq configuration.", .only = "bridge"},
+    {"overlay.id", &overlay_id, NULL, KEY_LIVE,
+     "VXLAN network identifier (VNI) of an overlay. A free one is chosen at creation.", .only = "bridge"},
+    {"overlay.port", &udp_port, "4789", KEY_LIVE, "UDP port of an overlay's tunnel.", .only = "bridge"},
+    {"overlay.encryption", &boolean, "false", KEY_LIVE,
+     "Encrypt an overlay's tunnel with IPsec ESP. Every member's kernel must support it.", .only = "bridge"},
+    {"overlay.address", &ip_address, NULL, KEY_LIVE,
+     "Address that the member uses for an overlay's tunnel. Default: the host of its cluster address.",
+     .only = "bridge", .local = true},
+    {"tunnel.*.protocol", &tunnel_protocol, NULL, KEY_LIVE,
+     "Protocol of a tunnel that connects the bridges of several hosts: `vxlan` or `gre`.", .only = "bridge"},
+    {"tunnel.*.local", &ip_address, NULL, KEY_LIVE, "Local address of the tunnel. GRE requires it.", .only = "bridge"},
+    {"tunnel.*.remote", &ip_address, NULL, KEY_LIVE, "Remote address of the tunnel. GRE requires it.",
+     .only = "bridge"},
+    {"tunnel.*.group", &ip_address, "239.0.0.1", KEY_LIVE,
+     "Multicast group of a VXLAN tunnel without a remote address.", .only = "bridge"},
+    {"tunnel.*.interface", &interface_name, NULL, KEY_LIVE,
+     "Host interface of the tunnel. Default for multicast: that of the default route.", .only = "bridge"},
+    {"tunnel.*.id", &vxlan_id, "1", KEY_LIVE, "VXLAN network identifier.", .only = "bridge"},
+    {"tunnel.*.port", &udp_port, "4789", KEY_LIVE, "UDP port of a VXLAN tunnel.", .only = "bridge"},
+    {"tunnel.*.ttl", &time_to_live, NULL, KEY_LIVE, "TTL of the tunnel's packets. Default for VXLAN: 1.",
+     .only = "bridge"},
+    {"security.acls", &acl_list, NULL, KEY_LIVE,
+     "Comma-separated ACLs to apply. Traffic that matches no rule gets the default action.", .only = "bridge"},
+    {"security.acls.default.ingress.action", &acl_action, "reject", KEY_LIVE,
+     "Default action for traffic to instances: `allow`, `reject` or `drop`.", .only = "bridge"},
+    {"security.acls.default.egress.action", &acl_action, "reject", KEY_LIVE,
+     "Default action for traffic from instances.", .only = "bridge"},
+    {"security.acls.default.ingress.logged", &boolean, "false", KEY_LIVE,
+     "Write unmatched traffic to instances to the kernel log.", .only = "bridge"},
+    {"security.acls.default.egress.logged", &boolean, "false", KEY_LIVE,
+     "Write unmatched traffic from instances to the kernel log.", .only = "bridge"},
+    {"parent", &interface_name, NULL, KEY_NEXT_START, "Host interface.", .only = "macvlan physical", .local = true,
+     .required = true},
+    {"mtu", &mtu, NULL, KEY_NEXT_START, "MTU of the instances' interfaces.", .only = "macvlan physical"},
+    {"vlan", &vlan_id, NULL, KEY_NEXT_START, "VLAN ID on `parent`.", .only = "macvlan physical"},
+    {"gvrp", &boolean, "false", KEY_NEXT_START, "Register the VLAN with GVRP.", .only = "macvlan physical"},
+    {"maas.subnet.*", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (MAAS)."},
+    USER_KEYS,
+    {"fan.*", &any_string, NULL, KEY_REFUSED, "Fan networking."},
+    {"bgp.ipv4.nexthop", &any_string, NULL, KEY_REFUSED, "BGP.", .local = true},
+    {"bgp.ipv6.nexthop", &any_string, NULL, KEY_REFUSED, "BGP.", .local = true},
+    {"bgp.*", &any_string, NULL, KEY_REFUSED, "BGP."},
+    {"ipv4.gateway", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
+    {"ipv6.gateway", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
+    {"dns.nameservers", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
+    {"ipv4.ovn.ranges", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
+    {"ipv6.ovn.ranges", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
+    {"ovn.*", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
+    {"ipv4.routes", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
+    {"ipv6.routes", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
+    {"ipv4.routes.anycast", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
+    {"ipv6.routes.anycast", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
+    {"dns.zone.*", &any_string, NULL, KEY_REFUSED, "DNS zones."},
+};
+const struct key_table network_keys = {KEY_ROWS(rows), .variants = "bridge macvlan physical",
+                                       .name_bytes_max = KEY_NAME_BYTES_MAX,
+                                       .value_bytes_max = NETWORK_VALUE_BYTES_MAX};
+
+/* ACLs and forwards have only user data. */
+static const struct config_key user_rows[] = {USER_KEYS};
+const struct key_table user_only_keys = {KEY_ROWS(user_rows), .name_bytes_max = KEY_NAME_BYTES_MAX};
+
+bool network_key_member(const char *key)
+{
+    return key_is_local(&network_keys, key);
+}
+
+static bool is_tunnel_key(int64_t type, const char *key)
+{
+    return type == NETWORK_BRIDGE && str_prefix(key, "tunnel.") && !str_eq(key, "tunnel.") &&
+           strlen(key) <= KEY_NAME_BYTES_MAX;
+}
+
+/* The interface of "tunnel.NAME.OPTION" is called NETWORK-NAME, which must be a valid interface name. */
+static bool tunnel_name_valid(const char *network, const char *key)
+{
+    const char *name = key + strlen("tunnel."), *dot = strrchr(name, '.');
+    char tunnel[NETWORK_NAME_MAX + 1];
+    const size_t length = dot ? (size_t)(dot - name) : 0;
+    if (!length || strlen(network) + 1 + length > NETWORK_NAME_MAX)
+        return false;
+    snprintf(tunnel, sizeof(tunnel), "%.*s", (int)length, name);
+    return interface_chars(tunnel) && !strchr(tunnel, '.');
+}
+
+int network_key_check(int64_t type, const char *network, const char *key, const char *value, struct error *err)
+{
+    const struct config_key *row = NULL;
+    const enum key_verdict verdict = key_validate(&network_keys, network_type_name(type), key, value, &row, err);
+    if (is_tunnel_key(type, key) && (verdict != KEY_VALID || !tunnel_name_valid(network, key)))
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Invalid value for network \"%s\" option \"%.100s\": Invalid value \"%.64s\"", network, key,
+                         value ? value : "");
+    if (verdict == KEY_VALID)
+        return STATUS_OK;
+    if (verdict == KEY_UNKNOWN)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid option for network \"%s\" option \"%.100s\"", network,
+                         key);
+    if (verdict == KEY_CHECK_FAILED)
+        return error_prefix(err, "Invalid value for network \"%s\" option \"%s\"", network, key);
+    if (row->effect == KEY_REFUSED)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "not built yet: %.100s of network \"%s\"", key, network);
+    if (verdict == KEY_NOT_IMPLEMENTED)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "not built yet: %s=%s of network \"%s\"", key, value, network);
+    return error_set(err, STATUS_INVALID_ARGUMENT,
+                     "Invalid value for network \"%s\" option \"%s\": Invalid value \"%.64s\": it must be %s", network,
+                     key, value, row->type->rule != NULL ? row->type->rule : "a shorter text in one line");
+}

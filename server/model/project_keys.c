@@ -1,0 +1,233 @@
+/* The keys of projects. See project_keys.h. */
+#include "project_keys.h"
+
+#include "network_rules.h"
+#include "server_keys.h"
+#include <arpa/inet.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+static int invalid_value(struct error *err, const char *why, const char *value)
+{
+    return error_set(err, STATUS_INVALID_ARGUMENT, "%s \"%.64s\"", why, value);
+}
+
+/* Tests every item of a comma-separated list. Spaces around items are allowed. */
+static int check_items(const char *list, bool (*fits)(const char *item), const char *why, struct error *err)
+{
+    char *copy = xstrdup(list), *rest = copy, *item;
+    int status = STATUS_OK;
+    while (status == STATUS_OK && (item = strsep(&rest, ",")) != NULL) {
+        item += strspn(item, " ");
+        for (size_t end = strlen(item); end > 0 && item[end - 1] == ' '; end--) {
+            item[end - 1] = '\0';
+        }
+        status = fits(item) ? STATUS_OK : invalid_value(err, why, item);
+    }
+    free(copy);
+    return status;
+}
+
+static bool is_word(const char *item)
+{
+    return *item != '\0' && str_plain(item);
+}
+
+static int check_names(const char *value, struct error *err)
+{
+    return check_items(value, is_word, "Invalid list entry", err);
+}
+
+static bool is_path(const char *item)
+{
+    const char *last = strrchr(item, '/');
+    return *item == '/' && str_plain(item) && strstr(item, "/../") == NULL && !str_eq(last, "/..");
+}
+
+static int check_paths(const char *value, struct error *err)
+{
+    return check_items(value, is_path, "Must be absolute file path:", err);
+}
+
+/* "1000" or "1000-1999" */
+static bool is_range(const char *item)
+{
+    char first[12];
+    const size_t length = strcspn(item, "-");
+    int64_t from = 0, to = 0;
+    snprintf(first, sizeof first, "%.*s", (int)(length < sizeof first ? length : 0), item);
+    return parse_i64(first, 0, UINT32_MAX, &from) == 0 &&
+           (item[length] == '\0' || parse_i64(item + length + 1, from, UINT32_MAX, &to) == 0);
+}
+
+static int check_id_ranges(const char *value, struct error *err)
+{
+    return check_items(value, is_range, "Invalid range of ids", err);
+}
+
+/* "lxdbr0:192.0.2.0/24" */
+static bool is_uplink_subnet(const char *item)
+{
+    const char *subnet = strchr(item, ':'), *slash = subnet != NULL ? strchr(subnet, '/') : NULL;
+    char address[INET6_ADDRSTRLEN];
+    struct in6_addr parsed;
+    int64_t bits = 0;
+    if (slash == NULL || subnet == item || (size_t)(slash - subnet) > sizeof address) {
+        return false;
+    }
+    snprintf(address, sizeof address, "%.*s", (int)(slash - subnet - 1), subnet + 1);
+    const bool v4 = inet_pton(AF_INET, address, &parsed) == 1;
+    return (v4 || inet_pton(AF_INET6, address, &parsed) == 1) && parse_i64(slash + 1, 0, v4 ? 32 : 128, &bits) == 0;
+}
+
+static bool is_whole_subnet(const char *item)
+{
+    const char *subnet = strchr(item, ':') + 1, *slash = strchr(subnet, '/');
+    struct subnet given, network;
+    char address[INET6_ADDRSTRLEN];
+    snprintf(address, sizeof address, "%.*s", (int)(slash - subnet), subnet);
+    if (address_parse(address, &given) != 0) {
+        return false;
+    }
+    given.prefix = (unsigned)atoi(slash + 1);
+    subnet_network(&given, &network);
+    return memcmp(given.address, network.address, sizeof given.address) == 0;
+}
+
+static int check_subnets(const char *value, struct error *err)
+{
+    return check_items(value, is_uplink_subnet, "Must be <uplink network>:<subnet>:", err);
+}
+
+static const struct value_type boolean = {VALUE_BOOL, "Invalid value for a boolean"};
+static const struct value_type uint32 = {VALUE_INTEGER, "Invalid value for uint32", .max = UINT32_MAX};
+static const struct value_type byte_size = {VALUE_SIZE, "Invalid value for a size"};
+static const struct value_type name_list = {VALUE_STRING, .check = check_names};
+static const struct value_type path_list = {VALUE_STRING, .check = check_paths};
+static const struct value_type id_range_list = {VALUE_STRING, .check = check_id_ranges};
+static const struct value_type subnet_list = {VALUE_STRING, .check = check_subnets};
+static const struct value_type allow_or_block = {VALUE_STRING, .choices = "allow block"};
+static const struct value_type interception = {VALUE_STRING, .choices = "allow block full"};
+static const struct value_type privilege = {VALUE_STRING, .choices = "allow unprivileged isolated"};
+static const struct value_type device_access = {VALUE_STRING, .choices = "allow block managed"};
+
+static const struct config_key rows[] = {
+    {"features.images", &boolean, "true", KEY_LIVE, "The project has its own images instead of those of `default`."},
+    {"features.profiles", &boolean, "true", KEY_LIVE, "The project has its own profiles."},
+    {"features.storage.volumes", &boolean, "true", KEY_LIVE, "The project has its own custom volumes."},
+    {"features.storage.buckets", &boolean, "false", KEY_IGNORED, "Accepted but ignored."},
+    {"features.networks", &boolean, "false", KEY_LIVE,
+     "Accepted, but networks can be created only in the project `default`."},
+    {"features.networks.zones", &boolean, "false", KEY_IGNORED, "Accepted but ignored."},
+    {"backups.compression_algorithm", &server_compression, NULL, KEY_LIVE,
+     "Compression of the project's new backups. Default: the server's setting.", .overrides_server = true},
+    {"images.auto_update_cached", &server_boolean, NULL, KEY_LIVE,
+     "Update the project's cached images. Default: the server's setting.", .overrides_server = true},
+    {"images.auto_update_interval", &server_count, NULL, KEY_LIVE,
+     "`0` disables image updates for this project; otherwise the server's interval applies. Default: the server's "
+     "setting.",
+     .overrides_server = true},
+    {"images.compression_algorithm", &server_compression, NULL, KEY_LIVE,
+     "Compression of the project's new images. Default: the server's setting.", .overrides_server = true},
+    {"images.default_architecture", &server_architecture, NULL, KEY_LIVE,
+     "Architecture preferred for the project's images. Default: the server's setting.", .overrides_server = true},
+    {"images.remote_cache_expiry", &server_count, NULL, KEY_LIVE,
+     "Days until an unused cached image is deleted. Default: the server's setting.", .overrides_server = true},
+    {"limits.containers", &uint32, NULL, KEY_LIVE, "Maximum number of containers."},
+    {"limits.cpu", &uint32, NULL, KEY_LIVE, "Maximum sum of the instances' `limits.cpu`, which each must then have."},
+    {"limits.disk", &byte_size, NULL, KEY_LIVE,
+     "Maximum sum of the sizes of root disks and custom volumes, which each must then have. Images must fit into the "
+     "remainder."},
+    {"limits.instances", &uint32, NULL, KEY_LIVE, "Maximum number of instances."},
+    {"limits.memory", &byte_size, NULL, KEY_LIVE,
+     "Maximum sum of the instances' `limits.memory`, which each must then have."},
+    {"limits.networks", &uint32, NULL, KEY_LIVE, "Maximum number of the project's own networks."},
+    {"limits.processes", &uint32, NULL, KEY_LIVE,
+     "Maximum sum of the instances' `limits.processes`, which each must then have."},
+    {"limits.virtual-machines", &uint32, NULL, KEY_IGNORED, "Accepted but ignored."},
+    {"restricted", &boolean, "false", KEY_LIVE,
+     "Block access to the host, except as the `restricted.*` keys allow it."},
+    {"restricted.backups", &allow_or_block, "block", KEY_LIVE, "Whether to `allow` or `block` creating backups."},
+    {"restricted.cluster.groups", &name_list, NULL, KEY_LIVE,
+     "Comma-separated cluster groups in which instances may be placed."},
+    {"restricted.cluster.target", &allow_or_block, "block", KEY_LIVE,
+     "Whether to `allow` or `block` naming a member with `--target`."},
+    {"restricted.containers.interception", &interception, "block", KEY_LIVE,
+     "Whether system call interception is allowed: `block`, `allow` or `full`."},
+    {"restricted.containers.lowlevel", &allow_or_block, "block", KEY_LIVE,
+     "Whether to `allow` or `block` `raw.*`, `linux.kernel_modules`, `limits.memory.enforce=soft` and similar keys."},
+    {"restricted.containers.nesting", &allow_or_block, "block", KEY_LIVE,
+     "Whether to `allow` or `block` `security.nesting`."},
+    {"restricted.containers.privilege", &privilege, "unprivileged", KEY_LIVE,
+     "Which containers are allowed: `unprivileged` ones, only those with an `isolated` UID/GID map, or all (`allow`)."},
+    {"restricted.devices.disk", &device_access, "managed", KEY_LIVE,
+     "Which disks are allowed: only volumes (`managed`), also host paths (`allow`), or only the root disk (`block`)."},
+    {"restricted.devices.disk.paths", &path_list, NULL, KEY_LIVE,
+     "Comma-separated host directories to which `restricted.devices.disk=allow` is limited."},
+    {"restricted.devices.gpu", &allow_or_block, "block", KEY_LIVE,
+     "Whether to `allow` or `block` devices of type `gpu`."},
+    {"restricted.devices.infiniband", &allow_or_block, "block", KEY_LIVE,
+     "Whether to `allow` or `block` devices of type `infiniband`."},
+    {"restricted.devices.nic", &device_access, "managed", KEY_LIVE,
+     "Which NICs are allowed: only on managed networks (`managed`), also on host interfaces (`allow`), or none "
+     "(`block`)."},
+    {"restricted.devices.nic.routes", &allow_or_block, "block", KEY_LIVE,
+     "Whether to `allow` or `block` routes that NICs add to the host with `ipv4.routes`, `ipv6.routes` and their "
+     "`.external` forms."},
+    {"restricted.devices.pci", &allow_or_block, "block", KEY_LIVE,
+     "Whether to `allow` or `block` devices of type `pci`."},
+    {"restricted.devices.proxy", &allow_or_block, "block", KEY_LIVE,
+     "Whether to `allow` or `block` devices of type `proxy`."},
+    {"restricted.devices.unix-block", &allow_or_block, "block", KEY_LIVE,
+     "Whether to `allow` or `block` devices of type `unix-block`."},
+    {"restricted.devices.unix-char", &allow_or_block, "block", KEY_LIVE,
+     "Whether to `allow` or `block` devices of type `unix-char`."},
+    {"restricted.devices.unix-hotplug", &allow_or_block, "block", KEY_LIVE,
+     "Whether to `allow` or `block` devices of type `unix-hotplug`."},
+    {"restricted.devices.usb", &allow_or_block, "block", KEY_LIVE,
+     "Whether to `allow` or `block` devices of type `usb`."},
+    {"restricted.idmap.gid", &id_range_list, NULL, KEY_LIVE, "Host GIDs that `raw.idmap` may use: `1000,2000-2999`."},
+    {"restricted.idmap.uid", &id_range_list, NULL, KEY_LIVE, "Host UIDs that `raw.idmap` may use."},
+    {"restricted.networks.access", &name_list, NULL, KEY_LIVE,
+     "Comma-separated networks that the project may use. Default: all."},
+    {"restricted.networks.subnets", &subnet_list, NULL, KEY_IGNORED,
+     "Accepted but ignored (OVN): comma-separated `NETWORK:SUBNET` pairs."},
+    {"restricted.networks.uplinks", &name_list, NULL, KEY_IGNORED, "Accepted but ignored (OVN)."},
+    {"restricted.networks.zones", &name_list, NULL, KEY_IGNORED, "Accepted but ignored (DNS zones)."},
+    {"restricted.snapshots", &allow_or_block, "block", KEY_LIVE, "Whether to `allow` or `block` creating snapshots."},
+    {"restricted.virtual-machines.lowlevel", &allow_or_block, "block", KEY_LIVE,
+     "Whether to `allow` or `block` `raw.qemu` and similar keys in profiles."},
+    USER_KEYS,
+};
+const struct key_table project_keys = {KEY_ROWS(rows)};
+
+int project_key_check(const char *name, const char *value, struct error *err)
+{
+    const struct config_key *key = NULL;
+    const enum key_verdict verdict = key_validate(&project_keys, NULL, name, value, &key, err);
+    if (verdict == KEY_VALID) {
+        return STATUS_OK;
+    }
+    if (verdict == KEY_UNKNOWN) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid project configuration key \"%.128s\"", name);
+    }
+    if (verdict == KEY_BREAKS_RULE && key->overrides_server) {
+        server_key_explain(key->type, value, err);
+    } else if (verdict == KEY_BREAKS_RULE && key->type->choices != NULL) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value \"%.64s\" (not one of [%s])", value, key->type->choices);
+    } else if (verdict == KEY_BREAKS_RULE) {
+        invalid_value(err, key->type->rule, value);
+    }
+    return error_prefix(err, "Invalid project configuration key \"%s\" value", name);
+}
+
+int project_key_check_new(const char *name, const char *value, struct error *err)
+{
+    if (!str_eq(name, "restricted.networks.subnets") ||
+        check_items(value, is_whole_subnet, "Address bits behind the prefix of a subnet must be zero:", err) ==
+            STATUS_OK) {
+        return STATUS_OK;
+    }
+    return error_prefix(err, "Invalid project configuration key \"%s\" value", name);
+}

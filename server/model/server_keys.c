@@ -1,0 +1,267 @@
+/* The keys of the server and of cluster members. See server_keys.h. */
+#include "server_keys.h"
+
+#include "address.h"
+#include "compression.h"
+#include "instance_types.h"
+#include "timezone.h"
+#include <arpa/inet.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+    VOTERS_MAX = 1023, /* the maximum number of members */
+    STANDBY_MAX = 5,
+    NUMBER_MAX = INT32_MAX, /* for seconds, days and so on, so that sums in nanoseconds cannot overflow */
+    ADDRESS_BYTES_MAX = 300,
+};
+
+static bool is_not_zero(const char *value)
+{
+    return atoll(value) != 0;
+}
+
+static bool is_odd(const char *value)
+{
+    return atoll(value) % 2 != 0;
+}
+
+static bool is_ipv4(const char *value)
+{
+    struct in_addr address;
+    return inet_pton(AF_INET, value, &address) == 1;
+}
+
+/* The value becomes a header of every response to a browser. */
+static bool is_printable(const char *value)
+{
+    for (const char *p = value; *p != '\0'; p++) {
+        if (*p < ' ' || *p > '~') {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* LXD has its own text for too many stand-by members. */
+static int check_standby(const char *value, struct error *err)
+{
+    int64_t number = 0;
+    if (parse_i64(value, STANDBY_MAX + 1, INT64_MAX, &number) != 0) {
+        return STATUS_OK;
+    }
+    return number > NUMBER_MAX ? server_key_explain(&server_count, value, err)
+                               : error_set(err, STATUS_INVALID_ARGUMENT, "Value must be between 0 and 5");
+}
+
+static int check_architecture(const char *value, struct error *err)
+{
+    return architecture_id(value) != 0
+               ? STATUS_OK
+               : error_set(err, STATUS_INVALID_ARGUMENT, "Architecture isn't supported: %s", value);
+}
+
+static int check_address(const char *value, struct error *err)
+{
+    char canonical[ADDRESS_BYTES_MAX];
+    return address_with_port(value, ADDRESS_PORT, canonical, sizeof canonical, err);
+}
+
+static int check_concrete(const char *value, struct error *err)
+{
+    char canonical[ADDRESS_BYTES_MAX];
+    if (address_with_port(value, ADDRESS_PORT, canonical, sizeof canonical, err) != STATUS_OK) {
+        return err->code;
+    }
+    return address_wildcard(canonical) ? error_set(err, STATUS_INVALID_ARGUMENT, "Wildcard addresses aren't allowed")
+                                       : STATUS_OK;
+}
+
+static int check_debug_address(const char *value, struct error *err)
+{
+    if (check_address(value, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return error_set(err, STATUS_INVALID_ARGUMENT,
+                     "profiles of Go programs are served there, and covey is none (perf shows where its time goes)");
+}
+
+/* Comma-separated IP addresses. */
+static int check_addresses(const char *value, struct error *err)
+{
+    for (const char *at = value; *at != '\0'; at += strspn(at, ", ")) {
+        struct in6_addr address;
+        char item[INET6_ADDRSTRLEN];
+        size_t len = strcspn(at, ", ");
+        snprintf(item, sizeof item, "%.*s", (int)len, at);
+        if (len >= sizeof item ||
+            (inet_pton(AF_INET, item, &address) != 1 && inet_pton(AF_INET6, item, &address) != 1)) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Not an IP address \"%.64s\"", item);
+        }
+        at += len;
+    }
+    return STATUS_OK;
+}
+
+const struct value_type server_boolean = {VALUE_BOOL, "invalid boolean"};
+const struct value_type server_count = {VALUE_INTEGER, "Value must not be negative", .max = NUMBER_MAX};
+const struct value_type server_compression = {VALUE_STRING, .check = compression_check};
+const struct value_type server_architecture = {VALUE_STRING, .check = check_architecture};
+static const struct value_type integer = {VALUE_INTEGER, "invalid integer", .min = INT64_MIN, .max = INT64_MAX};
+static const struct value_type offline_seconds = {VALUE_INTEGER, "Value must be greater than '10'", .min = 10,
+                                                  .max = NUMBER_MAX};
+static const struct value_type image_replicas = {VALUE_INTEGER, "Invalid value for image replica count", is_not_zero,
+                                                 .min = -1, .max = NUMBER_MAX};
+static const struct value_type voter_count = {VALUE_INTEGER, "Value must be an odd number equal to or higher than 3",
+                                              is_odd, .min = 3, .max = VOTERS_MAX};
+static const struct value_type standby_count = {VALUE_INTEGER, "Value must be between 0 and 5", .check = check_standby,
+                                                .max = STANDBY_MAX};
+static const struct value_type as_number = {VALUE_INTEGER, "Value must not be negative", .max = UINT32_MAX - 1};
+static const struct value_type expiry = {VALUE_EXPIRY, "Invalid expiry expression"};
+static const struct value_type address = {VALUE_ADDRESS, .check = check_address};
+static const struct value_type concrete_address = {VALUE_ADDRESS, .check = check_concrete};
+static const struct value_type debug_address = {VALUE_ADDRESS, .check = check_debug_address};
+static const struct value_type router_id = {VALUE_STRING, "Not an IPv4 address", is_ipv4};
+static const struct value_type ip_addresses = {VALUE_STRING, .check = check_addresses};
+static const struct value_type http_header = {VALUE_STRING, "only printable ASCII characters may stand in a header",
+                                              is_printable};
+static const struct value_type time_zone = {VALUE_STRING, .check = timezone_check};
+static const struct value_type instance_type_list = {VALUE_STRING, .check = instance_types_check};
+static const struct value_type scriptlet = {VALUE_SCRIPTLET};
+
+static const struct config_key server_rows[] = {
+    {"backups.compression_algorithm", &server_compression, "gzip", KEY_LIVE,
+     "Compression of new backups: `none`, or a program with its options."},
+    {"candid.api.key", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (Candid)."},
+    {"candid.api.url", &any_string, NULL, KEY_REFUSED, "Authentication by Candid."},
+    {"candid.domains", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (Candid)."},
+    {"candid.expiry", &integer, "3600", KEY_IGNORED, "Accepted but ignored (Candid)."},
+    {"cluster.healing_threshold", &server_count, "0", KEY_LIVE,
+     "Seconds without contact after which an offline member is evacuated; 0 disables this."},
+    {"cluster.https_address", &concrete_address, NULL, KEY_LIVE,
+     "Address for cluster traffic; it cannot be changed here once the server is clustered.", .local = true},
+    {"cluster.images_minimal_replica", &image_replicas, "3", KEY_LIVE,
+     "Number of members that hold a copy of each image; -1 means all."},
+    {"cluster.join_token_expiry", &expiry, "3H", KEY_LIVE, "Lifetime of a join token."},
+    {"cluster.max_standby", &standby_count, "2", KEY_LIVE, "Maximum number of database stand-by members."},
+    {"cluster.max_voters", &voter_count, "3", KEY_LIVE, "Maximum number of database voters."},
+    {"cluster.offline_threshold", &offline_seconds, "20", KEY_LIVE,
+     "Seconds without contact after which a member is offline."},
+    {"core.bgp_address", &address, NULL, KEY_REFUSED, "BGP.", .local = true},
+    {"core.bgp_asn", &as_number, "0", KEY_IGNORED, "Accepted but ignored (BGP)."},
+    {"core.bgp_routerid", &router_id, NULL, KEY_IGNORED, "Accepted but ignored (BGP).", .local = true},
+    {"core.debug_address", &debug_address, NULL, KEY_REFUSED,
+     "LXD's profiler for the Go runtime. Use `perf` to profile covey.", .local = true},
+    {"core.dns_address", &address, NULL, KEY_REFUSED, "DNS zones.", .local = true},
+    {"core.https_address", &address, NULL, KEY_LIVE, "Address of the HTTPS API.", .local = true},
+    {"core.https_allowed_credentials", &server_boolean, "false", KEY_LIVE,
+     "Allow cross-origin requests to use the browser's client certificate (CORS)."},
+    {"core.https_allowed_headers", &http_header, NULL, KEY_LIVE, "Headers allowed in cross-origin requests (CORS)."},
+    {"core.https_allowed_methods", &http_header, NULL, KEY_LIVE, "Methods allowed in cross-origin requests (CORS)."},
+    {"core.https_allowed_origin", &http_header, NULL, KEY_LIVE,
+     "Origin whose web pages may use the API (CORS); `*` allows any. Requests and WebSockets from other origins are "
+     "refused."},
+    {"core.https_trusted_proxy", &ip_addresses, NULL, KEY_LIVE,
+     "Comma-separated addresses of proxies that may send the client's address with the PROXY protocol."},
+    {"core.metrics_address", &address, NULL, KEY_LIVE, "Address of a listener that serves only metrics.", .local = true,
+     .port = METRICS_PORT},
+    {"core.metrics_authentication", &server_boolean, "true", KEY_LIVE, "Require a trusted certificate for metrics."},
+    {"core.proxy_http", &any_string, NULL, KEY_IGNORED, "Accepted but ignored: covey downloads only over HTTPS."},
+    {"core.proxy_https", &any_string, NULL, KEY_LIVE, "Proxy for image downloads."},
+    {"core.proxy_ignore_hosts", &any_string, NULL, KEY_LIVE,
+     "Comma-separated hosts that are reached without the proxy."},
+    {"core.remote_token_expiry", &expiry, NULL, KEY_LIVE,
+     "Lifetime of a client certificate token; unlimited if empty."},
+    {"core.shutdown_timeout", &server_count, "5", KEY_LIVE, "Minutes to wait for operations at shutdown."},
+    {"core.timezone", &time_zone, "UTC", KEY_LIVE,
+     "Time zone of all schedules and dated names: an IANA name, or `host` for the zone of the leader's host.",
+     .later = true},
+    {"core.trust_ca_certificates", &server_boolean, "false", KEY_LIVE,
+     "Trust clients whose certificate is signed by `server.ca`."},
+    {"core.trust_password", &any_string, NULL, KEY_LIVE, "Password for clients to establish trust; stored hashed.",
+     .hidden = true},
+    {"images.auto_update_cached", &server_boolean, "true", KEY_LIVE, "Update cached images."},
+    {"images.auto_update_interval", &server_count, "6", KEY_LIVE, "Hours between image updates; 0 disables them."},
+    {"images.compression_algorithm", &server_compression, "gzip", KEY_LIVE,
+     "Compression of new images: `none`, or a program with its options."},
+    {"images.default_architecture", &server_architecture, NULL, KEY_LIVE, "Architecture preferred for images."},
+    {"images.remote_cache_expiry", &server_count, "10", KEY_LIVE, "Days until an unused cached image is deleted."},
+    {"instances.placement.scriptlet", &scriptlet, NULL, KEY_LIVE,
+     "Starlark scriptlet that chooses the member for an instance.", .later = true},
+    {"instances.types", &instance_type_list, NULL, KEY_LIVE,
+     "Additional instance types for `launch -t`: `small=c1-m2 aws:t4g.nano=c2-m0.5`.", .later = true},
+    {"maas.api.key", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (MAAS)."},
+    {"maas.api.url", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (MAAS)."},
+    {"maas.machine", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (MAAS).", .local = true},
+    {"network.ovn.integration_bridge", &any_string, "br-int", KEY_IGNORED, "Accepted but ignored (OVN)."},
+    {"network.ovn.northbound_connection", &any_string, "unix:/var/run/ovn/ovnnb_db.sock", KEY_IGNORED,
+     "Accepted but ignored (OVN)."},
+    {"rbac.agent.private_key", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (RBAC)."},
+    {"rbac.agent.public_key", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (RBAC)."},
+    {"rbac.agent.url", &any_string, NULL, KEY_REFUSED, "Role-based access control."},
+    {"rbac.agent.username", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (RBAC)."},
+    {"rbac.api.expiry", &integer, "3600", KEY_IGNORED, "Accepted but ignored (RBAC)."},
+    {"rbac.api.key", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (RBAC)."},
+    {"rbac.api.url", &any_string, NULL, KEY_REFUSED, "Role-based access control."},
+    {"rbac.expiry", &integer, "3600", KEY_IGNORED, "Accepted but ignored (RBAC)."},
+    {"storage.backups_volume", &any_string, NULL, KEY_LIVE,
+     "Custom volume that holds the member's backups, as POOL/VOLUME.", .local = true},
+    {"storage.images_volume", &any_string, NULL, KEY_LIVE,
+     "Custom volume that holds the member's image files, as POOL/VOLUME.", .local = true},
+    USER_KEYS,
+};
+const struct key_table server_keys = {KEY_ROWS(server_rows)};
+
+int server_key_explain(const struct value_type *type, const char *value, struct error *err)
+{
+    int64_t number = 0;
+    if (type->kind == VALUE_INTEGER && parse_i64(value, INT64_MIN, INT64_MAX, &number) != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "invalid integer");
+    }
+    if (type->kind == VALUE_INTEGER && number > type->max) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Value must not be greater than '%" PRId64 "'", type->max);
+    }
+    return error_set(err, STATUS_INVALID_ARGUMENT, "%s", type->rule);
+}
+
+int server_key_check(const char *name, const char *value, struct error *err)
+{
+    const struct config_key *key = NULL;
+    bool on = true;
+    switch (key_validate(&server_keys, NULL, name, value, &key, err)) {
+    case KEY_VALID:
+        return STATUS_OK;
+    case KEY_UNKNOWN:
+        return error_set(err, STATUS_INVALID_ARGUMENT, "unknown key");
+    case KEY_CHECK_FAILED:
+        return (int)err->code;
+    case KEY_NOT_IMPLEMENTED: /* "false" asks for nothing, so it is accepted */
+        return parse_bool(value, &on) == 0 && !on ? STATUS_OK
+                                                  : error_set(err, STATUS_INVALID_ARGUMENT, "not built yet");
+    default:
+        return server_key_explain(key->type, value, err);
+    }
+}
+
+/* ---- cluster members ---- */
+
+static const struct value_type scheduler_mode = {VALUE_STRING, .choices = "all group manual"};
+
+static const struct config_key member_rows[] = {
+    {"scheduler.instance", &scheduler_mode, "all", KEY_LIVE,
+     "Which instances are placed on the member automatically: `all`, only those that target one of its groups "
+     "(`group`), or none (`manual`)."},
+    USER_KEYS,
+};
+const struct key_table member_keys = {KEY_ROWS(member_rows)};
+
+int member_key_check(const char *name, const char *value, struct error *err)
+{
+    const struct config_key *key = NULL;
+    const enum key_verdict verdict = key_validate(&member_keys, NULL, name, value, &key, err);
+    return verdict == KEY_VALID ? STATUS_OK
+                                : error_set(err, STATUS_INVALID_ARGUMENT, "Invalid cluster configuration key \"%s\"%s",
+                                            name, verdict == KEY_UNKNOWN ? "" : " value");
+}

@@ -1,0 +1,17 @@
+/* Validation of the keys of the server and of cluster members. Thread: any; a time zone is read from its file. */
+#ifndef COVEY_SERVER_MODEL_SERVER_KEYS_H
+#define COVEY_SERVER_MODEL_SERVER_KEYS_H
+
+#include "key_table.h"
+
+/* The types of the server keys that a project can override. */
+extern const struct value_type server_boolean, server_count, server_compression, server_architecture;
+
+/* The error has only the reason, without the key. Scriptlets are not validated here: see config_key_check(). */
+int server_key_check(const char *name, const char *value, struct error *err);
+/* Sets the reason for a value of a server key that got KEY_BREAKS_RULE. */
+int server_key_explain(const struct value_type *type, const char *value, struct error *err);
+
+int member_key_check(const char *name, const char *value, struct error *err);
+
+#endif

@@ -1,0 +1,18 @@
+/* The storage drivers, and validation of the keys of pools and custom volumes. Pure. */
+#ifndef COVEY_SERVER_MODEL_STORAGE_KEYS_H
+#define COVEY_SERVER_MODEL_STORAGE_KEYS_H
+
+#include "key_table.h"
+
+enum { POOL_VALUE_BYTES_MAX = 4096 };
+
+/* The storage drivers are pool_keys.variants. With a remote driver, all members see the same volumes. */
+bool pool_driver_remote(const char *driver);
+#define POOL_REMOTE "driver = 'ceph'" /* the same test in SQL; it follows a table's name and a dot */
+
+bool pool_key_member(const char *name); /* whether each member has its own value */
+int pool_key_check(const char *driver, const char *name, const char *value, struct error *err);
+/* Accepts the keys of every driver, because a volume keeps its keys when it moves to another pool. */
+int volume_key_check(const char *name, const char *value, struct error *err);
+
+#endif
