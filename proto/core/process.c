@@ -1,16 +1,14 @@
 /* Other programs, by posix_spawn (a process with gRPC threads must not fork). Blocking: the caller is a worker thread; every wait is bounded. */
 #include "core.h"
+#include "program.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
-#include <spawn.h>
 #include <string.h>
 #include <sys/pidfd.h>
 #include <sys/wait.h>
 #include <unistd.h>
-
-extern char **environ;
 
 enum {
     STDERR_BYTES_MAX = 16 * 1024, /* the tail is kept: reasons stand at the end */
@@ -74,30 +72,8 @@ static int pipes_make(struct run *run)
 /* 0 or an errno value. The child gets its own process group and the default signals. */
 static int spawn(struct run *run, const char *const argv[], const char *const envp[])
 {
-    posix_spawnattr_t attr;
-    posix_spawn_file_actions_t actions;
-    sigset_t none, all;
-    sigemptyset(&none);
-    sigfillset(&all);
-    int rc = posix_spawnattr_init(&attr);
-    if (rc)
-        return rc;
-    rc = posix_spawn_file_actions_init(&actions);
-    if (rc) {
-        posix_spawnattr_destroy(&attr);
-        return rc;
-    }
-    posix_spawnattr_setflags(&attr, POSIX_SPAWN_SETPGROUP | POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF);
-    posix_spawnattr_setpgroup(&attr, 0);
-    posix_spawnattr_setsigmask(&attr, &none);
-    posix_spawnattr_setsigdefault(&attr, &all);
-    for (int i = 0; i < PIPES && !rc; i++)
-        rc = posix_spawn_file_actions_adddup2(&actions, run->theirs[i], i);
-    if (!rc)
-        rc = posix_spawnp(&run->pid, argv[0], &actions, &attr, (char *const *)argv, envp ? (char *const *)envp : environ);
-    posix_spawn_file_actions_destroy(&actions);
-    posix_spawnattr_destroy(&attr);
-    return rc;
+    const struct program program = {.argv = argv, .env = envp, .fds = run->theirs, .fd_count = PIPES, .isolated = true};
+    return program_start(&program, &run->pid);
 }
 
 static void keep_output(struct run *run, int which, const char *data, size_t len)

@@ -1,6 +1,10 @@
 /* What a member gives up when it leaves its cluster: image files, networks, and the local parts of pools with volumes that are nobody's. Runs at start, before anything is served. */
+#include "host.h"
+#include "server/agent/network/networks.h"
 #include "server/agent/storage/own_folders.h"
 #include "server/agent/storage/volumes.h"
+#include "server/agent/system/host_context.h"
+#include "server/agent/transfer/backups.h"
 #include <dirent.h>
 #include <errno.h>
 #include <stdlib.h>

@@ -3,14 +3,12 @@
  * what it was answered still holds. One thread. */
 #include "server/core/listener/listener.h"
 #include "route.h"
+#include "proto/core/program.h"
 
 #include <errno.h>
 #include <fcntl.h>
-#include <libgen.h>
-#include <limits.h>
 #include <pthread.h>
 #include <signal.h>
-#include <spawn.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -32,7 +30,7 @@ static struct {
     atomic_bool started;
     atomic_bool stop;
     atomic_int pid;
-    char path[PATH_MAX];
+    char *path;
     int changes_fd;
     int socket; /* unix.socket, which every gateway gets: who connects between two of them waits */
     char *socket_path; /* NULL: its file is not ours to remove */
@@ -61,42 +59,15 @@ static int share_changes(struct error *err)
     return STATUS_OK;
 }
 
-/* Installed below libexec/covey or beside this program; in the build tree in the gateway's folder. */
-static int find_program(char *out, size_t size, struct error *err)
-{
-    char self[PATH_MAX];
-    ssize_t n = readlink("/proc/self/exe", self, sizeof self - 1);
-    if (n < 0) {
-        return error_set(err, STATUS_INTERNAL, "cannot read /proc/self/exe");
-    }
-    self[n] = '\0';
-    const char *folder = dirname(self);
-    static const char *const places[] = {"covey-gateway", "../libexec/covey/covey-gateway", "../gateway/covey-gateway"};
-    const char *libexec = getenv("COVEY_LIBEXEC");
-    if (!str_empty(libexec)) {
-        snprintf(out, size, "%s/covey-gateway", libexec);
-        if (access(out, X_OK) == 0) {
-            return STATUS_OK;
-        }
-    }
-    for (size_t i = 0; i < sizeof places / sizeof *places; i++) {
-        snprintf(out, size, "%s/%s", folder, places[i]);
-        if (access(out, X_OK) == 0) {
-            return STATUS_OK;
-        }
-    }
-    return error_set(err, STATUS_NOT_FOUND, "covey-gateway not found beside coveyd (%s) nor in ../libexec/covey", folder);
-}
-
 /* The environment with the socket that is handed over; free() ends it, its texts are borrowed. */
-static char **environment(void)
+static const char **environment(void)
 {
     static char socket[] = "COVEY_SOCKETS=" SOCKET_FD;
     size_t count = 0, out = 0;
     while (environ[count] != NULL) {
         count++;
     }
-    char **all = xcalloc(count + 2, sizeof *all);
+    const char **all = xcalloc(count + 2, sizeof *all);
     for (size_t i = 0; i < count; i++) {
         if (!str_prefix(environ[i], "COVEY_SOCKETS=")) {
             all[out++] = environ[i];
@@ -106,38 +77,28 @@ static char **environment(void)
     return all;
 }
 
+/* Returns -1 and sets errno on failure. *keep is the write end of the gateway's standard input. */
 static pid_t spawn(int *keep)
 {
     int ends[2];
-    pid_t pid = -1;
     if (pipe2(ends, O_CLOEXEC) != 0) {
         return -1;
     }
-    posix_spawn_file_actions_t actions;
-    posix_spawnattr_t attr;
-    sigset_t none;
-    sigemptyset(&none);
-    posix_spawn_file_actions_init(&actions);
-    posix_spawn_file_actions_adddup2(&actions, ends[0], STDIN_FILENO);
-    posix_spawn_file_actions_adddup2(&actions, gateway.changes_fd, atoi(CHANGES_FD));
-    posix_spawn_file_actions_adddup2(&actions, gateway.socket, atoi(SOCKET_FD));
-    posix_spawnattr_init(&attr);
-    posix_spawnattr_setsigmask(&attr, &none);
-    posix_spawnattr_setflags(&attr, POSIX_SPAWN_SETSIGMASK);
-    char *argv[9] = {gateway.path, "--dir", gateway.daemon->dir, "--supervised", "--changes", CHANGES_FD, NULL};
+    const char *argv[9] = {gateway.path, "--dir", gateway.daemon->dir, "--supervised", "--changes", CHANGES_FD, NULL};
     if (gateway.daemon->group != NULL) {
         argv[6] = "--group";
         argv[7] = gateway.daemon->group;
     }
-    char **env = environment();
-    int rc = posix_spawn(&pid, gateway.path, &actions, &attr, argv, env);
+    const int fds[] = {ends[0], PROGRAM_FD_INHERIT, PROGRAM_FD_INHERIT, gateway.changes_fd, gateway.socket};
+    const char **env = environment();
+    const struct program program = {.argv = argv, .env = env, .fds = fds, .fd_count = sizeof fds / sizeof *fds};
+    pid_t pid = -1;
+    const int failed = program_start(&program, &pid);
     free(env);
-    posix_spawn_file_actions_destroy(&actions);
-    posix_spawnattr_destroy(&attr);
     close(ends[0]);
-    if (rc != 0) {
+    if (failed != 0) {
         close(ends[1]);
-        errno = rc;
+        errno = failed;
         return -1;
     }
     *keep = ends[1];
@@ -197,7 +158,9 @@ int gateway_keep(void)
 int gateway_start(struct daemon *daemon, struct error *err)
 {
     gateway.daemon = daemon;
-    if (find_program(gateway.path, sizeof gateway.path, err) != STATUS_OK || share_changes(err) != STATUS_OK) {
+    free(gateway.path);
+    gateway.path = program_find("covey-gateway", err);
+    if (gateway.path == NULL || share_changes(err) != STATUS_OK) {
         return err->code;
     }
     if (pthread_create(&gateway.thread, NULL, gateway_main, NULL) != 0) {

@@ -1,6 +1,8 @@
 /* See device_parts.h: what happens to a container's parts when it starts, ends or reboots, and when the daemon comes back. */
 #include "device_parts.h"
-
+#include "devices.h"
+#include "server/agent/registry/registry.h"
+#include "server/model/id_ranges.h"
 #include <stdlib.h>
 
 /* What belongs to others must not get into the record: devices__ended() removes what stands there. */
@@ -188,7 +190,7 @@ static void take_back(const struct part_owner *owner, json_t *record)
     }
 }
 
-void devices__resume_one(struct host *host, const char *key)
+void devices__resume(struct host *host, const char *key, void (*rebooted)(struct host *host, const char *key))
 {
     struct instance *one = NULL;
     int64_t pid = 0;
@@ -203,7 +205,7 @@ void devices__resume_one(struct host *host, const char *key)
     if (status == INSTANCE_STOPPED) {
         devices__ended(host, key);
     } else if (instances__alive(status) && json_integer_value(json_object_get(record, "pid")) != pid) {
-        limits__restore(host, key);
+        rebooted(host, key);
         devices__restore(host, key, pid);
         device_record__watch(host, key, record);
     } else if (instances__alive(status)) {
@@ -223,27 +225,4 @@ void devices__resume_one(struct host *host, const char *key)
     }
     instances__leave(host, one);
     json_decref(record);
-}
-
-static void resume_all(struct host *host, void *arg)
-{
-    struct arena arena;
-    InstanceStatus **list = NULL;
-    size_t count = 0;
-    arena_init(&arena);
-    host_instances(host, &arena, &list, &count);
-    for (size_t i = 0; i < count && !instances__stopping(host); i++) {
-        char *key = instances__key(list[i]->project, list[i]->name);
-        devices__resume_one(host, key);
-        free(key);
-    }
-    arena_clear(&arena);
-}
-
-void devices__resume(struct host *host)
-{
-    struct error err = ERROR_INIT;
-    if (host__thread(host, resume_all, NULL, &err) != STATUS_OK) {
-        log_warn("host.devices", "text=\"%s\"", err.text);
-    }
 }

@@ -5,6 +5,8 @@
 #define COVEY_SERVER_HOST_DEVICE_PARTS_H
 
 #include "devices.h"
+#include "server/agent/system/specs.h"
+#include <jansson.h>
 
 /* ---- device_parts.c ---- */
 const struct part_kind *parts__kind(const json_t *part); /* NULL: of a later version */

@@ -1,8 +1,10 @@
 /* See device_parts.h: devices.json beside a container's liblxc configuration. One operation at a time works on a container, so records
  * have one writer. */
 #include "device_parts.h"
+#include "devices.h"
 #include "proto/core/passing.h"
-
+#include "server/agent/system/host_context.h"
+#include "server/model/device_rules.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

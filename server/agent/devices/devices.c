@@ -1,8 +1,11 @@
 /* See device_parts.h: which parts a container is to have by its devices, at its start and, when these change or hardware comes and
  * goes, while it runs. */
-#include "device_parts.h"
-#include "server/model/device_rules.h"
+#include "devices.h"
 
+#include "device_parts.h"
+#include "server/agent/registry/registry.h"
+#include "server/model/device_rules.h"
+#include "server/model/id_ranges.h"
 #include <stdlib.h>
 #include <string.h>
 

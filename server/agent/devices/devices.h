@@ -4,7 +4,9 @@
 #ifndef COVEY_SERVER_HOST_DEVICES_H
 #define COVEY_SERVER_HOST_DEVICES_H
 
-#include "server/agent/registry/instances_private.h"
+#include "server/agent/system/specs.h"
+#include "server/model/id_ranges.h"
+#include <jansson.h>
 
 /* ---- parts: JSON objects {"device": its name, "kind": …}; equal objects are the same part ---- */
 
@@ -105,10 +107,9 @@ int devices__follow(struct host *host, const InstanceSpec *spec, struct arena *a
                     Covey__Internal__V1__InstanceKeys **out, struct error *err);
 /* Whether a running container could get these devices now. */
 int devices__judge(struct host *host, const InstanceSpec *spec, struct error *err);
-/* After the daemon's start, in a thread of its own: what containers have done meanwhile. */
-void devices__resume(struct host *host);
-/* The same for one container, in the caller's thread. Takes the instance's lock. */
-void devices__resume_one(struct host *host, const char *key);
+/* Catches up with what a container did while no daemon was watching. Marks it as busy meanwhile. If it has rebooted, calls `rebooted` before restoring its devices. */
+void devices__resume(struct host *host, const char *key, void (*rebooted)(struct host *host, const char *key));
+void devices__bind(struct host *host);
 
 /* ---- sriov.c. A free virtual function of at->parent, as a part; *at names its interface from now on ---- */
 struct network_nic;
@@ -147,8 +148,10 @@ int nodes__add_infiniband(struct device_view *view, const struct device *device,
 /* ---- nodes.c, for tpms.c: numbers that are known when the device's process runs, in a file ---- */
 int nodes__add_tpm(struct device_view *view, const struct device *device, const char *path, const char *numbers,
                    bool shared, struct error *err);
-/* Lines that liblxc needs for them, after devices__begin(). */
-int nodes__add_late_rules(const struct device_view *view, struct buf *config, struct error *err);
+/* Returns the cgroup rule of a part whose device numbers are known only after devices__begin(), or NULL. */
+int nodes__late_rule(const json_t *part, struct arena *arena, const char **rule, struct error *err);
+/* The cgroup rules that every privileged container has, ending with NULL. It may create other device nodes, as package scripts do, but cannot open them. */
+extern const char *const nodes__default_rules[];
 /* What TPMs have kept that the container has no more. */
 void tpms__tidy(const struct device_view *view);
 

@@ -1,9 +1,11 @@
 /* Limits on reading and writing of disks. Control groups have them by block device, so that disks which share one share its limits, too: the average of what
  * they say. Given after the start, when all is mounted. */
-#include "server/agent/system/block_devices.h"
-#include "server/model/device_rules.h"
 #include "devices.h"
-#include "server/agent/network/network_private.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/storage/volumes.h"
+#include "server/agent/system/block_devices.h"
+#include "server/agent/system/helper.h"
+#include "server/model/device_rules.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,9 +1,11 @@
 /* Disks of containers beside their roots: files and folders of the host, and custom volumes. Also how anything of the host is mounted in a container. */
-#include "server/model/device_rules.h"
 #include "devices.h"
+#include "server/agent/registry/registry.h"
 #include "server/agent/storage/links.h"
-#include "server/agent/network/network_private.h"
+#include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_ids.h"
+#include "server/agent/system/helper.h"
+#include "server/model/device_rules.h"
 #include <errno.h>
 #include <limits.h>
 #include <linux/mount.h>
@@ -183,7 +185,7 @@ static int add_options(json_t *part, const struct device *device, struct error *
         json_object_set_new(part, "options", json_string(options));
         return STATUS_OK;
     }
-    for (const char *at = options; network__item(&at, option, sizeof option);) {
+    for (const char *at = options; config__next_item(&at, option, sizeof option);) {
         if (add_bind_option(&set, &clear, option) < 0) {
             return error_set(
                 err, STATUS_INVALID_ARGUMENT,
@@ -232,7 +234,7 @@ static int confine(const struct device_view *view, const struct device *device, 
                          "Failed to start device \"%s\": Disks of this project may not shift ids, nor mount devices",
                          device->name);
     }
-    while (network__item(&at, folder, sizeof folder)) {
+    while (config__next_item(&at, folder, sizeof folder)) {
         size_t length = strlen(folder);
         while (length > 1 && folder[length - 1] == '/') {
             folder[--length] = '\0';

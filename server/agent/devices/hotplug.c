@@ -1,11 +1,12 @@
 /* Notices when files that running containers wait for come or go, and when hardware does. The containers' watcher thread holds the descriptors; looking again
  * is done by a thread of its own, one at a time. Nothing is open and nothing wakes up while no container waits. */
 #include "devices.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/system/threads.h"
 #include <errno.h>
 #include <linux/netlink.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/epoll.h>
 #include <sys/inotify.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -22,19 +23,20 @@ struct waiting { /* a container's */
     bool hardware;
 };
 
-struct hotplug { /* protected by host->lock */
+struct hotplug {
+    pthread_mutex_t lock; /* protects all fields */
     struct waiting *first;
     int files, hardware; /* inotify, uevents of the kernel; -1 */
     bool changed;        /* there are other paths to watch */
     bool files_told, hardware_told, runs;
 };
 
-/* ---- what is watched; host->lock held ---- */
+/* ---- what is watched; with the lock held ---- */
 
 static void close_watched(struct host *host, int *fd)
 {
     if (*fd >= 0) {
-        epoll_ctl(host->epoll_fd, EPOLL_CTL_DEL, *fd, NULL);
+        registry__unwatch_fd(host, *fd);
         close(*fd);
     }
     *fd = -1;
@@ -42,8 +44,7 @@ static void close_watched(struct host *host, int *fd)
 
 static void watch_fd(struct host *host, int fd)
 {
-    struct epoll_event event = {.events = EPOLLIN, .data.fd = fd};
-    if (fd < 0 || epoll_ctl(host->epoll_fd, EPOLL_CTL_ADD, fd, &event) < 0) {
+    if (fd < 0 || !registry__watch_fd(host, fd)) {
         log_warn("host.hotplug", "errno=%d", errno);
     }
 }
@@ -119,14 +120,14 @@ static void look(struct host *host, bool hardware)
 {
     json_t *done = json_object(); /* hardware is looked for once in each container */
     for (;;) {
-        pthread_mutex_lock(&host->lock);
+        pthread_mutex_lock(&host->hotplug->lock);
         char *key = find_changed(host->hotplug);
         for (const struct waiting *one = host->hotplug->first; key == NULL && hardware && one != NULL;
              one = one->next) {
             key = one->hardware && json_object_get(done, one->key) == NULL ? xstrdup(one->key) : NULL;
         }
         bool end = key == NULL || host->stopping;
-        pthread_mutex_unlock(&host->lock);
+        pthread_mutex_unlock(&host->hotplug->lock);
         if (!end) {
             json_object_set_new(done, key, json_true());
             devices__look_again(host, key);
@@ -143,7 +144,7 @@ static void run(struct host *host, void *arg)
 {
     struct hotplug *hotplug = host->hotplug;
     for (;;) {
-        pthread_mutex_lock(&host->lock);
+        pthread_mutex_lock(&host->hotplug->lock);
         if (hotplug->files_told || hotplug->changed) {
             watch_anew(host); /* before looking, so that nothing is missed */
         }
@@ -151,29 +152,27 @@ static void run(struct host *host, void *arg)
         hotplug->files_told = hotplug->hardware_told = hotplug->changed = false;
         hotplug->runs = more && !host->stopping;
         more = hotplug->runs;
-        pthread_mutex_unlock(&host->lock);
+        pthread_mutex_unlock(&host->hotplug->lock);
         if (!more) {
             return;
         }
         look(host, hardware);
-        pthread_mutex_lock(&host->lock);
-        host__wait(host, PAUSE_MS);
-        pthread_mutex_unlock(&host->lock);
+        usleep(PAUSE_MS * 1000);
     }
 }
 
 static void wake(struct host *host)
 {
     struct error err = ERROR_INIT;
-    pthread_mutex_lock(&host->lock);
+    pthread_mutex_lock(&host->hotplug->lock);
     bool start = !host->hotplug->runs && !host->stopping;
     host->hotplug->runs = host->hotplug->runs || start;
-    pthread_mutex_unlock(&host->lock);
+    pthread_mutex_unlock(&host->hotplug->lock);
     if (start && host__thread(host, run, NULL, &err) != STATUS_OK) {
         log_warn("host.hotplug", "text=\"%s\"", err.text);
-        pthread_mutex_lock(&host->lock);
+        pthread_mutex_lock(&host->hotplug->lock);
         host->hotplug->runs = false;
-        pthread_mutex_unlock(&host->lock);
+        pthread_mutex_unlock(&host->hotplug->lock);
     }
 }
 
@@ -201,14 +200,14 @@ void hotplug__watch(struct host *host, const char *key, json_t *paths, bool hard
         one = xcalloc(1, sizeof *one);
         *one = (struct waiting){NULL, xstrdup(key), json_incref(paths), hardware};
     }
-    pthread_mutex_lock(&host->lock);
+    pthread_mutex_lock(&host->hotplug->lock);
     bool changed = forget(host->hotplug, key) || one != NULL;
     if (one != NULL) {
         one->next = host->hotplug->first;
         host->hotplug->first = one;
     }
     host->hotplug->changed = host->hotplug->changed || changed;
-    pthread_mutex_unlock(&host->lock);
+    pthread_mutex_unlock(&host->hotplug->lock);
     if (changed) {
         wake(host);
     }
@@ -218,7 +217,7 @@ bool hotplug__event(struct host *host, int fd)
 {
     char events[4096];
     struct hotplug *hotplug = host->hotplug;
-    pthread_mutex_lock(&host->lock);
+    pthread_mutex_lock(&host->hotplug->lock);
     bool files = fd == hotplug->files, hardware = fd == hotplug->hardware;
     for (size_t bytes = 0; (files || hardware) && bytes < EVENT_BYTES_MAX; bytes += sizeof events) {
         if (read(fd, events, sizeof events) <= 0) {
@@ -227,7 +226,7 @@ bool hotplug__event(struct host *host, int fd)
     }
     hotplug->files_told = hotplug->files_told || files;
     hotplug->hardware_told = hotplug->hardware_told || hardware;
-    pthread_mutex_unlock(&host->lock);
+    pthread_mutex_unlock(&host->hotplug->lock);
     if (files || hardware) {
         wake(host);
     }
@@ -238,17 +237,17 @@ void hotplug__start(struct host *host)
 {
     host->hotplug = xcalloc(1, sizeof *host->hotplug);
     host->hotplug->files = host->hotplug->hardware = -1;
+    pthread_mutex_init(&host->hotplug->lock, NULL);
 }
 
 void hotplug__stop(struct host *host)
 {
-    while (host->hotplug != NULL && host->hotplug->first != NULL) {
-        forget(host->hotplug, host->hotplug->first->key);
+    struct hotplug *hotplug = host->hotplug;
+    while (hotplug->first != NULL) {
+        forget(hotplug, hotplug->first->key);
     }
-    if (host->hotplug != NULL) {
-        close_watched(host, &host->hotplug->files);
-        close_watched(host, &host->hotplug->hardware);
-    }
-    free(host->hotplug);
-    host->hotplug = NULL;
+    close_watched(host, &hotplug->files);
+    close_watched(host, &hotplug->hardware);
+    pthread_mutex_destroy(&hotplug->lock);
+    free(hotplug);
 }

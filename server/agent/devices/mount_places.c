@@ -2,7 +2,9 @@
  * symbolic links resolved inside the container, because neither liblxc nor the helper follows one; where that made a
  * difference, "given_path" keeps what the device says. */
 #include "device_parts.h"
-
+#include "devices.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/limits.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,10 +1,11 @@
 /* Device nodes of containers. Each is a file of the host, devices/<container>/unix.<device>.<path>, with the owner and mode that the container is to see,
  * which is mounted at its place: the container's root cannot make nodes. */
-#include "server/agent/lxc/config_build.h"
-#include "server/model/device_rules.h"
 #include "devices.h"
 #include "node_search.h"
+#include "server/agent/system/host_context.h"
 #include "server/agent/system/step.h"
+#include "server/model/device_rules.h"
+#include "server/model/id_ranges.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,6 +16,24 @@
 enum { MODE_USUAL = 0660, FILE_NAME_MAX = 255, NUMBERS_BYTES_MAX = 128 };
 
 /* ---- what a device is ---- */
+
+const char *const nodes__default_rules[] = {
+    "b *:* m",      "c *:* m",                                               /* make nodes */
+    "c 1:3 rwm",    "c 1:5 rwm",    "c 1:7 rwm", "c 1:8 rwm",   "c 1:9 rwm", /* null, zero, full, random, urandom */
+    "c 5:0 rwm",    "c 5:1 rwm",    "c 5:2 rwm", "c 136:* rwm",              /* tty, console, ptmx, pts */
+    "c 10:229 rwm", "c 10:200 rwm",                                          /* fuse, net/tun */
+    NULL,
+};
+
+static bool is_default_rule(const char *rule)
+{
+    for (size_t i = 0; nodes__default_rules[i] != NULL; i++) {
+        if (str_eq(nodes__default_rules[i], rule)) {
+            return true;
+        }
+    }
+    return str_prefix(rule, "c 136:");
+}
 
 /* Names and paths as parts of one file name. */
 static void add_escaped(struct buf *out, const char *text)
@@ -88,7 +107,7 @@ static int add_node(struct device_view *view, const struct device *device, const
     if (part != NULL && node->numbers != NULL) {
         json_object_set_new(part, "numbers", json_string(node->numbers));
         json_object_set_new(part, "confined", json_boolean(confined));
-    } else if (part != NULL && confined && !config__usual_device(rule)) {
+    } else if (part != NULL && confined && !is_default_rule(rule)) {
         json_object_set_new(part, "allow", json_string(rule));
     }
     return json_array_append_new(view->parts, part) == 0
@@ -190,22 +209,17 @@ static int find_numbers(const json_t *part, struct node *out, struct error *err)
     return (int)err->code;
 }
 
-int nodes__add_late_rules(const struct device_view *view, struct buf *config, struct error *err)
+int nodes__late_rule(const json_t *part, struct arena *arena, const char **rule, struct error *err)
 {
-    const json_t *part = NULL;
-    size_t i = 0;
-    json_array_foreach(view->parts, i, part)
-    {
-        struct node node;
-        if (!json_is_true(json_object_get(part, "confined"))) {
-            continue;
-        }
-        if (find_numbers(part, &node, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        buf_printf(config, "lxc.%s.devices.allow = %s\n", view->host->kernel.cgroup2 ? "cgroup2" : "cgroup",
-                   rule_of(view->arena, &node));
+    struct node node;
+    *rule = NULL;
+    if (!json_is_true(json_object_get(part, "confined"))) {
+        return STATUS_OK;
     }
+    if (find_numbers(part, &node, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *rule = rule_of(arena, &node);
     return STATUS_OK;
 }
 

@@ -2,10 +2,12 @@
  * knows it by the lock that it holds on a file beside the container's configuration. With NAT the kernel forwards, by a table of nftables, unless the
  * listener is on loopback: to route that, the kernel would let containers reach the host's own loopback services. There the process forwards. */
 #include "device_process.h"
-#include "server/model/device_rules.h"
 #include "devices.h"
 #include "server/agent/network/nat_rules.h"
-#include "server/agent/network/network_private.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/tools.h"
+#include "server/model/device_rules.h"
 #include "server/model/proxy_rules.h"
 #include <stdlib.h>
 #include <string.h>
@@ -22,7 +24,7 @@ static const struct device *find_target(const struct device_view *view, const st
         const struct device *nic = &view->devices[i];
         const char *at = device_get(nic, connect->v6 ? "ipv6.address" : "ipv4.address");
         struct subnet address;
-        while (str_eq(device_get(nic, "type"), "nic") && network__item(&at, out, SUBNET_TEXT_MAX) &&
+        while (str_eq(device_get(nic, "type"), "nic") && config__next_item(&at, out, SUBNET_TEXT_MAX) &&
                address_parse(out, &address) == 0) {
             subnet_text(&address, false, out);
             if (proxy_address_any(connect) || str_eq(out, connect->host)) {

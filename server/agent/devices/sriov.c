@@ -1,10 +1,12 @@
 /* Interfaces of nictype sriov: a free virtual function of the parent, set up there and then given as a physical interface. Who has one is a file,
  * functions/<interface>, with what the function was like before: that comes back when the container gives it up. */
-#include "server/model/device_rules.h"
 #include "devices.h"
-#include "server/agent/network/network_private.h"
+#include "server/agent/network/networks.h"
+#include "server/agent/system/host_context.h"
 #include "server/agent/system/step.h"
 #include "server/agent/system/sysfs.h"
+#include "server/agent/system/tools.h"
+#include "server/model/device_rules.h"
 #include "virtual_functions.h"
 #include <errno.h>
 #include <stdlib.h>

@@ -1,11 +1,14 @@
 /* Devices of type tpm: a process for each (instance-helper/tpm.c), which ends with the container, and one or two device nodes (nodes.c). What the TPM keeps is
  * in the folder tpm.<device> of the instance's volume, and so goes where that goes. */
 #include "device_process.h"
-#include "server/model/device_rules.h"
 #include "devices.h"
+#include "server/agent/storage/volumes.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/host_context.h"
 #include "server/agent/system/kernel_modules.h"
 #include "server/agent/system/step.h"
-#include "server/agent/storage/volumes.h"
+#include "server/agent/system/tools.h"
+#include "server/model/device_rules.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -1,7 +1,11 @@
 /* Images of other servers: covey-download (server/helpers/download) asks them and writes what they send to a pipe. Here it is received like an upload: counted,
  * checked by its fingerprint, stored whole or not at all. Nothing else that a foreign server says comes into this process but a short JSON object that
  * covey-download has made. Thread: the call's; blocks as long as that takes, or until the call is cancelled. */
-#include "server/agent/host_private.h"
+#include "images.h"
+#include "proto/core/program.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/limits.h"
+#include "server/agent/system/tools.h"
 #include "server/agent/system/worker.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,12 +20,16 @@ typedef Covey__Internal__V1__RemoteFile File;
 typedef Covey__Internal__V1__ImageFacts Facts;
 typedef Covey__Internal__V1__ImageFacts__PropertiesEntry Property;
 
-/* It stands beside covey-instance. Of the daemon's environment it gets what tells how the outside is reached. */
+/* Passes on only those variables of the daemon's environment that configure proxies and certificates. */
 static int run_downloader(struct host *host, const char *command, json_t *in, int64_t timeout_ms, json_t **out,
                           struct error *err)
 {
     static const char *const passed[] = {"SSL_CERT_FILE", "https_proxy", "HTTPS_PROXY", "no_proxy", "NO_PROXY"};
-    char *program = xasprintf("%.*s/covey-download", (int)(strrchr(host->helper, '/') - host->helper), host->helper);
+    char *program = program_find("covey-download", err);
+    if (program == NULL) {
+        json_decref(in);
+        return (int)err->code;
+    }
     char *made[ENVIRONMENT_MAX] = {NULL};
     const char *env[ENVIRONMENT_MAX] = {HOST_TOOLS_ENV, "LC_ALL=C.UTF-8", NULL}, *argv[] = {program, command, NULL};
     size_t count = 2;

@@ -1,7 +1,13 @@
 /* Image files: images/<fingerprint>, and images/<fingerprint>.rootfs for a split image. What is received is written under a temporary name while its
  * SHA-256 is computed, checked, synced, and renamed: the rootfs first, so that the main name's presence means a complete image. Leftovers are removed at
  * start. Uploads have one user thread each; everything else from any thread. */
-#include "server/agent/host_private.h"
+#include "images.h"
+
+#include "image_store.h"
+#include "server/agent/storage/image_volumes.h"
+#include "server/agent/storage/own_folders.h"
+#include "server/agent/system/files.h"
+#include "server/agent/system/helper.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -62,21 +68,17 @@ void host_image_abort(struct host_image_upload *upload)
         free(upload->path[i]);
     }
     EVP_MD_CTX_free(upload->digest);
-    pthread_mutex_lock(&upload->host->lock);
-    upload->host->uploads--;
-    pthread_mutex_unlock(&upload->host->lock);
+    atomic_fetch_sub(&upload->host->images->uploads, 1);
     free(upload);
 }
 
 int host_image_begin(struct host *host, bool split, struct host_image_upload **out, struct error *err)
 {
     *out = NULL;
-    pthread_mutex_lock(&host->lock);
-    bool room = host->uploads < IMAGE_UPLOADS_MAX;
-    host->uploads += room;
-    pthread_mutex_unlock(&host->lock);
-    if (!room)
+    if (atomic_fetch_add(&host->images->uploads, 1) >= IMAGE_UPLOADS_MAX) {
+        atomic_fetch_sub(&host->images->uploads, 1);
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d image uploads at a time", IMAGE_UPLOADS_MAX);
+    }
     struct host_image_upload *upload = xcalloc(1, sizeof(*upload));
     *upload = (struct host_image_upload){.host = host, .split = split, .fd = {-1, -1}, .digest = EVP_MD_CTX_new()};
     int rc = STATUS_OK;
@@ -84,7 +86,7 @@ int host_image_begin(struct host *host, bool split, struct host_image_upload **o
     random_hex(hex, 8);
     if (!upload->digest || EVP_DigestInit_ex(upload->digest, EVP_sha256(), NULL) != 1)
         rc = error_set(err, STATUS_INTERNAL, "Failed to start the fingerprint");
-    pthread_rwlock_rdlock(&host->own_folders);
+    own_folders__pin(host);
     for (int i = 0; i < (split ? 2 : 1) && !rc; i++) {
         upload->path[i] = xasprintf("%s/images/" TEMPORARY "%s%s", host->state_dir, hex, i ? ".rootfs" : "");
         /* Readable for all inside a folder that is not: the container's mapped root reads a squashfs by descriptor. */
@@ -94,7 +96,7 @@ int host_image_begin(struct host *host, bool split, struct host_image_upload **o
         else if (fchmod(upload->fd[i], 0644) < 0)
             rc = error_errno(err, errno, "Failed to set the mode of an image file");
     }
-    pthread_rwlock_unlock(&host->own_folders);
+    own_folders__unpin(host);
     if (rc)
         host_image_abort(upload);
     else
@@ -159,7 +161,7 @@ static int keep_files(struct host_image_upload *upload, const char *fingerprint,
     for (int i = 0; i < 2 && !rc; i++)
         if (upload->path[i] && fsync(upload->fd[i]) < 0)
             rc = error_errno(err, errno, "Failed to store the image");
-    pthread_mutex_lock(&upload->host->image_names);
+    pthread_mutex_lock(&upload->host->images->names);
     for (int i = 1; i >= 0 && !rc; i--) {
         if (!upload->path[i])
             continue;
@@ -172,7 +174,7 @@ static int keep_files(struct host_image_upload *upload, const char *fingerprint,
         }
         free(final);
     }
-    pthread_mutex_unlock(&upload->host->image_names);
+    pthread_mutex_unlock(&upload->host->images->names);
     char *dir = xasprintf("%s/images", upload->host->state_dir);
     if (!rc)
         rc = host__sync_dir(dir, err);
@@ -229,22 +231,17 @@ bool images__fingerprint_ok(const char *fingerprint)
 
 bool host_image_has(struct host *host, const char *fingerprint)
 {
-    if (!images__fingerprint_ok(fingerprint))
-        return false;
-    char *path = image_path(host, fingerprint, false);
-    bool has = access(path, F_OK) == 0;
-    free(path);
-    return has;
+    return images__fingerprint_ok(fingerprint) && image_volumes__has_file(host, fingerprint);
 }
 
 bool images__claim(struct host *host, const char *fingerprint)
 {
     char *path = image_path(host, fingerprint, false);
-    pthread_mutex_lock(&host->image_names);
+    pthread_mutex_lock(&host->images->names);
     const bool here = host_image_has(host, fingerprint);
     if (here)
-        unknown__unmark(path);
-    pthread_mutex_unlock(&host->image_names);
+        images__unmark(path);
+    pthread_mutex_unlock(&host->images->names);
     free(path);
     return here;
 }
@@ -314,14 +311,14 @@ int host_image_delete(struct host *host, const char *fingerprint, struct error *
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid fingerprint");
     int rc = STATUS_OK;
     image_volumes__drop(host, fingerprint);
-    pthread_rwlock_rdlock(&host->own_folders);
+    own_folders__pin(host);
     for (int i = 0; i < 2 && !rc; i++) { /* the main name first: a rest without it is nothing */
         char *path = image_path(host, fingerprint, i);
         if (unlink(path) < 0 && errno != ENOENT)
             rc = error_errno(err, errno, "Failed to remove the image");
         free(path);
     }
-    pthread_rwlock_unlock(&host->own_folders);
+    own_folders__unpin(host);
     return rc;
 }
 
@@ -471,4 +468,16 @@ int images__pull(struct host *host, const Covey__Internal__V1__PullImageRequest 
         rpc_channel_unref(channel);
     }
     return rc;
+}
+
+void images__init(struct host *host)
+{
+    host->images = xcalloc(1, sizeof(*host->images));
+    pthread_mutex_init(&host->images->names, NULL);
+}
+
+void images__free(struct host *host)
+{
+    pthread_mutex_destroy(&host->images->names);
+    free(host->images);
 }

@@ -1,5 +1,5 @@
 /* What an image says about itself, as the daemon keeps it. The text is read by the helper. Pure; any thread. */
-#include "server/agent/host_private.h"
+#include "images.h"
 
 static void take_properties(const json_t *properties, struct host_image_info *out)
 {

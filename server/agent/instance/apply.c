@@ -1,12 +1,19 @@
 /* What a change of configuration means for a container of this host: whether it can have it, and limits at once. What its control group has is
  * remembered beside its liblxc configuration (limits.json), so that an unchanged container costs no process, and a reboot from within, for which liblxc
  * takes the configuration of the start, can be put right. Thread: the call's; may block. */
-#include "server/model/device_rules.h"
-#include "server/agent/devices/devices.h"
-#include "server/agent/system/group_limits.h"
-#include "server/agent/registry/instances_private.h"
-#include "server/agent/system/kernel_modules.h"
+#include "instance.h"
 #include "proto/core/passing.h"
+#include "server/agent/devices/devices.h"
+#include "server/agent/lxc/config.h"
+#include "server/agent/lxc/raw_lxc.h"
+#include "server/agent/lxc/seccomp.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/storage/idmaps.h"
+#include "server/agent/storage/volumes.h"
+#include "server/agent/system/group_limits.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/kernel_modules.h"
+#include "server/model/device_rules.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -79,15 +86,6 @@ static int judge_limits(const struct host *host, const InstanceSpec *spec, struc
     json_t *values = values_of(host, spec, err);
     json_decref(values);
     return err->code;
-}
-
-int host_check_raw_lxc(struct host *host, const char *text, struct error *err)
-{
-    json_t *in = str_empty(text) ? NULL : json_pack("{s:s}", "text", text);
-    if (!in)
-        return str_empty(text) ? STATUS_OK
-                               : error_set(err, STATUS_INVALID_ARGUMENT, "Invalid config: raw.lxc: not UTF-8");
-    return host__helper(host, "check-lines", in, HELPER_QUICK_MS_MAX, NULL, err);
 }
 
 int instances__judge(struct host *host, const InstanceSpec *spec, struct error *err)

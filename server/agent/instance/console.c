@@ -1,7 +1,9 @@
 /* Consoles of containers: sessions like those of commands, one at a time for each container, and what the console has
  * shown, which liblxc writes to console.log and, when that is full, keeps once more as console.log.1. */
+#include "exec.h"
 #include "exec_private.h"
-
+#include "logs.h"
+#include "server/agent/registry/registry.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -11,10 +13,9 @@
 
 enum { RELEASE_MS_MAX = 10000 }; /* until a session that was ended has let go */
 
-int console__handle(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                    struct error *err, void *ud)
+int console__handle(struct rpc_call *call, const Covey__Internal__V1__ConsoleRequest *in,
+                    Covey__Internal__V1__ExecResponse **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__ConsoleRequest *in = (const Covey__Internal__V1__ConsoleRequest *)message;
     Covey__Internal__V1__ExecRequest request = COVEY__INTERNAL__V1__EXEC_REQUEST__INIT;
     if (instances__check_spec(in->spec, err) != STATUS_OK) {
         return (int)err->code;
@@ -43,8 +44,8 @@ static struct exec_session *claim_or_find(struct exec_session *session)
 {
     struct host *host = session->host;
     struct exec_session *found = NULL;
-    pthread_mutex_lock(&host->lock);
-    for (struct exec_session *one = host->sessions; one && !found; one = one->next) {
+    pthread_mutex_lock(&host->execs->lock);
+    for (struct exec_session *one = host->execs->sessions; one && !found; one = one->next) {
         if (one == session || !one->attached || !str_eq(one->console, session->console)) {
             continue;
         }
@@ -56,7 +57,7 @@ static struct exec_session *claim_or_find(struct exec_session *session)
         atomic_fetch_add(&found->refs, 1);
     }
     session->attached = !found;
-    pthread_mutex_unlock(&host->lock);
+    pthread_mutex_unlock(&host->execs->lock);
     return found;
 }
 

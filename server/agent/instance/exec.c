@@ -1,7 +1,14 @@
 /* Exec sessions on this member (spec/api.md 6.1). A session waits for its streams, runs its command (exec_run.c), and keeps the result for a while, so that a new
  * leader that asks again for the same operation gets the same answer. */
+#include "exec.h"
+
 #include "exec_private.h"
+#include "logs.h"
+#include "server/agent/lxc/seccomp.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/storage/idmaps.h"
 #include "server/agent/system/step.h"
+#include "server/agent/system/threads.h"
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
@@ -39,10 +46,10 @@ void exec__ring(struct exec_session *s)
         log_warn("exec.ring", "errno=%d", errno);
 }
 
-/* host->lock held */
+/* host->execs->lock held */
 static struct exec_session *find_locked(struct host *host, const char *operation)
 {
-    for (struct exec_session *s = host->sessions; s; s = s->next)
+    for (struct exec_session *s = host->execs->sessions; s; s = s->next)
         if (str_eq(s->operation, operation)) {
             atomic_fetch_add(&s->refs, 1);
             return s;
@@ -52,9 +59,9 @@ static struct exec_session *find_locked(struct host *host, const char *operation
 
 struct exec_session *exec__find(struct host *host, const char *operation)
 {
-    pthread_mutex_lock(&host->lock);
+    pthread_mutex_lock(&host->execs->lock);
     struct exec_session *s = find_locked(host, operation);
-    pthread_mutex_unlock(&host->lock);
+    pthread_mutex_unlock(&host->execs->lock);
     return s;
 }
 
@@ -270,7 +277,7 @@ static void waiter_gone(struct rpc_call *call, void *ud)
 }
 
 /* Joins the call to the session or answers it from its result. Takes the reference of `s`. */
-static int join(struct exec_session *s, struct rpc_call *call, ProtobufCMessage **response)
+static int join(struct exec_session *s, struct rpc_call *call, Covey__Internal__V1__ExecResponse **response)
 {
     pthread_mutex_lock(&s->lock);
     if (s->finished) {
@@ -278,7 +285,7 @@ static int join(struct exec_session *s, struct rpc_call *call, ProtobufCMessage 
         covey__internal__v1__exec_response__init(out);
         out->return_ = s->result;
         out->error = arena_strdup(rpc_arena(call), s->error);
-        *response = &out->base;
+        *response = out;
         pthread_mutex_unlock(&s->lock);
         exec__unref(s);
         return STATUS_OK;
@@ -293,12 +300,12 @@ static int join(struct exec_session *s, struct rpc_call *call, ProtobufCMessage 
     return RPC_LATER;
 }
 
-/* host->lock held. How many run; the oldest of too many ended ones is taken out (*old, the caller's reference). */
+/* host->execs->lock held. How many run; the oldest of too many ended ones is taken out (*old, the caller's reference). */
 static unsigned count_running(struct host *host, struct exec_session **old)
 {
     unsigned running = 0, ended = 0;
     struct exec_session **oldest = NULL; /* new ones stand in front */
-    for (struct exec_session **at = &host->sessions; *at; at = &(*at)->next) {
+    for (struct exec_session **at = &host->execs->sessions; *at; at = &(*at)->next) {
         pthread_mutex_lock(&(*at)->lock);
         bool finished = (*at)->finished;
         pthread_mutex_unlock(&(*at)->lock);
@@ -314,22 +321,22 @@ static unsigned count_running(struct host *host, struct exec_session **old)
     return running;
 }
 
-/* host->lock held. A cancellation may overtake the command on its way from the leader: the ids of the last ones that found nothing are kept. */
+/* host->execs->lock held. A cancellation may overtake the command on its way from the leader: the ids of the last ones that found nothing are kept. */
 static bool cancelled_early(struct host *host, const char *operation)
 {
     for (int i = 0; i < EXEC_CANCELLED_MAX; i++)
-        if (str_eq(host->cancelled[i], operation))
+        if (str_eq(host->execs->cancelled[i], operation))
             return true;
     return false;
 }
 
-int exec__handle(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int exec__handle(struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, Covey__Internal__V1__ExecResponse **response, struct error *err, void *ud)
 {
-    return exec__begin(ud, call, (const void *)message, NULL, false, response, err);
+    return exec__begin(ud, call, request, NULL, false, response, err);
 }
 
 int exec__begin(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, const char *console, bool force,
-                ProtobufCMessage **response, struct error *err)
+                Covey__Internal__V1__ExecResponse **response, struct error *err)
 {
     struct exec_session *s = exec__find(host, request->operation);
     if (s)
@@ -350,18 +357,18 @@ int exec__begin(struct host *host, struct rpc_call *call, const Covey__Internal_
     snprintf(mine->error, sizeof(mine->error), "%s", state.text); /* clients hear it when their streams are there */
     int rc = STATUS_OK;
     struct exec_session *old;
-    pthread_mutex_lock(&host->lock);
+    pthread_mutex_lock(&host->execs->lock);
     s = find_locked(host, request->operation); /* a repetition may have come meanwhile */
     unsigned count = count_running(host, &old);
     if (!s && (count >= EXEC_SESSIONS_MAX || host->stopping))
         rc = error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d commands on this member", EXEC_SESSIONS_MAX);
     if (!s && !rc) {
         mine->cancelled = cancelled_early(host, request->operation);
-        mine->next = host->sessions;
-        host->sessions = mine;
+        mine->next = host->execs->sessions;
+        host->execs->sessions = mine;
         atomic_fetch_add(&mine->refs, 1);
     }
-    pthread_mutex_unlock(&host->lock);
+    pthread_mutex_unlock(&host->execs->lock);
     if (old)
         exec__unref(old);
     if (s || rc) {
@@ -384,11 +391,11 @@ int exec__cancel(struct host *host, const char *operation, struct error *err)
 {
     if (!host__name_ok(operation))
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid operation id");
-    pthread_mutex_lock(&host->lock);
+    pthread_mutex_lock(&host->execs->lock);
     struct exec_session *s = find_locked(host, operation);
     if (!s)
-        snprintf(host->cancelled[host->cancelled_next++ % EXEC_CANCELLED_MAX], sizeof(host->cancelled[0]), "%s", operation);
-    pthread_mutex_unlock(&host->lock);
+        snprintf(host->execs->cancelled[host->execs->cancelled_next++ % EXEC_CANCELLED_MAX], sizeof(host->execs->cancelled[0]), "%s", operation);
+    pthread_mutex_unlock(&host->execs->lock);
     if (!s)
         return STATUS_OK; /* ended long ago, or not here yet */
     pthread_mutex_lock(&s->lock);
@@ -404,8 +411,8 @@ void exec__tick(struct host *host)
 {
     int64_t now = time_mono_ms();
     struct exec_session *old = NULL;
-    pthread_mutex_lock(&host->lock);
-    for (struct exec_session **at = &host->sessions; *at;) {
+    pthread_mutex_lock(&host->execs->lock);
+    for (struct exec_session **at = &host->execs->sessions; *at;) {
         struct exec_session *s = *at;
         pthread_mutex_lock(&s->lock);
         bool forget = s->finished && (host->stopping || now - s->finished_ms >= EXEC_RESULT_KEPT_MS);
@@ -418,7 +425,7 @@ void exec__tick(struct host *host)
         s->next = old;
         old = s;
     }
-    pthread_mutex_unlock(&host->lock);
+    pthread_mutex_unlock(&host->execs->lock);
     while (old) {
         struct exec_session *next = old->next;
         exec__unref(old);
@@ -430,14 +437,28 @@ void exec__tick(struct host *host)
 /* Kills every command; their threads end soon, host_stop waits for them. */
 void exec__stop_all(struct host *host)
 {
-    pthread_mutex_lock(&host->lock);
-    for (struct exec_session *s = host->sessions; s; s = s->next) {
+    pthread_mutex_lock(&host->execs->lock);
+    for (struct exec_session *s = host->execs->sessions; s; s = s->next) {
         pthread_mutex_lock(&s->lock);
         s->cancelled = true;
         pthread_cond_broadcast(&s->changed);
         pthread_mutex_unlock(&s->lock);
         exec__ring(s);
     }
-    pthread_mutex_unlock(&host->lock);
+    pthread_mutex_unlock(&host->execs->lock);
     stream__tick(host, true);
+}
+
+void exec__init(struct host *host, const struct migration_lookup *migrations)
+{
+    host->execs = xcalloc(1, sizeof(*host->execs));
+    pthread_mutex_init(&host->execs->lock, NULL);
+    host->execs->migrations = migrations;
+}
+
+void exec__free(struct host *host)
+{
+    exec__tick(host); /* drops the sessions that have just ended */
+    pthread_mutex_destroy(&host->execs->lock);
+    free(host->execs);
 }

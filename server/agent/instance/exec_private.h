@@ -6,14 +6,16 @@
 #ifndef COVEY_SERVER_EXEC_PRIVATE_H
 #define COVEY_SERVER_EXEC_PRIVATE_H
 
-#include "server/agent/host_private.h"
+#include "proto/rpc/rpc.h"
+#include "server/agent/system/limits.h"
+#include "server/agent/system/specs.h"
 #include <stdatomic.h>
 
 enum exec_stream_index { EXEC_STDIN, EXEC_STDOUT, EXEC_STDERR, EXEC_CONTROL, EXEC_STREAMS };
 
 /* One Connect call. References: the list of attempts or the session's stream, on_message until its end, on_done. */
 struct exec_link {
-    struct exec_link *next; /* host->attempts; host->lock */
+    struct exec_link *next; /* host->execs->attempts; host->execs->lock */
     atomic_int refs;
     struct host *host;
     struct rpc_call *call;
@@ -21,7 +23,7 @@ struct exec_link {
     struct exec_session *_Atomic session; /* set once, at the first frame; holds a reference */
     int64_t since_ms;
     struct migration_stream *_Atomic carried; /* set once instead of `session`: it is of a migration (migrate.c) */
-    char *operation, *secret; /* of a first frame that came before its session; host->lock while the link is on the list */
+    char *operation, *secret; /* of a first frame that came before its session; host->execs->lock while the link is on the list */
 };
 
 struct exec_stream { /* session->lock */
@@ -36,14 +38,14 @@ struct exec_waiter {
 };
 
 struct exec_session {
-    struct exec_session *next; /* host->sessions; host->lock */
+    struct exec_session *next; /* host->execs->sessions; host->execs->lock */
     atomic_int refs;           /* table, thread, links */
     struct host *host;
     char *operation, *logs; /* folder of recorded output */
     char *line; /* for the helper */
     bool interactive, wait, record;
     char *console;        /* the key of the instance whose console it is; NULL: a command */
-    bool force, attached; /* it may take the console from another session; it has it. host->lock */
+    bool force, attached; /* it may take the console from another session; it has it. host->execs->lock */
     int event_fd;
     pthread_mutex_t lock; /* everything below */
     pthread_cond_t changed;
@@ -61,9 +63,18 @@ struct exec_session {
     char error[ERROR_TEXT_MAX];
 };
 
+struct exec_table {
+    pthread_mutex_t lock; /* protects the fields below; take it before a session's lock */
+    struct exec_session *sessions;
+    struct exec_link *attempts; /* Connect calls that are not attached to a session yet */
+    char cancelled[EXEC_CANCELLED_MAX][HOST_NAME_BYTES_MAX + 1]; /* a ring of commands cancelled before they arrived */
+    unsigned cancelled_next;
+    const struct migration_lookup *migrations; /* constant */
+};
+
 /* A session of this request, or the one that there is for its operation already: the call waits for its end. console NULL: a command. */
 int exec__begin(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, const char *console, bool force,
-                ProtobufCMessage **response, struct error *err);
+                Covey__Internal__V1__ExecResponse **response, struct error *err);
 /* Before a console's session runs: lets go of who has the console, or refuses. Blocks, bounded. */
 int console__claim(struct exec_session *session, struct error *err);
 
@@ -82,14 +93,11 @@ int exec__run(struct exec_session *s, struct error *err);
 void exec__unref(struct exec_session *session);
 void exec__ring(struct exec_session *session);
 struct exec_session *exec__find(struct host *host, const char *operation); /* with a reference; NULL if none */
-bool stream__same_secret(const char *a, const char *b); /* in constant time */
 /* A frame to a connected stream. STATUS_OK, RESOURCE_EXHAUSTED (try again later) or else: lost. */
 int stream__send(struct exec_session *session, int stream, const void *data, size_t len, bool end);
 /* Ends all streams of a finished session. */
 void stream__finish_all(struct exec_session *session);
 void stream__resume(struct exec_session *session, int stream);
 void stream__tick(struct host *host, bool all);
-/* A session exists now: streams that came before it (a client may be quicker than the leader) are attached. */
-void stream__offer(struct host *host, const char *operation);
 
 #endif

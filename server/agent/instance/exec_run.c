@@ -1,11 +1,13 @@
 /* One command of an exec session: spawns `covey-instance exec` and moves bytes between the command's descriptors and the session's streams until it has ended and
  * its output was sent. If the daemon dies, the helper sees its socket end and kills the command. Thread: the session's. */
 #include "exec_private.h"
+#include "proto/core/program.h"
+#include "server/agent/system/host_context.h"
+#include "server/agent/system/tools.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -104,31 +106,10 @@ static int make_streams(struct run *run, int theirs[4])
 
 static int spawn(struct run *run, const int theirs[4])
 {
-    static const char *const env[] = {"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C.UTF-8", NULL};
+    static const char *const env[] = {HOST_TOOLS_ENV, "LC_ALL=C.UTF-8", NULL};
     const char *argv[] = {run->s->host->helper, "exec", NULL};
-    posix_spawnattr_t attr;
-    posix_spawn_file_actions_t actions;
-    sigset_t none, all;
-    sigemptyset(&none);
-    sigfillset(&all);
-    if (posix_spawnattr_init(&attr))
-        return ENOMEM;
-    if (posix_spawn_file_actions_init(&actions)) {
-        posix_spawnattr_destroy(&attr);
-        return ENOMEM;
-    }
-    posix_spawnattr_setflags(&attr, POSIX_SPAWN_SETPGROUP | POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF);
-    posix_spawnattr_setpgroup(&attr, 0);
-    posix_spawnattr_setsigmask(&attr, &none);
-    posix_spawnattr_setsigdefault(&attr, &all);
-    int rc = 0;
-    for (int i = 0; i < 4 && !rc; i++)
-        rc = posix_spawn_file_actions_adddup2(&actions, theirs[i], i);
-    if (!rc)
-        rc = posix_spawn(&run->pid, argv[0], &actions, &attr, (char *const *)(uintptr_t)argv, (char *const *)(uintptr_t)env);
-    posix_spawn_file_actions_destroy(&actions);
-    posix_spawnattr_destroy(&attr);
-    return rc;
+    const struct program program = {.argv = argv, .env = env, .fds = theirs, .fd_count = 4, .isolated = true};
+    return program_start(&program, &run->pid);
 }
 
 static int send_all(int fd, const char *text, int64_t until_ms)

@@ -1,8 +1,12 @@
 /* Single files of containers for their users. The helper does the work (server/helpers/instance/files/files.c); here are the way
  * to the container's root folder and the pipe. Thread: the call's; blocks on the container's disk. */
-#include "server/agent/registry/instances_private.h"
-#include "server/agent/system/worker.h"
+#include "files.h"
 
+#include "instance.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/storage/volumes.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/worker.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -29,12 +33,12 @@ struct host_file {
 static int running_root(struct host *host, const InstanceSpec *spec, int64_t *pid)
 {
     char *key = instances__key(spec->project, spec->name), path[64];
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     const struct instance *one = instances__find(host, key);
     bool runs = one && !instances__is_other(one, spec) && instances__alive(one->status) && one->pidfd >= 0;
     int init = runs ? fcntl(one->pidfd, F_DUPFD_CLOEXEC, 0) : -1;
     *pid = runs ? one->pid : 0;
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
     free(key);
     if (init < 0) {
         return -1;

@@ -1,11 +1,23 @@
 /* Operations on a container of this host: create, delete, start, stop, freeze. One at a time works on it (`busy`, instances.c); a clean stop gives that up while
  * it waits, so that a forced one can come. Thread: the call's; may block. */
-#include "server/agent/devices/devices.h"
-#include "server/agent/storage/drivers/drivers.h"
-#include "server/agent/registry/ends.h"
-#include "server/agent/registry/instances_private.h"
-#include "server/agent/storage/links.h"
+#include "instance.h"
+#include "logs.h"
+#include "templates.h"
 #include "proto/core/passing.h"
+#include "server/agent/devices/devices.h"
+#include "server/agent/images/images.h"
+#include "server/agent/lxc/config.h"
+#include "server/agent/lxc/monitor_groups.h"
+#include "server/agent/lxc/seccomp.h"
+#include "server/agent/network/networks.h"
+#include "server/agent/registry/exit_reason.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/storage/idmaps.h"
+#include "server/agent/storage/image_volumes.h"
+#include "server/agent/storage/links.h"
+#include "server/agent/storage/owners.h"
+#include "server/agent/storage/volumes.h"
+#include "server/agent/system/helper.h"
 #include "server/agent/system/step.h"
 #include <errno.h>
 #include <stdlib.h>
@@ -19,36 +31,6 @@
 static char *place(struct host *host, const char *folder, const char *key)
 {
     return xasprintf("%s/%s/%s", host->state_dir, folder, key);
-}
-
-int instances__hold(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err)
-{
-    *out = NULL;
-    int rc = instances__check_spec(spec, err);
-    rc = rc ? rc : instances__enter(host, spec, true, out, err);
-    if (rc)
-        return rc;
-    int status = instances__look(host, *out, NULL);
-    if (instances__is_other(*out, spec))
-        rc = error_set(err, STATUS_NOT_FOUND, "Instance not found");
-    else if (instances__alive(status))
-        rc = error_set(err, STATUS_FAILED_PRECONDITION, "Instance is running");
-    else if (status == INSTANCE_ERROR) /* its processes may still use the volume */
-        rc = error_set(err, STATUS_FAILED_PRECONDITION, "Instance does not tell whether it runs: stop it by force first");
-    if (rc) {
-        instances__let_go(host, *out, !(*out)->fresh);
-        *out = NULL;
-    }
-    return rc;
-}
-
-void instances__let_go(struct host *host, struct instance *one, bool here)
-{
-    pthread_mutex_lock(&host->lock);
-    instances__release(host, one);
-    if (!here)
-        instances__drop(host, one);
-    pthread_mutex_unlock(&host->lock);
 }
 
 int instances__make(struct host *host, const InstanceSpec *spec, const struct volume_content *content, struct error *err)
@@ -73,6 +55,19 @@ int instances__make(struct host *host, const InstanceSpec *spec, const struct vo
     instances__let_go(host, one, !rc || !one->fresh);
     free(id);
     free(run);
+    free(logs);
+    return rc;
+}
+
+int instances__make_beside(struct host *host, const InstanceSpec *spec, const struct volume_content *content, struct error *err)
+{
+    if (volumes__root_make(host, spec, content, err))
+        return err->code;
+    char *id = instances__id(spec), *logs = place(host, "logs", id);
+    int rc = dir_make(logs, 0700, err);
+    if (!rc)
+        links__set_root(host, spec);
+    free(id);
     free(logs);
     return rc;
 }
@@ -113,23 +108,13 @@ static int image_volume(void *ud, const struct pool *pool, char **path, struct e
     return same && in->image ? image_volumes__get(pool, in->fingerprint, unpack_image, ud, path, err) : STATUS_OK;
 }
 
-int instances__create(struct host *host, const Covey__Internal__V1__CreateInstanceRequest *request, struct error *err)
+int instances__create_from_image(struct host *host, const InstanceSpec *spec, const char *fingerprint, struct error *err)
 {
-    struct image_files files = {.host = host, .spec = request->spec, .fingerprint = request->image};
+    struct image_files files = {.host = host, .spec = spec, .fingerprint = fingerprint};
     const struct volume_content content = {image_volume, unpack_image, &files};
-    int rc = instances__check_spec(request->spec, err);
+    int rc = str_empty(fingerprint) ? STATUS_OK : images__paths(host, fingerprint, &files.image, &files.rootfs, err);
     if (!rc)
-        rc = instances__judge(host, request->spec, err);
-    if (rc)
-        return rc;
-    if (request->source)
-        return volumes__copy_instance(host, request->source, request->like, request->spec, err);
-    if (!str_empty(request->backup))
-        return backups__restore_instance(host, request->backup, request->spec, err);
-    if (!str_empty(request->image))
-        rc = images__paths(host, request->image, &files.image, &files.rootfs, err);
-    if (!rc)
-        rc = instances__make(host, request->spec, &content, err);
+        rc = instances__make(host, spec, &content, err);
     free(files.image);
     free(files.rootfs);
     return rc;
@@ -256,7 +241,7 @@ static int start_files(struct device_view *view, const char *run, const char *lo
     }
     if (!rc)
         rc = devices__begin(host, view->key, &ids, view, err);
-    if (!rc && !(rc = nodes__add_late_rules(view, &text, err)))
+    if (!rc && !(rc = config__add_late_rules(view, &text, err)))
         tpms__tidy(view);
     if (!rc)
         idmap__tell(&ids, base, &view->keys, &view->key_count);
@@ -355,14 +340,14 @@ static int await_known_state(struct host *host, const InstanceSpec *spec, struct
     enum { ANSWER_WAIT_MS = 5000 };
     const int64_t until = time_mono_ms() + (int64_t)ANSWER_WAIT_MS * host_patience;
     char *key = instances__key(spec->project, spec->name);
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     struct instance *one = instances__find(host, key);
     if (one && one->status == INSTANCE_ERROR && one->unsettled)
         instances__unsettle(host, one, 0);
     while ((one = instances__find(host, key)) && one->status == INSTANCE_ERROR && time_mono_ms() < until && !host->stopping)
-        host__wait(host, HOST_WAIT_SLICE_MS);
+        registry__wait(host, HOST_WAIT_SLICE_MS);
     const bool unknown = one && one->status == INSTANCE_ERROR;
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
     free(key);
     return unknown ? refuse_unknown_state(err) : STATUS_OK;
 }
@@ -397,13 +382,13 @@ int instances__start(struct host *host, const InstanceSpec *spec, struct arena *
         return refuse_unknown_state(err);
     }
     if (instances__alive(before)) {
-        pthread_mutex_lock(&host->lock);
+        registry__lock(host);
         if (!str_empty(spec->operation) && str_eq(one->operation, spec->operation))
             start_answer(one, arena, out);
         else
             rc = error_set(err, STATUS_FAILED_PRECONDITION, "The instance is already running");
         instances__release(host, one);
-        pthread_mutex_unlock(&host->lock);
+        registry__unlock(host);
         return rc;
     }
     crash_point("start:begun");
@@ -432,7 +417,7 @@ int instances__start(struct host *host, const InstanceSpec *spec, struct arena *
         ends__expect_none(host, one->key, NULL);
     else if (!unclear) /* an earlier run's exit says nothing about this failure */
         ends__ask(host, one->key);
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     one->halted = !rc && pid <= 0;
     instances__forget_started(one);
     one->started = view.keys;
@@ -445,7 +430,7 @@ int instances__start(struct host *host, const InstanceSpec *spec, struct arena *
     if (!rc)
         start_answer(one, arena, out);
     instances__set_volume(one, spec->volume);
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
     if (!rc)
         instances__note_run(host, one->key);
     instances__leave(host, one);
@@ -459,13 +444,13 @@ int instances__start(struct host *host, const InstanceSpec *spec, struct arena *
 
 static int stop_by_force(struct host *host, struct instance *one, struct error *err)
 {
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     instances__set_status(host, one, INSTANCE_STOPPING, one->pid);
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
     int rc = host__helper(host, "stop", instances__container_args(host, one->key), HELPER_STOP_MS_MAX, NULL, err);
     if (!rc)
         devices__ended(host, one->key);
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     if (!rc)
         instances__set_status(host, one, INSTANCE_STOPPED, 0);
     else if (one->status == INSTANCE_STOPPING && one->pid > 0)
@@ -473,7 +458,7 @@ static int stop_by_force(struct host *host, struct instance *one, struct error *
     else if (one->status == INSTANCE_STOPPING)
         instances__unsettle(host, one, 0);
     instances__release(host, one);
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
     return rc;
 }
 
@@ -483,7 +468,7 @@ static int wait_stopped(struct host *host, const char *key, int64_t known, int64
 {
     int64_t until = timeout_ms < 0 ? INT64_MAX : time_mono_ms() + timeout_ms;
     int rc = STATUS_OK;
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     for (;;) {
         struct instance *one = instances__find(host, key);
         if (!one || one->status == INSTANCE_STOPPED)
@@ -503,9 +488,9 @@ static int wait_stopped(struct host *host, const char *key, int64_t known, int64
                                  (long long)((timeout_ms + 999) / 1000));
             break;
         }
-        host__wait(host, left < HOST_WAIT_SLICE_MS ? left : HOST_WAIT_SLICE_MS);
+        registry__wait(host, left < HOST_WAIT_SLICE_MS ? left : HOST_WAIT_SLICE_MS);
     }
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
     return rc;
 }
 
@@ -523,10 +508,10 @@ int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRe
     int status = instances__look(host, one, &pid);
     if (!instances__alive(status) && status != INSTANCE_ERROR) {
         ends__ask(host, one->key); /* it may have exited just now, after a clean stop that timed out */
-        pthread_mutex_lock(&host->lock);
+        registry__lock(host);
         one->halted = false;
         instances__release(host, one);
-        pthread_mutex_unlock(&host->lock);
+        registry__unlock(host);
         return STATUS_OK;
     }
     const bool force = request->force || request->timeout_ms == 0;
@@ -539,16 +524,16 @@ int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRe
         return stop_by_force(host, one, err);
     char *key = xstrdup(one->key);
     json_t *answer = NULL;
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     if (pid > 0 && one->pid == pid) /* else it is not known what it does, and the watcher goes on asking */
         instances__set_status(host, one, INSTANCE_STOPPING, pid);
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
     rc = host__helper(host, "halt", instances__container_args(host, key), HELPER_QUICK_MS_MAX, &answer, err);
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     if (rc && one->status == INSTANCE_STOPPING)
         instances__set_status(host, one, INSTANCE_RUNNING, one->pid);
     instances__release(host, one);
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
     if (!rc)
         rc = wait_stopped(host, key, pid, json_integer_value(json_object_get(answer, "pid")), request->timeout_ms, call, err);
     if (rc)
@@ -575,10 +560,10 @@ int instances__freeze(struct host *host, const InstanceSpec *spec, bool unfreeze
         if (!unfreeze)
             instances__change(host, one, INSTANCE_FREEZING, pid);
         rc = host__helper(host, unfreeze ? "unfreeze" : "freeze", instances__container_args(host, one->key), HELPER_QUICK_MS_MAX, NULL, err);
-        pthread_mutex_lock(&host->lock);
+        registry__lock(host);
         if (one->pid == pid && one->status != INSTANCE_STOPPED)
             instances__set_status(host, one, rc ? before : wanted, pid);
-        pthread_mutex_unlock(&host->lock);
+        registry__unlock(host);
     }
     instances__leave(host, one);
     return rc;

@@ -1,5 +1,7 @@
 /* Log files of a container: what liblxc and recorded commands left in logs/VOLUME. Thread: any; may block on the disk. */
-#include "server/agent/host_private.h"
+#include "logs.h"
+
+#include "server/agent/registry/registry.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -1,5 +1,9 @@
 /* What a running container uses: the helper's answer as the API's message. */
-#include "server/agent/registry/ends.h"
+#include "instance.h"
+#include "server/agent/registry/exit_reason.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/storage/volumes.h"
+#include "server/agent/system/helper.h"
 #include <string.h>
 #include <time.h>
 #include <unistd.h>

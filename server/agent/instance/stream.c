@@ -1,7 +1,9 @@
 /* The clients' streams of exec sessions: Connect calls. Callbacks run on gRPC queue threads and never block; see exec_private.h for who holds what. */
+#include "exec.h"
 #include "exec_private.h"
-#include "server/agent/transfer/migrate.h"
+#include "server/agent/system/host_context.h"
 #include "server/agent/system/step.h"
+#include "server/lib/migration/stream.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,15 +27,15 @@ static void link_unref(struct exec_link *link)
 static bool attempt_end(struct exec_link *link)
 {
     bool found = false;
-    pthread_mutex_lock(&link->host->lock);
-    for (struct exec_link **at = (struct exec_link **)&link->host->attempts; *at; at = &(*at)->next) {
+    pthread_mutex_lock(&link->host->execs->lock);
+    for (struct exec_link **at = &link->host->execs->attempts; *at; at = &(*at)->next) {
         if (*at != link)
             continue;
         *at = link->next;
         found = true;
         break;
     }
-    pthread_mutex_unlock(&link->host->lock);
+    pthread_mutex_unlock(&link->host->execs->lock);
     return found;
 }
 
@@ -109,7 +111,7 @@ static void carrier_close(void *ud)
 static bool carry(struct exec_link *link, const char *operation, const char *secret)
 {
     static const struct migration_carrier carrier = {carrier_send, carrier_resume, carrier_close};
-    struct migration_stream *stream = str_empty(secret) ? NULL : migrate__stream(link->host, operation, secret);
+    struct migration_stream *stream = str_empty(secret) ? NULL : link->host->execs->migrations->find_stream(link->host, operation, secret);
     if (!stream)
         return false;
     Covey__V1__StreamFrame hello = COVEY__V1__STREAM_FRAME__INIT;
@@ -143,13 +145,13 @@ static bool attach(struct exec_link *link, const Covey__V1__StreamFrame *frame)
     }
     if (carry(link, frame->id, frame->secret))
         return true;
-    pthread_mutex_lock(&host->lock);
+    pthread_mutex_lock(&host->execs->lock);
     link->operation = xstrdup(frame->id);
     link->secret = xstrdup(frame->secret);
     link->since_ms = time_mono_ms();
-    link->next = (struct exec_link *)host->attempts;
-    host->attempts = (struct exec_attempt *)link;
-    pthread_mutex_unlock(&host->lock);
+    link->next = host->execs->attempts;
+    host->execs->attempts = link;
+    pthread_mutex_unlock(&host->execs->lock);
     stream__offer(host, frame->id); /* it may have been made just now */
     return false;                   /* stream__offer resumes */
 }
@@ -158,15 +160,15 @@ static bool attach(struct exec_link *link, const Covey__V1__StreamFrame *frame)
 static struct exec_link *take_waiting(struct host *host, const char *operation)
 {
     struct exec_link *link = NULL;
-    pthread_mutex_lock(&host->lock);
-    for (struct exec_link **at = (struct exec_link **)&host->attempts; *at && !link; at = *at ? &(*at)->next : at) {
+    pthread_mutex_lock(&host->execs->lock);
+    for (struct exec_link **at = &host->execs->attempts; *at && !link; at = *at ? &(*at)->next : at) {
         if (!(*at)->operation || strcmp((*at)->operation, operation) != 0)
             continue;
         link = *at;
         *at = link->next;
         break;
     }
-    pthread_mutex_unlock(&host->lock);
+    pthread_mutex_unlock(&host->execs->lock);
     return link;
 }
 
@@ -174,7 +176,7 @@ void stream__offer(struct host *host, const char *operation)
 {
     for (;;) {
         struct exec_session *session = exec__find(host, operation);
-        if (!session && !migrate__has(host, operation))
+        if (!session && !host->execs->migrations->has_session(host, operation))
             return;
         struct exec_link *link = take_waiting(host, operation);
         if (!link) {
@@ -291,16 +293,16 @@ static void on_done(struct rpc_call *call, void *ud)
     link_unref(link);
 }
 
-int exec__connect(struct rpc_call *call, const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err, void *ud)
+int exec__connect(struct rpc_call *call, const Covey__V1__StreamFrame *request, Covey__V1__StreamFrame **response, struct error *err, void *ud)
 {
     struct host *host = ud;
     struct exec_link *link = xcalloc(1, sizeof(*link));
     *link = (struct exec_link){.host = host, .call = call, .stream = -1, .since_ms = time_mono_ms()};
     atomic_init(&link->refs, 4); /* list of attempts, on_message, on_done, this function */
-    pthread_mutex_lock(&host->lock);
-    link->next = (struct exec_link *)host->attempts;
-    host->attempts = (struct exec_attempt *)link;
-    pthread_mutex_unlock(&host->lock);
+    pthread_mutex_lock(&host->execs->lock);
+    link->next = host->execs->attempts;
+    host->execs->attempts = link;
+    pthread_mutex_unlock(&host->execs->lock);
     rpc_on_message(call, on_message, link);
     rpc_call_on_done(call, on_done, link);
     link_unref(link);
@@ -359,15 +361,15 @@ void stream__tick(struct host *host, bool all)
     for (;;) {
         struct exec_link *late = NULL;
         int64_t now = time_mono_ms();
-        pthread_mutex_lock(&host->lock);
-        for (struct exec_link **at = (struct exec_link **)&host->attempts; *at && !late; at = *at ? &(*at)->next : at) {
+        pthread_mutex_lock(&host->execs->lock);
+        for (struct exec_link **at = &host->execs->attempts; *at && !late; at = *at ? &(*at)->next : at) {
             if (!all && now - (*at)->since_ms < (int64_t)((*at)->operation ? EXEC_EARLY_STREAM_MS : EXEC_FIRST_FRAME_MS) * host_patience)
                 continue;
             late = *at;
             *at = late->next;
             break;
         }
-        pthread_mutex_unlock(&host->lock);
+        pthread_mutex_unlock(&host->execs->lock);
         if (!late)
             return;
         if (late->operation)

@@ -1,7 +1,11 @@
 /* What an image says about itself goes with its instances: metadata.yaml and templates in the instance's folder. The
  * helper reads, writes and applies them. Thread: the call's; may block. */
-#include "server/agent/storage/drivers/drivers.h"
+#include "templates.h"
+
 #include "proto/rpc/codec.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/storage/volumes.h"
+#include "server/agent/system/helper.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>

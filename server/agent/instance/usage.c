@@ -1,8 +1,10 @@
 /* What the host and its running containers use, read from /proc and their control groups. Thread: any; never blocks. */
-#include "server/agent/host_private.h"
+#include "usage.h"
 
 #include "server/agent/devices/devices.h"
+#include "server/agent/registry/statuses.h"
 #include "server/agent/system/group_limits.h"
+#include "server/agent/system/host_context.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>

@@ -1,40 +1,15 @@
 /* The liblxc configuration of a container from its expanded config and devices; what surrounds its processes stands here, limits, keys and devices in files
  * of their own. Reads the host a little, writes nothing. What this version cannot apply is refused by name, never left out. Values go into a file of lines,
  * so line breaks are refused. */
+#include "config.h"
+
 #include "config_build.h"
+#include "seccomp.h"
 #include "server/agent/devices/devices.h"
+#include "server/agent/system/limits.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-const char *config__get(const InstanceSpec *spec, const char *key)
-{
-    for (size_t i = 0; i < spec->n_config; i++)
-        if (str_eq(spec->config[i]->key, key))
-            return str_empty(spec->config[i]->value) ? NULL : spec->config[i]->value;
-    return NULL;
-}
-
-bool config__bool(const InstanceSpec *spec, const char *key)
-{
-    bool value = false;
-    const char *text = config__get(spec, key);
-    return text && parse_bool(text, &value) == 0 && value;
-}
-
-struct device *config__devices(const InstanceSpec *spec, struct arena *arena, size_t *count)
-{
-    struct device *devices = arena_alloc(arena, (spec->n_devices + 1) * sizeof(*devices));
-    *count = spec->n_devices;
-    for (size_t i = 0; i < spec->n_devices; i++) {
-        const Covey__V1__Device *from = spec->devices[i]->value;
-        struct device_option *options = arena_alloc(arena, (from->n_options + 1) * sizeof(*options));
-        for (size_t k = 0; k < from->n_options; k++)
-            options[k] = (struct device_option){from->options[k]->key, from->options[k]->value};
-        devices[i] = (struct device){spec->devices[i]->key, options, from->n_options};
-    }
-    return devices;
-}
 
 /* Adds one line; `what` names the origin of its value for the error. */
 int config__line(struct config_builder *b, const char *what, struct error *err, const char *fmt, ...)

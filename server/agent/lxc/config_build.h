@@ -3,7 +3,7 @@
 #ifndef COVEY_SERVER_HOST_CONFIG_BUILD_H
 #define COVEY_SERVER_HOST_CONFIG_BUILD_H
 
-#include "server/agent/host_private.h"
+#include "server/agent/system/specs.h"
 
 struct config_builder {
     struct host *host;
@@ -26,7 +26,6 @@ int config__line(struct config_builder *b, const char *what, struct error *err, 
             return err->code;                                                                                          \
     } while (0)
 
-bool config__usual_device(const char *rule); /* every privileged container has it: "c 1:3 rwm" */
 int config__confinement(struct config_builder *b, struct error *err); /* what it may do to the host */
 int config__system(struct config_builder *b, struct error *err);      /* what an operating system expects around it */
 int config__limits(struct config_builder *b, struct error *err);      /* CPU, memory, processes */

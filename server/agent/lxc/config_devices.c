@@ -1,6 +1,9 @@
 /* Devices of a container as lines of its liblxc configuration. Looks at the host, writes nothing. */
+#include "config.h"
 #include "config_build.h"
 #include "server/agent/devices/devices.h"
+#include "server/agent/system/host_context.h"
+#include "server/model/device_rules.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -126,4 +129,16 @@ int config__device_lines(struct config_builder *b, struct error *err)
         CONFIG_LINE("devices", "lxc.net.0.type = empty");
     }
     return status;
+}
+
+int config__add_late_rules(const struct device_view *view, struct buf *text, struct error *err)
+{
+    for (size_t i = 0; i < json_array_size(view->parts); i++) {
+        const char *rule = NULL;
+        if (nodes__late_rule(json_array_get(view->parts, i), view->arena, &rule, err))
+            return err->code;
+        if (rule)
+            buf_printf(text, "lxc.%s.devices.allow = %s\n", view->host->kernel.cgroup2 ? "cgroup2" : "cgroup", rule);
+    }
+    return STATUS_OK;
 }

@@ -1,7 +1,7 @@
 /* Limits of a container as lines of its liblxc configuration. */
 #include "config_build.h"
-
 #include "server/agent/system/group_limits.h"
+#include "server/agent/system/host_context.h"
 
 int config__limits(struct config_builder *b, struct error *err)
 {

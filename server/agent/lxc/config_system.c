@@ -1,34 +1,22 @@
 /* What surrounds the processes of a container, as lines of its liblxc configuration: what keeps them from the host, and what an operating system
  * expects to find. Looks at the host, writes nothing. */
+#include "config.h"
 #include "config_build.h"
+#include "server/agent/devices/devices.h"
+#include "server/agent/system/host_context.h"
+#include "server/agent/system/tools.h"
 #include <glob.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-/* Devices that a privileged container may use. It may make nodes of others, which package scripts do, and not open them. */
-static const char *const devices_allowed[] = {
-    "b *:* m",      "c *:* m",                                               /* make nodes */
-    "c 1:3 rwm",    "c 1:5 rwm",    "c 1:7 rwm", "c 1:8 rwm",   "c 1:9 rwm", /* null, zero, full, random, urandom */
-    "c 5:0 rwm",    "c 5:1 rwm",    "c 5:2 rwm", "c 136:* rwm",              /* tty, console, ptmx, pts */
-    "c 10:229 rwm", "c 10:200 rwm",                                          /* fuse, net/tun */
-};
-
-bool config__usual_device(const char *rule)
-{
-    for (size_t i = 0; i < sizeof(devices_allowed) / sizeof(devices_allowed[0]); i++)
-        if (str_eq(devices_allowed[i], rule))
-            return true;
-    return str_prefix(rule, "c 136:");
-}
-
 static int devices(struct config_builder *b, struct error *err)
 {
     const char *group = b->host->kernel.cgroup2 ? "cgroup2" : "cgroup";
     CONFIG_LINE("security.privileged", "lxc.%s.devices.deny = a", group);
-    for (size_t i = 0; i < sizeof(devices_allowed) / sizeof(devices_allowed[0]); i++)
-        CONFIG_LINE("security.privileged", "lxc.%s.devices.allow = %s", group, devices_allowed[i]);
+    for (size_t i = 0; nodes__default_rules[i] != NULL; i++)
+        CONFIG_LINE("security.privileged", "lxc.%s.devices.allow = %s", group, nodes__default_rules[i]);
     return STATUS_OK;
 }
 

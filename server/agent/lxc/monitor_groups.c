@@ -1,6 +1,8 @@
 /* Control groups that liblxc leaves when a container does not start: its monitor cannot remove them, because the helper that asked for the start is in
  * them too. Thread: any; may block for a moment. */
-#include "server/agent/host_private.h"
+#include "monitor_groups.h"
+
+#include "proto/core/core.h"
 #include <errno.h>
 #include <glob.h>
 #include <poll.h>

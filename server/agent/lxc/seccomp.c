@@ -1,6 +1,7 @@
 /* Which system calls a container may make, as a policy of liblxc's second format, and those that are made for it (instance-helper/syscalls.c). */
-#include "server/agent/host_private.h"
-#include "server/agent/network/network_private.h"
+#include "seccomp.h"
+
+#include "server/agent/system/host_context.h"
 #include <dirent.h>
 #include <linux/seccomp.h>
 #include <stdlib.h>
@@ -100,8 +101,8 @@ static int check_types(const InstanceSpec *spec, struct error *err)
     const char *types = config__get(spec, "security.syscalls.intercept.mount.allowed"),
                *programs = config__get(spec, "security.syscalls.intercept.mount.fuse");
     char type[64], mounted[64];
-    for (const char *at = types && programs ? types : ""; network__item(&at, type, sizeof(type));)
-        for (const char *with = programs; network__item(&with, mounted, sizeof(mounted));) {
+    for (const char *at = types && programs ? types : ""; config__next_item(&at, type, sizeof(type));)
+        for (const char *with = programs; config__next_item(&with, mounted, sizeof(mounted));) {
             mounted[strcspn(mounted, "=")] = 0;
             if (str_eq(type, mounted))
                 return error_set(err, STATUS_INVALID_ARGUMENT,

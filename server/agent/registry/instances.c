@@ -1,16 +1,15 @@
-/* Containers of this host: the table of what is known (instance_watcher.c notices what becomes of them). Operations on a container are in lifecycle.c; one at
+/* Containers of this host: the table of what is known (instance/watcher.c notices what becomes of them). Operations on a container are in lifecycle.c; one at
  * a time works on it (`busy`). */
-#include "server/agent/devices/devices.h"
-#include "ends.h"
-#include "instances_private.h"
-#include "server/agent/transfer/migrate.h"
-#include "server/agent/transfer/streams.h"
+#include "exit_reason.h"
+#include "own_groups.h"
+#include "registry.h"
+#include "registry_state.h"
+#include "server/agent/system/helper.h"
 #include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/epoll.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -84,12 +83,12 @@ int instances__check_spec(const InstanceSpec *spec, struct error *err)
     return check_name(spec->name, err);
 }
 
-/* ---- the table; host->lock held ---- */
+/* ---- the table; registry lock held ---- */
 
 struct instance *instances__find(struct host *host, const char *key)
 {
     struct instance *one = NULL;
-    HASH_FIND_STR(host->instances, key, one);
+    HASH_FIND_STR(host->registry->instances, key, one);
     return one;
 }
 
@@ -102,7 +101,7 @@ static struct instance *add(struct host *host, const char *key, const char *proj
     one->status = INSTANCE_STOPPED;
     one->pidfd = -1;
     one->changed_at = time_unix_ns();
-    HASH_ADD_KEYPTR(hh, host->instances, one->key, strlen(one->key), one);
+    HASH_ADD_KEYPTR(hh, host->registry->instances, one->key, strlen(one->key), one);
     return one;
 }
 
@@ -121,7 +120,7 @@ void instances__unwatch(struct host *host, struct instance *one)
 {
     if (one->pidfd < 0)
         return;
-    epoll_ctl(host->epoll_fd, EPOLL_CTL_DEL, one->pidfd, NULL);
+    registry__unwatch_fd(host, one->pidfd);
     close(one->pidfd);
     one->pidfd = -1;
 }
@@ -129,7 +128,7 @@ void instances__unwatch(struct host *host, struct instance *one)
 void instances__drop(struct host *host, struct instance *one)
 {
     instances__unwatch(host, one);
-    HASH_DEL(host->instances, one);
+    HASH_DEL(host->registry->instances, one);
     instances__forget_started(one);
     free(one->owners);
     json_decref(one->groups);
@@ -137,13 +136,6 @@ void instances__drop(struct host *host, struct instance *one)
     free(one->project);
     free(one->name);
     free(one);
-}
-
-static void wake_watcher(struct host *host)
-{
-    uint64_t count = 1;
-    if (write(host->wake_fd, &count, sizeof(count)) < 0 && errno != EAGAIN)
-        log_warn("host.wake", "errno=%d", errno);
 }
 
 void instances__set_status(struct host *host, struct instance *one, int status, int64_t pid)
@@ -162,23 +154,22 @@ void instances__set_status(struct host *host, struct instance *one, int status, 
     one->halted = one->halted && status == INSTANCE_STOPPED;
     if (pid > 0 && one->pidfd < 0) {
         one->pidfd = (int)syscall(SYS_pidfd_open, (pid_t)pid, 0);
-        struct epoll_event event = {.events = EPOLLIN, .data.fd = one->pidfd};
-        if (one->pidfd < 0 || epoll_ctl(host->epoll_fd, EPOLL_CTL_ADD, one->pidfd, &event) < 0) {
+        if (one->pidfd < 0 || !registry__watch_fd(host, one->pidfd)) {
             one->settle_at = 0;
             one->unsettled = true; /* it ended before we could watch it: the watcher finds out what became of it */
             log_info("host.watch", "instance=%s pid=%lld errno=%d", one->key, (long long)pid, errno);
-            wake_watcher(host);
+            registry__wake_poll(host);
         }
     }
-    pthread_cond_broadcast(&host->changed);
+    registry__notify(host);
     if (same)
         return;
     one->changed_at = time_unix_ns();
     struct status_event *event = xcalloc(1, sizeof(*event));
     *event = (struct status_event){NULL, xstrdup(one->project), xstrdup(one->name), status, pid, one->changed_at, one->halted};
-    *host->events_tail = event;
-    host->events_tail = &event->next;
-    wake_watcher(host);
+    *host->registry->events_tail = event;
+    host->registry->events_tail = &event->next;
+    registry__wake_poll(host);
 }
 
 void instances__unsettle(struct host *host, struct instance *one, int64_t after_ms)
@@ -186,7 +177,7 @@ void instances__unsettle(struct host *host, struct instance *one, int64_t after_
     instances__set_status(host, one, INSTANCE_ERROR, 0);
     one->unsettled = true;
     one->settle_at = time_mono_ms() + after_ms;
-    wake_watcher(host);
+    registry__wake_poll(host);
 }
 
 int instances__take(struct host *host, struct instance *one, struct error *err)
@@ -195,7 +186,7 @@ int instances__take(struct host *host, struct instance *one, struct error *err)
     char *key = xstrdup(one->key);
     while (one && one->busy && time_mono_ms() < until && !host->stopping) {
         one->wanted = one->visits > 0;
-        host__wait(host, HOST_WAIT_SLICE_MS);
+        registry__wait(host, HOST_WAIT_SLICE_MS);
         one = instances__find(host, key); /* a deletion may have ended meanwhile */
     }
     free(key);
@@ -214,7 +205,7 @@ void instances__release(struct host *host, struct instance *one)
     one->wanted = false;
     one->busy = false;
     one->fresh = false;
-    pthread_cond_broadcast(&host->changed);
+    registry__notify(host);
 }
 
 bool instances__is_other(const struct instance *one, const InstanceSpec *spec)
@@ -227,13 +218,13 @@ void instances__set_volume(struct instance *one, const char *volume)
     snprintf(one->volume, sizeof(one->volume), "%s", volume ? volume : "");
 }
 
-/* host->lock held: finds it, or makes it known, and marks it busy. */
+/* registry lock held: finds it, or makes it known, and marks it busy. */
 static int take_or_add(struct host *host, const InstanceSpec *spec, const char *key, bool create, struct error *err)
 {
     struct instance *one = instances__find(host, key);
     if (!one && !create)
         return error_set(err, STATUS_NOT_FOUND, "Instance not found");
-    if (!one && HASH_COUNT(host->instances) >= HOST_INSTANCES_MAX)
+    if (!one && HASH_COUNT(host->registry->instances) >= HOST_INSTANCES_MAX)
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d instances on this member", HOST_INSTANCES_MAX);
     if (!one) {
         one = add(host, key, project_of(spec), spec->name);
@@ -246,7 +237,7 @@ int instances__enter(struct host *host, const InstanceSpec *spec, bool create, s
 {
     char *key = instances__key(spec->project, spec->name);
     struct error why = ERROR_INIT;
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     int rc = take_or_add(host, spec, key, create, &why);
     while (rc == STATUS_NOT_FOUND && create) /* the operation that it waited for has removed it */
         rc = take_or_add(host, spec, key, create, &why);
@@ -258,112 +249,94 @@ int instances__enter(struct host *host, const InstanceSpec *spec, bool create, s
         rc = error_set(err, STATUS_NOT_FOUND, "Instance not found");
     }
     *out = rc ? NULL : one;
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
     free(key);
     return rc;
 }
 
 int instances__enter_key(struct host *host, const char *key, struct instance **out, struct error *err)
 {
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     struct instance *one = instances__find(host, key);
     int status = one ? instances__take(host, one, err) : error_set(err, STATUS_NOT_FOUND, "Instance not found");
     *out = status ? NULL : instances__find(host, key); /* it may have waited */
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
     return status;
 }
 
-/* One that has not run since it was renamed, or came to another pool, is not known yet: its volume is there. */
-static int enter_or_learn(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err)
+int instances__hold(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err)
 {
-    struct error why = ERROR_INIT;
-    char *volume = NULL;
-    int status = instances__enter(host, spec, false, out, &why);
-    if (status == STATUS_NOT_FOUND && volumes__root(host, spec, &volume, ERROR_IGNORED) == STATUS_OK && access(volume, F_OK) == 0) {
-        why = (struct error)ERROR_INIT;
-        status = instances__enter(host, spec, true, out, &why);
-        pthread_mutex_lock(&host->lock);
-        if (!status && instances__is_other(*out, spec)) {
-            instances__release(host, *out);
-            *out = NULL;
-            status = error_set(&why, STATUS_NOT_FOUND, "Instance not found");
-        } else if (!status)
-            instances__set_volume(*out, spec->volume);
-        pthread_mutex_unlock(&host->lock);
-    }
-    free(volume);
-    if (status)
-        *err = why;
-    return status;
-}
-
-int instances__visit(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err)
-{
-    char *key = instances__key(spec->project, spec->name);
-    pthread_mutex_lock(&host->lock);
-    struct instance *one = instances__find(host, key);
-    bool joins = one && one->visits > 0 && !one->wanted && !instances__is_other(one, spec);
-    if (joins)
-        one->visits++;
-    pthread_mutex_unlock(&host->lock);
-    free(key);
-    *out = joins ? one : NULL;
-    if (joins || enter_or_learn(host, spec, out, err))
-        return joins ? STATUS_OK : (int)err->code;
-    if (owners__finish(host, *out, spec, err)) {
-        instances__leave(host, *out);
+    *out = NULL;
+    int rc = instances__check_spec(spec, err);
+    rc = rc ? rc : instances__enter(host, spec, true, out, err);
+    if (rc)
+        return rc;
+    int status = instances__look(host, *out, NULL);
+    if (instances__is_other(*out, spec))
+        rc = error_set(err, STATUS_NOT_FOUND, "Instance not found");
+    else if (instances__alive(status))
+        rc = error_set(err, STATUS_FAILED_PRECONDITION, "Instance is running");
+    else if (status == INSTANCE_ERROR) /* its processes may still use the volume */
+        rc = error_set(err, STATUS_FAILED_PRECONDITION, "Instance does not tell whether it runs: stop it by force first");
+    if (rc) {
+        instances__let_go(host, *out, !(*out)->fresh);
         *out = NULL;
-        return err->code;
     }
-    pthread_mutex_lock(&host->lock);
-    (*out)->visits = 1;
-    pthread_mutex_unlock(&host->lock);
-    return STATUS_OK;
+    return rc;
+}
+
+void instances__let_go(struct host *host, struct instance *one, bool here)
+{
+    registry__lock(host);
+    instances__release(host, one);
+    if (!here)
+        instances__drop(host, one);
+    registry__unlock(host);
 }
 
 bool instances__wanted(struct host *host, const struct instance *one)
 {
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     bool wanted = one->wanted || host->stopping;
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
     return wanted;
 }
 
 void instances__leave(struct host *host, struct instance *one)
 {
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     instances__release(host, one);
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
 }
 
 void instances__change(struct host *host, struct instance *one, int status, int64_t pid)
 {
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     instances__set_status(host, one, status, pid);
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
 }
 
 int instances__look(struct host *host, const struct instance *one, int64_t *pid)
 {
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     int status = one->status;
     if (pid)
         *pid = one->pid;
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
     return status;
 }
 
 int instances__status(struct host *host, const InstanceSpec *spec, int64_t *pid)
 {
     char *key = instances__key(spec->project, spec->name);
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     struct instance *one = instances__find(host, key);
     if (one && instances__is_other(one, spec))
         one = NULL;
     int status = one ? one->status : INSTANCE_STOPPED;
     if (pid)
         *pid = one ? one->pid : 0;
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
     free(key);
     return status;
 }
@@ -397,22 +370,14 @@ int instances__status_of(const json_t *answer, int64_t *pid)
 
 void instances__note_run(struct host *host, const char *key)
 {
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     const struct instance *one = instances__find(host, key);
     const bool runs = one && instances__alive(one->status);
     json_t *groups = runs ? json_incref(one->groups) : NULL;
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
     if (runs)
         ends__expect_none(host, key, groups);
     json_decref(groups);
-}
-
-bool instances__stopping(struct host *host)
-{
-    pthread_mutex_lock(&host->lock);
-    bool yes = host->stopping;
-    pthread_mutex_unlock(&host->lock);
-    return yes;
 }
 
 /* ---- start of the daemon ---- */
@@ -458,7 +423,7 @@ int instances__load(struct host *host, struct error *err)
         return err->code;
     }
     json_t *names = json_array();
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     for (struct dirent *entry; (entry = readdir(dir));) {
         char project[256], name[256];
         if (entry->d_name[0] == '.' || !key_split(entry->d_name, project, name, sizeof(name)))
@@ -466,7 +431,7 @@ int instances__load(struct host *host, struct error *err)
         load_started(host, add(host, entry->d_name, project, name));
         json_array_append_new(names, json_string(entry->d_name));
     }
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
     closedir(dir);
     json_t *answer = NULL, *in = json_pack("{s:s, s:o}", "lxcpath", path, "names", names);
     int64_t limit = HELPER_LOAD_MS_MAX + (int64_t)json_array_size(names) * 100;
@@ -477,8 +442,8 @@ int instances__load(struct host *host, struct error *err)
     free(path);
     size_t i, running = 0;
     const json_t *item;
-    pthread_mutex_lock(&host->lock);
-    for (struct instance *one = answer ? NULL : host->instances; one; one = one->hh.next)
+    registry__lock(host);
+    for (struct instance *one = answer ? NULL : host->registry->instances; one; one = one->hh.next)
         instances__unsettle(host, one, 0);
     json_array_foreach(json_object_get(answer, "containers"), i, item)
     {
@@ -495,32 +460,19 @@ int instances__load(struct host *host, struct error *err)
             ends__expect_none(host, one->key, one->groups);
         running += status != INSTANCE_STOPPED;
     }
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
     json_decref(answer);
-    log_info("host.start", "instances=%u running=%zu cgroup=%s", HASH_COUNT(host->instances), running, host->kernel.cgroup2 ? "v2" : "v1");
+    log_info("host.start", "instances=%u running=%zu cgroup=%s", HASH_COUNT(host->registry->instances), running, host->kernel.cgroup2 ? "v2" : "v1");
     return STATUS_OK;
-}
-
-void instances__clear(struct host *host)
-{
-    struct instance *one, *next;
-    HASH_ITER(hh, host->instances, one, next) instances__drop(host, one);
-    while (host->events) {
-        struct status_event *event = host->events;
-        host->events = event->next;
-        free(event->project);
-        free(event->name);
-        free(event);
-    }
 }
 
 void host_instances(struct host *host, struct arena *arena, InstanceStatus ***out, size_t *count)
 {
-    pthread_mutex_lock(&host->lock);
+    registry__lock(host);
     *count = 0;
-    *out = arena_alloc(arena, (HASH_COUNT(host->instances) + 1) * sizeof(**out));
+    *out = arena_alloc(arena, (HASH_COUNT(host->registry->instances) + 1) * sizeof(**out));
     struct instance *one, *next;
-    HASH_ITER(hh, host->instances, one, next)
+    HASH_ITER(hh, host->registry->instances, one, next)
     {
         InstanceStatus *status = arena_alloc(arena, sizeof(*status));
         covey__internal__v1__instance_status__init(status);
@@ -533,5 +485,5 @@ void host_instances(struct host *host, struct arena *arena, InstanceStatus ***ou
         status->started = one->operation[0] != '\0';
         (*out)[(*count)++] = status;
     }
-    pthread_mutex_unlock(&host->lock);
+    registry__unlock(host);
 }

@@ -1,6 +1,8 @@
 /* Custom volumes of content type block: a sparse file that has the size of the disk. It is copied, sent and counted like
  * any file of a volume. Any thread. */
-#include "volumes.h"
+#include "disk.h"
+
+#include "proto/core/core.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>

@@ -1,5 +1,8 @@
 /* Unpacked images in pools whose driver clones volumes in constant time: the first instance of an image makes its volume, the others are clones of it. They go
  * with the image's files; in pools that all members see there is one for all, which the leader has removed. Any thread; blocks on the disk. */
+#include "image_volumes.h"
+
+#include "server/agent/system/host_context.h"
 #include "volumes.h"
 #include <dirent.h>
 #include <stdlib.h>
@@ -61,4 +64,12 @@ void image_volumes__drop(struct host *host, const char *fingerprint)
     if (dir)
         closedir(dir);
     free(pools);
+}
+
+bool image_volumes__has_file(const struct host *host, const char *fingerprint)
+{
+    char *path = xasprintf("%s/images/%s", host->state_dir, fingerprint);
+    const bool exists = access(path, F_OK) == 0;
+    free(path);
+    return exists;
 }

@@ -1,6 +1,7 @@
 /* See inner.h. What another server tells may be anything: paths are followed within the volume only, by the driver. */
 #include "inner.h"
-#include "server/agent/storage/drivers/drivers.h"
+
+#include "pools.h"
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>

@@ -3,7 +3,8 @@
 #ifndef COVEY_SERVER_HOST_INNER_H
 #define COVEY_SERVER_HOST_INNER_H
 
-#include "server/agent/host_private.h"
+#include "server/agent/system/specs.h"
+#include <jansson.h>
 
 /* A list as it is told; NULL: there are none. Caller releases. */
 json_t *inner__describe(struct host *host, const PoolSpec *spec, const char *volume);

@@ -6,9 +6,11 @@
  *   snapshots/INSTANCE/SNAPSHOT                                          a snapshot of an instance
  *   backups/custom/POOL/PROJECT_VOLUME/BACKUP                            the file of a custom volume's backup */
 #include "links.h"
-#include "server/agent/registry/instances_private.h"
-#include "server/agent/system/link_index.h"
-#include "volumes.h"
+
+#include "link_index.h"
+#include "pools.h"
+#include "server/agent/registry/registry.h"
+#include "storage_state.h"
 #include <dirent.h>
 #include <errno.h>
 #include <limits.h>
@@ -68,7 +70,7 @@ static void set_root(const struct host *host, const struct pool *pool, const cha
     char *folder = xasprintf("%s/containers", pool->folder),
          *run = xasprintf("%s/containers/%s", host->state_dir, name);
     char *target = xasprintf("%s/%s/rootfs", folder, id);
-    link_index_set(host->links, &(struct link_scope){folder, false}, id, name_ok(name) ? name : NULL, id);
+    link_index_set(host->storage->links, &(struct link_scope){folder, false}, id, name_ok(name) ? name : NULL, id);
     if (name_ok(name) && dir_make(run, 0711, ERROR_IGNORED) == STATUS_OK) {
         char *path = xasprintf("%s/rootfs", run);
         link_replace(path, target);
@@ -83,7 +85,8 @@ static void set_root(const struct host *host, const struct pool *pool, const cha
 static void set_custom(const struct pool *pool, const char *id, const char *name)
 {
     char *folder = xasprintf("%s/custom", pool->folder), *target = xasprintf("%s/rootfs", id);
-    link_index_set(pool->host->links, &(struct link_scope){folder, false}, id, name_ok(name) ? name : NULL, target);
+    link_index_set(pool->host->storage->links, &(struct link_scope){folder, false}, id, name_ok(name) ? name : NULL,
+                   target);
     if (name_ok(name)) {
         give_owner(folder, name);
     }
@@ -97,7 +100,7 @@ static void set_below(const struct host *host, const char *all, const char *id, 
     const char *slash = strchr(name, '/');
     char *object = xasprintf("%.*s", slash != NULL ? (int)(slash - name) : 0, name);
     const bool valid = slash != NULL && name_ok(object) && name_ok(slash + 1);
-    link_index_set(host->links, &(struct link_scope){all, true}, id, valid ? name : NULL, target);
+    link_index_set(host->storage->links, &(struct link_scope){all, true}, id, valid ? name : NULL, target);
     free(object);
 }
 
@@ -128,7 +131,7 @@ void links__tidy_backups(const struct host *host)
     for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
         char *all = xasprintf("%s/%s", custom, entry->d_name);
         if (entry->d_name[0] != '.') {
-            link_index_prune(host->links, &(struct link_scope){all, true});
+            link_index_prune(host->storage->links, &(struct link_scope){all, true});
             rmdir(all); /* stays while something is in it */
         }
         free(all);
@@ -148,9 +151,9 @@ void links__tidy(const struct host *host, const char *volume)
     const bool is_snapshot = str_eq(strrchr(folder, '/'), "/snapshots");
     const struct link_scope scope = {is_snapshot ? snapshots : folder, is_snapshot};
     if (str_eq(id, LINKS_ANY_VOLUME)) {
-        link_index_prune(host->links, &scope);
+        link_index_prune(host->storage->links, &scope);
     } else {
-        link_index_drop(host->links, &scope, id);
+        link_index_drop(host->storage->links, &scope, id);
     }
     free(snapshots);
     free(folder);

@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_HOST_LINKS_H
 #define COVEY_SERVER_HOST_LINKS_H
 
-#include "server/agent/host_private.h"
+#include "server/agent/system/specs.h"
 
 int links__set(struct host *host, const Covey__Internal__V1__VolumeNames *names, struct error *err);
 /* The root of an instance that has just been made. */

@@ -8,7 +8,9 @@
 #include "own_folders.h"
 
 #include "proto/rpc/codec.h"
-#include "volumes.h"
+#include "server/agent/system/tools.h"
+#include "storage_state.h"
+#include "volume_access.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -18,8 +20,6 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-
-typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 
 #define RECORDS "own-volumes"
 enum { RECORD_BYTES_MAX = 1 << 20 };
@@ -254,13 +254,13 @@ static bool is_lost(struct host *host, const char *here)
 static int change_over(struct host *host, const char *here, const char *next, const char *place, const char *folder,
                        struct error *err)
 {
-    pthread_rwlock_wrlock(&host->own_folders);
+    pthread_rwlock_wrlock(&host->storage->own_folders);
     int status = place != NULL ? check_rest(here, folder, err) : STATUS_OK;
     status = status == STATUS_OK && place != NULL ? copy(here, place, err) : status;
     if (status == STATUS_OK && renameat2(AT_FDCWD, next, AT_FDCWD, here, RENAME_EXCHANGE) < 0) {
         status = error_errno(err, errno, "Failed to exchange %s and %s", here, next);
     }
-    pthread_rwlock_unlock(&host->own_folders);
+    pthread_rwlock_unlock(&host->storage->own_folders);
     return status;
 }
 
@@ -341,4 +341,14 @@ void own_folders__give_up(struct host *host)
         log_warn("host.own_folder", "path=%s error=\"%s\"", records, err.text);
     }
     free(records);
+}
+
+void own_folders__pin(struct host *host)
+{
+    pthread_rwlock_rdlock(&host->storage->own_folders);
+}
+
+void own_folders__unpin(struct host *host)
+{
+    pthread_rwlock_unlock(&host->storage->own_folders);
 }

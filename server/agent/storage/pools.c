@@ -1,7 +1,11 @@
 /* Storage pools of this host. What file systems differ in is a driver's (drivers/); here is what all pools have: a mark with their name that says whose folder it
  * is, folders for volumes, and a link in the state directory to those elsewhere, by which a start finds them. A pool that its driver mounts is mounted when it
  * is first needed. Any thread; blocks on the disk. */
+#include "pools.h"
+
 #include "server/agent/storage/drivers/disks.h"
+#include "server/agent/system/host_context.h"
+#include "volumes.h"
 #include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
@@ -14,14 +18,6 @@
 enum { MARK_BYTES_MAX = 4096 };
 #define POOL_MARK ".covey-pool"     /* in a pool's folder: the pool's name; says that the folder is ours */
 #define MOUNT_MARK ".covey-mounted" /* in one that its driver has mounted: the driver's name */
-
-const char *pools__key(const PoolSpec *pool, const char *key)
-{
-    for (size_t i = 0; i < pool->n_config; i++)
-        if (str_eq(pool->config[i]->key, key))
-            return str_empty(pool->config[i]->value) ? NULL : pool->config[i]->value;
-    return NULL;
-}
 
 static int folder_empty(const char *path, bool *empty, struct error *err)
 {
@@ -55,7 +51,7 @@ static int mark_read(const char *path, const char *name, struct error *err)
 /* Driver and place; the pool need not be there. */
 static int look_up(struct host *host, const PoolSpec *spec, struct pool *out, struct error *err)
 {
-    *out = (struct pool){.host = host, .spec = spec};
+    *out = (struct pool){.host = host, .spec = spec, .drop_volume = volumes__drop};
     if (!spec || !host__name_ok(spec->name)) {
         error_set(err, STATUS_INVALID_ARGUMENT, "Invalid storage pool name");
         return STATUS_INVALID_ARGUMENT;

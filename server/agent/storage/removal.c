@@ -1,6 +1,11 @@
 /* Frees the bytes of volumes that are gone by their names. One thread does that, one volume after another, and ends when there is none left; a start of the
  * daemon goes on with what remains. */
-#include "volumes.h"
+#include "removal.h"
+
+#include "server/agent/storage/drivers/drivers.h"
+#include "server/agent/storage/drivers/layout.h"
+#include "server/agent/system/threads.h"
+#include "storage_state.h"
 #include <dirent.h>
 #include <errno.h>
 #include <stdlib.h>
@@ -43,11 +48,11 @@ static char *find_next(const struct host *host, const json_t *failed)
 /* Whether there may be more to do; without it the thread counts as ended. */
 static bool go_on(struct host *host, bool found)
 {
-    pthread_mutex_lock(&host->lock);
-    bool more = !host->stopping && (found || host->removal_again);
-    host->removal_again = false;
-    host->removal_runs = more;
-    pthread_mutex_unlock(&host->lock);
+    pthread_mutex_lock(&host->storage->removal_lock);
+    bool more = !host->stopping && (found || host->storage->removal_again);
+    host->storage->removal_again = false;
+    host->storage->removal_runs = more;
+    pthread_mutex_unlock(&host->storage->removal_lock);
     return more;
 }
 
@@ -70,15 +75,23 @@ static void run(struct host *host, void *arg)
 void removal__wake(struct host *host)
 {
     struct error err = ERROR_INIT;
-    pthread_mutex_lock(&host->lock);
-    bool runs = host->removal_runs || host->stopping;
-    host->removal_runs = true;
-    host->removal_again = true;
-    pthread_mutex_unlock(&host->lock);
+    pthread_mutex_lock(&host->storage->removal_lock);
+    bool runs = host->storage->removal_runs || host->stopping;
+    host->storage->removal_runs = true;
+    host->storage->removal_again = true;
+    pthread_mutex_unlock(&host->storage->removal_lock);
     if (!runs && host__thread(host, run, NULL, &err)) {
         log_warn("volume.remove", "text=\"%s\"", err.text); /* the next removal tries again */
-        pthread_mutex_lock(&host->lock);
-        host->removal_runs = false;
-        pthread_mutex_unlock(&host->lock);
+        pthread_mutex_lock(&host->storage->removal_lock);
+        host->storage->removal_runs = false;
+        pthread_mutex_unlock(&host->storage->removal_lock);
     }
+}
+
+void removal__start(struct host *host)
+{
+    pthread_mutex_lock(&host->storage->removal_lock);
+    host->storage->removal_runs = false;
+    pthread_mutex_unlock(&host->storage->removal_lock);
+    removal__wake(host);
 }

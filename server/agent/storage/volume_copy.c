@@ -1,7 +1,10 @@
 /* A copy of a volume where the driver has none in constant time: one helper packs the source into a pipe, another unpacks it into the copy. Both are confined
  * to what the container's root may do (instance-helper/transfer.c). Thread: the call's, and one more. */
-#include "volumes.h"
+#include "idmaps.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/host_context.h"
 #include "server/agent/system/worker.h"
+#include "volumes.h"
 #include <unistd.h>
 
 static int pass(struct host *host, const char *from, const char *to, const struct id_ranges *ids, bool more,

@@ -3,11 +3,10 @@
  * never create a set-user-ID file that belongs to the host's root, and the key can be changed without touching files. */
 #include "volume_ids.h"
 
-#include "volumes.h"
+#include "idmaps.h"
+#include "server/agent/system/host_context.h"
 #include <stdlib.h>
 #include <unistd.h>
-
-typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 
 void volume_ids__new(const struct host *host, const VolumeSpec *volume, struct id_ranges *out)
 {

@@ -1,6 +1,12 @@
 /* How a volume comes into being and goes; see volumes.h. */
 #include "volumes.h"
+
+#include "image_volumes.h"
 #include "links.h"
+#include "removal.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/system/files.h"
+#include "server/model/device_rules.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -17,19 +23,6 @@ enum {
     READ_POLL_MS = 50,
 };
 #define VOLUME_MARK "instance.uuid" /* in a volume: whose it is */
-
-static const struct {
-    const char *name;
-    mode_t mode; /* containers pass through those that they run from */
-    bool counts; /* a pool with volumes in it is in use */
-} folders[] = {{"containers", 0711, true}, {"custom", 0711, true}, {"snapshots", 0700, true}, {"images", 0700, false}};
-enum { FOLDERS = sizeof(folders) / sizeof(folders[0]) };
-
-const char *volumes__folder(size_t kind)
-{
-    _Static_assert((int)FOLDERS == (int)VOLUME_FOLDERS, "all folders are known to others");
-    return folders[kind].name;
-}
 
 /* ---- making ---- */
 
@@ -357,17 +350,6 @@ int volumes__drop(struct host *host, const char *path, struct error *err)
 
 /* ---- folders of a pool ---- */
 
-int volumes__make_folders(const char *pool, struct error *err)
-{
-    int status = STATUS_OK;
-    for (size_t i = 0; i < FOLDERS && !status; i++) {
-        char *path = xasprintf("%s/%s", pool, folders[i].name);
-        status = dir_make(path, folders[i].mode, err);
-        free(path);
-    }
-    return status;
-}
-
 /* Each volume of a folder, those half made or half removed included; links are none. */
 static int each(const char *folder, int (*visit)(void *ud, const char *folder, const char *name, struct error *err),
                 void *ud, struct error *err)
@@ -401,15 +383,15 @@ static int remove_now(void *ud, const char *folder, const char *name, struct err
 
 int volumes__remove_folders(struct host *host, const char *pool, const char *name, struct error *err)
 {
-    char *path[FOLDERS];
+    char *path[VOLUME_FOLDERS];
     int status = STATUS_OK;
-    for (size_t i = 0; i < FOLDERS; i++) {
-        path[i] = xasprintf("%s/%s", pool, folders[i].name);
-        if (!status && folders[i].counts && each(path[i], refuse, host, err))
+    for (size_t i = 0; i < VOLUME_FOLDERS; i++) {
+        path[i] = xasprintf("%s/%s", pool, volumes__folder(i));
+        if (!status && volumes__folder_counts(i) && each(path[i], refuse, host, err))
             status = error_set(err, STATUS_FAILED_PRECONDITION, "Storage pool \"%s\" still has volumes on this member",
                                name);
     }
-    for (size_t i = 0; i < FOLDERS; i++) {
+    for (size_t i = 0; i < VOLUME_FOLDERS; i++) {
         status = status ? status : each(path[i], remove_now, host, err);
         char *any = xasprintf("%s/any", path[i]);
         links__tidy(host, any);
@@ -436,9 +418,9 @@ int volumes__release_all(struct host *host, const PoolSpec *spec, struct error *
 {
     struct pool pool;
     int status = pool__open(host, spec, &pool, err);
-    for (size_t i = 0; i < FOLDERS && !status && pool.driver->volume_release; i++) {
-        char *path = xasprintf("%s/%s", pool.folder, folders[i].name);
-        status = folders[i].counts ? each(path, release, &pool, err) : STATUS_OK;
+    for (size_t i = 0; i < VOLUME_FOLDERS && !status && pool.driver->volume_release; i++) {
+        char *path = xasprintf("%s/%s", pool.folder, volumes__folder(i));
+        status = volumes__folder_counts(i) ? each(path, release, &pool, err) : STATUS_OK;
         free(path);
     }
     pool__close(&pool);
@@ -460,7 +442,7 @@ static void go_on(struct host *host, const char *folder, const char *name)
 static int clean_one(void *ud, const char *folder, const char *name, struct error *err)
 {
     struct host *host = ud;
-    bool image = str_eq(strrchr(folder, '/') + 1, "images") && !host_image_has(host, name);
+    bool image = str_eq(strrchr(folder, '/') + 1, "images") && !image_volumes__has_file(host, name);
     if (str_prefix(name, VOLUME_GONE))
         removal__wake(host);
     else if (str_prefix(name, VOLUME_NEXT))
@@ -476,8 +458,8 @@ static int clean_one(void *ud, const char *folder, const char *name, struct erro
 
 void volumes__clean(struct host *host, const char *pool)
 {
-    for (size_t i = 0; i < FOLDERS; i++) {
-        char *path = xasprintf("%s/%s", pool, folders[i].name);
+    for (size_t i = 0; i < VOLUME_FOLDERS; i++) {
+        char *path = xasprintf("%s/%s", pool, volumes__folder(i));
         struct error err = ERROR_INIT;
         if (each(path, clean_one, host, &err))
             log_warn("volume.clean", "path=%s text=\"%s\"", path, err.text);

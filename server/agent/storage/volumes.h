@@ -1,76 +1,82 @@
-/* Volumes of the host's pools, whatever they hold. Each is a folder in its pool: `containers/ID` the root of an instance, `custom/ID`, `snapshots/ID`,
- * `images/FINGERPRINT` an unpacked image that instances are cloned from; `rootfs` in it is what instances see. One is made under a name of its own and renamed
- * into its place, and renamed away before its bytes are freed: it is there whole or not at all. Any thread; everything blocks on the disk. */
-#ifndef COVEY_SERVER_HOST_VOLUMES_H
-#define COVEY_SERVER_HOST_VOLUMES_H
+/* Creates and removes volumes of any content. A volume is a directory in its pool: containers/ID for the root of an instance, custom/ID, snapshots/ID, or images/FINGERPRINT for an unpacked image. Instances see its subdirectory `rootfs`. A volume is built under a temporary name and renamed into place, and it is renamed away before its data is freed, so it exists completely or not at all. Any thread; blocks on the disk. */
+#ifndef COVEY_SERVER_AGENT_STORAGE_VOLUMES_H
+#define COVEY_SERVER_AGENT_STORAGE_VOLUMES_H
 
-#include "server/agent/storage/drivers/drivers.h"
+#include "pools.h"
+#include "server/agent/storage/drivers/layout.h"
+#include "server/model/id_ranges.h"
 
-#define VOLUME_UNFINISHED ".tmp-" /* prefix of those being made; at the next start they are nothing */
-#define VOLUME_GONE ".tmp-gone-"  /* and of those being removed */
-#define VOLUME_NEXT ".next-"      /* prefix of a finished one that is about to replace the one of that name */
+/* The source of a new volume's files. */
+struct volume_content {
+    /* Names a volume in the pool to clone, if the driver clones in constant time. The caller frees *path, which stays NULL if there is none. May be NULL. */
+    int (*original)(void *ud, const struct pool *pool, char **path, struct error *err);
+    /* Otherwise, writes the files into an empty directory. */
+    int (*fill)(void *ud, const char *folder, struct error *err);
+    void *ud;
+    bool is_volume;   /* the source is a volume that may be full, so the size limit applies only after the copy */
+    bool fills_clone; /* `fill` is called for a clone too, and updates it */
+};
 
 struct volume_plan {
     const struct pool *pool;
-    const char *path; /* its place */
-    const char *uuid; /* of the instance whose root it is; NULL */
-    int64_t size;     /* bytes that it may take; 0 = no limit. Of no effect where the driver has none */
-    bool replace;     /* instead of the one that is there */
+    const char *path;
+    const char *uuid; /* of the instance whose root this is, or NULL */
+    int64_t size;     /* the limit in bytes, or 0; ignored if the driver has no quotas */
+    bool replace;     /* replace the existing volume */
     const struct volume_content *content;
 };
 int volumes__make(const struct volume_plan *plan, struct error *err);
-/* FAILED_PRECONDITION while the pool's disk is not mounted: a volume that is not found at `path` may still exist. */
+
+/* Fails with FAILED_PRECONDITION while the pool's disk is not mounted, because a volume that is missing at `path` may still exist. */
 int volumes__check_mounted(const struct pool *pool, const char *path, struct error *err);
-/* The same before a new volume is created. A refused one counts as removed, so that its cleanup needs no disk. */
+/* The same before creating a volume. A refused volume counts as removed, so that its cleanup needs no disk. */
 int volumes__check_creation(const struct pool *pool, const char *path, struct error *err);
-int volumes__check_root_creation(struct host *host, const InstanceSpec *spec, struct error *err);
-/* Gone by its name when this returns; absent is fine. */
+/* Renames the volume away and frees its data in the background. A missing volume is not an error. */
 int volumes__drop(struct host *host, const char *path, struct error *err);
-/* The same for good, of a volume whose id is used once: who is still making it, or begins to, fails (ABORTED).
- * After a failure it is there as before. */
+/* The same for a volume whose ID is never reused: a concurrent or later creation fails with ABORTED. After a failure the volume is unchanged. */
 int volumes__remove(struct host *host, const char *path, struct error *err);
-/* While it is read nobody removes it (UNAVAILABLE) or puts another one into its place (FAILED_PRECONDITION). NOT_FOUND: it
- * is gone. `reading` is the caller's until volumes__read_end, which may follow a failure, too. */
-struct volume_reading {
-    struct volume_reading *next;
-    uint64_t place; /* 0: not begun */
-};
-int volumes__read_begin(const char *path, struct volume_reading *reading, struct error *err);
-void volumes__read_end(struct volume_reading *reading);
-void volumes__read_wait(const char *path); /* until nobody reads it, or for a moment */
-/* In a pool that all members see: the volume of this place is here afterwards, if there is one. */
+/* In a pool that all members share, makes the volume available here if it exists. */
 int volumes__find(const struct pool *pool, const char *path, struct error *err);
-/* Other members have the pool's volumes from now on, where all see them. */
+/* In a pool that all members share, gives up all volumes so that other members can use them. */
 int volumes__release_all(struct host *host, const PoolSpec *spec, struct error *err);
-/* Puts a limit in force; without effect where the driver or the file system has none. */
+/* Applies a size limit. Does nothing if the driver or the file system has no quotas. */
 int volumes__limit(const struct pool *pool, const char *path, int64_t size, struct error *err);
 
-/* volume_service.c. Makes what an empty custom volume has. */
-int volumes__fill_empty(struct host *host, const Covey__Internal__V1__VolumeSpec *spec, const char *folder,
-                        struct error *err);
+/* While a volume is being read, removing it fails with UNAVAILABLE and replacing it with FAILED_PRECONDITION. */
+struct volume_reading {
+    struct volume_reading *next;
+    uint64_t place; /* a hash of the path; 0 before the read begins */
+};
+/* NOT_FOUND if the volume is gone. `reading` must stay valid until volumes__read_end(), which may follow a failure. */
+int volumes__read_begin(const char *path, struct volume_reading *reading, struct error *err);
+void volumes__read_end(struct volume_reading *reading);
+/* Waits briefly for the volume's readers to finish. */
+void volumes__read_wait(const char *path);
 
-/* ---- disk.c: custom volumes that are disks: one file in each, VOLUME_DISK ---- */
-#define VOLUME_DISK "rootfs/root.img"
-/* Makes the disk in a volume's folder, or makes it larger. */
-int disk__resize(const char *folder, int64_t bytes, struct error *err);
-int64_t disk__size(const char *folder); /* as who uses it sees it; -1 = unknown */
-int64_t disk__used(const char *folder); /* bytes; -1 = unknown */
+/* Removes the volume directories of a pool. FAILED_PRECONDITION if they contain volumes. */
+int volumes__remove_folders(struct host *host, const char *pool, const char *name, struct error *err);
+/* Removes volumes whose creation or removal was interrupted. Nothing else may be using the pool. */
+void volumes__clean(struct host *host, const char *pool);
+
+/* ---- root volumes of instances ---- */
+
+/* Returns the path of the root volume, which need not exist. The caller frees it. A volume that an older version named after its container is renamed. */
+int volumes__root(struct host *host, const InstanceSpec *spec, char **path, struct error *err);
+int volumes__check_root_creation(struct host *host, const InstanceSpec *spec, struct error *err);
+/* Creates the root volume atomically. An existing one is kept; ALREADY_EXISTS if it belongs to another instance. */
+int volumes__root_make(struct host *host, const InstanceSpec *spec, const struct volume_content *content,
+                       struct error *err);
+/* A missing volume is not an error. A volume of another instance stays. */
+int volumes__root_delete(struct host *host, const InstanceSpec *spec, struct error *err);
+/* Applies the `size` of the root device, if the request names that device and its pool. */
+int volumes__root_limit(struct host *host, const InstanceSpec *spec, struct error *err);
+/* Returns the bytes in use, or -1 if unknown. */
+int64_t volumes__root_used(struct host *host, const InstanceSpec *spec);
 
 /* ---- volume_copy.c ---- */
-/* File by file into an empty folder, with everything that files have. ids: what the copy's files get; NULL = those of the source.
- * `more`: other content comes after it, so no subvolume is closed to changes. */
+
+/* Copies files with all their attributes into an empty directory. `ids` is the copy's ID map; NULL keeps that of the source. With `more`, further content follows, so subvolumes stay writable. */
 int volumes__copy_files(struct host *host, const char *from, const char *to, const struct id_ranges *ids, bool more,
                         struct error *err);
-
-/* ---- rest.c: instances whose volumes are read ---- */
-struct rest {
-    struct host *host;
-    struct instance *one;
-    char *mark; /* it was frozen for this */
-    bool known;
-};
-/* Nothing else works on the instance until rest__end. `still`: nor does it run meanwhile; one that runs is frozen. */
-int rest__begin(struct host *host, const InstanceSpec *spec, bool still, struct rest *out, struct error *err);
-void rest__end(struct rest *rest);
 
 #endif

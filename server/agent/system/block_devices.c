@@ -1,6 +1,7 @@
 /* Finds the block devices that hold a file; see block_devices.h. */
 #include "block_devices.h"
-#include "server/agent/storage/drivers/disks.h"
+
+#include "tools.h"
 #include <fcntl.h>
 #include <glob.h>
 #include <stdlib.h>
@@ -8,6 +9,8 @@
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
+
+enum { ZPOOL_MS_MAX = 5 * 60 * 1000 };
 
 enum { MOUNTS_BYTES_MAX = 16 << 20, NUMBER_BYTES_MAX = 64 };
 
@@ -108,7 +111,9 @@ static void add_zfs_pool(json_t *blocks, const char *dataset)
 {
     char *pool = xasprintf("%.*s", (int)strcspn(dataset, "/@"), dataset), *rest = NULL;
     struct buf text = {0};
-    if (RUN(&text, ERROR_IGNORED, "zpool", "list", "-vHPL", pool) == STATUS_OK && text.data)
+    if (tool__run_for((const char *const[]){"zpool", "list", "-vHPL", pool, NULL}, NULL, &text, ZPOOL_MS_MAX,
+                      ERROR_IGNORED) == STATUS_OK &&
+        text.data)
         for (char *field = strtok_r(text.data, "\t\n", &rest); field; field = strtok_r(NULL, "\t\n", &rest))
             if (field[0] == '/')
                 add_path(blocks, field);

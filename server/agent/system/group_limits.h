@@ -3,7 +3,7 @@
 #ifndef COVEY_SERVER_HOST_GROUP_LIMITS_H
 #define COVEY_SERVER_HOST_GROUP_LIMITS_H
 
-#include "server/agent/host_private.h"
+#include "specs.h"
 
 #define GROUPS_ROOT "/sys/fs/cgroup"
 

@@ -1,5 +1,7 @@
 /* What the host's kernel offers for containers. Reads files below a root folder, so that tests can show it another host. */
-#include "server/agent/host_private.h"
+#include "kernel.h"
+
+#include "proto/core/core.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

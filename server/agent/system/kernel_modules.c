@@ -1,7 +1,7 @@
 /* Kernel modules by name; see kernel_modules.h. */
 #include "kernel_modules.h"
 
-#include "server/agent/network/network_private.h"
+#include "tools.h"
 #include <string.h>
 #include <unistd.h>
 

@@ -1,5 +1,5 @@
 /* How busy the host is. Thread: any. */
-#include "server/agent/host_private.h"
+#include "load.h"
 
 #include <sys/sysinfo.h>
 

@@ -1,6 +1,8 @@
 /* Helpers beside a pipe. Threads: the caller's, and one that waits for the helper. */
 #include "worker.h"
 
+#include "helper.h"
+#include "server/agent/system/limits.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>

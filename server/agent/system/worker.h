@@ -2,7 +2,8 @@
 #ifndef COVEY_SERVER_HOST_WORKER_H
 #define COVEY_SERVER_HOST_WORKER_H
 
-#include "server/agent/host_private.h"
+#include "specs.h"
+#include <jansson.h>
 
 typedef int (*worker_program)(struct host *host, const char *command, json_t *in, int64_t timeout_ms, json_t **out,
                               struct error *err);

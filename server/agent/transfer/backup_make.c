@@ -1,8 +1,13 @@
 /* Making a backup takes as long as its volumes are large, so a thread does it and callers ask until it is done. When this daemon ends, the file that was
  * begun goes and the next question begins anew. Whoever removes the file ends the work. */
+#include "backup_files.h"
 #include "backups.h"
+#include "server/agent/system/files.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/threads.h"
 #include "server/model/compression.h"
-#include "server/agent/storage/volumes.h"
+#include "transfers_state.h"
+#include "volume_copies.h"
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,7 +22,7 @@ enum {
 
 typedef Covey__Internal__V1__MakeBackupRequest Request;
 
-struct backup_job { /* protected by host->lock */
+struct backup_job { /* protected by host->transfers->lock */
     struct backup_job *next;
     char id[HOST_NAME_BYTES_MAX + 1];
     bool running;
@@ -106,7 +111,7 @@ static int finish(struct host *host, const char *id, struct error *err)
 
 static struct backup_job *find(const struct host *host, const char *id)
 {
-    struct backup_job *job = host->backups;
+    struct backup_job *job = host->transfers->backups;
     while (job != NULL && !str_eq(job->id, id)) {
         job = job->next;
     }
@@ -123,12 +128,12 @@ static void run(struct host *host, void *arg)
     if (status != STATUS_OK) {
         host_backup_remove(host, in->request->id);
     }
-    pthread_mutex_lock(&host->lock);
+    transfers__lock(host);
     struct backup_job *job = find(host, in->request->id);
     job->running = false;
     job->err = err;
-    pthread_cond_broadcast(&host->changed);
-    pthread_mutex_unlock(&host->lock);
+    pthread_cond_broadcast(&host->transfers->lock.changed);
+    transfers__unlock(host);
     json_decref(in->volumes);
     arena_clear(&in->arena);
     free(in);
@@ -138,7 +143,7 @@ static void run(struct host *host, void *arg)
 
 static void forget(struct host *host, const char *id)
 {
-    for (struct backup_job **at = &host->backups; *at != NULL; at = &(*at)->next) {
+    for (struct backup_job **at = &host->transfers->backups; *at != NULL; at = &(*at)->next) {
         if (str_eq((*at)->id, id)) {
             struct backup_job *job = *at;
             *at = job->next;
@@ -154,13 +159,13 @@ static int begin(struct host *host, const Request *request, struct error *err)
     struct backup_job *job = xcalloc(1, sizeof *job);
     *job = (struct backup_job){.running = true, .err = ERROR_INIT};
     snprintf(job->id, sizeof job->id, "%s", request->id);
-    pthread_mutex_lock(&host->lock);
+    transfers__lock(host);
     bool other = find(host, request->id) != NULL;
     if (!other) {
-        job->next = host->backups;
-        host->backups = job;
+        job->next = host->transfers->backups;
+        host->transfers->backups = job;
     }
-    pthread_mutex_unlock(&host->lock);
+    transfers__unlock(host);
     if (other) {
         free(job);
         return STATUS_OK;
@@ -177,9 +182,9 @@ static int begin(struct host *host, const Request *request, struct error *err)
     }
     if (status != STATUS_OK) {
         host_backup_remove(host, request->id);
-        pthread_mutex_lock(&host->lock);
+        transfers__lock(host);
         forget(host, request->id);
-        pthread_mutex_unlock(&host->lock);
+        transfers__unlock(host);
         json_decref(work->volumes);
         arena_clear(&work->arena);
         free(work);
@@ -191,10 +196,10 @@ static int begin(struct host *host, const Request *request, struct error *err)
 static bool wait_for_end(struct host *host, const char *id, struct error *err)
 {
     int64_t until = time_mono_ms() + ANSWER_MS;
-    pthread_mutex_lock(&host->lock);
+    transfers__lock(host);
     struct backup_job *job;
     while ((job = find(host, id)) != NULL && job->running && time_mono_ms() < until && !host->stopping) {
-        host__wait(host, HOST_WAIT_SLICE_MS);
+        waitable_lock_wait(&host->transfers->lock, HOST_WAIT_SLICE_MS);
     }
     bool ended = job == NULL || !job->running;
     if (job != NULL && ended) {
@@ -203,7 +208,7 @@ static bool wait_for_end(struct host *host, const char *id, struct error *err)
         }
         forget(host, id);
     }
-    pthread_mutex_unlock(&host->lock);
+    transfers__unlock(host);
     return ended;
 }
 
@@ -234,20 +239,21 @@ int backups__make(struct host *host, const Request *request, Covey__Internal__V1
 
 void backups__stop_all(struct host *host)
 {
-    pthread_mutex_lock(&host->lock);
-    for (const struct backup_job *job = host->backups; job != NULL; job = job->next) {
+    transfers__lock(host);
+    for (const struct backup_job *job = host->transfers->backups; job != NULL; job = job->next) {
         char *path = backups__path(host, job->id, false);
         if (job->running && unlink(path) < 0 && errno != ENOENT) {
             log_warn("backup.stop", "path=%s errno=%d", path, errno);
         }
         free(path);
     }
-    pthread_mutex_unlock(&host->lock);
+    pthread_cond_broadcast(&host->transfers->lock.changed); /* waiting calls notice host->stopping */
+    transfers__unlock(host);
 }
 
 void backups__free(struct host *host)
 {
-    while (host->backups != NULL) {
-        forget(host, host->backups->id);
+    while (host->transfers->backups != NULL) {
+        forget(host, host->transfers->backups->id);
     }
 }

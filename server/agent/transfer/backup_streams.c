@@ -3,7 +3,10 @@
  * given that shape, and what is received gets ours. Any thread; blocks on the disk. */
 #include "backups.h"
 #include "received_owners.h"
+#include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/volumes.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/host_context.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -1,9 +1,16 @@
 /* Makes volumes of an uploaded backup. A compressed archive can only be read from its start, so all snapshots are unpacked
  * in one pass: one helper decompresses the file into a pipe, and each snapshot's helper takes its span from there.
  * Any thread; blocks on the disk. */
+#include "backup_files.h"
 #include "backups.h"
+#include "server/agent/instance/instance.h"
+#include "server/agent/storage/disk.h"
+#include "server/agent/storage/idmaps.h"
+#include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_ids.h"
 #include "server/agent/storage/volumes.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/limits.h"
 #include "server/agent/system/worker.h"
 #include <stdlib.h>
 #include <unistd.h>

@@ -1,8 +1,13 @@
 /* Files of backups: backups/ID in the state folder. What is being made or has been uploaded to be restored is `.tmp-ID`, which no daemon finds again after
  * its start. Any thread; blocks on the disk. */
 #include "backups.h"
+
+#include "backup_files.h"
 #include "server/agent/storage/links.h"
-#include "server/agent/storage/volumes.h"
+#include "server/agent/storage/own_folders.h"
+#include "server/agent/system/files.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/host_context.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -64,13 +69,13 @@ int host_backup_open(struct host *host, const char *id, int *fd, int64_t *size, 
 int backups__make_file(struct host *host, const char *id, int *fd, struct error *err)
 {
     char *folder = xasprintf("%s/" FOLDER, host->state_dir), *path = backups__path(host, id, false);
-    pthread_rwlock_rdlock(&host->own_folders);
+    own_folders__pin(host);
     int status = dir_make(folder, 0700, err);
     *fd = status == STATUS_OK ? open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600) : -1;
     if (status == STATUS_OK && *fd < 0) {
         status = error_errno(err, errno, "Failed to make a file for the backup");
     }
-    pthread_rwlock_unlock(&host->own_folders);
+    own_folders__unpin(host);
     free(folder);
     free(path);
     return status;
@@ -79,11 +84,11 @@ int backups__make_file(struct host *host, const char *id, int *fd, struct error 
 void host_backup_remove(struct host *host, const char *id)
 {
     if (host__name_ok(id)) {
-        pthread_rwlock_rdlock(&host->own_folders);
+        own_folders__pin(host);
         remove_file(backups__path(host, id, false));
         remove_file(backups__path(host, id, true));
         remove_file(index_path(host, id));
-        pthread_rwlock_unlock(&host->own_folders);
+        own_folders__unpin(host);
         backup_streams__forget(host, id);
     }
     links__tidy_backups(host);

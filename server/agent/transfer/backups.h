@@ -2,7 +2,8 @@
 #ifndef COVEY_SERVER_HOST_BACKUPS_H
 #define COVEY_SERVER_HOST_BACKUPS_H
 
-#include "server/agent/host_private.h"
+#include "server/agent/system/specs.h"
+#include <jansson.h>
 
 #define BACKUP_UNFINISHED ".tmp-"
 
@@ -26,7 +27,20 @@ char *backups__find(const struct host *host, const char *id, struct error *err);
 /* An empty file that is not finished. */
 int backups__make_file(struct host *host, const char *id, int *fd, struct error *err);
 
+/* At startup: removes unfinished and uploaded backups, or all backups. */
+void backups__clean(struct host *host, bool all);
+
+/* ---- backup_make.c ---- */
+int backups__make(struct host *host, const Covey__Internal__V1__MakeBackupRequest *request,
+                  Covey__Internal__V1__MakeBackupResponse *out, struct error *err);
+/* Interrupts the backups that are being written. */
+void backups__stop_all(struct host *host);
+void backups__free(struct host *host);
+
 /* ---- backup_unpack.c ---- */
+int backups__restore_instance(struct host *host, const char *id, const InstanceSpec *spec, struct error *err);
+int backups__restore_volume(struct host *host, const Covey__Internal__V1__UnpackBackupRequest *request,
+                            struct error *err);
 /* The ids that the files of this volume have in the archive, as JSON. */
 json_t *backups__owners(const json_t *index, const struct unpacking *in);
 

@@ -1,9 +1,12 @@
 /* See custom_transfer.h. Thread: the call's; blocks on disk and network. */
 #include "custom_transfer.h"
 
-#include "server/agent/storage/inner.h"
 #include "received_owners.h"
+#include "server/agent/storage/disk.h"
+#include "server/agent/storage/inner.h"
+#include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volumes.h"
+#include "server/agent/system/host_context.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>

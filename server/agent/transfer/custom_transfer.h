@@ -4,6 +4,8 @@
 #define COVEY_SERVER_HOST_CUSTOM_TRANSFER_H
 
 #include "rsync.h"
+#include "server/agent/system/specs.h"
+#include <jansson.h>
 
 struct custom_transfer {
     bool disk; /* its bytes travel as they are, not by rsync */

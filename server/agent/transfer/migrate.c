@@ -3,14 +3,20 @@
 #include "migrate.h"
 
 #include "custom_transfer.h"
-#include "server/agent/instance/exec_private.h"
-#include "server/agent/storage/inner.h"
 #include "received_owners.h"
 #include "rsync.h"
+#include "server/agent/instance/exec.h"
+#include "server/agent/instance/instance.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/storage/idmaps.h"
+#include "server/agent/storage/inner.h"
+#include "server/agent/storage/volume_access.h"
+#include "server/agent/storage/volumes.h"
 #include "server/lib/migration/index.h"
 #include "server/lib/migration/offer.h"
 #include "server/lib/migration/watch.h"
-#include "server/agent/storage/volumes.h"
+#include "transfers_state.h"
+#include "volume_copies.h"
 #include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
@@ -24,10 +30,10 @@ enum { CONTROL, FS, STREAMS, LEFT_ALONE_MS = 60000, SESSIONS_MAX = 64 };
 static const char *const names[STREAMS] = {"control", "fs"};
 
 struct migration_session {
-    struct migration_session *next; /* host->migrations; host->lock */
+    struct migration_session *next; /* host->transfers->migrations; host->transfers->lock */
     char *operation, *secrets[STREAMS];
     struct migration_stream *streams[STREAMS];
-    bool busy; /* a call works on it; host->lock */
+    bool busy; /* a call works on it; host->transfers->lock */
     int64_t left_ms;
     struct migration_watch watch;
     struct arena arena; /* of the offer */
@@ -54,7 +60,7 @@ static void session_free(struct migration_session *session)
 
 static struct migration_session **find_locked(struct host *host, const char *operation)
 {
-    struct migration_session **at = &host->migrations;
+    struct migration_session **at = &host->transfers->migrations;
     while (*at != NULL && strcmp((*at)->operation, operation) != 0) {
         at = &(*at)->next;
     }
@@ -64,9 +70,9 @@ static struct migration_session **find_locked(struct host *host, const char *ope
 /* Takes it out of the table for good. */
 static void session_end(struct host *host, struct migration_session *session)
 {
-    pthread_mutex_lock(&host->lock);
+    transfers__lock(host);
     *find_locked(host, session->operation) = session->next;
-    pthread_mutex_unlock(&host->lock);
+    transfers__unlock(host);
     session_free(session);
     malloc_trim(0); /* gRPC had megabytes on their way, which the allocator would keep */
 }
@@ -74,17 +80,17 @@ static void session_end(struct host *host, struct migration_session *session)
 static int session_add(struct host *host, struct migration_session *session, struct error *err)
 {
     unsigned count = 0;
-    pthread_mutex_lock(&host->lock);
-    for (const struct migration_session *one = host->migrations; one != NULL; one = one->next) {
+    transfers__lock(host);
+    for (const struct migration_session *one = host->transfers->migrations; one != NULL; one = one->next) {
         count += one->streams[CONTROL] != NULL; /* else a mark of migrate__cancel() */
     }
     const bool known = *find_locked(host, session->operation) != NULL;
     const bool room = count < SESSIONS_MAX && !host->stopping;
     if (room && !known) {
-        session->next = host->migrations;
-        host->migrations = session;
+        session->next = host->transfers->migrations;
+        host->transfers->migrations = session;
     }
-    pthread_mutex_unlock(&host->lock);
+    transfers__unlock(host);
     if (known) { /* a leader before this one has begun it; the other server's streams are used up */
         return error_set(err, STATUS_ABORTED, "The migration broke off: begin it again");
     }
@@ -95,22 +101,22 @@ static int session_add(struct host *host, struct migration_session *session, str
 struct migration_stream *migrate__stream(struct host *host, const char *operation, const char *secret)
 {
     struct migration_stream *found = NULL;
-    pthread_mutex_lock(&host->lock);
+    transfers__lock(host);
     const struct migration_session *session = *find_locked(host, operation);
     for (int i = 0; session != NULL && i < STREAMS; i++) {
         if (session->secrets[i] != NULL && stream__same_secret(session->secrets[i], secret)) {
             found = migration_stream_ref(session->streams[i]);
         }
     }
-    pthread_mutex_unlock(&host->lock);
+    transfers__unlock(host);
     return found;
 }
 
 bool migrate__has(struct host *host, const char *operation)
 {
-    pthread_mutex_lock(&host->lock);
+    transfers__lock(host);
     const bool known = *find_locked(host, operation) != NULL;
-    pthread_mutex_unlock(&host->lock);
+    transfers__unlock(host);
     return known;
 }
 
@@ -119,8 +125,8 @@ void migrate__tick(struct host *host, bool all)
     for (bool more = true; more;) {
         struct migration_session *left = NULL;
         const int64_t now = time_mono_ms();
-        pthread_mutex_lock(&host->lock);
-        for (struct migration_session **at = &host->migrations; *at != NULL && left == NULL;) {
+        transfers__lock(host);
+        for (struct migration_session **at = &host->transfers->migrations; *at != NULL && left == NULL;) {
             if ((*at)->busy && all) { /* its call ends it */
                 migration_stream_close((*at)->streams[CONTROL]);
                 migration_stream_close((*at)->streams[FS]);
@@ -132,7 +138,7 @@ void migrate__tick(struct host *host, bool all)
             left = *at;
             *at = left->next;
         }
-        pthread_mutex_unlock(&host->lock);
+        transfers__unlock(host);
         more = left != NULL;
         if (left != NULL) {
             session_free(left);
@@ -147,14 +153,14 @@ static void refuse_locked(struct host *host, const char *operation)
     arena_init(&mark->arena);
     mark->operation = xstrdup(operation);
     mark->left_ms = time_mono_ms();
-    mark->next = host->migrations;
-    host->migrations = mark;
+    mark->next = host->transfers->migrations;
+    host->transfers->migrations = mark;
 }
 
 int migrate__cancel(struct host *host, const char *operation, struct error *err)
 {
     struct migration_stream *streams[STREAMS] = {NULL};
-    pthread_mutex_lock(&host->lock);
+    transfers__lock(host);
     const struct migration_session *session = *find_locked(host, operation);
     for (int i = 0; session != NULL && i < STREAMS && session->streams[i] != NULL; i++) {
         streams[i] = migration_stream_ref(session->streams[i]);
@@ -162,7 +168,7 @@ int migrate__cancel(struct host *host, const char *operation, struct error *err)
     if (session == NULL) {
         refuse_locked(host, operation);
     }
-    pthread_mutex_unlock(&host->lock);
+    transfers__unlock(host);
     for (int i = 0; i < STREAMS && streams[i] != NULL; i++) { /* who works on it ends it */
         migration_stream_close(streams[i]);
         migration_stream_unref(streams[i]);
@@ -223,16 +229,16 @@ static int session_open(struct host *host, const Request *request, struct migrat
 /* Its next call takes it. */
 static void session_leave(struct host *host, struct migration_session *session)
 {
-    pthread_mutex_lock(&host->lock);
+    transfers__lock(host);
     session->busy = false;
     session->left_ms = time_mono_ms();
-    pthread_mutex_unlock(&host->lock);
+    transfers__unlock(host);
 }
 
 /* One that was opened and is left alone; NULL: none. */
 static struct migration_session *session_take(struct host *host, const char *operation)
 {
-    pthread_mutex_lock(&host->lock);
+    transfers__lock(host);
     struct migration_session *session = *find_locked(host, operation);
     if (session != NULL && (session->busy || session->streams[CONTROL] == NULL)) {
         session = NULL;
@@ -240,7 +246,7 @@ static struct migration_session *session_take(struct host *host, const char *ope
     if (session != NULL) {
         session->busy = true;
     }
-    pthread_mutex_unlock(&host->lock);
+    transfers__unlock(host);
     return session;
 }
 

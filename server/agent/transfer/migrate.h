@@ -3,7 +3,7 @@
 #ifndef COVEY_SERVER_HOST_MIGRATE_H
 #define COVEY_SERVER_HOST_MIGRATE_H
 
-#include "server/agent/host_private.h"
+#include "server/agent/system/specs.h"
 #include "server/lib/migration/stream.h"
 
 /* What the agent is asked (agent.proto); they block. */

@@ -1,6 +1,9 @@
 /* See received_owners.h. */
 #include "received_owners.h"
 
+#include "server/agent/storage/idmaps.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/host_context.h"
 #include <errno.h>
 #include <fts.h>
 #include <stdlib.h>

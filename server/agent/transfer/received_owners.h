@@ -2,7 +2,8 @@
 #ifndef COVEY_SERVER_HOST_RECEIVED_OWNERS_H
 #define COVEY_SERVER_HOST_RECEIVED_OWNERS_H
 
-#include "server/agent/host_private.h"
+#include "server/agent/system/specs.h"
+#include "server/model/id_ranges.h"
 
 /* LXD lists the range of a raw.idmap line "both" twice, and the kernel refuses such a map. */
 void received_owners__drop_duplicates(struct id_ranges *ids);

@@ -4,6 +4,8 @@
 #include "rsync.h"
 
 #include "server/agent/storage/volumes.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/limits.h"
 #include "server/agent/system/worker.h"
 #include <errno.h>
 #include <fcntl.h>

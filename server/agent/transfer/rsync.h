@@ -2,7 +2,8 @@
 #ifndef COVEY_SERVER_HOST_RSYNC_H
 #define COVEY_SERVER_HOST_RSYNC_H
 
-#include "server/agent/host_private.h"
+#include "server/agent/system/specs.h"
+#include "server/model/id_ranges.h"
 
 /* The way to the other end, where rsync runs, too. Both functions block; each is called by one thread. */
 struct rsync_lane {

@@ -3,8 +3,11 @@
  * leaves nothing but a folder that is removed; after a start of the daemon that is everything kept. */
 #include "streams.h"
 
+#include "server/agent/registry/registry.h"
+#include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/worker.h"
+#include "transfers_state.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -13,11 +16,10 @@
 #include <unistd.h>
 
 typedef Covey__Internal__V1__VolumeFrame Frame;
-typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 
 enum { KEPT_MS = 5 * 60 * 1000, NAME_RANDOM_BYTES = 8 };
 
-struct kept { /* host->lock */
+struct kept { /* host->transfers->lock */
     struct kept *next;
     char *name;   /* the same on both sides */
     char *volume; /* its path */
@@ -35,10 +37,10 @@ static void keep(struct host *host, const char *name, const char *volume, const 
     *one = (struct kept){
         .name = xstrdup(name), .volume = xstrdup(volume), .path = xstrdup(path), .used_ms = time_mono_ms()};
     one->origin = origin != NULL ? xstrdup(origin) : NULL;
-    pthread_mutex_lock(&host->lock);
-    one->next = host->kept;
-    host->kept = one;
-    pthread_mutex_unlock(&host->lock);
+    transfers__lock(host);
+    one->next = host->transfers->kept;
+    host->transfers->kept = one;
+    transfers__unlock(host);
 }
 
 static void kept_free(struct kept *one)
@@ -54,8 +56,8 @@ void streams__tick(struct host *host)
 {
     for (bool more = true; more;) {
         struct kept *old = NULL;
-        pthread_mutex_lock(&host->lock);
-        for (struct kept **at = &host->kept; *at != NULL && old == NULL;) {
+        transfers__lock(host);
+        for (struct kept **at = &host->transfers->kept; *at != NULL && old == NULL;) {
             if ((*at)->users > 0 || time_mono_ms() - (*at)->used_ms < KEPT_MS) {
                 at = &(*at)->next;
                 continue;
@@ -63,7 +65,7 @@ void streams__tick(struct host *host)
             old = *at;
             *at = old->next;
         }
-        pthread_mutex_unlock(&host->lock);
+        transfers__unlock(host);
         more = old != NULL;
         struct error err = ERROR_INIT;
         if (old != NULL && volumes__drop(host, old->path, &err) != STATUS_OK) {
@@ -92,15 +94,15 @@ static bool has_name(const json_t *names, const char *name)
 static struct kept *find_before(struct host *host, const struct pool *pool, const json_t *names, const char *volume)
 {
     struct kept *found = NULL;
-    pthread_mutex_lock(&host->lock);
-    for (struct kept *one = host->kept; one != NULL && found == NULL; one = one->next) {
+    transfers__lock(host);
+    for (struct kept *one = host->transfers->kept; one != NULL && found == NULL; one = one->next) {
         if (one->origin != NULL && has_name(names, one->name) && str_prefix(one->volume, pool->folder) &&
             pool->driver->stream_related(one->origin, volume)) {
             found = one;
             found->users++;
         }
     }
-    pthread_mutex_unlock(&host->lock);
+    transfers__unlock(host);
     return found;
 }
 
@@ -109,10 +111,10 @@ static void let_go(struct host *host, struct kept *one)
     if (one == NULL) {
         return;
     }
-    pthread_mutex_lock(&host->lock);
+    transfers__lock(host);
     one->users--;
     one->used_ms = time_mono_ms();
-    pthread_mutex_unlock(&host->lock);
+    transfers__unlock(host);
 }
 
 json_t *streams__ask(struct host *host, const PoolSpec *spec)
@@ -121,13 +123,13 @@ json_t *streams__ask(struct host *host, const PoolSpec *spec)
     json_t *names = NULL, *about = NULL;
     if (pool__open(host, spec, &pool, ERROR_IGNORED) == STATUS_OK && pool.driver->stream_receive != NULL) {
         names = json_array();
-        pthread_mutex_lock(&host->lock);
-        for (const struct kept *one = host->kept; one != NULL; one = one->next) {
+        transfers__lock(host);
+        for (const struct kept *one = host->transfers->kept; one != NULL; one = one->next) {
             if (str_prefix(one->volume, pool.folder)) {
                 json_array_append_new(names, json_string(one->name));
             }
         }
-        pthread_mutex_unlock(&host->lock);
+        transfers__unlock(host);
         about = json_pack("{s:s, s:o}", "form", pool.driver->name, "have", names);
     }
     pool__close(&pool);

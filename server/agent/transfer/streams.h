@@ -3,7 +3,10 @@
 #ifndef COVEY_SERVER_HOST_STREAMS_H
 #define COVEY_SERVER_HOST_STREAMS_H
 
+#include "proto/rpc/rpc.h"
+#include "server/agent/system/specs.h"
 #include "sync.h"
+#include <jansson.h>
 
 /* What a member that asks says of itself; NULL: its pool's driver has no streams. Caller releases. */
 json_t *streams__ask(struct host *host, const PoolSpec *spec);

@@ -3,15 +3,16 @@
 #include "sync.h"
 
 #include "rsync.h"
+#include "server/agent/storage/idmaps.h"
+#include "server/agent/storage/volume_access.h"
+#include "server/agent/system/host_context.h"
 #include "streams.h"
-#include "server/agent/storage/volumes.h"
 #include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 typedef Covey__Internal__V1__VolumeFrame Frame;
-typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 
 static const Frame no_frame = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
 

@@ -2,7 +2,8 @@
 #ifndef COVEY_SERVER_HOST_SYNC_H
 #define COVEY_SERVER_HOST_SYNC_H
 
-#include "server/agent/host_private.h"
+#include "proto/rpc/rpc.h"
+#include "server/agent/system/specs.h"
 
 /* ---- the stream: frames, of which an empty one is the end of what its side says ---- */
 struct sync_talk {

@@ -1,11 +1,20 @@
 /* A stopped container's volume and logs from one member to another. The helper program of the source packs the volume into a pipe, the daemons pass the bytes
  * on, the helper of the target unpacks them from a pipe; nothing is kept in memory but what is on its way. The new copy counts when the source has told its
  * totals and all agree: until then it is a folder that the next start removes. Thread: the call's, and one more that waits for the helper. */
+#include "transfer.h"
+
 #include "streams.h"
+#include "sync.h"
+#include "proto/rpc/bytes.h"
+#include "server/agent/instance/instance.h"
+#include "server/agent/instance/logs.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/storage/idmaps.h"
+#include "server/agent/storage/owners.h"
+#include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_ids.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/worker.h"
-#include "proto/rpc/bytes.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <malloc.h>

@@ -1,7 +1,6 @@
 /* Exec through the agent's RPCs: the matrix of spec/api.md 6.1 against one running container. */
 #include "world.h"
-#include "server/agent/host_limits.h"
-#include "server/agent/host_private.h"
+#include "server/agent/system/limits.h"
 #include <pthread.h>
 
 static Spec *box;

@@ -1,6 +1,5 @@
 /* Image files: receiving, checks of metadata.yaml, split images, transfer between members, hostile tarballs. */
 #include "world.h"
-#include "server/agent/host_private.h"
 #include <archive.h>
 #include <archive_entry.h>
 #include <pthread.h>
@@ -556,7 +555,7 @@ static void test_pools(void **state)
     pool = pool_spec("p2", "dir", "/nonexistent-covey");
     FAILS(STATUS_INVALID_ARGUMENT, "doesn't exist", world_call("CreatePool", &pool->base, NULL));
     pool = pool_spec("p2", "dir", arena_printf(&w.arena, "%s/images", w.dir));
-    FAILS(STATUS_INVALID_ARGUMENT, "inside of the server's state directory", world_call("CreatePool", &pool->base, NULL));
+    FAILS(STATUS_INVALID_ARGUMENT, "inside the server's state directory", world_call("CreatePool", &pool->base, NULL));
     char outside[] = "/tmp/covey-host-pool-XXXXXX";
     assert_non_null(mkdtemp(outside));
     char *file = arena_printf(&w.arena, "%s/file", outside);

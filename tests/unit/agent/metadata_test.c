@@ -1,5 +1,6 @@
 /* metadata.yaml of an image: what must be there, keys that occur twice, templates, and writing it again. */
-#include "server/agent/host_private.h"
+#include "server/agent/images/images.h"
+#include "server/agent/images/image_files.h"
 #include "server/lib/templates/metadata.h"
 
 #include <setjmp.h>

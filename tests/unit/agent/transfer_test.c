@@ -1,5 +1,4 @@
 /* A container's volume from one host to another with a different id map: every kind of file, bit by bit; and what breaks on the way leaves nothing. */
-#include "server/agent/host_private.h"
 #include "world.h"
 #include <ftw.h>
 #include <sys/sysmacros.h>

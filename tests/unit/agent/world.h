@@ -23,6 +23,14 @@
 #include "proto/rpc/rpc.h"
 #include "server/agent/system/step.h"
 #include "server/agent/host.h"
+#include "server/agent/host_private.h"
+#include "server/agent/storage/volume_access.h"
+#include "server/agent/transfer/volume_copies.h"
+#include "server/agent/transfer/volume_requests.h"
+#include "server/agent/storage/volume_descriptions.h"
+#include "server/agent/images/images.h"
+#include "server/agent/transfer/transfer.h"
+#include "server/agent/instance/instance.h"
 
 typedef Covey__Internal__V1__InstanceSpec Spec;
 #define AGENT "covey.internal.v1.Agent"

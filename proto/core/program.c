@@ -1,0 +1,106 @@
+/* See program.h. */
+#include "program.h"
+#include "core.h"
+#include <fcntl.h>
+#include <limits.h>
+#include <signal.h>
+#include <spawn.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+static char *executable_path(const char *directory, const char *subdirectory, const char *name)
+{
+    char *path = xasprintf("%s%s/%s", directory, subdirectory, name);
+    if (access(path, X_OK) == 0) {
+        return path;
+    }
+    free(path);
+    return NULL;
+}
+
+static char *find_near_self(const char *name)
+{
+    char directory[PATH_MAX];
+    const ssize_t length = readlink("/proc/self/exe", directory, sizeof directory - 1);
+    directory[length > 0 ? length : 0] = '\0';
+    char *slash = strrchr(directory, '/');
+    if (slash == NULL) {
+        return NULL;
+    }
+    *slash = '\0';
+    char *path = executable_path(directory, "", name);
+    while (path == NULL && slash != NULL) {
+        *slash = '\0';
+        path = executable_path(directory, "/libexec/covey", name);
+        slash = strrchr(directory, '/');
+    }
+    return path;
+}
+
+char *program_find(const char *name, struct error *err)
+{
+    const char *libexec = getenv("COVEY_LIBEXEC");
+    char *path = str_empty(libexec) ? NULL : executable_path(libexec, "", name);
+    if (path == NULL) {
+        path = find_near_self(name);
+    }
+    if (path == NULL) {
+        error_set(err, STATUS_FAILED_PRECONDITION, "The program %s was not found (set COVEY_LIBEXEC to its directory)",
+                  name);
+    }
+    return path;
+}
+
+static int add_descriptors(const struct program *program, posix_spawn_file_actions_t *actions)
+{
+    for (int i = 0; i < (int)program->fd_count; i++) {
+        const int fd = program->fds[i];
+        int failed = 0;
+        if (fd == PROGRAM_FD_NULL) {
+            failed = posix_spawn_file_actions_addopen(actions, i, "/dev/null", O_RDWR, 0);
+        } else if (fd != PROGRAM_FD_INHERIT) {
+            failed = posix_spawn_file_actions_adddup2(actions, fd, i);
+        }
+        if (failed != 0) {
+            return failed;
+        }
+    }
+    return program->close_other_fds ? posix_spawn_file_actions_addclosefrom_np(actions, (int)program->fd_count) : 0;
+}
+
+static int spawn_with_actions(const struct program *program, const posix_spawn_file_actions_t *actions, pid_t *pid)
+{
+    posix_spawnattr_t attributes;
+    int failed = posix_spawnattr_init(&attributes);
+    if (failed != 0) {
+        return failed;
+    }
+    sigset_t none;
+    sigset_t all;
+    sigemptyset(&none);
+    sigfillset(&all);
+    posix_spawnattr_setsigmask(&attributes, &none);
+    posix_spawnattr_setsigdefault(&attributes, &all);
+    const int isolation = program->isolated ? POSIX_SPAWN_SETPGROUP | POSIX_SPAWN_SETSIGDEF : 0;
+    posix_spawnattr_setflags(&attributes, (short)(POSIX_SPAWN_SETSIGMASK | isolation));
+    failed = posix_spawnp(pid, program->path != NULL ? program->path : program->argv[0], actions, &attributes,
+                          (char *const *)program->argv, program->env != NULL ? (char *const *)program->env : environ);
+    posix_spawnattr_destroy(&attributes);
+    return failed;
+}
+
+int program_start(const struct program *program, pid_t *pid)
+{
+    posix_spawn_file_actions_t actions;
+    int failed = posix_spawn_file_actions_init(&actions);
+    if (failed != 0) {
+        return failed;
+    }
+    failed = add_descriptors(program, &actions);
+    if (failed == 0) {
+        failed = spawn_with_actions(program, &actions, pid);
+    }
+    posix_spawn_file_actions_destroy(&actions);
+    return failed;
+}

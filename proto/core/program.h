@@ -1,0 +1,35 @@
+/* Finds covey's helper programs, and starts programs. Any thread. */
+#ifndef COVEY_PROTO_CORE_PROGRAM_H
+#define COVEY_PROTO_CORE_PROGRAM_H
+
+#include "error.h"
+#include <stdbool.h>
+#include <stddef.h>
+#include <sys/types.h>
+
+/* Returns the path of one of covey's programs, which the caller frees, or NULL with FAILED_PRECONDITION. Searches
+ * $COVEY_LIBEXEC, the directory of the running program, and libexec/covey in that directory and its parents. The last
+ * rule covers both an installation and the build tree. */
+char *program_find(const char *name, struct error *err);
+
+enum {
+    PROGRAM_FD_INHERIT = -1, /* the child keeps this process's descriptor of that number */
+    PROGRAM_FD_NULL = -2,    /* the child gets /dev/null */
+};
+
+struct program {
+    const char *path; /* NULL searches $PATH for argv[0], unless that contains a slash */
+    const char *const *argv;
+    const char *const *env; /* NULL passes this process's environment */
+    /* fds[i] becomes the child's descriptor i. They are copied in order, so fds[i] must not be below i. */
+    const int *fds;
+    size_t fd_count;
+    bool close_other_fds; /* also close descriptors that lack FD_CLOEXEC */
+    bool isolated;        /* start a new process group, and reset ignored signals to their defaults */
+};
+
+/* Starts the program with no signals blocked. Returns 0 or an errno value; the caller waits for *pid. Uses posix_spawn,
+ * because a process with gRPC threads must not fork. */
+int program_start(const struct program *program, pid_t *pid);
+
+#endif

@@ -1,0 +1,49 @@
+/* Access to the files of a running or stopped container. A helper does the work as the container's root. Any thread;
+ * blocks. */
+#ifndef COVEY_SERVER_AGENT_INSTANCE_FILES_H
+#define COVEY_SERVER_AGENT_INSTANCE_FILES_H
+
+#include "server/agent/system/specs.h"
+
+struct host_file_info {
+    char type[16]; /* file, directory or symlink */
+    int64_t size;  /* of the data that follows: the content, the link's target, or the zero-terminated entry names */
+    int64_t uid, gid, mode;
+    int64_t modified_s, modified_ns;
+};
+
+struct host_file_change {
+    const char *path, *type, *write;
+    int64_t uid, gid, mode; /* for a new file; -1 selects the default */
+};
+
+/* A transfer in progress. End it with host_file_end(). */
+struct host_file;
+
+/* On success, exactly info->size bytes can be read from *fd. */
+int host_file_read(struct host *host, const InstanceSpec *spec, const char *path, struct host_file **out,
+                   struct host_file_info *info, int *fd, struct error *err);
+/* On success, pass the content to host_file_put(). A stopped container is busy meanwhile. */
+int host_file_write(struct host *host, const InstanceSpec *spec, const struct host_file_change *change,
+                    struct host_file **out, struct error *err);
+/* Returns false if the helper no longer reads; host_file_end() then gives the reason. */
+bool host_file_put(struct host_file *file, const void *data, size_t len);
+/* Whether the container is stopped. It then stays stopped until the transfer ends. */
+bool host_file_rests(const struct host_file *file);
+/* Returns the pipe to which host_file_put() writes, for callers that write to it themselves. */
+int host_file_pipe(const struct host_file *file);
+/* Waits for the helper and returns its result. If `whole` is false, the write is abandoned: an existing file stays
+ * unchanged, and a new one does not appear. */
+int host_file_end(struct host_file *file, bool whole, struct error *err);
+int host_file_remove(struct host *host, const InstanceSpec *spec, const char *path, struct error *err);
+
+/* Starts an SFTP server. Write the requests to *to and close it after the last one; read the responses from *from. */
+int host_sftp_begin(struct host *host, const InstanceSpec *spec, struct host_file **out, int *from, int *to,
+                    struct error *err);
+/* Writes all of `data`. Returns false if the helper no longer reads. */
+bool host_file_pass(int to, const void *data, size_t len);
+/* Returns false once the container has started or stopped, or is waiting to, so the session no longer shows its files.
+ */
+bool host_sftp_lasts(const struct host_file *file);
+
+#endif

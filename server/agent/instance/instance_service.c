@@ -1,0 +1,189 @@
+/* The handlers for containers, their commands, logs and templates. They run on the agent's worker threads and may
+ * block. */
+#include "covey/internal/v1/agent.rpc.h"
+#include "exec.h"
+#include "instance.h"
+#include "logs.h"
+#include "server/agent/storage/idmaps.h"
+#include "status_streams.h"
+#include "templates.h"
+#include "usage.h"
+
+static int delete_instance(struct rpc_call *call, const InstanceSpec *request, Covey__V1__Empty **response,
+                           struct error *err, void *ud)
+{
+    return instances__delete(ud, request, err);
+}
+
+static int forget_instance(struct rpc_call *call, const InstanceSpec *request, Covey__V1__Empty **response,
+                           struct error *err, void *ud)
+{
+    return instances__forget(ud, request, err);
+}
+
+static int start_instance(struct rpc_call *call, const InstanceSpec *request,
+                          Covey__Internal__V1__StartInstanceResponse **response, struct error *err, void *ud)
+{
+    return instances__start(ud, request, rpc_arena(call), response, err);
+}
+
+static int stop_instance(struct rpc_call *call, const Covey__Internal__V1__StopInstanceRequest *request,
+                         Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return instances__stop(ud, request, call, err);
+}
+
+static int freeze_instance(struct rpc_call *call, const Covey__Internal__V1__FreezeInstanceRequest *request,
+                           Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return instances__freeze(ud, request->spec, request->unfreeze, err);
+}
+
+/* With running_only, a failure does not keep the other instances from getting their limits. */
+static int apply_instances(struct rpc_call *call, const Covey__Internal__V1__ApplyInstancesRequest *request,
+                           Covey__Internal__V1__InstanceKeys **response, struct error *err, void *ud)
+{
+    int status = STATUS_OK;
+    for (size_t i = 0; i < request->n_specs && (!status || request->running_only); i++) {
+        struct error one = ERROR_INIT;
+        if (instances__apply(ud, request->specs[i], request->running_only, &one) && !status) {
+            *err = one;
+            status = (int)one.code;
+        }
+    }
+    if (!status && request->n_specs == 1 && !request->running_only) {
+        idmap__next(ud, request->specs[0], rpc_arena(call), response);
+    }
+    return status;
+}
+
+static int follow_guest_socket(struct rpc_call *call, const InstanceSpec *request, Covey__V1__Empty **response,
+                               struct error *err, void *ud)
+{
+    return guest__follow(ud, request, err);
+}
+
+static int get_instance_state(struct rpc_call *call, const InstanceSpec *request, Covey__V1__InstanceState **response,
+                              struct error *err, void *ud)
+{
+    return state__get(ud, request, rpc_arena(call), response, err);
+}
+
+static int list_instances(struct rpc_call *call, const Covey__Internal__V1__ListInstancesRequest *request,
+                          Covey__Internal__V1__ListInstancesResponse **response, struct error *err, void *ud)
+{
+    Covey__Internal__V1__ListInstancesResponse *out = arena_alloc(rpc_arena(call), sizeof(*out));
+    covey__internal__v1__list_instances_response__init(out);
+    host_instances(ud, rpc_arena(call), &out->instances, &out->n_instances);
+    *response = out;
+    return STATUS_OK;
+}
+
+static int get_usage(struct rpc_call *call, const Covey__Internal__V1__ListInstancesRequest *request,
+                     Covey__Internal__V1__HostUsage **response, struct error *err, void *ud)
+{
+    Covey__Internal__V1__HostUsage *out = arena_alloc(rpc_arena(call), sizeof(*out));
+    host__usage(ud, rpc_arena(call), out);
+    *response = out;
+    return STATUS_OK;
+}
+
+static int cancel_exec(struct rpc_call *call, const Covey__Internal__V1__CancelExecRequest *request,
+                       Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return exec__cancel(ud, request->operation, err);
+}
+
+static int list_logs(struct rpc_call *call, const Covey__Internal__V1__LogRequest *request,
+                     Covey__Internal__V1__ListLogsResponse **response, struct error *err, void *ud)
+{
+    Covey__Internal__V1__ListLogsResponse *out = arena_alloc(rpc_arena(call), sizeof(*out));
+    covey__internal__v1__list_logs_response__init(out);
+    *response = out;
+    return logs__list(ud, request->spec, rpc_arena(call), &out->names, &out->n_names, err);
+}
+
+static int read_log(struct rpc_call *call, const Covey__Internal__V1__LogRequest *request,
+                    Covey__Internal__V1__ReadLogResponse **response, struct error *err, void *ud)
+{
+    Covey__Internal__V1__ReadLogResponse *out = arena_alloc(rpc_arena(call), sizeof(*out));
+    covey__internal__v1__read_log_response__init(out);
+    *response = out;
+    return logs__read(ud, request->spec, request->file, request->offset, rpc_arena(call), &out->data, &out->size, err);
+}
+
+static int delete_log(struct rpc_call *call, const Covey__Internal__V1__LogRequest *request,
+                      Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return logs__delete(ud, request->spec, request->file, err);
+}
+
+static int get_metadata(struct rpc_call *call, const InstanceSpec *request,
+                        Covey__V1__GetInstanceMetadataResponse **response, struct error *err, void *ud)
+{
+    return templates__get_metadata(ud, request, rpc_arena(call), response, err);
+}
+
+static int update_metadata(struct rpc_call *call, const Covey__Internal__V1__UpdateMetadataRequest *request,
+                           Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return templates__update_metadata(ud, request, err);
+}
+
+static int list_templates(struct rpc_call *call, const InstanceSpec *request,
+                          Covey__V1__ListInstanceTemplatesResponse **response, struct error *err, void *ud)
+{
+    return templates__list(ud, request, rpc_arena(call), response, err);
+}
+
+static int read_template(struct rpc_call *call, const Covey__Internal__V1__TemplateRequest *request,
+                         Covey__Internal__V1__TemplateResponse **response, struct error *err, void *ud)
+{
+    Covey__Internal__V1__TemplateResponse *out = arena_alloc(rpc_arena(call), sizeof(*out));
+    covey__internal__v1__template_response__init(out);
+    *response = out;
+    return templates__read(ud, request, rpc_arena(call), &out->data, err);
+}
+
+static int write_template(struct rpc_call *call, const Covey__Internal__V1__TemplateRequest *request,
+                          Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return templates__write(ud, request, err);
+}
+
+static int delete_template(struct rpc_call *call, const Covey__Internal__V1__TemplateRequest *request,
+                           Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return templates__remove(ud, request, err);
+}
+
+void instances__bind(struct host *host)
+{
+    static const struct rpc_binding bindings[] = {
+        RPC_METHOD(Internal_Agent, DeleteInstance, delete_instance),
+        RPC_METHOD(Internal_Agent, ForgetInstance, forget_instance),
+        RPC_METHOD(Internal_Agent, StartInstance, start_instance),
+        RPC_METHOD(Internal_Agent, StopInstance, stop_instance),
+        RPC_METHOD(Internal_Agent, FreezeInstance, freeze_instance),
+        RPC_METHOD(Internal_Agent, ApplyInstances, apply_instances),
+        RPC_METHOD(Internal_Agent, FollowGuestSocket, follow_guest_socket),
+        RPC_METHOD(Internal_Agent, GetInstanceState, get_instance_state),
+        RPC_METHOD(Internal_Agent, ListInstances, list_instances),
+        RPC_METHOD(Internal_Agent, GetUsage, get_usage),
+        RPC_METHOD(Internal_Agent, WatchInstances, status_streams__open),
+        RPC_METHOD(Internal_Agent, Exec, exec__handle),
+        RPC_METHOD(Internal_Agent, Console, console__handle),
+        RPC_METHOD(Internal_Agent, CancelExec, cancel_exec),
+        RPC_METHOD(Internal_Agent, Connect, exec__connect),
+        RPC_METHOD(Internal_Agent, ListLogs, list_logs),
+        RPC_METHOD(Internal_Agent, ReadLog, read_log),
+        RPC_METHOD(Internal_Agent, DeleteLog, delete_log),
+        RPC_METHOD(Internal_Agent, GetMetadata, get_metadata),
+        RPC_METHOD(Internal_Agent, UpdateMetadata, update_metadata),
+        RPC_METHOD(Internal_Agent, ListTemplates, list_templates),
+        RPC_METHOD(Internal_Agent, ReadTemplate, read_template),
+        RPC_METHOD(Internal_Agent, WriteTemplate, write_template),
+        RPC_METHOD(Internal_Agent, DeleteTemplate, delete_template),
+    };
+    rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
+}

@@ -1,0 +1,200 @@
+/* The thread that notices when a container's init dies, and tells of changes in their order. It never asks liblxc itself: a thread for
+ * each question does, by the helper. */
+#include "watcher.h"
+
+#include "exec.h"
+#include "instance.h"
+#include "server/agent/devices/devices.h"
+#include "server/agent/registry/exit_reason.h"
+#include "server/agent/registry/own_groups.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/threads.h"
+#include "status_streams.h"
+#include <stdlib.h>
+#include <string.h>
+
+enum { WATCH_TICK_MS = 1000, SETTLE_TRIES = 3 };
+
+struct settle {
+    char *key;
+    json_t *groups;
+    int64_t pid;
+    uint64_t generation;
+};
+
+/* A thread's work: the init of a container died; is it stopped or did it reboot? A monitor that does not answer is asked again later. */
+static void settle_run(struct host *host, void *arg)
+{
+    struct settle *settle = arg;
+    int64_t pid = 0;
+    int status = INSTANCE_ERROR;
+    for (int i = 0; i < SETTLE_TRIES && status == INSTANCE_ERROR && !host->stopping; i++) {
+        json_t *in = instances__container_args(host, settle->key), *answer = NULL;
+        struct error err = ERROR_INIT;
+        json_object_set_new(in, "pid", json_integer(settle->pid));
+        if (host__helper(host, "settle", in, HELPER_SETTLE_MS_MAX, &answer, &err))
+            log_warn("host.settle", "instance=%s text=\"%s\"", settle->key, err.text);
+        else
+            status = instances__status_of(answer, &pid);
+        json_decref(answer);
+    }
+    const bool alone = status == INSTANCE_STOPPED && ends__was_alone(host, settle->key, settle->pid > 0);
+    registry__lock(host);
+    struct instance *one = instances__find(host, settle->key);
+    bool ends = status == INSTANCE_STOPPED && one && one->generation == settle->generation && !one->busy;
+    if (ends) { /* what it had on the host is gone before anybody hears that it has stopped */
+        one->busy = true;
+        registry__unlock(host);
+        devices__ended(host, settle->key);
+        registry__lock(host);
+    }
+    if (one && one->generation == settle->generation) { /* else someone knows better meanwhile */
+        one->halted = alone;
+        if (status == INSTANCE_ERROR)
+            instances__unsettle(host, one, HOST_SETTLE_AGAIN_MS);
+        else
+            instances__set_status(host, one, status, pid);
+    }
+    if (ends)
+        instances__release(host, one);
+    const bool found = pid > 0 && settle->pid <= 0; /* its state was not known: it may have run all the time */
+    bool rebooted = pid > 0 && pid != settle->pid, late = status == INSTANCE_STOPPED && !ends;
+    bool works = one && (rebooted || late) && instances__take(host, one, ERROR_IGNORED) == STATUS_OK;
+    one = works ? instances__find(host, settle->key) : NULL; /* it may have waited */
+    registry__unlock(host);
+    if (one && found) {
+        instances__note_run(host, one->key);
+    } else if (one && rebooted) {
+        limits__restore(host, one->key);
+        devices__restore(host, one->key, pid);
+        instances__note_run(host, one->key);
+    } else if (one && instances__look(host, one, NULL) == INSTANCE_STOPPED) {
+        devices__ended(host, one->key);
+    }
+    if (one)
+        instances__leave(host, one);
+    if (one && found)
+        devices__resume(host, settle->key, limits__restore);
+    if (status == INSTANCE_STOPPED)
+        own_groups__remove(settle->groups); /* a monitor that was killed left them */
+    json_decref(settle->groups);
+    free(settle->key);
+    free(settle);
+}
+
+/* registry lock held: a container whose init ended: the one behind this descriptor, or (fd -1) one that could not be watched. */
+static struct settle *init_died(struct host *host, int fd)
+{
+    int64_t now = time_mono_ms();
+    for (struct instance *one = instances__first(host); one != NULL; one = one->hh.next) {
+        if (fd < 0 ? !one->unsettled || one->settle_at > now : one->pidfd != fd)
+            continue;
+        one->unsettled = false;
+        instances__unwatch(host, one);
+        struct settle *settle = xcalloc(1, sizeof(*settle));
+        *settle = (struct settle){xstrdup(one->key), json_incref(one->groups), one->pid, one->generation};
+        return settle;
+    }
+    return NULL;
+}
+
+static void report_events(struct host *host)
+{
+    for (;;) {
+        struct status_event *event = registry__next_event(host);
+        status_streams__send(host, event); /* also without an event, so that new streams get their first message */
+        if (event == NULL) {
+            return;
+        }
+        if (host->config.status_changed != NULL) {
+            InstanceStatus status = COVEY__INTERNAL__V1__INSTANCE_STATUS__INIT;
+            status.project = event->project;
+            status.name = event->name;
+            status.status_code = event->status;
+            status.pid = event->pid;
+            status.changed_at = event->changed_at;
+            status.halted = event->halted;
+            host->config.status_changed(host->config.ud, &status);
+        }
+        status_event_free(event);
+    }
+}
+
+/* Asks what became of the container in a thread of its own; false if there was none to ask for. */
+static bool settle_start(struct host *host, int fd)
+{
+    struct error err = ERROR_INIT;
+    registry__lock(host);
+    struct settle *settle = host->stopping ? NULL : init_died(host, fd);
+    registry__unlock(host);
+    if (settle && host__thread(host, settle_run, settle, &err)) {
+        log_error("host.settle", "instance=%s text=\"%s\"", settle->key, err.text);
+        settle_run(host, settle);
+    }
+    return settle != NULL;
+}
+
+static void *watcher_main(void *arg)
+{
+    struct host *host = arg;
+    do {
+        int fds[REGISTRY_POLL_FDS_MAX];
+        const size_t count = registry__poll(host, WATCH_TICK_MS, fds);
+        for (size_t i = 0; i < count; i++) {
+            if (!hotplug__event(host, fds[i])) {
+                settle_start(host, fds[i]);
+            }
+        }
+        while (settle_start(host, -1)) {
+        }
+        report_events(host);
+        exec__tick(host);
+        host->watcher->tick(host);
+    } while (!host->stopping);
+    report_events(host);
+    return NULL;
+}
+
+static void resume_containers(struct host *host, void *arg)
+{
+    json_t *keys = instances__keys(host);
+    for (size_t i = 0; i < json_array_size(keys) && !host->stopping; i++) {
+        devices__resume(host, json_string_value(json_array_get(keys, i)), limits__restore);
+    }
+    json_decref(keys);
+}
+
+void watcher__init(struct host *host)
+{
+    host->watcher = xcalloc(1, sizeof *host->watcher);
+    pthread_mutex_init(&host->watcher->lock, NULL);
+}
+
+int watcher__start(struct host *host, void (*tick)(struct host *host), struct error *err)
+{
+    host->watcher->tick = tick;
+    const int failed = pthread_create(&host->watcher->thread, NULL, watcher_main, host);
+    return failed == 0 ? STATUS_OK
+                       : error_set(err, STATUS_RESOURCE_EXHAUSTED, "Failed to start a thread: %s", strerror(failed));
+}
+
+void watcher__resume_all(struct host *host)
+{
+    struct error err = ERROR_INIT;
+    if (host__thread(host, resume_containers, NULL, &err) != STATUS_OK) {
+        log_warn("host.devices", "text=\"%s\"", err.text);
+    }
+}
+
+void watcher__join(struct host *host)
+{
+    pthread_join(host->watcher->thread, NULL);
+}
+
+void watcher__free(struct host *host)
+{
+    status_streams__end_all(host);
+    pthread_mutex_destroy(&host->watcher->lock);
+    free(host->watcher);
+}

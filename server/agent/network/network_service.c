@@ -1,0 +1,60 @@
+/* The handlers for managed networks. They run on the agent's worker threads and may block. */
+#include "covey/internal/v1/agent.rpc.h"
+#include "networks.h"
+#include "server/agent/system/host_context.h"
+
+static void report_addresses(const struct host *host)
+{
+    if (host->config.addresses_changed)
+        host->config.addresses_changed();
+}
+
+static int apply_network(struct rpc_call *call, const NetworkSpec *request, Covey__V1__Empty **response,
+                         struct error *err, void *ud)
+{
+    const int status = networks__apply(ud, request, err);
+    report_addresses(ud);
+    return status;
+}
+
+static int remove_network(struct rpc_call *call, const NetworkSpec *request, Covey__V1__Empty **response,
+                          struct error *err, void *ud)
+{
+    const int status = networks__remove(ud, request, err);
+    report_addresses(ud);
+    return status;
+}
+
+static int set_network_rules(struct rpc_call *call, const Covey__Internal__V1__NetworkRules *request,
+                             Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return networks__set_rules(ud, request, err);
+}
+
+static int get_network_leases(struct rpc_call *call, const NetworkSpec *request,
+                              Covey__V1__ListNetworkLeasesResponse **response, struct error *err, void *ud)
+{
+    return networks__leases(ud, request, rpc_arena(call), response, err);
+}
+
+static int list_host_networks(struct rpc_call *call, const Covey__Internal__V1__ListHostNetworksRequest *request,
+                              Covey__Internal__V1__HostNetworks **response, struct error *err, void *ud)
+{
+    Covey__Internal__V1__HostNetworks *out = arena_alloc(rpc_arena(call), sizeof(*out));
+    covey__internal__v1__host_networks__init(out);
+    networks__list(ud, rpc_arena(call), out);
+    *response = out;
+    return request->subnets ? interfaces__subnets(rpc_arena(call), &out->subnets, &out->n_subnets, err) : STATUS_OK;
+}
+
+void networks__bind(struct host *host)
+{
+    static const struct rpc_binding bindings[] = {
+        RPC_METHOD(Internal_Agent, ApplyNetwork, apply_network),
+        RPC_METHOD(Internal_Agent, RemoveNetwork, remove_network),
+        RPC_METHOD(Internal_Agent, SetNetworkRules, set_network_rules),
+        RPC_METHOD(Internal_Agent, GetNetworkLeases, get_network_leases),
+        RPC_METHOD(Internal_Agent, ListHostNetworks, list_host_networks),
+    };
+    rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
+}

@@ -1,0 +1,61 @@
+/* The managed networks and the network interfaces of this host. */
+#ifndef COVEY_SERVER_AGENT_NETWORK_NETWORKS_H
+#define COVEY_SERVER_AGENT_NETWORK_NETWORKS_H
+
+#include "server/agent/system/specs.h"
+#include <jansson.h>
+
+/* How a NIC attaches to a managed network on this host. */
+struct network_nic {
+    const char *kind; /* "bridged", "macvlan" or "physical" */
+    char parent[64], mtu[8];
+    char vlan[8]; /* of the parent; "" if none */
+    bool gvrp;
+};
+
+int networks__start(struct host *host, struct error *err);
+/* Leaves bridges and DHCP servers running. */
+void networks__stop(struct host *host);
+void networks__bind(struct host *host);
+/* Takes the managed networks down after their containers have stopped. The next host_start() restores them. */
+void host_networks_down(struct host *host);
+
+int networks__apply(struct host *host, const NetworkSpec *spec, struct error *err);
+int networks__remove(struct host *host, const NetworkSpec *spec, struct error *err);
+/* Replaces all ACLs and forwards. */
+int networks__set_rules(struct host *host, const Covey__Internal__V1__NetworkRules *given, struct error *err);
+int networks__leases(struct host *host, const NetworkSpec *spec, struct arena *arena,
+                     Covey__V1__ListNetworkLeasesResponse **out, struct error *err);
+void networks__list(struct host *host, struct arena *arena, Covey__Internal__V1__HostNetworks *out);
+/* FAILED_PRECONDITION if this member does not have the network. */
+int networks__nic(struct host *host, const char *name, struct network_nic *out, struct error *err);
+
+struct nic_wish {
+    const char *key, *device, *network, *hwaddr; /* `key` identifies the instance */
+    bool keep;                                   /* reserve the address for this NIC */
+    char **named;                                /* static addresses of other NICs, on any member */
+    size_t named_count;
+};
+/* Chooses the address of a filtered NIC on a managed bridge: "none" if the bridge assigns no addresses. */
+int networks__find_address(struct host *host, const struct nic_wish *wish, bool ipv6, struct arena *arena, char **out,
+                           struct error *err);
+/* Gives the DHCP server of a managed bridge the name and the static addresses of a NIC. */
+int networks__remember_nic(struct host *host, const char *key, const json_t *nic, struct error *err);
+void networks__forget_nic(struct host *host, const char *key, const char *device);
+/* Also releases the instance's DHCP leases. */
+void networks__forget_instance(struct host *host, const char *key);
+
+struct host_interface {
+    char *name;
+    const char *kind; /* physical, bridge, bond, vlan, loopback or unknown */
+};
+/* Lists all interfaces except the host ends of veth pairs, sorted by name. */
+int host_interfaces(struct arena *arena, struct host_interface **out, size_t *count, struct error *err);
+/* NOT_FOUND "Network interface not found". */
+int host_interface_state(const char *name, struct arena *arena, Covey__V1__NetworkInterfaceState **out,
+                         struct error *err);
+/* Returns the interface behind a network: its parent, or the network's own name. */
+char *host_network_interface(struct host *host, const char *network, struct arena *arena);
+int interfaces__subnets(struct arena *arena, char ***out, size_t *count, struct error *err);
+
+#endif

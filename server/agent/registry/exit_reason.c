@@ -1,0 +1,110 @@
+/* Whether a container has ended by itself, which is a decision: it stays stopped. Beside its liblxc configuration a file
+ * tells of each run that nobody has been asked to end: of which run of the host it is, and its control groups, which stay
+ * when its monitor is killed. So the next daemon knows what became of it meanwhile. */
+#include "exit_reason.h"
+
+#include "proto/core/passing.h"
+#include "server/agent/system/host_context.h"
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { RUN_BYTES_MAX = 64 << 10, STAT_BYTES_MAX = 4096, START_FIELD = 20 /* behind the name, in /proc/PID/stat */ };
+
+static char *run_path(const struct host *host, const char *key)
+{
+    return xasprintf("%s/containers/%s/run.json", host->state_dir, key);
+}
+
+static char *first_line(const char *path, size_t size_max)
+{
+    struct buf text = {0};
+    const bool read = file_read(path, size_max, &text, ERROR_IGNORED) == STATUS_OK && text.data != NULL;
+    char *line = xasprintf("%.*s", read ? (int)strcspn(text.data, "\n") : 0, read ? text.data : "");
+    buf_free(&text);
+    return line;
+}
+
+int64_t ends__start_ticks(int64_t pid)
+{
+    char *path = xasprintf("/proc/%lld/stat", (long long)pid), *line = first_line(path, STAT_BYTES_MAX), *save = NULL;
+    char *field = strrchr(line, ')');
+    int64_t ticks = -1;
+    field = field != NULL ? strtok_r(field + 1, " ", &save) : NULL;
+    for (int i = 1; i < START_FIELD && field != NULL; i++) {
+        field = strtok_r(NULL, " ", &save);
+    }
+    if (field == NULL || parse_i64(field, 0, INT64_MAX, &ticks) != 0) {
+        ticks = -1;
+    }
+    free(line);
+    free(path);
+    return ticks;
+}
+
+/* The boot of the kernel and the start of process 1: a host that is a container itself starts again without a boot. */
+static char *host_run(void)
+{
+    char *boot = first_line("/proc/sys/kernel/random/boot_id", STAT_BYTES_MAX);
+    char *run = xasprintf("%s %lld", boot, (long long)ends__start_ticks(1));
+    free(boot);
+    return run;
+}
+
+void ends__expect_none(const struct host *host, const char *key, const json_t *groups)
+{
+    struct error err = ERROR_INIT;
+    char *path = run_path(host, key), *run = host_run();
+    json_t *record = json_pack("{s:s, s:O?}", "host", run, "groups", (json_t *)groups);
+    char *text = record != NULL ? json_dumps(record, JSON_COMPACT) : NULL;
+    if (text != NULL && file_write_passing(path, text, strlen(text), 0600, &err) != STATUS_OK) {
+        log_warn("host.run", "instance=%s text=\"%s\"", key, err.text);
+    }
+    free(text);
+    json_decref(record);
+    free(run);
+    free(path);
+}
+
+void ends__ask(const struct host *host, const char *key)
+{
+    char *path = run_path(host, key);
+    if (unlink(path) < 0 && errno != ENOENT) {
+        log_warn("host.run", "path=%s errno=%d", path, errno);
+    }
+    free(path);
+}
+
+/* A monitor that saw the end has removed the container's own. */
+static bool groups_left(const json_t *groups)
+{
+    const char *path = NULL;
+    json_t *inode = NULL;
+    json_object_foreach((json_t *)groups, path, inode)
+    {
+        struct stat st;
+        if (strstr(path, "/lxc.payload.") != NULL && stat(path, &st) == 0 &&
+            (json_int_t)st.st_ino == json_integer_value(inode)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool ends__was_alone(const struct host *host, const char *key, bool seen)
+{
+    char *path = run_path(host, key), *run = host_run();
+    struct buf text = {0};
+    json_t *record = file_read(path, RUN_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK && text.data != NULL
+                         ? json_loadb(text.data, text.len, 0, NULL)
+                         : NULL;
+    const bool alone = str_eq(json_string_value(json_object_get(record, "host")), run) &&
+                       (seen || !groups_left(json_object_get(record, "groups")));
+    json_decref(record);
+    buf_free(&text);
+    free(run);
+    free(path);
+    return alone;
+}

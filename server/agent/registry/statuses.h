@@ -1,0 +1,12 @@
+/* The daemon's view of the instance table. Any thread; never waits for a helper. */
+#ifndef COVEY_SERVER_AGENT_REGISTRY_STATUSES_H
+#define COVEY_SERVER_AGENT_REGISTRY_STATUSES_H
+
+#include "server/agent/system/specs.h"
+
+/* Returns the statuses of all containers that this host knows, allocated in `arena`. */
+void host_instances(struct host *host, struct arena *arena, InstanceStatus ***out, size_t *count);
+/* Returns liblxc's name for a container. The caller frees it. */
+char *host_container_name(const char *project, const char *name);
+
+#endif

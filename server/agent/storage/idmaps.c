@@ -1,0 +1,310 @@
+/* Which ids of the host a container's users have: all of the host's range, or one of its own (security.idmap.isolated, .size, .base), with what raw.idmap
+ * puts in. Its volume remembers what it last ran with; a start with other ids gives the files to those first. Ranges of isolated containers are
+ * remembered beside their liblxc configuration, so that no two have the same. */
+#include "idmaps.h"
+
+#include "server/agent/registry/registry.h"
+#include "storage_state.h"
+#include "volumes.h"
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { ISOLATED_IDS = 65536, RECORD_BYTES_MAX = 64 };
+
+/* ---- ranges of isolated containers ---- */
+
+struct own_range {
+    int64_t offset, size; /* in the host's range; the first 65536 are left to all others */
+};
+
+static char *record_path(const struct host *host, const char *key)
+{
+    return xasprintf("%s/containers/%s/idmap", host->state_dir, key);
+}
+
+/* size 0: none. */
+static struct own_range recorded(const struct host *host, const char *key)
+{
+    char *path = record_path(host, key);
+    struct buf text = {0};
+    long long offset = 0, size = 0;
+    if (file_read(path, RECORD_BYTES_MAX, &text, ERROR_IGNORED) || !text.data ||
+        sscanf(text.data, "%lld %lld", &offset, &size) != 2)
+        size = 0;
+    buf_free(&text);
+    free(path);
+    return (struct own_range){offset, size};
+}
+
+static int record(const struct host *host, const char *key, struct own_range range, struct error *err)
+{
+    char *path = record_path(host, key), text[RECORD_BYTES_MAX];
+    int length = snprintf(text, sizeof(text), "%lld %lld", (long long)range.offset, (long long)range.size);
+    int status = file_write_atomic(path, text, (size_t)length, 0600, err);
+    free(path);
+    return status;
+}
+
+static void forget(const struct host *host, const char *key)
+{
+    char *path = record_path(host, key);
+    if (unlink(path) < 0 && errno != ENOENT)
+        log_warn("host.idmap", "path=%s errno=%d", path, errno);
+    free(path);
+}
+
+static int by_offset(const void *a, const void *b)
+{
+    int64_t x = ((const struct own_range *)a)->offset, y = ((const struct own_range *)b)->offset;
+    return x < y ? -1 : x > y;
+}
+
+/* idmap_lock held. The first gap that is wide enough; what it has had stays. */
+static int find_range(struct host *host, const char *key, int64_t size, struct own_range *out, struct error *err)
+{
+    *out = recorded(host, key);
+    if (out->size == size && out->offset >= ISOLATED_IDS && out->offset + size <= host->map.size)
+        return STATUS_OK;
+    json_t *keys = instances__keys(host);
+    struct own_range *others = xcalloc(json_array_size(keys) + 1, sizeof(*others));
+    size_t count = 0;
+    for (size_t i = 0; i < json_array_size(keys); i++) {
+        const char *other_key = json_string_value(json_array_get(keys, i));
+        struct own_range other = str_eq(other_key, key) ? (struct own_range){0} : recorded(host, other_key);
+        if (other.size > 0)
+            others[count++] = other;
+    }
+    json_decref(keys);
+    qsort(others, count, sizeof(*others), by_offset);
+    *out = (struct own_range){ISOLATED_IDS, size};
+    for (size_t i = 0; i < count && others[i].offset < out->offset + size; i++)
+        if (others[i].offset + others[i].size > out->offset)
+            out->offset = others[i].offset + others[i].size;
+    free(others);
+    return out->offset + size <= host->map.size
+               ? STATUS_OK
+               : error_set(err, STATUS_RESOURCE_EXHAUSTED,
+                           "This host has no %lld user ids left for another isolated instance", (long long)size);
+}
+
+/* `keep`: it is the container's from now on. */
+static int own_range(struct host *host, const InstanceSpec *spec, const char *key, bool keep, struct own_range *out,
+                     struct error *err)
+{
+    const char *size_text = config__get(spec, "security.idmap.size"),
+               *base_text = config__get(spec, "security.idmap.base");
+    int64_t size = ISOLATED_IDS, base;
+    if (size_text && !str_eq(size_text, "auto") && parse_i64(size_text, 1, UINT32_MAX, &size))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid config: security.idmap.size: \"%.64s\"", size_text);
+    if (base_text && parse_i64(base_text, 1, UINT32_MAX - size, &base))
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Invalid config: security.idmap.base: %lld ids from \"%.64s\" on are not possible",
+                         (long long)size, base_text);
+    pthread_mutex_lock(&host->storage->idmap_lock);
+    int status = STATUS_OK;
+    if (base_text)
+        *out = (struct own_range){base - host->map.uid, size};
+    else
+        status = find_range(host, key, size, out, err);
+    if (!status && keep)
+        status = record(host, key, *out, err);
+    pthread_mutex_unlock(&host->storage->idmap_lock);
+    return status;
+}
+
+/* ---- what the host allows ---- */
+
+/* The first id from `first` on that no line of root has; `end` if there is none. */
+static int64_t first_missing(const char *text, int64_t first, int64_t end)
+{
+    for (bool found = true; found && first < end;) {
+        found = false;
+        for (const char *line = text ? text : ""; *line; line += strcspn(line, "\n"), line += *line == '\n') {
+            long long base, size;
+            if ((sscanf(line, "root:%lld:%lld", &base, &size) == 2 || sscanf(line, "0:%lld:%lld", &base, &size) == 2) &&
+                first >= base && first - base < size) {
+                first = base + size;
+                found = true;
+            }
+        }
+    }
+    return first < end ? first : end;
+}
+
+int idmap__check_allowed(const char *file, bool group, const struct id_range *range, struct error *err)
+{
+    struct buf text = {0};
+    if (range->host == 0 && range->size == 1)
+        return STATUS_OK; /* its own id is always root's to give: newuidmap has the same rule */
+    file_read(file, SUBID_FILE_BYTES_MAX, &text, ERROR_IGNORED); /* absent: allows nothing */
+    int64_t end = range->host + range->size, missing = first_missing(text.data, range->host, end);
+    buf_free(&text);
+    return missing == end ? STATUS_OK
+                          : error_set(err, STATUS_FAILED_PRECONDITION,
+                                      "This host does not let containers have its %s %lld: %s needs the line "
+                                      "\"root:%lld:%lld\"",
+                                      group ? "group" : "user", (long long)missing, file, (long long)missing,
+                                      (long long)(end - missing));
+}
+
+static int check_allowed(const struct host *host, const struct id_ranges *ids, struct error *err)
+{
+    for (size_t i = 0; i < ids->count; i++) {
+        const struct id_range *range = &ids->items[i];
+        int64_t base = range->group ? host->map.gid : host->map.uid;
+        bool of_host = range->host >= base && range->host + range->size <= base + host->map.size;
+        if (!of_host && idmap__check_allowed(range->group ? "/etc/subgid" : "/etc/subuid", range->group, range, err))
+            return err->code;
+    }
+    return STATUS_OK;
+}
+
+/* ---- the ids of one container ---- */
+
+/* *base: of its own range, 0 without one. The caller frees *out, whatever is returned. */
+static int wanted(struct host *host, const InstanceSpec *spec, const char *key, bool keep, struct id_ranges *out,
+                  int64_t *base, struct error *err)
+{
+    struct own_range own = {0, host->map.size};
+    *out = (struct id_ranges){0};
+    *base = 0;
+    if (config__bool(spec, "security.privileged"))
+        return STATUS_OK;
+    if (config__bool(spec, "security.idmap.isolated")) {
+        if (own_range(host, spec, key, keep, &own, err))
+            return err->code;
+        *base = host->map.uid + own.offset;
+    }
+    bool chosen = *base && config__get(spec, "security.idmap.base"); /* for users and groups alike */
+    id_ranges_plain(out, host->map.uid + own.offset, chosen ? *base : host->map.gid + own.offset, own.size);
+    if (id_ranges_add_lines(out, config__get(spec, "raw.idmap"), err))
+        return error_prefix(err, "Invalid config: raw.idmap");
+    return check_allowed(host, out, err);
+}
+
+int idmap__judge(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    struct id_ranges ids;
+    int64_t base;
+    char *key = instances__key(spec->project, spec->name);
+    int status = wanted(host, spec, key, false, &ids, &base, err);
+    id_ranges_free(&ids);
+    free(key);
+    return status;
+}
+
+int idmap__wanted(struct host *host, const InstanceSpec *spec, const char *key, struct id_ranges *out, int64_t *base,
+                  struct error *err)
+{
+    return wanted(host, spec, key, true, out, base, err);
+}
+
+void idmap__new(struct host *host, const InstanceSpec *spec, struct id_ranges *out, json_t *helper_args)
+{
+    int64_t base;
+    char *key = instances__key(spec->project, spec->name);
+    if (wanted(host, spec, key, false, out, &base, ERROR_IGNORED)) { /* the start tells why */
+        id_ranges_free(out);
+        id_ranges_plain(out, host->map.uid, host->map.gid, host->map.size);
+    }
+    json_object_set_new(helper_args, "ids", id_ranges_json(out));
+    free(key);
+}
+
+int idmap__record(const struct host *host, const char *folder, const struct id_ranges *ids, struct error *err)
+{
+    if (idmap__has(host, folder, ids))
+        return STATUS_OK;
+    char *path = xasprintf("%s/" VOLUME_IDS, folder), *text = id_ranges_text(ids);
+    int status = file_write_atomic(path, text, strlen(text), 0600, err);
+    free(path);
+    free(text);
+    return status;
+}
+
+bool idmap__has(const struct host *host, const char *volume, const struct id_ranges *ids)
+{
+    struct id_ranges now;
+    char *unfinished = xasprintf("%s/" VOLUME_SHIFT, volume);
+    bool same =
+        access(unfinished, F_OK) < 0 && id_ranges_of_volume(volume, host->map.size, &now, ERROR_IGNORED) == STATUS_OK;
+    free(unfinished);
+    if (!same)
+        return false;
+    same = id_ranges_equal(&now, ids);
+    id_ranges_free(&now);
+    return same;
+}
+
+int idmap__start(struct host *host, const InstanceSpec *spec, const char *key, const char *volume,
+                 struct id_ranges *out, int64_t *base, struct error *err)
+{
+    if (wanted(host, spec, key, true, out, base, err))
+        return err->code;
+    if (!idmap__has(host, volume, out))
+        return error_set(err, STATUS_UNAVAILABLE, "The instance was changed while it started: start it again");
+    if (!*base)
+        forget(host, key);
+    return STATUS_OK;
+}
+
+void idmap__tell(const struct id_ranges *ids, int64_t base, struct volatile_key **keys, size_t *key_count)
+{
+    static const char *const names[] = {"volatile.idmap.current", "volatile.idmap.next", "volatile.last_state.idmap"};
+    enum { NAMES = sizeof(names) / sizeof(names[0]) };
+    *keys = xrealloc(*keys, (*key_count + NAMES + 1) * sizeof(**keys));
+    for (size_t i = 0; i < NAMES; i++)
+        (*keys)[(*key_count)++] = (struct volatile_key){xstrdup(names[i]), id_ranges_text(ids)};
+    (*keys)[(*key_count)++] = (struct volatile_key){xstrdup("volatile.idmap.base"), xasprintf("%lld", (long long)base)};
+}
+
+static void add_key(Covey__Internal__V1__InstanceKeys *keys, struct arena *arena, const char *key, char *value)
+{
+    Covey__Internal__V1__InstanceKeys__VolatileEntry *entry = arena_alloc(arena, sizeof(*entry));
+    covey__internal__v1__instance_keys__volatile_entry__init(entry);
+    entry->key = arena_strdup(arena, key);
+    entry->value = arena_strdup(arena, value);
+    keys->volatile_[keys->n_volatile_++] = entry;
+    free(value);
+}
+
+void idmap__next(struct host *host, const InstanceSpec *spec, struct arena *arena,
+                 Covey__Internal__V1__InstanceKeys **out)
+{
+    enum { KEYS = 3 };
+    struct id_ranges next, now;
+    int64_t base;
+    char *volume = NULL, *key = instances__key(spec->project, spec->name);
+    bool runs = instances__alive(instances__status(host, spec, NULL)); /* it has its range until it stops */
+    *out = arena_alloc(arena, sizeof(**out));
+    covey__internal__v1__instance_keys__init(*out);
+    (*out)->volatile_ = arena_alloc(arena, KEYS * sizeof(void *));
+    if (wanted(host, spec, key, !runs, &next, &base, ERROR_IGNORED) == STATUS_OK) {
+        add_key(*out, arena, "volatile.idmap.next", id_ranges_text(&next));
+        add_key(*out, arena, "volatile.idmap.base", xasprintf("%lld", (long long)base));
+    }
+    id_ranges_free(&next);
+    if (spec->pool && volumes__root(host, spec, &volume, ERROR_IGNORED) == STATUS_OK &&
+        id_ranges_of_volume(volume, host->map.size, &now, ERROR_IGNORED) == STATUS_OK) {
+        add_key(*out, arena, "volatile.last_state.idmap", id_ranges_text(&now));
+        id_ranges_free(&now);
+    }
+    free(volume);
+    free(key);
+}
+
+void idmap__outside(struct host *host, const InstanceSpec *spec, int64_t user, int64_t group, int64_t *uid,
+                    int64_t *gid)
+{
+    struct id_ranges ids = {0};
+    char *volume = NULL;
+    if (!spec->pool || volumes__root(host, spec, &volume, ERROR_IGNORED) ||
+        id_ranges_of_volume(volume, host->map.size, &ids, ERROR_IGNORED))
+        log_warn("host.idmap", "instance=%s text=\"the ids of its files are not known\"", spec->name);
+    *uid = id_ranges_outside(&ids, false, user);
+    *gid = id_ranges_outside(&ids, true, group);
+    id_ranges_free(&ids);
+    free(volume);
+}

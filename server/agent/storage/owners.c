@@ -1,0 +1,236 @@
+/* New owners for the files of a container that starts with other ids than it last had. A large volume takes longer than any call may last, so a thread does
+ * it and keeps the container busy; a start waits for it, and tells its progress to a leader that asks again. When nobody asks any more it goes on, and the
+ * next start finds it done. Thread: the call's, and one for each such container. */
+#include "owners.h"
+
+#include "idmaps.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/threads.h"
+#include "volumes.h"
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { PROGRESS_BYTES_MAX = 200, TELL_MS = 2000 /* a start is answered after so long, done or not */ };
+
+struct owners_job {     /* protected by registry lock */
+    char operation[64]; /* whose start has begun it */
+    bool running;
+    struct error err; /* of one that has ended */
+};
+struct work { /* of the thread */
+    char *key, *progress;
+    json_t *in;
+};
+
+/* The helper tells there how far it is, and ends when the file is gone. */
+static char *progress_path(const struct host *host, const char *key)
+{
+    return xasprintf("%s/containers/%s/owners", host->state_dir, key);
+}
+
+static void run(struct host *host, void *arg)
+{
+    struct work *work = arg;
+    struct error err = ERROR_INIT;
+    char *volume = xstrdup(json_string_value(json_object_get(work->in, "volume")));
+    if (host__helper(host, "shift", work->in, HELPER_SHIFT_MS_MAX, NULL, &err) == STATUS_OK)
+        driver__keep_volume(volume, &err);
+    free(volume);
+    unlink(work->progress);
+    registry__lock(host);
+    struct instance *one = instances__find(host, work->key); /* busy until now: still there */
+    one->owners->running = false;
+    one->owners->err = err;
+    instances__release(host, one);
+    registry__unlock(host);
+    free(work->key);
+    free(work->progress);
+    free(work);
+}
+
+/* `one` is busy with this; the thread ends that. Takes `in`. */
+static int begin(struct host *host, struct instance *one, const InstanceSpec *spec, json_t *in, struct error *err)
+{
+    struct work *work = xcalloc(1, sizeof(*work));
+    *work = (struct work){xstrdup(one->key), progress_path(host, one->key), in};
+    json_object_set_new(in, "progress", json_string(work->progress));
+    int status = file_write_atomic(work->progress, "", 0, 0600, err);
+    if (!status) {
+        registry__lock(host);
+        free(one->owners);
+        one->owners = xcalloc(1, sizeof(*one->owners));
+        one->owners->running = true;
+        snprintf(one->owners->operation, sizeof(one->owners->operation), "%s", spec->operation);
+        registry__unlock(host);
+        status = host__thread(host, run, work, err);
+    }
+    if (status) {
+        registry__lock(host);
+        free(one->owners);
+        one->owners = NULL;
+        instances__release(host, one);
+        registry__unlock(host);
+        json_decref(in);
+        free(work->key);
+        free(work->progress);
+        free(work);
+    }
+    return status;
+}
+
+/* What is to be done before a start; *in stays NULL when that is nothing, or for the start to refuse. */
+static int look(struct host *host, const InstanceSpec *spec, const char *key, json_t **in, struct error *err)
+{
+    struct id_ranges ids = {0};
+    int64_t base;
+    char *volume = NULL, *folder = xasprintf("%s/containers/%s", host->state_dir, key);
+    int status = volumes__root(host, spec, &volume, err);
+    if (!status && access(volume, F_OK) == 0 && !(status = dir_make(folder, 0711, err)) &&
+        !(status = idmap__wanted(host, spec, key, &ids, &base, err)) && !idmap__has(host, volume, &ids)) {
+        if (config__bool(spec, "security.protection.shift"))
+            status = error_set(err, STATUS_FAILED_PRECONDITION,
+                               "Instance is protected against new owners of its files (security.protection.shift)");
+        else
+            *in = json_pack("{s:s, s:o, s:I}", "volume", volume, "to", id_ranges_json(&ids), "size",
+                            (json_int_t)host->map.size);
+    }
+    id_ranges_free(&ids);
+    free(volume);
+    free(folder);
+    return status;
+}
+
+static char *read_progress(const struct host *host, const char *key)
+{
+    char *path = progress_path(host, key);
+    struct buf text = {0};
+    bool told = file_read(path, PROGRESS_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK && text.len;
+    free(path);
+    if (told)
+        text.data[strcspn(text.data, "\n")] = 0;
+    char *out = xstrdup(told ? text.data : "Remapping container filesystem");
+    buf_free(&text);
+    return out;
+}
+
+/* *progress: it is still at work when the call has to be answered. */
+static int wait_for_end(struct host *host, const InstanceSpec *spec, const char *key, char **progress,
+                        struct error *err)
+{
+    int64_t until = spec->asks_again ? time_mono_ms() + TELL_MS : INT64_MAX;
+    bool late = false;
+    registry__lock(host);
+    struct instance *one;
+    while ((one = instances__find(host, key)) && one->owners && one->owners->running && !late && !host->stopping) {
+        registry__wait(host, HOST_WAIT_SLICE_MS);
+        late = time_mono_ms() >= until;
+    }
+    struct owners_job *job = one ? one->owners : NULL;
+    if (job && job->running && host->stopping)
+        error_set(err, STATUS_UNAVAILABLE, "This member is shutting down");
+    late = job && job->running;
+    if (job && !job->running) { /* the error of another start is told to nobody: this one tries again */
+        if (job->err.code && str_eq(job->operation, spec->operation))
+            *err = job->err;
+        free(job);
+        one->owners = NULL;
+    }
+    registry__unlock(host);
+    if (late && !err->code)
+        *progress = read_progress(host, key);
+    return err->code;
+}
+
+int owners__follow(struct host *host, const InstanceSpec *spec, char **progress, struct error *err)
+{
+    struct error local = ERROR_INIT;
+    struct instance *one = NULL;
+    json_t *in = NULL;
+    *progress = NULL;
+    char *key = instances__key(spec->project, spec->name);
+    int status = wait_for_end(host, spec, key, progress, &local);
+    if (!status && !*progress && !instances__alive(instances__status(host, spec, NULL)))
+        status = look(host, spec, key, &in, &local);
+    if (!status && in && !(status = instances__enter(host, spec, true, &one, &local))) {
+        if (instances__alive(instances__look(host, one, NULL))) {
+            instances__leave(host, one);
+        } else {
+            status = begin(host, one, spec, in, &local);
+            in = NULL;
+            status = status ? status : wait_for_end(host, spec, key, progress, &local);
+        }
+    }
+    json_decref(in);
+    free(key);
+    if (status)
+        *err = local;
+    return status;
+}
+
+/* A progress file without a plan means that the helper of a killed daemon may still be about to write one. */
+static bool is_unfinished(const char *volume, const char *progress)
+{
+    char *plan = xasprintf("%s/" VOLUME_SHIFT, volume);
+    const bool unfinished = access(plan, F_OK) == 0 || access(progress, F_OK) == 0;
+    free(plan);
+    return unfinished;
+}
+
+/* While it is set, owners__stop_all() can interrupt the work. */
+static void set_job(struct host *host, struct instance *one, bool running)
+{
+    registry__lock(host);
+    free(one->owners);
+    one->owners = running ? xcalloc(1, sizeof(*one->owners)) : NULL;
+    if (running)
+        one->owners->running = true;
+    registry__notify(host);
+    registry__unlock(host);
+}
+
+static int finish(struct host *host, struct instance *one, const char *volume, const char *progress, struct error *err)
+{
+    char *folder = xasprintf("%s/containers/%s", host->state_dir, one->key);
+    int status = dir_make(folder, 0711, err);
+    free(folder);
+    if (status || (status = file_write_atomic(progress, "", 0, 0600, err)))
+        return status;
+    log_info("host.owners", "instance=%s text=\"completing an interrupted change of owners\"", one->key);
+    set_job(host, one, true);
+    status = host__helper(host, "shift", json_pack("{s:s, s:s}", "volume", volume, "progress", progress),
+                          HELPER_SHIFT_MS_MAX, NULL, err);
+    unlink(progress);
+    set_job(host, one, false);
+    return status ? status : driver__keep_volume(volume, err);
+}
+
+int owners__finish(struct host *host, struct instance *one, const InstanceSpec *spec, struct error *err)
+{
+    char *volume = NULL;
+    if (instances__look(host, one, NULL) != INSTANCE_STOPPED)
+        return STATUS_OK;
+    if (volumes__root(host, spec, &volume, err))
+        return err->code;
+    char *progress = progress_path(host, one->key);
+    int status = STATUS_OK;
+    if (is_unfinished(volume, progress) && access(volume, F_OK) == 0 && finish(host, one, volume, progress, err))
+        status = error_prefix(err, "Failed to complete the interrupted change of the files' owners");
+    free(progress);
+    free(volume);
+    return status;
+}
+
+void owners__stop_all(struct host *host)
+{
+    registry__lock(host);
+    for (const struct instance *one = instances__first(host); one; one = one->hh.next) {
+        char *path = one->owners && one->owners->running ? progress_path(host, one->key) : NULL;
+        if (path && unlink(path) < 0 && errno != ENOENT)
+            log_warn("host.owners", "path=%s errno=%d", path, errno);
+        free(path);
+    }
+    registry__unlock(host);
+}

@@ -1,0 +1,90 @@
+/* The handlers for pools and single volumes. They run on the agent's worker threads and may block. */
+#include "covey/internal/v1/agent.rpc.h"
+#include "links.h"
+#include "proto/rpc/rpc.h"
+#include "storage.h"
+#include "volume_access.h"
+#include "volume_descriptions.h"
+
+static int create_pool(struct rpc_call *call, const PoolSpec *request, Covey__Internal__V1__PoolResponse **response,
+                       struct error *err, void *ud)
+{
+    return pools__create(ud, request, rpc_arena(call), response, err);
+}
+
+static int delete_pool(struct rpc_call *call, const PoolSpec *request, Covey__V1__Empty **response, struct error *err,
+                       void *ud)
+{
+    return pools__delete(ud, request, err);
+}
+
+static int update_pool(struct rpc_call *call, const PoolSpec *request, Covey__V1__Empty **response, struct error *err,
+                       void *ud)
+{
+    return pools__update(ud, request, err);
+}
+
+static int get_pool_resources(struct rpc_call *call, const PoolSpec *request,
+                              Covey__V1__StoragePoolResources **response, struct error *err, void *ud)
+{
+    return pools__resources(ud, request, rpc_arena(call), response, err);
+}
+
+static int create_volume(struct rpc_call *call, const VolumeSpec *request, Covey__V1__Empty **response,
+                         struct error *err, void *ud)
+{
+    return volumes__create(ud, request, err);
+}
+
+static int resize_volume(struct rpc_call *call, const VolumeSpec *request, Covey__V1__Empty **response,
+                         struct error *err, void *ud)
+{
+    return volumes__resize(ud, request, err);
+}
+
+static int name_volumes(struct rpc_call *call, const Covey__Internal__V1__VolumeNames *request,
+                        Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return links__set(ud, request, err);
+}
+
+static int list_volumes(struct rpc_call *call, const PoolSpec *request,
+                        Covey__Internal__V1__ListVolumesResponse **response, struct error *err, void *ud)
+{
+    Covey__Internal__V1__ListVolumesResponse *out = arena_alloc(rpc_arena(call), sizeof(*out));
+    covey__internal__v1__list_volumes_response__init(out);
+    *response = out;
+    return volumes__list(ud, request, rpc_arena(call), out, err);
+}
+
+static int describe_volumes(struct rpc_call *call, const Covey__Internal__V1__VolumeDescriptions *request,
+                            Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return volumes__describe(ud, request, err);
+}
+
+static int get_volume_description(struct rpc_call *call, const VolumeSpec *request,
+                                  Covey__Internal__V1__VolumeDescription **response, struct error *err, void *ud)
+{
+    Covey__Internal__V1__VolumeDescription *out = arena_alloc(rpc_arena(call), sizeof(*out));
+    covey__internal__v1__volume_description__init(out);
+    *response = out;
+    return volumes__description(ud, request, rpc_arena(call), out, err);
+}
+
+void storage__bind(struct host *host)
+{
+    static const struct rpc_binding bindings[] = {
+        RPC_METHOD(Internal_Agent, CreatePool, create_pool),
+        RPC_METHOD(Internal_Agent, DeletePool, delete_pool),
+        RPC_METHOD(Internal_Agent, UpdatePool, update_pool),
+        RPC_METHOD(Internal_Agent, GetPoolResources, get_pool_resources),
+        RPC_METHOD(Internal_Agent, CreateVolume, create_volume),
+        RPC_METHOD(Internal_Agent, ResizeVolume, resize_volume),
+        RPC_METHOD(Internal_Agent, NameVolumes, name_volumes),
+        RPC_METHOD(Internal_Agent, ListVolumes, list_volumes),
+        RPC_METHOD(Internal_Agent, DescribeVolumes, describe_volumes),
+        RPC_METHOD(Internal_Agent, GetVolumeDescription, get_volume_description),
+    };
+    rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
+}

@@ -1,0 +1,18 @@
+/* The state of the storage part. Private to this directory. No code holds two of these locks at once. */
+#ifndef COVEY_SERVER_AGENT_STORAGE_STORAGE_STATE_H
+#define COVEY_SERVER_AGENT_STORAGE_STORAGE_STATE_H
+
+#include "server/agent/system/host_context.h"
+
+struct storage_state {
+    pthread_mutex_t removal_lock; /* protects removal_runs and removal_again */
+    bool removal_runs;            /* the removal thread is running, or must not start yet */
+    bool removal_again;           /* a volume was dropped since the thread last searched */
+    pthread_mutex_t
+        idmap_lock; /* held from choosing an isolated ID range until it is recorded; then the registry lock */
+    pthread_rwlock_t own_folders; /* held for writing while the images or backups directory moves */
+    struct link_index *links;     /* has its own lock */
+    atomic_bool pools_down;
+};
+
+#endif

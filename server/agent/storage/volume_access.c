@@ -1,0 +1,254 @@
+/* See volume_access.h. */
+#include "volume_access.h"
+
+#include "disk.h"
+#include "idmaps.h"
+#include "quiesce.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/system/helper.h"
+#include "volume_ids.h"
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+/* The overhead that a file system needs around a disk image: a share of its size, and a constant. */
+enum { DISK_OVERHEAD_DIVISOR = 32, DISK_OVERHEAD_BYTES = 64 << 20 };
+
+bool volume__is_root(const VolumeSpec *spec)
+{
+    return spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_ROOT;
+}
+
+int64_t volume__quota(const struct pool *pool, const VolumeSpec *spec)
+{
+    if (!spec->block || spec->size == 0) {
+        return spec->size;
+    }
+    return pool->driver->sized ? spec->size + spec->size / DISK_OVERHEAD_DIVISOR + DISK_OVERHEAD_BYTES : 0;
+}
+
+static int open_pool(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err)
+{
+    *out = (struct opened_volume){.spec = spec};
+    if (spec == NULL || !host__name_ok(spec->id)) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "Invalid volume ID");
+        return STATUS_INVALID_ARGUMENT;
+    }
+    covey__internal__v1__instance_spec__init(&out->instance);
+    out->instance.pool = spec->pool;
+    out->instance.project = spec->project;
+    out->instance.name = spec->instance;
+    out->instance.uuid = spec->uuid;
+    out->instance.volume = spec->id;
+    return pool__open(host, spec->pool, &out->pool, err);
+}
+
+static int set_path(struct opened_volume *volume, struct error *err)
+{
+    const VolumeSpec *spec = volume->spec;
+    if ((size_t)spec->kind >= VOLUME_FOLDERS) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Unknown kind of volume: %d", (int)spec->kind);
+    }
+    volume->path = xasprintf("%s/%s/%s", volume->pool.folder, volumes__folder(spec->kind), spec->id);
+    return STATUS_OK;
+}
+
+int volume__locate(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err)
+{
+    const int status = open_pool(host, spec, out, err);
+    return status != STATUS_OK ? status : set_path(out, err);
+}
+
+int volume__open(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err)
+{
+    const int status = open_pool(host, spec, out, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (volume__is_root(spec)) {
+        if (instances__check_spec(&out->instance, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        return volumes__root(host, &out->instance, &out->path, err);
+    }
+    if (spec->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM &&
+        spec->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Unknown kind of volume: %d", (int)spec->kind);
+    }
+    if (set_path(out, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volumes__find(&out->pool, out->path, err);
+}
+
+int volume__check_exists(const struct opened_volume *volume, struct error *err)
+{
+    if (access(volume->path, F_OK) == 0) {
+        return STATUS_OK;
+    }
+    if (volumes__check_mounted(&volume->pool, volume->path, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return error_set(err, STATUS_NOT_FOUND, "This member has no volume \"%s\" in storage pool \"%s\"", volume->spec->id,
+                     volume->spec->pool->name);
+}
+
+int volume__open_existing(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err)
+{
+    const int status = volume__open(host, spec, out, err);
+    return status != STATUS_OK ? status : volume__check_exists(out, err);
+}
+
+int volume__open_local(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err)
+{
+    const int status = volume__locate(host, spec, out, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (out->pool.driver->volume_find == NULL) {
+        volume__close(out);
+        return volume__open_existing(host, spec, out, err);
+    }
+    if (access(out->path, F_OK) != 0) {
+        return error_set(err, STATUS_NOT_FOUND, "Volume \"%s\" is not on this member", spec->id);
+    }
+    return STATUS_OK;
+}
+
+void volume__close(struct opened_volume *volume)
+{
+    pool__close(&volume->pool);
+    free(volume->path);
+}
+
+bool volumes__is_elsewhere(struct host *host, const VolumeSpec *spec)
+{
+    struct opened_volume volume;
+    const bool here = volume__open_local(host, spec, &volume, ERROR_IGNORED) == STATUS_OK;
+    const bool shared = volume.pool.driver != NULL && volume.pool.driver->volume_find != NULL;
+    volume__close(&volume);
+    return !here && shared;
+}
+
+int volumes__read(struct host *host, const VolumeSpec *spec, int (*use)(void *ud, const char *path, struct error *err),
+                  void *ud, struct error *err)
+{
+    struct opened_volume volume;
+    struct quiesce quiesce = {0};
+    struct volume_reading reading = {0};
+    const bool ready =
+        volume__open_existing(host, spec, &volume, err) == STATUS_OK &&
+        (!volume__is_root(spec) || quiesce__begin(host, &volume.instance, true, &quiesce, err) == STATUS_OK) &&
+        volumes__read_begin(volume.path, &reading, err) == STATUS_OK;
+    const int status = ready ? use(ud, volume.path, err) : (int)err->code;
+    volumes__read_end(&reading);
+    quiesce__end(&quiesce);
+    volume__close(&volume);
+    return status;
+}
+
+static int create_if_missing(const struct opened_volume *volume, const struct volume_content *content,
+                             struct error *err)
+{
+    if (volume__is_root(volume->spec)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "A root volume can only be created together with its instance");
+    }
+    if (access(volume->path, F_OK) == 0) {
+        return STATUS_OK;
+    }
+    const struct volume_plan plan = {.pool = &volume->pool,
+                                     .path = volume->path,
+                                     .size = volume__quota(&volume->pool, volume->spec),
+                                     .content = content};
+    return volumes__make(&plan, err);
+}
+
+int volumes__receive(struct host *host, const VolumeSpec *spec, const struct volume_content *content, struct error *err)
+{
+    struct opened_volume volume;
+    int status = volume__open(host, spec, &volume, err);
+    if (status == STATUS_OK) {
+        status = create_if_missing(&volume, content, err);
+    }
+    volume__close(&volume);
+    return status;
+}
+
+/* As in LXD, users other than root can pass through the root directory of a new volume but not list it. */
+static int set_root_mode(const char *folder, struct error *err)
+{
+    char *root = xasprintf("%s/rootfs", folder);
+    const int status =
+        chmod(root, 0711) < 0 ? error_errno(err, errno, "Failed to set the mode of %s", root) : STATUS_OK;
+    free(root);
+    return status;
+}
+
+static int write_empty_volume(struct host *host, const VolumeSpec *spec, const char *folder,
+                              const struct id_ranges *ids, struct error *err)
+{
+    json_t *in =
+        json_pack("{s:s, s:s, s:s, s:o}", "image", "", "rootfs", "", "target", folder, "ids", id_ranges_json(ids));
+    if (in == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", folder);
+    }
+    if (host__helper(host, "unpack", in, HELPER_UNPACK_MS_MAX, NULL, err) != STATUS_OK ||
+        set_root_mode(folder, err) != STATUS_OK || idmap__record(host, folder, ids, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return spec->block ? disk__resize(folder, spec->size, err) : STATUS_OK;
+}
+
+int volumes__fill_empty(struct host *host, const VolumeSpec *spec, const char *folder, struct error *err)
+{
+    struct id_ranges ids = {0};
+    volume_ids__new(host, spec, &ids);
+    const int status = write_empty_volume(host, spec, folder, &ids, err);
+    id_ranges_free(&ids);
+    return status;
+}
+
+struct new_volume {
+    struct host *host;
+    const VolumeSpec *spec;
+};
+
+static int fill_empty(void *ud, const char *folder, struct error *err)
+{
+    const struct new_volume *volume = ud;
+    return volumes__fill_empty(volume->host, volume->spec, folder, err);
+}
+
+int volumes__create(struct host *host, const VolumeSpec *spec, struct error *err)
+{
+    if (spec->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Only custom volumes can be created empty");
+    return volumes__receive(host, spec,
+                            &(const struct volume_content){NULL, fill_empty, &(struct new_volume){host, spec}}, err);
+}
+
+static int resize_volume(struct host *host, const struct opened_volume *volume, struct error *err)
+{
+    const VolumeSpec *spec = volume->spec;
+    const bool needs_limit = !spec->block || (volume->pool.driver->sized && spec->size > disk__size(volume->path));
+    if (needs_limit &&
+        volumes__limit(&volume->pool, volume->path, volume__quota(&volume->pool, spec), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (spec->block && disk__resize(volume->path, spec->size, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_ids__record_unmapped(host, spec, volume->path, err);
+}
+
+int volumes__resize(struct host *host, const VolumeSpec *spec, struct error *err)
+{
+    struct opened_volume volume;
+    int status = volume__open_existing(host, spec, &volume, err);
+    if (status == STATUS_OK) {
+        status = resize_volume(host, &volume, err);
+    }
+    volume__close(&volume);
+    return status;
+}

@@ -1,0 +1,43 @@
+/* Resolves the volume that a request names, and reads, creates or resizes it. Every call can be repeated: an existing
+ * target is taken as the result of an earlier attempt. Any thread; blocks on the disk. */
+#ifndef COVEY_SERVER_AGENT_STORAGE_VOLUME_ACCESS_H
+#define COVEY_SERVER_AGENT_STORAGE_VOLUME_ACCESS_H
+
+#include "volumes.h"
+
+struct opened_volume {
+    struct pool pool;
+    const VolumeSpec *spec;
+    InstanceSpec instance; /* the instance whose root this is; borrows the strings of `spec` */
+    char *path;
+};
+
+bool volume__is_root(const VolumeSpec *spec);
+/* Returns the limit for the file system. A block volume has its own size and needs some overhead. */
+int64_t volume__quota(const struct pool *pool, const VolumeSpec *spec);
+
+/* Each of these needs volume__close(), after a failure too. The first only computes the path. The second also makes the
+ * volume of a shared pool available here. The third also requires that the volume exists. */
+int volume__locate(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err);
+int volume__open(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err);
+int volume__open_existing(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err);
+/* Like volume__open_existing(), but never takes over the volume of a shared pool, which another member may be using. */
+int volume__open_local(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err);
+int volume__check_exists(const struct opened_volume *volume, struct error *err);
+void volume__close(struct opened_volume *volume);
+
+/* Whether the volume is in a shared pool and is not available on this member. */
+bool volumes__is_elsewhere(struct host *host, const VolumeSpec *spec);
+/* Calls `use` while the volume cannot be removed or replaced. The instance of a root volume is frozen meanwhile. */
+int volumes__read(struct host *host, const VolumeSpec *spec, int (*use)(void *ud, const char *path, struct error *err),
+                  void *ud, struct error *err);
+/* Creates a custom volume or a snapshot with this content. An existing one is kept. */
+int volumes__receive(struct host *host, const VolumeSpec *spec, const struct volume_content *content,
+                     struct error *err);
+/* Creates an empty custom volume. */
+int volumes__create(struct host *host, const VolumeSpec *spec, struct error *err);
+/* Writes the content of an empty custom volume into `folder`. */
+int volumes__fill_empty(struct host *host, const VolumeSpec *spec, const char *folder, struct error *err);
+int volumes__resize(struct host *host, const VolumeSpec *spec, struct error *err);
+
+#endif

@@ -1,0 +1,115 @@
+/* See helper.h. */
+#include "helper.h"
+
+#include "host_context.h"
+#include "proto/core/program.h"
+#include "step.h"
+#include "tools.h"
+#include <errno.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+int host__find_helpers(struct host *host, struct error *err)
+{
+    const char *given = host->config.helper_path;
+    if (given != NULL && access(given, X_OK) != 0) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The instance helper %s cannot be run: %s", given,
+                         strerror(errno));
+    }
+    host->helper = given != NULL ? xstrdup(given) : program_find("covey-instance", err);
+    if (host->helper == NULL) {
+        return (int)err->code;
+    }
+    host->config.helper_path = host->helper;
+    host->archive_helper = program_find("covey-archive", err);
+    return host->archive_helper != NULL ? STATUS_OK : (int)err->code;
+}
+
+const char *host_helper_path(const struct host *host)
+{
+    return host->helper;
+}
+
+/* Why a helper gave no answer. */
+static int helper_died(const char *name, const char *const argv[], const struct process_result *result,
+                       struct error *err)
+{
+    int signo = result->exit_code - 128;
+    const char *command = argv[1];
+    if (signo <= 0)
+        return error_set(err, STATUS_INTERNAL, "%s %s failed (exit code %d): %.500s", name, command, result->exit_code,
+                         result->err.data);
+    return error_set(err, STATUS_INTERNAL, "%s %s was killed by signal %d%s", name, command, signo,
+                     signo == SIGKILL ? ", as happens when the host's memory runs out" : "");
+}
+
+/* The answer of a helper: its error becomes ours. */
+static int helper_answer(const char *name, const char *const argv[], const struct process_result *result, json_t **out,
+                         struct error *err)
+{
+    json_error_t why;
+    json_t *answer = json_loadb(result->out.data, result->out.len, 0, &why);
+    if (!json_is_object(answer)) {
+        json_decref(answer);
+        return helper_died(name, argv, result, err);
+    }
+    const char *text = json_string_value(json_object_get(answer, "error"));
+    if (text) {
+        json_int_t code = json_integer_value(json_object_get(answer, "code"));
+        error_set(err, code > 0 && code <= STATUS_UNAUTHENTICATED ? (enum status)code : STATUS_INTERNAL, "%s", text);
+        json_decref(answer);
+        return (int)err->code;
+    }
+    if (out)
+        *out = answer;
+    else
+        json_decref(answer);
+    return STATUS_OK;
+}
+
+/* The commands of covey-archive. All others are covey-instance's, which loads fewer libraries. */
+static bool is_of_archives(const char *command)
+{
+    static const char *const names[] = {"unpack",        "pack",          "restore",        "receive",
+                                        "publish",       "backup",        "backup-index",   "backup-stream",
+                                        "metadata",      "describe",      "describe-anew",  "templates",
+                                        "template-list", "template-read", "template-write", "template-remove"};
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+        if (str_eq(command, names[i]))
+            return true;
+    return false;
+}
+
+int host__helper(struct host *host, const char *command, json_t *in, int64_t timeout_ms, json_t **out,
+                 struct error *err)
+{
+    static const char *const env[] = {HOST_TOOLS_ENV, "LC_ALL=C.UTF-8", NULL};
+    const bool archives = is_of_archives(command);
+    const char *argv[] = {archives ? host->archive_helper : host->helper, command, NULL};
+    return host__program(archives ? "covey-archive" : "covey-instance", argv, env, in, timeout_ms, out, err);
+}
+
+int host__program(const char *name, const char *const argv[], const char *const env[], json_t *in, int64_t timeout_ms,
+                  json_t **out, struct error *err)
+{
+    struct error local = ERROR_INIT;
+    if (out)
+        *out = NULL;
+    char *input = json_dumps(in, JSON_COMPACT);
+    json_decref(in);
+    if (!input)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Request of the helper has a text that is not UTF-8");
+    struct process_result result = {0};
+    int rc = host__step(&local);
+    if (!rc)
+        rc = process_run(argv, env, input, HELPER_ANSWER_BYTES_MAX, timeout_ms * host_patience, &result, &local);
+    if (!rc)
+        rc = helper_answer(name, argv, &result, out, &local);
+    process_result_free(&result);
+    free(input);
+    if (rc)
+        *err = local;
+    return rc;
+}

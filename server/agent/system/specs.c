@@ -1,0 +1,81 @@
+/* See specs.h. */
+#include "specs.h"
+
+#include "server/agent/system/limits.h"
+#include "server/model/device_rules.h"
+#include <stdio.h>
+#include <string.h>
+
+const char *config__get(const InstanceSpec *spec, const char *key)
+{
+    for (size_t i = 0; i < spec->n_config; i++)
+        if (str_eq(spec->config[i]->key, key))
+            return str_empty(spec->config[i]->value) ? NULL : spec->config[i]->value;
+    return NULL;
+}
+
+bool config__bool(const InstanceSpec *spec, const char *key)
+{
+    bool value = false;
+    const char *text = config__get(spec, key);
+    return text && parse_bool(text, &value) == 0 && value;
+}
+
+struct device *config__devices(const InstanceSpec *spec, struct arena *arena, size_t *count)
+{
+    struct device *devices = arena_alloc(arena, (spec->n_devices + 1) * sizeof(*devices));
+    *count = spec->n_devices;
+    for (size_t i = 0; i < spec->n_devices; i++) {
+        const Covey__V1__Device *from = spec->devices[i]->value;
+        struct device_option *options = arena_alloc(arena, (from->n_options + 1) * sizeof(*options));
+        for (size_t k = 0; k < from->n_options; k++)
+            options[k] = (struct device_option){from->options[k]->key, from->options[k]->value};
+        devices[i] = (struct device){spec->devices[i]->key, options, from->n_options};
+    }
+    return devices;
+}
+
+bool config__next_item(const char **at, char *out, size_t size)
+{
+    if (*at == NULL) {
+        return false;
+    }
+    *at += strspn(*at, ", ");
+    const size_t length = strcspn(*at, ", ");
+    if (length == 0) {
+        return false;
+    }
+    snprintf(out, size, "%.*s", (int)length, *at);
+    *at += length;
+    return true;
+}
+
+const char *pools__key(const PoolSpec *pool, const char *key)
+{
+    for (size_t i = 0; i < pool->n_config; i++)
+        if (str_eq(pool->config[i]->key, key))
+            return str_empty(pool->config[i]->value) ? NULL : pool->config[i]->value;
+    return NULL;
+}
+
+bool host__name_ok(const char *name)
+{
+    size_t len = name ? strlen(name) : 0;
+    if (!len || len > HOST_NAME_BYTES_MAX || name[0] == '.' || name[0] == '-')
+        return false;
+    for (const char *c = name; *c; c++)
+        if (!((*c >= 'a' && *c <= 'z') || (*c >= 'A' && *c <= 'Z') || (*c >= '0' && *c <= '9') || *c == '-' ||
+              *c == '_' || *c == '.'))
+            return false;
+    return true;
+}
+
+bool host__name_listed(const char *name, char *const *names, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (strcmp(names[i], name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}

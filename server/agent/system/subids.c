@@ -1,0 +1,67 @@
+/* See subids.h. */
+#include "subids.h"
+
+#include "proto/core/core.h"
+#include <stdio.h>
+#include <string.h>
+
+/* The conventional range, used when /etc/subuid has no entry for root. */
+#define SUBID_BASE_FALLBACK INT64_C(1000000)
+#define SUBID_SIZE_FALLBACK INT64_C(1000000000)
+#define SUBID_SIZE_MIN INT64_C(65536)
+
+/* The first entry of `user` that is large enough. */
+static bool subid_entry(const char *text, const char *user, int64_t *base, int64_t *size)
+{
+    size_t len = strlen(user);
+    for (const char *line = text; line && *line; line = strchr(line, '\n') ? strchr(line, '\n') + 1 : NULL) {
+        long long b, s;
+        if (strncmp(line, user, len) == 0 && line[len] == ':' && sscanf(line + len + 1, "%lld:%lld", &b, &s) == 2 &&
+            b > 0 && b <= UINT32_MAX && s >= SUBID_SIZE_MIN && s <= UINT32_MAX - b) {
+            *base = b;
+            *size = s;
+            return true;
+        }
+    }
+    return false;
+}
+
+int64_t host__ids_owned(const char *own_map, int64_t base, int64_t size)
+{
+    struct buf text = {0};
+    long long inside, outside, count;
+    if (file_read(own_map, SUBID_FILE_BYTES_MAX, &text, ERROR_IGNORED) != STATUS_OK)
+        return size;
+    for (const char *line = text.data; line && *line; line = strchr(line, '\n') ? strchr(line, '\n') + 1 : NULL)
+        if (sscanf(line, "%lld %lld %lld", &inside, &outside, &count) == 3 && base >= inside && base < inside + count)
+            size = size < inside + count - base ? size : inside + count - base;
+    buf_free(&text);
+    return size;
+}
+
+int host__find_idmap(const char *subuid, const char *subgid, struct idmap *map)
+{
+    static const char *const users[] = {"root", "0", "covey", "lxd"};
+    struct buf uids = {0}, gids = {0};
+    struct error err = ERROR_INIT;
+    if (file_read(subuid, SUBID_FILE_BYTES_MAX, &uids, &err) || file_read(subgid, SUBID_FILE_BYTES_MAX, &gids, &err))
+        log_debug("host.subid", "text=\"%s\"",
+                  err.text); /* absent files are the normal case of a system without them */
+    bool found = false;
+    for (size_t i = 0; i < sizeof(users) / sizeof(users[0]) && !found; i++) {
+        int64_t uid_size, gid_size;
+        found = subid_entry(uids.data, users[i], &map->uid, &uid_size) &&
+                subid_entry(gids.data, users[i], &map->gid, &gid_size);
+        if (found) {
+            map->size = uid_size < gid_size ? uid_size : gid_size;
+        }
+    }
+    if (!found) {
+        *map = (struct idmap){SUBID_BASE_FALLBACK, SUBID_BASE_FALLBACK, SUBID_SIZE_FALLBACK};
+        map->size = host__ids_owned("/proc/self/uid_map", map->uid, map->size);
+        map->size = host__ids_owned("/proc/self/gid_map", map->gid, map->size);
+    }
+    buf_free(&uids);
+    buf_free(&gids);
+    return found ? 0 : -1;
+}

@@ -1,0 +1,26 @@
+/* The backup files of this member, for the daemon's upload and export code. Any thread; blocks on the disk. */
+#ifndef COVEY_SERVER_AGENT_TRANSFER_BACKUP_FILES_H
+#define COVEY_SERVER_AGENT_TRANSFER_BACKUP_FILES_H
+
+#include "server/agent/system/specs.h"
+#include <jansson.h>
+
+struct host_backup_upload {
+    char id[37];
+    int fd;
+    int64_t unchecked; /* bytes written since the last check of the disk space */
+};
+
+/* Receives a backup for a restore. The file is kept until it is removed or the daemon restarts. */
+int host_backup_begin(struct host *host, struct host_backup_upload *out, struct error *err);
+int host_backup_write(struct host_backup_upload *upload, const void *data, size_t len, struct error *err);
+/* Call this after a failed host_backup_begin() too. */
+void host_backup_end(struct host *host, struct host_backup_upload *upload, bool keep);
+/* Returns the backup's index.yaml, with all values as strings. The caller releases *index. */
+int host_backup_index(struct host *host, const char *id, json_t **index, struct error *err);
+/* Opens the file for reading. The caller closes it. */
+int host_backup_open(struct host *host, const char *id, int *fd, int64_t *size, struct error *err);
+/* A missing backup is not an error. */
+void host_backup_remove(struct host *host, const char *id);
+
+#endif

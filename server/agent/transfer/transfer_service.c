@@ -1,0 +1,177 @@
+/* The handlers that create volumes from other volumes, members, servers or backups. They run on the agent's worker
+ * threads and may block. */
+#include "backups.h"
+#include "covey/internal/v1/agent.rpc.h"
+#include "migrate.h"
+#include "server/agent/instance/instance.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/storage/idmaps.h"
+#include "sync.h"
+#include "transfer.h"
+#include "transfers.h"
+#include "volume_copies.h"
+#include "volume_requests.h"
+
+static int create_root(struct host *host, const Covey__Internal__V1__CreateInstanceRequest *request, struct error *err)
+{
+    if (request->source != NULL) {
+        return volumes__copy_instance(host, request->source, request->like, request->spec, err);
+    }
+    if (!str_empty(request->backup)) {
+        return backups__restore_instance(host, request->backup, request->spec, err);
+    }
+    return instances__create_from_image(host, request->spec, request->image, err);
+}
+
+static int create_instance(struct rpc_call *call, const Covey__Internal__V1__CreateInstanceRequest *request,
+                           Covey__Internal__V1__InstanceKeys **response, struct error *err, void *ud)
+{
+    const InstanceSpec *spec = request->spec;
+    if (instances__check_spec(spec, err) != STATUS_OK || instances__judge(ud, spec, err) != STATUS_OK ||
+        create_root(ud, request, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    idmap__next(ud, spec, rpc_arena(call), response);
+    return STATUS_OK;
+}
+
+static int fetch_instance(struct rpc_call *call, const InstanceSpec *request,
+                          Covey__Internal__V1__InstanceChunk **response, struct error *err, void *ud)
+{
+    return transfer__fetch(ud, request, call, err);
+}
+
+static int pull_instance(struct rpc_call *call, const Covey__Internal__V1__PullInstanceRequest *request,
+                         Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return transfer__pull(ud, request, call, err);
+}
+
+static int delete_volume(struct rpc_call *call, const VolumeSpec *request, Covey__V1__Empty **response,
+                         struct error *err, void *ud)
+{
+    return volumes__delete(ud, request, err);
+}
+
+static int release_volume(struct rpc_call *call, const VolumeSpec *request, Covey__V1__Empty **response,
+                          struct error *err, void *ud)
+{
+    return volumes__release(ud, request, err);
+}
+
+static int get_volume_usage(struct rpc_call *call, const VolumeSpec *request,
+                            Covey__Internal__V1__VolumeUsage **response, struct error *err, void *ud)
+{
+    Covey__Internal__V1__VolumeUsage *out = arena_alloc(rpc_arena(call), sizeof(*out));
+    covey__internal__v1__volume_usage__init(out);
+    *response = out;
+    return volumes__usage(ud, request, rpc_arena(call), out, err);
+}
+
+static int snapshot_volume(struct rpc_call *call, const Covey__Internal__V1__SnapshotVolumeRequest *request,
+                           Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return volumes__snapshot(ud, request, err);
+}
+
+static int restore_volume(struct rpc_call *call, const Covey__Internal__V1__RestoreVolumeRequest *request,
+                          Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return volumes__restore(ud, request, err);
+}
+
+static int copy_volume(struct rpc_call *call, const Covey__Internal__V1__CopyVolumeRequest *request,
+                       Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return volumes__copy(ud, request, err);
+}
+
+static int fetch_volume(struct rpc_call *call, const VolumeSpec *request, Covey__Internal__V1__InstanceChunk **response,
+                        struct error *err, void *ud)
+{
+    return transfer__fetch_volume(ud, request, call, err);
+}
+
+static int pull_volume(struct rpc_call *call, const Covey__Internal__V1__PullVolumeRequest *request,
+                       Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return transfer__pull_volume(ud, request, call, err);
+}
+
+static int sync_volume(struct rpc_call *call, const Covey__Internal__V1__VolumeFrame *request,
+                       Covey__Internal__V1__VolumeFrame **response, struct error *err, void *ud)
+{
+    return sync__serve(ud, call, err);
+}
+
+static int make_backup(struct rpc_call *call, const Covey__Internal__V1__MakeBackupRequest *request,
+                       Covey__Internal__V1__MakeBackupResponse **response, struct error *err, void *ud)
+{
+    Covey__Internal__V1__MakeBackupResponse *out = arena_alloc(rpc_arena(call), sizeof(*out));
+    covey__internal__v1__make_backup_response__init(out);
+    *response = out;
+    return backups__make(ud, request, out, err);
+}
+
+static int unpack_backup(struct rpc_call *call, const Covey__Internal__V1__UnpackBackupRequest *request,
+                         Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return backups__restore_volume(ud, request, err);
+}
+
+static int send_migration(struct rpc_call *call, const Covey__Internal__V1__SendMigrationRequest *request,
+                          Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return migrate__send(ud, request, err);
+}
+
+static int open_migration(struct rpc_call *call, const Covey__Internal__V1__MigrationSession *request,
+                          Covey__Internal__V1__MigrationOffer **response, struct error *err, void *ud)
+{
+    return migrate__open(ud, request, rpc_arena(call), response, err);
+}
+
+static int take_migration(struct rpc_call *call, const Covey__Internal__V1__TakeMigrationRequest *request,
+                          Covey__Internal__V1__TakenMigration **response, struct error *err, void *ud)
+{
+    return migrate__take(ud, request, rpc_arena(call), response, err);
+}
+
+static int confirm_migration(struct rpc_call *call, const Covey__Internal__V1__CancelExecRequest *request,
+                             Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    migrate__confirm(ud, request->operation);
+    return STATUS_OK;
+}
+
+static int cancel_migration(struct rpc_call *call, const Covey__Internal__V1__CancelExecRequest *request,
+                            Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return migrate__cancel(ud, request->operation, err);
+}
+
+void transfers__bind(struct host *host)
+{
+    static const struct rpc_binding bindings[] = {
+        RPC_METHOD(Internal_Agent, CreateInstance, create_instance),
+        RPC_METHOD(Internal_Agent, FetchInstance, fetch_instance),
+        RPC_METHOD(Internal_Agent, PullInstance, pull_instance),
+        RPC_METHOD(Internal_Agent, DeleteVolume, delete_volume),
+        RPC_METHOD(Internal_Agent, ReleaseVolume, release_volume),
+        RPC_METHOD(Internal_Agent, GetVolumeUsage, get_volume_usage),
+        RPC_METHOD(Internal_Agent, SnapshotVolume, snapshot_volume),
+        RPC_METHOD(Internal_Agent, RestoreVolume, restore_volume),
+        RPC_METHOD(Internal_Agent, CopyVolume, copy_volume),
+        RPC_METHOD(Internal_Agent, FetchVolume, fetch_volume),
+        RPC_METHOD(Internal_Agent, PullVolume, pull_volume),
+        RPC_METHOD(Internal_Agent, SyncVolume, sync_volume),
+        RPC_METHOD(Internal_Agent, MakeBackup, make_backup),
+        RPC_METHOD(Internal_Agent, UnpackBackup, unpack_backup),
+        RPC_METHOD(Internal_Agent, SendMigration, send_migration),
+        RPC_METHOD(Internal_Agent, OpenMigration, open_migration),
+        RPC_METHOD(Internal_Agent, TakeMigration, take_migration),
+        RPC_METHOD(Internal_Agent, ConfirmMigration, confirm_migration),
+        RPC_METHOD(Internal_Agent, CancelMigration, cancel_migration),
+    };
+    rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
+}

@@ -1,0 +1,44 @@
+/* See transfers.h. */
+#include "transfers.h"
+
+#include "backups.h"
+#include "migrate.h"
+#include "server/agent/system/threads.h"
+#include "streams.h"
+#include "transfers_state.h"
+#include <stdlib.h>
+
+void transfers__init(struct host *host)
+{
+    host->transfers = xcalloc(1, sizeof *host->transfers);
+    waitable_lock_init(&host->transfers->lock);
+}
+
+void transfers__lock(struct host *host)
+{
+    pthread_mutex_lock(&host->transfers->lock.mutex);
+}
+
+void transfers__unlock(struct host *host)
+{
+    pthread_mutex_unlock(&host->transfers->lock.mutex);
+}
+
+void transfers__tick(struct host *host)
+{
+    migrate__tick(host, false);
+    streams__tick(host);
+}
+
+void transfers__stop_all(struct host *host)
+{
+    migrate__tick(host, true);
+    backups__stop_all(host);
+}
+
+void transfers__free(struct host *host)
+{
+    backups__free(host);
+    waitable_lock_destroy(&host->transfers->lock);
+    free(host->transfers);
+}

@@ -1,0 +1,17 @@
+/* The state of transfers. Private to this directory. */
+#ifndef COVEY_SERVER_AGENT_TRANSFER_TRANSFERS_STATE_H
+#define COVEY_SERVER_AGENT_TRANSFER_TRANSFERS_STATE_H
+
+#include "server/agent/system/threads.h"
+
+struct transfers {
+    struct waitable_lock lock;            /* protects the three lists; signalled when a backup ends */
+    struct migration_session *migrations; /* migrate.c */
+    struct kept *kept;                    /* streams.c */
+    struct backup_job *backups;           /* backup_make.c */
+};
+
+void transfers__lock(struct host *host);
+void transfers__unlock(struct host *host);
+
+#endif

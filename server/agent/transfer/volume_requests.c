@@ -1,0 +1,96 @@
+/* See volume_requests.h. */
+#include "volume_requests.h"
+
+#include "backup_files.h"
+#include "server/agent/devices/devices.h"
+#include "server/agent/instance/instance.h"
+#include "server/agent/storage/disk.h"
+#include "server/agent/storage/links.h"
+#include "server/agent/storage/volume_access.h"
+#include "server/agent/storage/volumes.h"
+
+static int delete_opened(struct host *host, const struct opened_volume *volume, struct error *err)
+{
+    if (volume__is_root(volume->spec)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "A root volume can only be deleted together with its instance");
+    }
+    if (volumes__check_mounted(&volume->pool, volume->path, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volumes__remove(host, volume->path, err);
+}
+
+int volumes__delete(struct host *host, const VolumeSpec *spec, struct error *err)
+{
+    if (spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_BACKUP) {
+        host_backup_remove(host, spec->id);
+        return STATUS_OK;
+    }
+    struct opened_volume volume;
+    int status = volume__open(host, spec, &volume, err);
+    if (status == STATUS_OK) {
+        status = delete_opened(host, &volume, err);
+    }
+    volume__close(&volume);
+    return status;
+}
+
+static int release_unused(const struct pool *pool, const char *path, struct error *err)
+{
+    struct arena arena;
+    arena_init(&arena);
+    const char *user = disks__user(pool->host, path, &arena);
+    int status = user ? error_set(err, STATUS_FAILED_PRECONDITION,
+                                  "The running instance \"%s\" uses it on another cluster member", user)
+                      : pool->driver->volume_release(pool, path, err);
+    if (status == STATUS_OK) {
+        links__tidy(pool->host, path);
+    }
+    arena_clear(&arena);
+    return status;
+}
+
+static int release_located(struct host *host, const struct opened_volume *volume, struct error *err)
+{
+    if (volume->pool.driver->volume_release == NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Storage pool \"%s\" is not shared between members",
+                         volume->spec->pool->name);
+    }
+    if (volume__is_root(volume->spec)) {
+        return instances__give_away(host, &volume->instance, &volume->pool, volume->path, err);
+    }
+    return release_unused(&volume->pool, volume->path, err);
+}
+
+int volumes__release(struct host *host, const VolumeSpec *spec, struct error *err)
+{
+    struct opened_volume volume;
+    int status = volume__locate(host, spec, &volume, err);
+    if (status == STATUS_OK) {
+        status = release_located(host, &volume, err);
+    }
+    volume__close(&volume);
+    return status;
+}
+
+int volumes__usage(struct host *host, const VolumeSpec *spec, struct arena *arena,
+                   Covey__Internal__V1__VolumeUsage *out, struct error *err)
+{
+    struct opened_volume volume;
+    if (volume__open_existing(host, spec, &volume, err) != STATUS_OK) {
+        volume__close(&volume);
+        return (int)err->code;
+    }
+    if (spec->block) {
+        out->used = disk__used(volume.path);
+        out->total = disk__size(volume.path);
+    } else {
+        out->used = volume.pool.driver->volume_used != NULL ? volume.pool.driver->volume_used(volume.path) : -1;
+        out->total = spec->size;
+    }
+    const bool custom = spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM;
+    const char *user = custom ? disks__user(host, volume.path, arena) : NULL;
+    out->user = (char *)(user != NULL ? user : "");
+    volume__close(&volume);
+    return STATUS_OK;
+}

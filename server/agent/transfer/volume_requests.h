@@ -1,0 +1,14 @@
+/* Requests about a volume that also involve its instance, its users or a backup. Any thread; blocks on the disk. */
+#ifndef COVEY_SERVER_AGENT_TRANSFER_VOLUME_REQUESTS_H
+#define COVEY_SERVER_AGENT_TRANSFER_VOLUME_REQUESTS_H
+
+#include "server/agent/system/specs.h"
+
+/* Deletes a custom volume, a snapshot or a backup. A missing one is not an error. */
+int volumes__delete(struct host *host, const VolumeSpec *spec, struct error *err);
+/* Gives up a volume in a shared pool, so that other members can use it. */
+int volumes__release(struct host *host, const VolumeSpec *spec, struct error *err);
+int volumes__usage(struct host *host, const VolumeSpec *spec, struct arena *arena,
+                   Covey__Internal__V1__VolumeUsage *out, struct error *err);
+
+#endif
