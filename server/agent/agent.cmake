@@ -1,8 +1,8 @@
-# covey_host: the agent with the rules and the migration library that it uses; linked into coveyd.
-file(GLOB_RECURSE host_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/*.c ${PROJECT_SOURCE_DIR}/server/model/*.c
+# covey_host: the agent and the migration library that it uses; linked into coveyd.
+file(GLOB_RECURSE host_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/*.c
   ${PROJECT_SOURCE_DIR}/server/lib/migration/*.c)
 add_library(covey_host STATIC ${host_sources})
-target_link_libraries(covey_host PUBLIC covey_rpc covey_core PkgConfig::JANSSON PkgConfig::BTRFSUTIL PkgConfig::SSL
+target_link_libraries(covey_host PUBLIC covey_model covey_rpc covey_core PkgConfig::JANSSON PkgConfig::BTRFSUTIL PkgConfig::SSL
   ${WSLAY_LIBRARY})
 
 file(GLOB host_tests CONFIGURE_DEPENDS "${PROJECT_SOURCE_DIR}/tests/unit/agent/*_test.c")
