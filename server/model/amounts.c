@@ -1,4 +1,4 @@
-/* Amounts as people write them: sizes, rates, numbers of CPUs (device_rules.h). Pure. */
+/* Parsers for rates and CPU limits; see device_rules.h. Pure. */
 #include "device_rules.h"
 #include "proto/core/core.h"
 
@@ -39,7 +39,7 @@ int cpu_limit_parse(const char *text, int64_t *count, struct error *err)
         return STATUS_OK;
     *count = 0;
     const char *rest = text ? text : "";
-    for (bool more = true; more;) { /* N or N-M, with commas between */
+    for (bool more = true; more;) { /* comma-separated N or N-M */
         char number[12];
         for (int end = 0; end < 2; end++) {
             size_t n = strspn(rest, "0123456789");

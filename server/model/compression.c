@@ -18,7 +18,7 @@ enum { STREAMS = GZIP | BZIP2 | XZ | LZMA | ZSTD | LZ4 };
 static const struct program {
     const char *name, *filter;
     unsigned format;
-    int level_min, level_max; /* that the program takes */
+    int level_min, level_max; /* the levels that the program accepts */
     int best;                 /* the highest level of the library */
 } programs[] = {
     {"none", "none", 0, 0, -1, 0},
@@ -93,7 +93,7 @@ struct parser {
     struct compression *out;
 };
 
-/* The next word without its quotes, or NULL. No option has a value with spaces. */
+/* Returns the next word without its quotes, or NULL. No option has a value with spaces. */
 static char *next_word(struct parser *parser)
 {
     char *word = strtok_r(parser->rest, " \t\n", &parser->rest);
@@ -105,7 +105,7 @@ static char *next_word(struct parser *parser)
     return word;
 }
 
-/* By its long `name`, or without one by its letter. */
+/* Finds an option by its long `name`, or by its letter if `name` is NULL. */
 static const struct option *find_option(const struct parser *parser, const char *name, char letter)
 {
     for (size_t i = 0; i < sizeof options / sizeof *options; i++) {
@@ -172,7 +172,7 @@ static int read_long_option(struct parser *parser, const char *word, struct erro
     return apply_option(parser, option, word, equals != NULL ? equals + 1 : NULL, err);
 }
 
-/* One word may hold several: "-9e", "-qT0". */
+/* One word may hold several options: "-9e", "-qT0". */
 static int read_short_options(struct parser *parser, char *word, struct error *err)
 {
     const struct program *program = parser->program;

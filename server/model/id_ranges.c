@@ -1,4 +1,4 @@
-/* Ranges of ids: see id_ranges.h. */
+/* UID/GID maps; see id_ranges.h. */
 #include "id_ranges.h"
 #include <errno.h>
 #include <stdio.h>
@@ -15,7 +15,7 @@ void id_ranges_free(struct id_ranges *set)
     *set = (struct id_ranges){0};
 }
 
-static void append(struct id_ranges *set, struct id_range range)
+static void append_range(struct id_ranges *set, struct id_range range)
 {
     if (range.size <= 0)
         return;
@@ -32,36 +32,37 @@ void id_ranges_plain(struct id_ranges *set, int64_t uid, int64_t gid, int64_t si
 
 /* ---- lines ---- */
 
-static bool overlap(int64_t a, int64_t a_size, int64_t b, int64_t b_size)
+static bool ranges_overlap(int64_t a, int64_t a_size, int64_t b, int64_t b_size)
 {
     return a < b + b_size && b < a + a_size;
 }
 
-/* Takes the place of what the ids inside had. -1: the container has these ids of the host already, or there is no room for the range. */
-static int add(struct id_ranges *set, struct id_range new)
+/* Adds a range, which replaces the previous mapping of its container IDs. Returns -1 if the container already has these
+ * host IDs, or if the map is full. */
+static int replace_range(struct id_ranges *set, struct id_range new)
 {
     struct id_ranges out = {0};
     bool placed = false;
     size_t same = 0;
     for (size_t i = 0; i < set->count; i++) {
         const struct id_range *old = &set->items[i];
-        if (old->group != new.group || !overlap(old->inside, old->size, new.inside, new.size)) {
-            append(&out, *old);
+        if (old->group != new.group || !ranges_overlap(old->inside, old->size, new.inside, new.size)) {
+            append_range(&out, *old);
             continue;
         }
         int64_t before = new.inside - old->inside, after = new.inside + new.size - old->inside;
-        append(&out, (struct id_range){old->group, old->host, old->inside, before});
+        append_range(&out, (struct id_range){old->group, old->host, old->inside, before});
         if (!placed)
-            append(&out, new);
+            append_range(&out, new);
         placed = true;
-        append(&out, (struct id_range){old->group, old->host + after, old->inside + after, old->size - after});
+        append_range(&out, (struct id_range){old->group, old->host + after, old->inside + after, old->size - after});
     }
     if (!placed)
-        append(&out, new);
+        append_range(&out, new);
     bool taken = false;
     for (size_t i = 0; i < set->count; i++)
         taken = taken || (set->items[i].group ==
-                          new.group &&overlap(set->items[i].host, set->items[i].size, new.host, new.size));
+                          new.group &&ranges_overlap(set->items[i].host, set->items[i].size, new.host, new.size));
     for (size_t i = 0; i < out.count; i++)
         same += out.items[i].group == new.group;
     id_ranges_free(set);
@@ -98,9 +99,9 @@ static int add_line(struct id_ranges *set, const char *line, struct error *err)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value: not two ranges of ids of one length: \"%.200s\"",
                          line);
     bool users = !str_eq(type, "gid"), groups = !str_eq(type, "uid");
-    int failed = users ? add(set, new) : 0;
+    int failed = users ? replace_range(set, new) : 0;
     new.group = true;
-    failed |= groups ? add(set, new) : 0;
+    failed |= groups ? replace_range(set, new) : 0;
     return failed ? error_set(err, STATUS_INVALID_ARGUMENT,
                               "Invalid value: the container has these ids of the host already, or more than %d ranges: "
                               "\"%.200s\"",
@@ -121,7 +122,7 @@ int id_ranges_add_lines(struct id_ranges *set, const char *lines, struct error *
     return STATUS_OK;
 }
 
-/* ---- questions ---- */
+/* ---- lookups ---- */
 
 int64_t id_ranges_outside(const struct id_ranges *set, bool group, int64_t inside)
 {
@@ -143,7 +144,7 @@ int64_t id_ranges_inside(const struct id_ranges *set, bool group, int64_t host)
     return set->count ? -1 : host;
 }
 
-static int compare(const void *one, const void *other)
+static int compare_ranges(const void *one, const void *other)
 {
     const struct id_range *a = one, *b = other;
     if (a->group != b->group)
@@ -185,8 +186,8 @@ bool id_ranges_equal(const struct id_ranges *a, const struct id_ranges *b)
     struct id_range *x = xmalloc(bytes), *y = xmalloc(bytes);
     memcpy(x, a->items, bytes);
     memcpy(y, b->items, bytes);
-    qsort(x, a->count, sizeof(*x), compare);
-    qsort(y, b->count, sizeof(*y), compare);
+    qsort(x, a->count, sizeof(*x), compare_ranges);
+    qsort(y, b->count, sizeof(*y), compare_ranges);
     bool equal = true;
     for (size_t i = 0; i < a->count; i++)
         equal = equal && x[i].group == y[i].group && x[i].host == y[i].host && x[i].inside == y[i].inside &&
@@ -236,9 +237,9 @@ int id_ranges_read(const json_t *json, struct id_ranges *set, struct error *err)
             return error_set(err, STATUS_DATA_LOSS, "The id map of the instance's files is damaged");
         }
         if (group && json_is_true(json_object_get(one, "Isuid"))) { /* LXD has one range for users and groups */
-            append(set, (struct id_range){false, host, inside, size});
+            append_range(set, (struct id_range){false, host, inside, size});
         }
-        append(set, (struct id_range){group, host, inside, size});
+        append_range(set, (struct id_range){group, host, inside, size});
     }
     return json_is_array(json) ? STATUS_OK
                                : error_set(err, STATUS_DATA_LOSS, "The id map of the instance's files is damaged");
@@ -253,9 +254,11 @@ int id_ranges_of_volume(const char *path, int64_t size, struct id_ranges *out, s
     *out = (struct id_ranges){0};
     if (access(file, F_OK) == 0) {
         status = file_read(file, VOLUME_IDS_BYTES_MAX, &text, err);
-        json_t *json = status ? NULL : json_loadb(text.data ? text.data : "", text.len, 0, NULL);
-        status = status ? status : id_ranges_read(json, out, err);
-        json_decref(json);
+        if (status == STATUS_OK) {
+            json_t *json = json_loadb(text.data ? text.data : "", text.len, 0, NULL);
+            status = id_ranges_read(json, out, err);
+            json_decref(json);
+        }
     } else if (stat(path, &st) < 0) {
         status = error_errno(err, errno, "Failed to look at the instance's volume");
     } else if (st.st_uid != 0) {

@@ -1,7 +1,7 @@
 /* Lists of TCP or UDP ports such as "80,8000-8080". Pure, and inline because the daemon and the proxy process both
  * read them. */
-#ifndef COVEY_SERVER_HOST_PORT_LISTS_H
-#define COVEY_SERVER_HOST_PORT_LISTS_H
+#ifndef COVEY_SERVER_MODEL_PORT_LISTS_H
+#define COVEY_SERVER_MODEL_PORT_LISTS_H
 
 #include "proto/core/core.h"
 
@@ -14,7 +14,8 @@ enum {
     PORT_RANGE_BYTES_MAX = 32,
 };
 
-/* Reads the port or range at *at and moves behind its comma. False at the end of the list or at an invalid item. */
+/* Reads the port or range at *at and advances past its comma. Returns false at the end of the list or at an invalid
+ * item. */
 static inline bool port_list_next_range(const char **at, int64_t *first, int64_t *last)
 {
     char item[PORT_RANGE_BYTES_MAX];

@@ -1,5 +1,5 @@
-/* "<minute> <hour> <day of month> <month> <day of week>", each "*", numbers, ranges and steps ("1-5", "*" "/15",
- * "0,30"), or a name; several with ", " between them. */
+/* A schedule is a list, separated by ", ", of names and cron expressions: "<minute> <hour> <day of month> <month> <day
+ * of week>". Each field is "*", or has numbers, ranges and steps ("1-5", "0-59/15", "0,30"). */
 #include "schedule.h"
 
 #include "proto/core/core.h"
@@ -20,7 +20,7 @@ static const struct {
 } fields[FIELDS] = {
     {"minute", 0, 59}, {"hour", 0, 23}, {"day of month", 1, 31}, {"month", 1, 12}, {"day of week", 0, 7}};
 
-/* %M and %H: by who asks. */
+/* %M and %H stand for a minute and an hour that depend on the object. */
 static const struct {
     const char *name, *schedule;
 } names[] = {
@@ -54,7 +54,7 @@ static bool read_number(const char **at, int field, int *out)
     return fits;
 }
 
-/* "*" (or "?"), "5" or "5-9"; what a lone number means with a step behind it is "from there on". */
+/* Reads "*" (or "?"), "5" or "5-9". A single number before a step means the range from that number to the end. */
 static bool read_range(const char **at, int field, int *from, int *to)
 {
     if (**at == '*' || **at == '?') {
@@ -72,7 +72,7 @@ static bool read_range(const char **at, int field, int *from, int *to)
     return read_number(at, field, to) && *to >= *from;
 }
 
-/* One field; *set has a bit for each value that it names. */
+/* Reads one field. *set gets a bit for each value that the field names. */
 static bool read_field(const char *text, size_t len, int field, uint64_t *set)
 {
     char copy[TEXT_BYTES_MAX + 1];
@@ -101,7 +101,7 @@ static bool read_field(const char *text, size_t len, int field, uint64_t *set)
     }
 }
 
-/* Five fields. An error names the wrong one. */
+/* Reads five fields. An error names the invalid one. */
 static int read_cron(const char *text, uint64_t sets[FIELDS], bool *any_day, struct error *err)
 {
     const char *at = text;
@@ -123,7 +123,7 @@ static int read_cron(const char *text, uint64_t sets[FIELDS], bool *any_day, str
                        : error_set(err, STATUS_INVALID_ARGUMENT, "Schedule \"%.100s\" has more than five fields", text);
 }
 
-/* The next part of a list: a name, or five fields, in which no blank follows a comma. */
+/* Copies the next item of a list: a name, or five fields, within which no space follows a comma. */
 static bool next_part(const char **at, char out[TEXT_BYTES_MAX + 1])
 {
     const char *from = *at + strspn(*at, ", ");
@@ -141,7 +141,7 @@ static bool next_part(const char **at, char out[TEXT_BYTES_MAX + 1])
     return len > 0;
 }
 
-/* -1: unknown. */
+/* Returns -1 for an unknown name. */
 static int name_index(const char *name)
 {
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
@@ -198,12 +198,12 @@ static bool is_due(const char *cron, const struct tm *now)
     for (int i = 0; i < FIELDS; i++) {
         hits[i] = (sets[i] >> values[i] & 1) != 0;
     }
-    /* As cron has it: when both days are given, either will do. */
+    /* as in cron, if both days are given, either one matches */
     bool day = any_day[0] || any_day[1] ? hits[DAY] && hits[WEEKDAY] : hits[DAY] || hits[WEEKDAY];
     return hits[MINUTE] && hits[HOUR] && hits[MONTH] && day;
 }
 
-/* The five fields that a name stands for. */
+/* Writes the five fields that a name stands for. */
 static void expand_name(const char *cron, uint64_t who, char out[TEXT_BYTES_MAX + 1])
 {
     char hour[8];
@@ -214,7 +214,7 @@ static void expand_name(const char *cron, uint64_t who, char out[TEXT_BYTES_MAX 
              any_hour ? rest + 2 : rest);
 }
 
-/* Whether it names times of day, rather than an interval: neither minute nor hour begins with "*". */
+/* Whether the expression names times of day, rather than an interval: neither minute nor hour begins with "*". */
 static bool has_fixed_time(const char *cron)
 {
     const char *hour = cron + strcspn(cron, " ");

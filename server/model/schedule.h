@@ -1,7 +1,6 @@
-/* When snapshots.schedule is due: five fields as cron has them, or names like @daily. Pure; shared by the agent's rules
- * of keys and by controllers. */
-#ifndef COVEY_SERVER_HOST_SCHEDULE_H
-#define COVEY_SERVER_HOST_SCHEDULE_H
+/* Schedules for snapshots, backups and replicas: five-field cron expressions, or names such as @daily. Pure. */
+#ifndef COVEY_SERVER_MODEL_SCHEDULE_H
+#define COVEY_SERVER_MODEL_SCHEDULE_H
 
 #include "proto/core/error.h"
 #include <stdbool.h>
@@ -10,11 +9,12 @@
 /* INVALID_ARGUMENT says which part is wrong. */
 int schedule_check(const char *schedule, struct error *err);
 struct zone; /* timezone.h */
-/* Whether it is due in this minute (Unix time) by the clock of `zone` (NULL: UTC). `who` spreads the names over minutes
- * and hours, so that not all come at once. As in cron, a fixed time of day that daylight saving time skips is due right
- * after the jump, and one that occurs twice is due only the first time. */
+/* Whether the schedule is due in this minute (Unix time) by the clock of `zone` (NULL means UTC). `who` identifies the
+ * object, and spreads names such as @daily over minutes and hours so that not all objects are due at once. As in cron,
+ * a fixed time of day that daylight saving time skips is due right after the jump, and one that occurs twice is due
+ * only the first time. */
 bool schedule_due_in(const struct zone *zone, const char *schedule, int64_t unix_minute, uint64_t who);
-/* Whether it asks for a snapshot at each start, too. */
+/* Whether the schedule contains @startup. */
 bool schedule_at_start(const char *schedule);
 
 #endif

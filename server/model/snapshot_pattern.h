@@ -1,6 +1,6 @@
 /* Snapshot names and the patterns (snapshots.pattern) that produce them. Pure. */
-#ifndef COVEY_SERVER_HOST_SNAPSHOT_PATTERN_H
-#define COVEY_SERVER_HOST_SNAPSHOT_PATTERN_H
+#ifndef COVEY_SERVER_MODEL_SNAPSHOT_PATTERN_H
+#define COVEY_SERVER_MODEL_SNAPSHOT_PATTERN_H
 
 #include "proto/core/core.h"
 #include <time.h>

@@ -1,8 +1,8 @@
 /* Time zones of the IANA database, read from its compiled files (RFC 8536). The C library knows one zone per process
  * and changes it through the environment, which is not safe beside other threads. Thread: any; a loaded zone is
  * immutable. */
-#ifndef COVEY_SERVER_HOST_TIMEZONE_H
-#define COVEY_SERVER_HOST_TIMEZONE_H
+#ifndef COVEY_SERVER_MODEL_TIMEZONE_H
+#define COVEY_SERVER_MODEL_TIMEZONE_H
 
 #include "proto/core/error.h"
 #include <stdint.h>

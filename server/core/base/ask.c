@@ -1,4 +1,4 @@
-/* Asking the leader, from any member, and finding who holds an object. Thread: any that may block. */
+/* Calls the leader from any member, and finds the member that holds an object. Thread: any that may block. */
 #include "ask.h"
 
 #include <string.h>
@@ -11,8 +11,9 @@ static struct {
 } holders[HOLDERS_MAX];
 static size_t holder_count;
 
-static int ask(const struct rpc_options *options, const char *service, const char *method,
-               const ProtobufCMessage *request, ProtobufCMessage **response, struct arena *arena, struct error *err)
+static int call_own_dispatcher(const struct rpc_options *options, const char *service, const char *method,
+                               const ProtobufCMessage *request, ProtobufCMessage **response, struct arena *arena,
+                               struct error *err)
 {
     struct rpc_channel *channel = member_channel(the_daemon, daemon_id(the_daemon), err);
     if (channel == NULL) {
@@ -27,7 +28,7 @@ int ask_cluster(const struct rpc_call *behalf, const char *service, const char *
                 ProtobufCMessage **response, struct arena *arena, struct error *err)
 {
     const struct rpc_options options = {.timeout_ms = ASK_MS, .on_behalf_of = behalf};
-    return ask(&options, service, method, request, response, arena, err);
+    return call_own_dispatcher(&options, service, method, request, response, arena, err);
 }
 
 int tell_cluster(const struct rpc_call *behalf, const char *service, const char *method,
@@ -37,7 +38,7 @@ int tell_cluster(const struct rpc_call *behalf, const char *service, const char 
     ProtobufCMessage *response = NULL;
     struct arena arena;
     arena_init(&arena);
-    int status = ask(&options, service, method, request, &response, &arena, err);
+    int status = call_own_dispatcher(&options, service, method, request, &response, &arena, err);
     arena_clear(&arena);
     return status;
 }

@@ -9,21 +9,21 @@
 #include <string.h>
 #include <sys/stat.h>
 
-enum { FILE_MAX = 4 << 20, LOOK_MS = 1000, KNOWN_MAX = 64, NS_PER_S = 1000000000 };
+enum { FILE_MAX = 4 << 20, RECHECK_MS = 1000, KNOWN_MAX = 64, NS_PER_S = 1000000000 };
 
-struct stamp { /* of a file; zeros: it is not there */
+struct stamp { /* identifies a version of a file; all zeros if the file is missing */
     struct timespec time;
     ino_t inode;
     off_t size;
 };
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* protects the next one */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* protects `state` */
 static struct {
-    bool there, usable;
-    int64_t look_ms; /* the files are looked at again */
+    bool present, usable;
+    int64_t next_check_ms; /* when the files are checked again */
     struct stamp stamps[2];
     X509 *authority;
-    X509_CRL *revoked; /* NULL: there is no list */
+    X509_CRL *revoked; /* NULL without a revocation list */
     struct {
         char fingerprint[FINGERPRINT_SIZE];
         int64_t from, until; /* unix seconds */
@@ -44,8 +44,9 @@ static BIO *open_text(const char *path, struct buf *text, struct error *err)
                : NULL;
 }
 
-/* With the lock. A list that the authority did not sign says nothing, so nobody is trusted by a signature then. */
-static void load(const char *const paths[2])
+/* The caller holds the lock. If the authority did not sign the revocation list, no client is trusted by its signature.
+ */
+static void load_files(const char *const paths[2])
 {
     struct buf text = {0}, list = {0};
     struct error err = ERROR_INIT;
@@ -55,8 +56,8 @@ static void load(const char *const paths[2])
     state.authority = NULL;
     state.revoked = NULL;
     memset(state.known, 0, sizeof state.known);
-    state.there = state.stamps[0].inode != 0;
-    BIO *in = state.there ? open_text(paths[0], &text, &err) : NULL;
+    state.present = state.stamps[0].inode != 0;
+    BIO *in = state.present ? open_text(paths[0], &text, &err) : NULL;
     state.authority = in != NULL ? PEM_read_bio_X509(in, NULL, NULL, NULL) : NULL;
     BIO_free(in);
     state.usable = state.authority != NULL;
@@ -67,7 +68,7 @@ static void load(const char *const paths[2])
         state.usable = state.revoked != NULL && X509_CRL_verify(state.revoked, X509_get0_pubkey(state.authority)) == 1;
         why = state.revoked == NULL ? "ca.crl has no list in PEM" : "ca.crl is not signed by server.ca";
     }
-    if (state.there && !state.usable) {
+    if (state.present && !state.usable) {
         log_warn("authority.unusable", "text=\"No client is trusted by its signature\" error=\"%s\"",
                  err.code != STATUS_OK ? err.text : why);
     }
@@ -75,26 +76,26 @@ static void load(const char *const paths[2])
     buf_free(&list);
 }
 
-/* With the lock. */
-static void look(const char *dir)
+/* The caller holds the lock. */
+static void reload_if_changed(const char *dir)
 {
     const int64_t now = time_mono_ms();
-    if (now < state.look_ms) {
+    if (now < state.next_check_ms) {
         return;
     }
-    state.look_ms = now + LOOK_MS;
+    state.next_check_ms = now + RECHECK_MS;
     char *paths[2] = {xasprintf("%s/server.ca", dir), xasprintf("%s/ca.crl", dir)};
     const struct stamp stamps[2] = {stamp_of(paths[0]), stamp_of(paths[1])};
     if (memcmp(stamps, state.stamps, sizeof stamps) != 0) {
         memcpy(state.stamps, stamps, sizeof stamps);
-        load((const char *const *)paths);
+        load_files((const char *const *)paths);
     }
     free(paths[0]);
     free(paths[1]);
 }
 
-/* With the lock. */
-static enum authority_verdict check(const char *pem)
+/* The caller holds the lock. */
+static enum authority_verdict verify_certificate(const char *pem)
 {
     BIO *in = BIO_new_mem_buf(pem, -1);
     X509 *cert = in != NULL ? PEM_read_bio_X509(in, NULL, NULL, NULL) : NULL;
@@ -116,14 +117,14 @@ enum authority_verdict authority_judge(const char *dir, const char *fingerprint,
     const int64_t now = time_unix_ns() / NS_PER_S;
     uint8_t place = 0;
     pthread_mutex_lock(&lock);
-    look(dir);
-    if (state.there && !state.usable) {
+    reload_if_changed(dir);
+    if (state.present && !state.usable) {
         verdict = AUTHORITY_FOREIGN;
-    } else if (state.there && hex_decode((const char[]){fingerprint[0], fingerprint[1], '\0'}, &place, 1) == 0) {
+    } else if (state.present && hex_decode((const char[]){fingerprint[0], fingerprint[1], '\0'}, &place, 1) == 0) {
         place %= KNOWN_MAX;
         if (strcmp(state.known[place].fingerprint, fingerprint) != 0 && pem != NULL &&
             cert_dates(pem, &state.known[place].from, &state.known[place].until, ERROR_IGNORED) == STATUS_OK) {
-            state.known[place].verdict = check(pem);
+            state.known[place].verdict = verify_certificate(pem);
             snprintf(state.known[place].fingerprint, FINGERPRINT_SIZE, "%s", fingerprint);
         }
         if (strcmp(state.known[place].fingerprint, fingerprint) == 0) {

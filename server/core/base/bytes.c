@@ -1,4 +1,4 @@
-/* The loop that sends a file. Thread: the call's; blocks on the file and on the client. */
+/* Sends a file as a stream of messages. Runs on the call's thread, and blocks on the file and on the client. */
 #include "bytes.h"
 #include "proto/rpc/bytes.h"
 
@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-/* Those of another file than the first carry its number, too. A pipe gives less than was asked for at a time. */
+/* The messages of every file but the first also carry the file's index. A read from a pipe may be short. */
 static int send_numbered(struct rpc_call *call, int fd, size_t max, uint32_t index, size_t *sent, struct error *err)
 {
     Covey__V1__ExportImageResponse part = COVEY__V1__EXPORT_IMAGE_RESPONSE__INIT;

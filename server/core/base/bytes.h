@@ -1,4 +1,4 @@
-/* Raw bytes of this member's files to a client. */
+/* Sends the raw bytes of this member's files to a client. */
 #ifndef COVEY_SERVER_BASE_BYTES_H
 #define COVEY_SERVER_BASE_BYTES_H
 
@@ -7,13 +7,13 @@
 
 enum {
     BYTES_CHUNK_MAX = 96 << 10
-}; /* in one message: below what malloc of the gateway asks the kernel for each time */
+}; /* per message; below the size from which the gateway's malloc() calls the kernel each time */
 
-/* The first message, of a single file about which nothing more is known. */
+/* Sends the first message for a single file of which only the name is known. */
 int bytes_send_name(struct rpc_call *call, const char *name, int64_t size, struct error *err);
-/* Sends what `fd` gives, exactly `size` bytes, as data of the stream's file `index` (the first message with the names is
- * the caller's). A file that has become shorter is an error: the client must not take a part for the whole. Blocks while
- * the client reads slowly; ends when it is gone. */
+/* Sends exactly `size` bytes from `fd` as the data of the stream's file `index`. The caller has sent the first message,
+ * with the names. A file that has become shorter is an error, so that the client does not mistake a part for the whole.
+ * Blocks while the client reads slowly, and returns when the client disconnects. */
 int bytes_send(struct rpc_call *call, int fd, int64_t size, uint32_t index, struct error *err);
 
 #endif

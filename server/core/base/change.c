@@ -1,20 +1,20 @@
-/* See change.h. A call passes from the thread that took it to the executor, and from there to whoever gives the database's
- * answers: one at a time has it. */
+/* See change.h. A call passes from the receiving thread to the executor, and then to the thread that delivers the
+ * database's results. Only one thread uses it at a time. */
 #include "change.h"
 #include "state.h"
 
-struct running { /* in the call's arena */
+struct running_change { /* allocated in the call's arena */
     struct rpc_call *call;
     const struct change_kind *kind;
     void *work;
     bool blocks;
-    struct db_written written; /* kept for a `then` that blocks, with its result, in the same arena */
+    struct db_written written; /* a copy for a blocking `then`; its result is in the same arena */
     struct buf result;
 };
 
 static int running_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    struct running *running = ud;
+    struct running_change *running = ud;
     int status = running->kind->write(sql, running->work, result, err);
     if (status == STATUS_OK && running->kind->tell != NULL) {
         running->kind->tell(running->call, running->work, result);
@@ -26,13 +26,13 @@ static int running_write(struct sql *sql, void *ud, struct buf *result, struct e
     return error_set(err, STATUS_ABORTED, "the change cannot be decided by the database alone");
 }
 
-static int then_slowly(struct rpc_call *call, void *ud, ProtobufCMessage **response, struct error *err)
+static int finish_on_worker(struct rpc_call *call, void *ud, ProtobufCMessage **response, struct error *err)
 {
-    struct running *running = ud;
+    struct running_change *running = ud;
     return running->kind->then(call, running->work, &running->written, response, err);
 }
 
-static void committed(struct running *running, struct db_written *written)
+static void finish_committed(struct running_change *running, struct db_written *written)
 {
     const struct change_kind *kind = running->kind;
     struct error err = ERROR_INIT;
@@ -50,10 +50,10 @@ static void committed(struct running *running, struct db_written *written)
     running->written = *written;
     running->written.result = &running->result;
     running->written.error = NULL;
-    rpc_work(running->call, then_slowly, running);
+    rpc_work(running->call, finish_on_worker, running);
 }
 
-static void refuse(const struct change_kind *kind, void *work)
+static void release_refused(const struct change_kind *kind, void *work)
 {
     if (kind->refused != NULL) {
         kind->refused(work);
@@ -62,13 +62,13 @@ static void refuse(const struct change_kind *kind, void *work)
 
 static void running_done(void *ud, struct db_written *written)
 {
-    struct running *running = ud;
+    struct running_change *running = ud;
     if (written->status == STATUS_OK) {
-        committed(running, written);
+        finish_committed(running, written);
     } else if (running->blocks) {
         rpc_work(running->call, running->kind->detour, running->work);
     } else {
-        refuse(running->kind, running->work);
+        release_refused(running->kind, running->work);
         rpc_settle(running->call, NULL, written->status, written->error);
     }
     state_leave_db();
@@ -77,8 +77,8 @@ static void running_done(void *ud, struct db_written *written)
 int change_start(struct rpc_call *call, const struct change_kind *kind, const void *work, size_t size,
                  struct error *err)
 {
-    struct running *running = arena_alloc(rpc_arena(call), sizeof *running);
-    *running = (struct running){.call = call, .kind = kind, .work = arena_memdup(rpc_arena(call), work, size)};
+    struct running_change *running = arena_alloc(rpc_arena(call), sizeof *running);
+    *running = (struct running_change){.call = call, .kind = kind, .work = arena_memdup(rpc_arena(call), work, size)};
     char key[REQUEST_KEY_BYTES];
     request_key(call, kind->step, key);
     struct db *db = state_enter_db(err);
@@ -90,13 +90,13 @@ int change_start(struct rpc_call *call, const struct change_kind *kind, const vo
     if (db != NULL) {
         state_leave_db();
     }
-    refuse(kind, running->work);
+    release_refused(kind, running->work);
     return status;
 }
 
 int change_write(struct rpc_call *call, const struct change_kind *kind, void *work, struct buf *result, bool *replayed,
                  struct error *err)
 {
-    struct running running = {.call = call, .kind = kind, .work = work};
+    struct running_change running = {.call = call, .kind = kind, .work = work};
     return daemon_write_call(call, kind->step, running_write, &running, result, replayed, err);
 }

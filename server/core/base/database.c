@@ -1,4 +1,4 @@
-/* Reads and writes of the database by all that stands on this folder. While one of them runs, the database is not exchanged. */
+/* Database reads and writes for all higher layers. A join cannot replace the database while one of them runs. */
 #include "state.h"
 
 #include <stdio.h>

@@ -10,7 +10,7 @@
 
 /* Like localtime_r() in that zone; out->tm_zone points to `zone`. */
 void local_time_split(int64_t unix_s, struct tm *out, char zone[TIMEZONE_ABBREVIATION_BYTES]);
-/* schedule_due_in() of server/model/schedule.h in that zone. */
+/* Calls schedule_due_in() of server/model/schedule.h with that zone. */
 bool local_time_due(const char *schedule, int64_t unix_minute, uint64_t who);
 
 #endif

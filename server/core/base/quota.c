@@ -1,12 +1,12 @@
-/* See quota.h. What an instance is limited to is found in SQL: an own value goes before that of its last profile with
- * the key, and devices count whole, by their names. */
+/* See quota.h. An instance's limits are expanded in SQL: its own value overrides that of the last profile with the key,
+ * and a device overrides the whole device of the same name. */
 #include "quota.h"
 
 #include "server/model/device_rules.h"
 #include <stdlib.h>
 #include <string.h>
 
-/* Not counted: what is being deleted, and what a lost member held of an instance that goes on elsewhere. */
+/* Instances that are being deleted do not count, nor does the copy that a failover left on a lost member. */
 #define COUNTS                                                                                                         \
     "i.phase <> 2 AND NOT EXISTS (SELECT 1 FROM instances_config WHERE instance_id = i.id AND key = '" QUOTA_LEFT "')"
 
@@ -51,7 +51,7 @@ int quota_limit(struct sql *sql, int64_t project, enum quota quota, int64_t *lim
     return sql_done(s, err);
 }
 
-/* ---- what is used ---- */
+/* ---- usage ---- */
 
 static char *project_name(struct sql *sql, int64_t project)
 {
@@ -61,7 +61,7 @@ static char *project_name(struct sql *sql, int64_t project)
                : xstrdup("");
 }
 
-static int count(struct sql *sql, int64_t project, enum quota quota, int64_t *used, struct error *err)
+static int count_objects(struct sql *sql, int64_t project, enum quota quota, int64_t *used, struct error *err)
 {
     *used = 0;
     if (quota == QUOTA_VIRTUAL_MACHINES) {
@@ -73,7 +73,7 @@ static int count(struct sql *sql, int64_t project, enum quota quota, int64_t *us
                              "i", project);
 }
 
-/* Rows of a name and what the thing that has it is limited to, NULL without a limit. */
+/* Each query returns rows of an object's name and its limit, which is NULL if it has none. */
 static const char settings_query[] =
     "SELECT i.name, coalesce((SELECT value FROM instances_config WHERE instance_id = i.id AND key = ?2),"
     " (SELECT c.value FROM instances_profiles p JOIN profiles_config c ON c.profile_id = p.profile_id AND c.key = ?2"
@@ -97,7 +97,7 @@ static const char volumes_query[] =
     "SELECT name, (SELECT value FROM storage_volumes_config WHERE storage_volume_id = storage_volumes.id AND"
     " key = 'size') FROM storage_volumes WHERE project_id = ?1 AND type = 2 ORDER BY name";
 
-/* What a value adds to a total; 0 for one that sets no limit. */
+/* Returns the amount that a value adds to a total, or 0 if the value sets no limit. */
 static int64_t amount_of(enum quota quota, const char *value)
 {
     int64_t amount = 0;
@@ -144,8 +144,8 @@ static bool is_amount(enum quota quota, const char *value)
     return value != NULL && quota_parse(quota, value, &amount) == 0;
 }
 
-static int add_up(struct sql *sql, int64_t project, const char *query, enum quota quota, enum required required,
-                  int64_t *used, struct error *err)
+static int sum_limits(struct sql *sql, int64_t project, const char *query, enum quota quota, enum required required,
+                      int64_t *used, struct error *err)
 {
     int status = STATUS_OK;
     struct sql_stmt *s = query == settings_query ? sql_query(sql, query, "is", project, names[quota])
@@ -158,8 +158,11 @@ static int add_up(struct sql *sql, int64_t project, const char *query, enum quot
             status = refuse_unlimited(sql, project, query == volumes_query, quota, sql_text(s, 0), value, err);
         }
     }
-    int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
-    return status == STATUS_OK ? done : status;
+    if (status != STATUS_OK) {
+        sql_done(s, ERROR_IGNORED);
+        return status;
+    }
+    return sql_done(s, err);
 }
 
 static int total_of(struct sql *sql, int64_t project, enum quota quota, enum required required, int64_t *used,
@@ -167,13 +170,15 @@ static int total_of(struct sql *sql, int64_t project, enum quota quota, enum req
 {
     *used = 0;
     if (quota < QUOTA_CPU) {
-        return count(sql, project, quota, used, err);
+        return count_objects(sql, project, quota, used, err);
     }
     if (quota != QUOTA_DISK) {
-        return add_up(sql, project, settings_query, quota, required, used, err);
+        return sum_limits(sql, project, settings_query, quota, required, used, err);
     }
-    int status = add_up(sql, project, volumes_query, quota, required, used, err);
-    return status == STATUS_OK ? add_up(sql, project, root_disks_query, quota, required, used, err) : status;
+    if (sum_limits(sql, project, volumes_query, quota, required, used, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sum_limits(sql, project, root_disks_query, quota, required, used, err);
 }
 
 int quota_used(struct sql *sql, int64_t project, enum quota quota, bool complete, int64_t *used, struct error *err)
@@ -183,7 +188,7 @@ int quota_used(struct sql *sql, int64_t project, enum quota quota, bool complete
 
 /* ---- changes ---- */
 
-static int exceeded(struct sql *sql, int64_t project, enum quota quota, const char *limit, struct error *err)
+static int refuse_exceeded(struct sql *sql, int64_t project, enum quota quota, const char *limit, struct error *err)
 {
     char *in = project_name(sql, project);
     if (quota == QUOTA_INSTANCES) {
@@ -228,11 +233,14 @@ static int each_limit(struct sql *sql, int64_t project, limit_fn *check, const v
             error_prefix(err, "Failed checking if %s allowed", change);
         }
     }
-    int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
-    return status == STATUS_OK ? done : status;
+    if (status != STATUS_OK) {
+        sql_done(s, ERROR_IGNORED);
+        return status;
+    }
+    return sql_done(s, err);
 }
 
-/* Whether the stored total has room for `growth` more. */
+/* Checks that the stored total can grow by `growth`. */
 static int check_total(struct sql *sql, int64_t project, const struct limit *limit, int64_t growth, struct error *err)
 {
     int64_t used = 0;
@@ -240,12 +248,12 @@ static int check_total(struct sql *sql, int64_t project, const struct limit *lim
         return (int)err->code;
     }
     if (add_saturated(used, growth) > limit->amount) {
-        return exceeded(sql, project, limit->quota, limit->text, err);
+        return refuse_exceeded(sql, project, limit->quota, limit->text, err);
     }
     return STATUS_OK;
 }
 
-/* What an instance is limited to; every instance is one of the counted ones. */
+/* Returns an instance's value for a quota. For the quotas that count instances, every instance counts. */
 static const char *instance_value(const struct spec *expanded, enum quota quota)
 {
     if (expanded == NULL) {
@@ -349,7 +357,7 @@ static int check_stored(struct sql *sql, int64_t project, const struct limit *li
     if (total_of(sql, project, limit->quota, REQUIRE_AMOUNT, &used, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return used > limit->amount ? exceeded(sql, project, limit->quota, limit->text, err) : STATUS_OK;
+    return used > limit->amount ? refuse_exceeded(sql, project, limit->quota, limit->text, err) : STATUS_OK;
 }
 
 int quota_check(struct sql *sql, int64_t project, const char *change, struct error *err)

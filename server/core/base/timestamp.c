@@ -1,4 +1,4 @@
-/* Times of messages. */
+/* See timestamp.h. */
 #include "timestamp.h"
 
 #define NS_PER_S INT64_C(1000000000)

@@ -1,13 +1,13 @@
-/* Times of messages: unix nanoseconds to and from google.protobuf.Timestamp. Pure. */
+/* Converts between Unix nanoseconds and google.protobuf.Timestamp. Pure. */
 #ifndef COVEY_SERVER_BASE_TIMESTAMP_H
 #define COVEY_SERVER_BASE_TIMESTAMP_H
 
 #include "google/protobuf/timestamp.pb-c.h"
 #include "proto/core/core.h"
 
-/* In arena; NULL (not set) for 0 and before. */
+/* Allocates in the arena. Returns NULL (not set) for a time of 0 or less. */
 Google__Protobuf__Timestamp *timestamp_make(int64_t unix_ns, struct arena *arena);
-/* 0 when it is not set. INVALID_ARGUMENT names the field and the years that can be told. */
+/* The result is 0 if the time is not set. INVALID_ARGUMENT names the field and the supported years. */
 int timestamp_read(const Google__Protobuf__Timestamp *time, const char *field, int64_t *unix_ns, struct error *err);
 
 #endif

@@ -1,5 +1,5 @@
-/* The Raft transport of this member: what its database and those of other members say to each other. It lives from the first
- * state_start_transport() until the database is closed. Thread: any; frames come on threads of gRPC. */
+/* This member's Raft transport, which carries the frames between its database and those of other members. It exists
+ * from the first state_start_transport() until the database is closed. Thread: any; frames arrive on gRPC's threads. */
 #include "channels.h"
 #include "keys.h"
 #include "state.h"
@@ -13,7 +13,7 @@
 static struct {
     pthread_mutex_t lock;
     struct raft_transport *transport;
-    uint64_t epoch; /* in which it speaks */
+    uint64_t epoch; /* the epoch that its frames carry */
 } own = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 struct raft_transport *state_transport(void)
@@ -64,7 +64,7 @@ uint64_t transport__queued(void *ud, uint64_t peer)
     return transport != NULL ? raft_transport_queued(transport, peer) : 0;
 }
 
-/* ---- from others ---- */
+/* ---- from other members ---- */
 
 static struct rpc_channel *channel_to(void *ud, uint64_t peer)
 {
@@ -81,7 +81,7 @@ static int receive_frame(struct db *db, void *ud, struct error *err)
     return STATUS_OK;
 }
 
-static void receive(void *ud, uint64_t peer, const Covey__Internal__V1__RaftFrame *frame)
+static void on_frame(void *ud, uint64_t peer, const Covey__Internal__V1__RaftFrame *frame)
 {
     struct {
         uint64_t peer;
@@ -90,7 +90,8 @@ static void receive(void *ud, uint64_t peer, const Covey__Internal__V1__RaftFram
     if (is_held()) {
         return;
     }
-    state_with_db(ud, receive_frame, &args, ERROR_IGNORED); /* no database at the moment: Raft repeats what matters */
+    /* without a database the frame is dropped, and Raft sends it again */
+    state_with_db(ud, receive_frame, &args, ERROR_IGNORED);
 }
 
 static int peer_lost(struct db *db, void *ud, struct error *err)
@@ -99,9 +100,9 @@ static int peer_lost(struct db *db, void *ud, struct error *err)
     return STATUS_OK;
 }
 
-static void lose(void *ud, uint64_t peer)
+static void on_peer_lost(void *ud, uint64_t peer)
 {
-    state_with_db(ud, peer_lost, &peer, ERROR_IGNORED); /* without a database there is nobody to elect */
+    state_with_db(ud, peer_lost, &peer, ERROR_IGNORED); /* without a database no election is needed */
 }
 
 static bool is_peer(void *ud, const struct caller *caller, uint64_t peer)
@@ -113,32 +114,32 @@ static bool is_peer(void *ud, const struct caller *caller, uint64_t peer)
     return ok;
 }
 
-static void locate(void *ud, uint64_t peer, const char *address)
+static void on_peer_located(void *ud, uint64_t peer, const char *address)
 {
     member_located(ud, peer, address);
 }
 
-struct settling {
+struct loop_wait {
     pthread_mutex_t lock;
     pthread_cond_t done;
     bool passed;
 };
 
 /* [loop] */
-static void settle_pass(void *ud)
+static void signal_loop_passed(void *ud)
 {
-    struct settling *settling = ud;
+    struct loop_wait *settling = ud;
     pthread_mutex_lock(&settling->lock);
     settling->passed = true;
     pthread_cond_signal(&settling->done);
     pthread_mutex_unlock(&settling->lock);
 }
 
-static int settle(struct raft_node *raft, void *ud, struct error *err)
+static int wait_for_loop(struct raft_node *raft, void *ud, struct error *err)
 {
-    for (int round = 0; round < 2; round++) { /* the status that is shown follows one turn of the loop later */
-        struct settling settling = {.lock = PTHREAD_MUTEX_INITIALIZER, .done = PTHREAD_COND_INITIALIZER};
-        raft_node_post(raft, settle_pass, &settling);
+    for (int round = 0; round < 2; round++) { /* the published status lags by one turn of the loop */
+        struct loop_wait settling = {.lock = PTHREAD_MUTEX_INITIALIZER, .done = PTHREAD_COND_INITIALIZER};
+        raft_node_post(raft, signal_loop_passed, &settling);
         pthread_mutex_lock(&settling.lock);
         while (!settling.passed) {
             pthread_cond_wait(&settling.done, &settling.lock);
@@ -150,10 +151,10 @@ static int settle(struct raft_node *raft, void *ud, struct error *err)
 
 void state_settle(struct daemon *daemon)
 {
-    state_with_raft(daemon, settle, NULL, ERROR_IGNORED);
+    state_with_raft(daemon, wait_for_loop, NULL, ERROR_IGNORED);
 }
 
-/* ---- its life ---- */
+/* ---- start and stop ---- */
 
 uint64_t state_own_epoch(struct daemon *daemon)
 {
@@ -175,10 +176,10 @@ int state_start_transport(struct daemon *daemon, struct error *err)
         .epoch = state_own_epoch(daemon),
         .ud = daemon,
         .channel = channel_to,
-        .receive = receive,
-        .lost = lose,
+        .receive = on_frame,
+        .lost = on_peer_lost,
         .is_peer = is_peer,
-        .located = locate,
+        .located = on_peer_located,
     };
     char *address = local_config_get(daemon->local, "cluster.https_address");
     config.address = str_empty(address) || address_wildcard(address) ? NULL : address;

@@ -3,7 +3,7 @@
 #include "server/core/base/keys.h"
 #include "server.h"
 
-#include "covey/internal/v1/control.pb-c.h"
+#include "covey/internal/v1/control.rpc.h"
 #include "server/core/base/etag.h"
 #include "server/core/events/events.h"
 #include "server/core/operations/operations.h"
@@ -144,23 +144,22 @@ static void config_set(struct rpc_call *call, const void *ud, const struct buf *
     events_lifecycle("config-updated", "/1.0", "", rpc_caller(call), NULL, str_empty(set->request->location) ? NULL : set->request->location);
 }
 
-static int set_config(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int set_config(struct rpc_call *call, const Covey__Internal__V1__SetConfigRequest *request, Covey__V1__Empty **response, struct error *err, void *ud)
 {
     struct arena *arena = rpc_arena(call);
-    Covey__Internal__V1__SetConfigRequest *request = (Covey__Internal__V1__SetConfigRequest *)codec_copy(message, arena);
-    int status = check_request(request, arena, err);
-    struct set set = {.request = request, .arena = arena};
+    Covey__Internal__V1__SetConfigRequest *copy = (Covey__Internal__V1__SetConfigRequest *)codec_copy(&request->base, arena);
+    int status = check_request(copy, arena, err);
+    struct set set = {.request = copy, .arena = arena};
     static const struct change_kind change = {.step = "config", .write = set_write, .tell = config_set, .then = view_propagated, .then_blocks = true};
     return status == STATUS_OK ? change_start(call, &change, &set, sizeof set, err) : status;
 }
 
-static int locate_operation(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int locate_operation(struct rpc_call *call, const Covey__Internal__V1__LocateOperationRequest *request, Covey__Internal__V1__LocateOperationResponse **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__LocateOperationRequest *request = (const Covey__Internal__V1__LocateOperationRequest *)message;
     Covey__Internal__V1__LocateOperationResponse *out = arena_alloc(rpc_arena(call), sizeof *out);
     covey__internal__v1__locate_operation_response__init(out);
     int status = op_locate(request->id, &out->member, err);
-    *response = status == STATUS_OK ? &out->base : NULL;
+    *response = status == STATUS_OK ? out : NULL;
     return status;
 }
 
@@ -170,7 +169,7 @@ static char *copy_of(const struct view *view, const char *key, struct arena *are
     return arena_strdup(arena, value != NULL ? value : "");
 }
 
-static int get_browser_access(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int get_browser_access(struct rpc_call *call, const Covey__V1__Empty *request, Covey__Internal__V1__BrowserAccess **response, struct error *err, void *ud)
 {
     struct arena *arena = rpc_arena(call);
     Covey__Internal__V1__BrowserAccess *out = arena_alloc(arena, sizeof *out);
@@ -182,17 +181,22 @@ static int get_browser_access(struct rpc_call *call, const ProtobufCMessage *mes
     out->headers = copy_of(view, "core.https_allowed_headers", arena);
     out->credentials = parse_bool(copy_of(view, "core.https_allowed_credentials", arena), &credentials) == 0 && credentials;
     view_unref(view);
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
 /* The dispatcher has refused untrusted callers already. */
-static int check_trust(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int check_trust(struct rpc_call *call, const Covey__V1__Empty *request, Covey__V1__Empty **response, struct error *err, void *ud)
 {
     return STATUS_OK;
 }
 
-static const struct rpc_binding bindings[] = {{"CheckTrust", check_trust}, {"GetBrowserAccess", get_browser_access}, {"SetConfig", set_config}, {"LocateOperation", locate_operation}};
+static const struct rpc_binding bindings[] = {
+    RPC_METHOD(Internal_Control, CheckTrust, check_trust),
+    RPC_METHOD(Internal_Control, GetBrowserAccess, get_browser_access),
+    RPC_METHOD(Internal_Control, SetConfig, set_config),
+    RPC_METHOD(Internal_Control, LocateOperation, locate_operation),
+};
 
 void control__bind(void)
 {

@@ -1,12 +1,12 @@
-/* storage.images_volume and storage.backups_volume: this member's image files and backups lie on custom volumes of its own.
- * The leader marks the volumes (server/services/volumes/serving.c), the host moves the files (server/agent/storage/own_folders.c), then the keys
- * are stored. A note in the local database says that this is under way: who dies meanwhile settles it at the next start, by
- * the stored keys. Blocks until all is copied. */
+/* storage.images_volume and storage.backups_volume: this member keeps its image files and backups on custom
+ * volumes. The leader reserves the volumes (server/services/volumes/serving.c), the agent moves the files, and then
+ * the keys are stored. A note in the local database records that a move is in progress; after a crash, the next start
+ * moves the files to where the stored keys say. Blocks until everything is copied. */
 #include "server.h"
 
 #include "covey/internal/v1/control.pb-c.h"
-#include "server/cluster/members.h"
 #include "server/agent/host.h"
+#include "server/cluster/members.h"
 #include "server/core/warnings/warnings.h"
 #include <pthread.h>
 #include <stdatomic.h>
@@ -19,11 +19,11 @@ typedef Covey__Internal__V1__UseVolumesResponse Response;
 enum {
     PAUSE_MS = 5000,
     TRIES_MAX = 720, /* an hour */
-    PATIENCE_S = 2,  /* with files that move: few are there at once */
+    PATIENCE_S = 2,  /* how long to wait for a move; a small one ends sooner */
 };
 
 static pthread_mutex_t updating = PTHREAD_MUTEX_INITIALIZER;
-static atomic_bool moving; /* files, by who has the lock */
+static atomic_bool moving; /* the holder of the lock is moving files */
 
 int server__update_begin(struct error *err)
 {
@@ -44,9 +44,9 @@ void server__update_end(void)
     pthread_mutex_unlock(&updating);
 }
 
-/* NULL on error. */
-static const Response *tell_leader(const struct own_volumes *wanted, bool more, bool images_lost, struct arena *arena,
-                                   struct error *err)
+/* Asks the leader to reserve the volumes. Returns NULL on error. */
+static const Response *reserve_volumes(const struct own_volumes *wanted, bool more, bool images_lost,
+                                       struct arena *arena, struct error *err)
 {
     ProtobufCMessage *response = NULL;
     Request request = COVEY__INTERNAL__V1__USE_VOLUMES_REQUEST__INIT;
@@ -64,8 +64,8 @@ static const Response *tell_leader(const struct own_volumes *wanted, bool more, 
     return status == STATUS_OK ? (const Response *)response : NULL;
 }
 
-static int move(const char *folder, enum warning_kind kind, const Covey__Internal__V1__VolumeSpec *volume, bool *lost,
-                struct error *err)
+static int move_directory(const char *folder, enum warning_kind kind, const Covey__Internal__V1__VolumeSpec *volume,
+                          bool *lost, struct error *err)
 {
     atomic_store(&moving, true);
     const int status = host_folder_move(the_daemon->host, folder, volume, lost, err);
@@ -85,23 +85,23 @@ static int move(const char *folder, enum warning_kind kind, const Covey__Interna
     return STATUS_OK;
 }
 
-static int place(const struct own_volumes *wanted, struct arena *arena, struct error *err)
+static int move_to_volumes(const struct own_volumes *wanted, struct arena *arena, struct error *err)
 {
-    const Response *volumes = tell_leader(wanted, true, false, arena, err);
+    const Response *volumes = reserve_volumes(wanted, true, false, arena, err);
     bool lost = false;
-    if (volumes == NULL || move("images", WARNING_IMAGES_LOST, volumes->images, &lost, err) != STATUS_OK ||
-        (lost && tell_leader(wanted, true, true, arena, err) == NULL) ||
-        move("backups", WARNING_BACKUPS_LOST, volumes->backups, &lost, err) != STATUS_OK) {
+    if (volumes == NULL || move_directory("images", WARNING_IMAGES_LOST, volumes->images, &lost, err) != STATUS_OK ||
+        (lost && reserve_volumes(wanted, true, true, arena, err) == NULL) ||
+        move_directory("backups", WARNING_BACKUPS_LOST, volumes->backups, &lost, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return tell_leader(wanted, false, false, arena, err) != NULL ? STATUS_OK : (int)err->code;
+    return reserve_volumes(wanted, false, false, arena, err) != NULL ? STATUS_OK : (int)err->code;
 }
 
-static int settle(const struct own_volumes *wanted, struct error *err)
+static int apply_volumes(const struct own_volumes *wanted, struct error *err)
 {
     struct arena arena;
     arena_init(&arena);
-    int status = place(wanted, &arena, err);
+    int status = move_to_volumes(wanted, &arena, err);
     arena_clear(&arena);
     return status;
 }
@@ -109,13 +109,14 @@ static int settle(const struct own_volumes *wanted, struct error *err)
 int server__place_own(const struct own_volumes *before, const struct own_volumes *after, struct error *err)
 {
     struct error undone = ERROR_INIT;
-    if (local_state_set(the_daemon->local, NOTE, "moving", err) != STATUS_OK || settle(after, err) == STATUS_OK) {
+    if (local_state_set(the_daemon->local, NOTE, "moving", err) != STATUS_OK ||
+        apply_volumes(after, err) == STATUS_OK) {
         return (int)err->code;
     }
-    if (settle(before, &undone) == STATUS_OK) {
+    if (apply_volumes(before, &undone) == STATUS_OK) {
         server__own_placed();
     } else {
-        log_warn("server.own_volumes", "error=\"%s\"", undone.text); /* the next start does it */
+        log_warn("server.own_volumes", "error=\"%s\"", undone.text); /* the next start retries */
     }
     return (int)err->code;
 }
@@ -130,8 +131,8 @@ void server__own_placed(void)
     free(note);
 }
 
-/* As the stored keys say, whatever happened before. */
-static void *settle_stored(void *ud)
+/* Moves the files to where the stored keys say, whatever happened before. */
+static void *apply_stored_keys(void *ud)
 {
     struct error err = ERROR_INIT;
     int status = STATUS_UNAVAILABLE;
@@ -139,8 +140,8 @@ static void *settle_stored(void *ud)
         pthread_mutex_lock(&updating);
         char *images = local_config_get(the_daemon->local, "storage.images_volume"),
              *backups = local_config_get(the_daemon->local, "storage.backups_volume");
-        status =
-            settle(&(const struct own_volumes){images != NULL ? images : "", backups != NULL ? backups : ""}, &err);
+        status = apply_volumes(
+            &(const struct own_volumes){images != NULL ? images : "", backups != NULL ? backups : ""}, &err);
         if (status == STATUS_OK) {
             server__own_placed();
         }
@@ -163,7 +164,7 @@ void server__own_volumes_ready(struct daemon *daemon)
          *backups = local_config_get(daemon->local, "storage.backups_volume"),
          *note = local_state_get(daemon->local, NOTE);
     if (!str_empty(images) || !str_empty(backups) || note != NULL) {
-        background_start("own volumes", settle_stored, NULL);
+        background_start("own volumes", apply_stored_keys, NULL);
     }
     free(images);
     free(backups);

@@ -1,5 +1,5 @@
-/* Whose process asks: compares its PID namespace with those of the running containers' inits. Runs on the member; reads /proc only. */
-#include "covey/internal/v1/guest.pb-c.h"
+/* Finds the container of a process by comparing its PID namespace with those of the running containers' init
+ * processes. Runs on the container's member, and reads only /proc. */
 #include "guest.h"
 #include "server/core/base/daemon.h"
 #include <errno.h>
@@ -30,13 +30,11 @@ static bool has_namespace(int64_t pid, uint64_t wanted)
     return pid > 0 && stat(path, &st) == 0 && st.st_ino == wanted;
 }
 
-int find_guest(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-               void *ud)
+int find_guest(struct rpc_call *call, const Covey__Internal__V1__FindGuestRequest *request,
+               Covey__Internal__V1__GuestName **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__FindGuestRequest *request = (const Covey__Internal__V1__FindGuestRequest *)message;
     Covey__Internal__V1__InstanceStatus **list = NULL;
     size_t count = 0;
-    (void)ud;
     host_instances(the_daemon->host, rpc_arena(call), &list, &count);
     for (size_t i = 0; i < count; i++) {
         if (!has_namespace(list[i]->pid, request->pid_namespace)) {
@@ -49,7 +47,7 @@ int find_guest(struct rpc_call *call, const ProtobufCMessage *message, ProtobufC
         covey__internal__v1__guest_name__init(out);
         out->project = list[i]->project;
         out->name = list[i]->name;
-        *response = &out->base;
+        *response = out;
         return STATUS_OK;
     }
     return error_set(err, STATUS_NOT_FOUND, "pid not in container?");

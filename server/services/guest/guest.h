@@ -1,18 +1,19 @@
-/* The guest socket's data. Entry points for the daemon and for whoever changes what a container is told. Thread: any. */
+/* The data behind the guest API. Thread: any. */
 #ifndef COVEY_SERVER_GUEST_H
 #define COVEY_SERVER_GUEST_H
 
+#include "covey/internal/v1/guest.rpc.h"
 #include "server/core/base/settings.h"
 
-/* profile.c: whether guests can see the difference between two states of a profile; and what is to be done after such a change for those that use it. */
+/* guest_concerns() says whether guests can see a change of a profile. guest_profile_changed() applies such a change
+ * to the profile's instances (profile.c). */
 bool guest_concerns(const struct spec *before, const struct spec *after);
-struct rpc_call;
 void guest_profile_changed(struct rpc_call *call, int64_t profile, const struct spec *former);
 
-/* find.c; for service.c and tests */
-int find_guest(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-               void *ud);
-/* root_user.c: the user that is root inside, by the text of /proc/PID/uid_map; false: nobody is. */
+/* The handler of FindGuest (find.c). */
+Internal_Guests_FindGuest find_guest;
+/* Finds the host UID of the container's root user in the text of /proc/PID/uid_map. Returns false if root is not
+ * mapped (root_user.c). */
 bool guest_root_uid(const char *uid_map, uint32_t *uid);
 
 #endif

@@ -1,4 +1,5 @@
-/* A changed profile, as its instances' guests see it: events, the socket, and cloud-init that begins anew. On the leader; may block. */
+/* Applies a profile's change to the guests of its instances: emits events, opens or closes the socket, and renews
+ * cloud-init's instance ID. Runs on the leader and may block. */
 #include "guest.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/apply.h"
@@ -6,7 +7,7 @@
 #include "server/services/instances/instance.h"
 #include <string.h>
 
-struct change {
+struct profile_change {
     struct arena *arena;
     int64_t profile;
     const struct spec *former;
@@ -14,10 +15,11 @@ struct change {
     size_t count;
 };
 
-/* Both from one state of the database, so that they differ by the profile alone. */
+/* Loads the instances with the former and with the current profile, from one state of the database, so that only
+ * the profile differs. */
 static int read_users(struct sql *sql, void *ud, struct error *err)
 {
-    struct change *change = ud;
+    struct profile_change *change = ud;
     struct instance_filter now = {.profile = change->profile};
     struct instance_filter then = {.profile = change->profile, .profile_as = change->former};
     size_t count = 0;
@@ -32,7 +34,7 @@ static int read_users(struct sql *sql, void *ud, struct error *err)
 
 static int renew_ids(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct change *change = ud;
+    const struct profile_change *change = ud;
     (void)result;
     for (size_t i = 0; i < change->count; i++) {
         struct settings renewed = {0};
@@ -48,7 +50,7 @@ static int renew_ids(struct sql *sql, void *ud, struct buf *result, struct error
     return STATUS_OK;
 }
 
-static bool any_begins_anew(const struct change *change)
+static bool any_needs_new_id(const struct profile_change *change)
 {
     for (size_t i = 0; i < change->count; i++) {
         if (guest_begins_anew(&change->before[i].expanded, &change->after[i].expanded)) {
@@ -58,9 +60,9 @@ static bool any_begins_anew(const struct change *change)
     return false;
 }
 
-static void tell(void *ud, size_t index, struct arena *arena)
+static void notify_guest(void *ud, size_t index, struct arena *arena)
 {
-    const struct change *change = ud;
+    const struct profile_change *change = ud;
     const struct instance *before = &change->before[index], *after = &change->after[index];
     static const char key[] = "security.devlxd";
     if (apply_follows(&before->expanded, &after->expanded)) {
@@ -78,20 +80,20 @@ static void tell(void *ud, size_t index, struct arena *arena)
 void guest_profile_changed(struct rpc_call *call, int64_t profile, const struct spec *former)
 {
     struct error err = ERROR_INIT;
-    struct change change = {.arena = rpc_arena(call), .profile = profile, .former = former};
+    struct profile_change change = {.arena = rpc_arena(call), .profile = profile, .former = former};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_users, &change, NULL, &err);
-    if (status == STATUS_OK && any_begins_anew(&change)) {
+    if (status == STATUS_OK && any_needs_new_id(&change)) {
         status = daemon_write_call(call, "instance-ids", renew_ids, &change, NULL, NULL, &err);
     }
-    if (status != STATUS_OK) { /* the change is in force all the same */
+    if (status != STATUS_OK) { /* the change itself has been committed */
         log_warn("guest.profile", "profile=%lld error=\"%s\"", (long long)profile, err.text);
         return;
     }
-    members_each(change.count, tell, &change);
+    members_each(change.count, notify_guest, &change);
 }
 
-/* Everything but what only hosts look at. */
-static bool is_told(const char *key)
+/* The keys that a guest can notice. */
+static bool affects_guest(const char *key)
 {
     return str_prefix(key, "user.") || str_prefix(key, "cloud-init.") || str_prefix(key, "security.devlxd");
 }
@@ -99,7 +101,7 @@ static bool is_told(const char *key)
 static bool keys_differ(const struct settings *a, const struct settings *b)
 {
     for (size_t i = 0; i < a->count; i++) {
-        if (is_told(a->items[i].key) && !str_eq(a->items[i].value, settings_get(b, a->items[i].key))) {
+        if (affects_guest(a->items[i].key) && !str_eq(a->items[i].value, settings_get(b, a->items[i].key))) {
             return true;
         }
     }

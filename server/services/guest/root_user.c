@@ -1,4 +1,4 @@
-/* Which user of the host is root inside a container. Pure. */
+/* Finds the host UID of a container's root user. Pure. */
 #include "guest.h"
 #include <inttypes.h>
 #include <stdio.h>

@@ -1,20 +1,27 @@
-/* covey.internal.v1.Guests: what a container is told about itself. GetGuest and SetGuestState run on the leader, the others on the container's member. */
-#include "covey/internal/v1/guest.pb-c.h"
+/* covey.internal.v1.Guests: what a container can learn about itself. GetGuest and SetGuestState run on the leader,
+ * and the other methods on the container's member. */
 #include "guest.h"
-#include "server/core/base/project.h"
 #include "server/cluster/noun.h"
+#include "server/core/base/project.h"
 #include "server/core/events/events.h"
+#include "server/model/key_table.h"
 #include "server/services/instances/guest_changes.h"
 #include "server/services/instances/instance.h"
 #include "server/services/instances/ready.h"
 #include <string.h>
 
-static bool is_told(const char *key)
+static bool is_enabled(const struct settings *config, const char *key)
+{
+    return key_bool(&instance_keys, key, settings_get(config, key));
+}
+
+static bool is_visible_key(const char *key)
 {
     return str_prefix(key, "user.") || str_prefix(key, "cloud-init.");
 }
 
-/* Inside, a NIC may have another name than its device: cloud-init knows it by its address. */
+/* Adds each NIC's MAC address. cloud-init identifies a NIC by it, because the interface may have another name than
+ * the device. */
 static void add_addresses(struct instance *instance, struct arena *arena)
 {
     for (size_t i = 0; i < instance->expanded.devices.count; i++) {
@@ -28,24 +35,22 @@ static void add_addresses(struct instance *instance, struct arena *arena)
     }
 }
 
-static int get_guest(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                     struct error *err, void *ud)
+static int get_guest(struct rpc_call *call, const Covey__Internal__V1__GuestName *request,
+                     Covey__Internal__V1__Guest **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__GuestName *request = (const Covey__Internal__V1__GuestName *)message;
     struct arena *arena = rpc_arena(call);
     struct instance *instance = NULL;
-    struct settings told = {0};
-    (void)ud;
+    struct settings visible = {0};
     if (instance_find(request->project, request->name, arena, &instance, NULL, err) != STATUS_OK) {
         return err->code;
     }
     const struct settings *config = &instance->expanded.config;
-    if (!config_flag(config, "security.devlxd", true)) {
+    if (!is_enabled(config, "security.devlxd")) {
         return error_set(err, STATUS_PERMISSION_DENIED, "not authorized");
     }
     for (size_t i = 0; i < config->count; i++) {
-        if (is_told(config->items[i].key)) {
-            settings_set(&told, config->items[i].key, config->items[i].value, arena);
+        if (is_visible_key(config->items[i].key)) {
+            settings_set(&visible, config->items[i].key, config->items[i].value, arena);
         }
     }
     add_addresses(instance, arena);
@@ -55,19 +60,19 @@ static int get_guest(struct rpc_call *call, const ProtobufCMessage *message, Pro
     out->name = (char *)instance->name;
     out->location = daemon_clustered(the_daemon) ? (char *)instance->member_name : "none";
     out->instance_id = id != NULL ? (char *)id : (char *)instance->name;
-    out->config = settings_to_map(&told, &covey__internal__v1__guest__config_entry__descriptor, &out->n_config, arena);
+    out->config =
+        settings_to_map(&visible, &covey__internal__v1__guest__config_entry__descriptor, &out->n_config, arena);
     out->devices = devices_to_map(&instance->expanded.devices, &covey__internal__v1__guest__devices_entry__descriptor,
                                   &out->n_devices, arena);
-    out->images = config_flag(config, "security.devlxd.images", false) != 0;
+    out->images = is_enabled(config, "security.devlxd.images");
     out->state = instance_is_ready(instance) ? "Ready" : "Started";
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
-static int set_guest_state(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                           struct error *err, void *ud)
+static int set_guest_state(struct rpc_call *call, const Covey__Internal__V1__SetGuestStateRequest *request,
+                           Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__SetGuestStateRequest *request = (const void *)message;
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     if (request->guest == NULL) {
@@ -77,7 +82,7 @@ static int set_guest_state(struct rpc_call *call, const ProtobufCMessage *messag
         STATUS_OK) {
         return (int)err->code;
     }
-    if (!config_flag(&instance->expanded.config, "security.devlxd", true)) {
+    if (!is_enabled(&instance->expanded.config, "security.devlxd")) {
         return error_set(err, STATUS_PERMISSION_DENIED, "not authorized");
     }
     if (!str_eq(request->state, "Ready") && !str_eq(request->state, "Started")) {
@@ -87,12 +92,9 @@ static int set_guest_state(struct rpc_call *call, const ProtobufCMessage *messag
     return instance_set_ready(call, instance, spec, str_eq(request->state, "Ready"), err);
 }
 
-static int watch_guest(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                       struct error *err, void *ud)
+static int watch_guest(struct rpc_call *call, const Covey__Internal__V1__WatchGuestRequest *request,
+                       Covey__V1__Event **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__WatchGuestRequest *request = (const Covey__Internal__V1__WatchGuestRequest *)message;
-    (void)response;
-    (void)ud;
     if (request->guest == NULL || str_empty(request->guest->name)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "guest.name is missing");
     }
@@ -100,10 +102,12 @@ static int watch_guest(struct rpc_call *call, const ProtobufCMessage *message, P
                               err);
 }
 
-static const struct rpc_binding bindings[] = {{"FindGuest", find_guest},
-                                              {"GetGuest", get_guest},
-                                              {"SetGuestState", set_guest_state},
-                                              {"WatchGuest", watch_guest}};
+static const struct rpc_binding bindings[] = {
+    RPC_METHOD(Internal_Guests, FindGuest, find_guest),
+    RPC_METHOD(Internal_Guests, GetGuest, get_guest),
+    RPC_METHOD(Internal_Guests, SetGuestState, set_guest_state),
+    RPC_METHOD(Internal_Guests, WatchGuest, watch_guest),
+};
 
 static void bind(struct daemon *daemon)
 {

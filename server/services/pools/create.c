@@ -1,16 +1,17 @@
-/* Making and removing storage pools: what server/services/phased needs to know of them. On the leader, on worker threads. */
+/* Creates and deletes storage pools, through the two-phase mechanism of server/services/phased. Runs on worker
+ * threads of the leader. */
 #include "pools.h"
 #include "remote.h"
 
 #include "server/cluster/members.h"
 #include <string.h>
 
-static ProtobufCMessage *spec(const struct phased_row *row, const struct settings *config, struct arena *arena)
+static ProtobufCMessage *build_spec(const struct phased_row *row, const struct settings *config, struct arena *arena)
 {
     return &pool_spec(row, config, arena)->base;
 }
 
-static int make(struct phased_task *task, struct settings *found, struct arena *arena, struct error *err)
+static int create_on_member(struct phased_task *task, struct settings *found, struct arena *arena, struct error *err)
 {
     ProtobufCMessage *response = NULL;
     pool_spec_tell_member((Covey__Internal__V1__PoolSpec *)task->spec, task->member, arena);
@@ -23,14 +24,14 @@ static int make(struct phased_task *task, struct settings *found, struct arena *
     return status;
 }
 
-static int unmake(struct phased_task *task, struct arena *arena, struct error *err)
+static int delete_on_member(struct phased_task *task, struct arena *arena, struct error *err)
 {
     ProtobufCMessage *response = NULL;
     int status =
         agent_call(the_daemon, task->member, "DeletePool", task->spec, &response, arena, POOL_AGENT_TIMEOUT_MS, err);
     bool refused =
         status == STATUS_FAILED_PRECONDITION || status == STATUS_INVALID_ARGUMENT || status == STATUS_UNIMPLEMENTED;
-    if (!task->made && refused) { /* never made there, and its host could not have: e.g. a driver that it lacks */
+    if (!task->made && refused) { /* the pool cannot exist there, for example without the driver */
         log_info("pool.unmake", "member=%s text=\"%s\"", task->name, err->text);
         return STATUS_OK;
     }
@@ -50,61 +51,62 @@ const struct phased_kind pool_kind = {
     .max = POOLS_MAX,
     .keys_max = POOL_KEYS_MAX,
     .key_member = pool_key_member,
-    .spec = spec,
-    .make = make,
-    .unmake = unmake,
+    .spec = build_spec,
+    .make = create_on_member,
+    .unmake = delete_on_member,
     .unused = pool_unused_check,
 };
 
-static void created(struct rpc_call *call, const char *name)
+static void emit_created(struct rpc_call *call, const char *name)
 {
     pool_lifecycle(call, "storage-pool-created", name);
 }
 
-static void deleted(struct rpc_call *call, const char *name)
+static void emit_deleted(struct rpc_call *call, const char *name)
 {
     pool_lifecycle(call, "storage-pool-deleted", name);
 }
 
-struct owner {
+struct ceph_id_lookup {
     const char *pool;
     struct arena *arena;
     const char *id;
 };
 
-static int read_owner(struct sql *sql, void *ud, struct error *err)
+static int read_ceph_id(struct sql *sql, void *ud, struct error *err)
 {
-    struct owner *in = ud;
+    struct ceph_id_lookup *in = ud;
     struct phased_row row = {0};
     struct settings config = {0};
     int status = phased_load(sql, &pool_kind, in->pool, &row, in->arena, err);
-    status = status == STATUS_OK ? phased_load_config(sql, &pool_kind, row.id, 0, &config, in->arena, err) : status;
+    if (status == STATUS_OK) {
+        status = phased_load_config(sql, &pool_kind, row.id, 0, &config, in->arena, err);
+    }
     in->id = settings_get(&config, POOL_CEPH_ID);
     return status == STATUS_NOT_FOUND ? STATUS_OK : status;
 }
 
-/* By this id its members know their OSD pool. It stays when a broken creation goes on. */
-static int add_owner(struct phased_request *in, struct arena *arena, struct error *err)
+/* Members recognize their OSD pool by this ID. A failed creation that is resumed keeps it. */
+static int add_ceph_id(struct phased_request *in, struct arena *arena, struct error *err)
 {
-    struct owner owner = {in->name, arena, NULL};
+    struct ceph_id_lookup owner = {in->name, arena, NULL};
     char id[37];
     uuid_new(id);
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_owner, &owner, NULL, err);
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_ceph_id, &owner, NULL, err);
     settings_set(&in->shared, POOL_CEPH_ID, owner.id != NULL ? owner.id : id, arena);
     return status;
 }
 
-int pool_create(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-                void *ud)
+int pool_create(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest *request, Covey__V1__Empty **response,
+                struct error *err, void *ud)
 {
-    const Covey__V1__CreateStoragePoolRequest *request = (const Covey__V1__CreateStoragePoolRequest *)message;
     struct arena *arena = rpc_arena(call);
     struct phased_request in = {.kind = &pool_kind,
                                 .name = request->name,
                                 .type = request->driver,
                                 .description = request->description,
                                 .target_name = request->target,
-                                .tell = created};
+                                .tell = emit_created};
     if (pool_name_check(request->name, err) != STATUS_OK || pool_driver_check(request->driver, err) != STATUS_OK ||
         target_resolve(the_daemon, request->target, &in.target, err) != STATUS_OK) {
         return err->code;
@@ -120,27 +122,25 @@ int pool_create(struct rpc_call *call, const ProtobufCMessage *message, Protobuf
     if (source != NULL) {
         settings_set(&in.local, "volatile.initial_source", source, arena);
     }
-    if (pool_driver_remote(request->driver) && in.target == 0 && add_owner(&in, arena, err) != STATUS_OK) {
+    if (pool_driver_remote(request->driver) && in.target == 0 && add_ceph_id(&in, arena, err) != STATUS_OK) {
         return err->code;
     }
     int status = phased_create(call, &in, err);
     if (status == STATUS_OK && in.target == 0) {
-        view_propagate(the_daemon); /* joiners are asked for its keys from now on */
+        view_propagate(the_daemon); /* joining servers must now give its member keys */
     }
     return status;
 }
 
-static void gone(void)
+static void propagate_deletion(void)
 {
     view_propagate(the_daemon);
 }
 
-int pool_delete(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-                void *ud)
+int pool_delete(struct rpc_call *call, const Covey__V1__DeleteStoragePoolRequest *request, Covey__V1__Empty **response,
+                struct error *err, void *ud)
 {
-    const struct phased_request in = {.kind = &pool_kind,
-                                      .name = ((const Covey__V1__DeleteStoragePoolRequest *)message)->name,
-                                      .tell = deleted,
-                                      .gone = gone};
+    const struct phased_request in = {
+        .kind = &pool_kind, .name = request->name, .tell = emit_deleted, .gone = propagate_deletion};
     return phased_delete(call, &in, err);
 }

@@ -15,14 +15,18 @@ static int read_pools(struct sql *sql, void *ud, struct error *err)
     return pools_of_member(sql, in->member, &in->request.pools, &in->request.n_pools, in->arena, err);
 }
 
-int member_load(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int member_load(struct rpc_call *call, const Covey__V1__GetMemberStateRequest *request, Covey__V1__MemberState **response, struct error *err, void *ud)
 {
-    const char *name = ((const Covey__V1__GetMemberStateRequest *)message)->name;
+    const char *name = request->name;
     struct question in = {.arena = rpc_arena(call), .request = COVEY__INTERNAL__V1__HOST_STATE_REQUEST__INIT};
     int status = member_find(name, &in.member, err);
     status = status == STATUS_OK ? daemon_read(the_daemon, DB_LINEARIZABLE, read_pools, &in, NULL, err) : status;
     int64_t left = rpc_call_deadline_left_ms(call);
-    return status == STATUS_OK ? agent_call(the_daemon, in.member, "GetHostState", &in.request.base, response, in.arena,
-                                            left > 0 && left < AGENT_TIMEOUT_MS ? left : AGENT_TIMEOUT_MS, err)
-                               : status;
+    ProtobufCMessage *answer = NULL;
+    if (status == STATUS_OK) {
+        status = agent_call(the_daemon, in.member, "GetHostState", &in.request.base, &answer, in.arena,
+                            left > 0 && left < AGENT_TIMEOUT_MS ? left : AGENT_TIMEOUT_MS, err);
+    }
+    *response = (Covey__V1__MemberState *)answer;
+    return status;
 }

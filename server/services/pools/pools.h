@@ -2,7 +2,8 @@
 #ifndef COVEY_SERVER_POOLS_POOLS_H
 #define COVEY_SERVER_POOLS_POOLS_H
 
-#include "covey/v1/storage.pb-c.h"
+#include "covey/v1/cluster.rpc.h"
+#include "covey/v1/storage.rpc.h"
 #include "rules.h"
 #include "server/services/phased/phased.h"
 
@@ -32,11 +33,11 @@ int pool_used_by(struct sql *sql, const struct phased_row *row, int64_t member, 
 /* The pools that are made on a member, in order of names; inside a transaction. */
 int pools_of_member(struct sql *sql, uint64_t member, Covey__Internal__V1__PoolSpec ***out, size_t *count, struct arena *arena, struct error *err);
 
-int pool_create(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int pool_delete(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int pool_update(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+Api_StoragePools_CreateStoragePool pool_create;
+Api_StoragePools_DeleteStoragePool pool_delete;
+Api_StoragePools_UpdateStoragePool pool_update;
 /* GetMemberState of covey.v1.Cluster: the load of a member's host and its pools. */
-int member_load(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+Api_Cluster_GetMemberState member_load;
 void pool_lifecycle(struct rpc_call *call, const char *action, const char *name);
 
 #endif

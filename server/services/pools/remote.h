@@ -1,4 +1,4 @@
-/* Pools that all members see. */
+/* Remote pools, whose volumes all members see. */
 #ifndef COVEY_SERVER_POOLS_REMOTE_H
 #define COVEY_SERVER_POOLS_REMOTE_H
 
@@ -7,11 +7,11 @@
 #include "covey/internal/v1/agent.pb-c.h"
 
 struct sql;
-/* Their names, each between blanks; inside a transaction. */
+/* Returns their names, each with a space before and after it. Runs inside a transaction. */
 int pools_remote(struct sql *sql, struct arena *arena, const char **out, struct error *err);
-/* An agent's UpdatePool is told one thing more. */
+/* Adds a key to the specification that is sent to an agent. */
 void pool_spec_tell(Covey__Internal__V1__PoolSpec *pool, const char *key, const char *value, struct arena *arena);
-/* Whose part of the pool it is: so members are known in pools that all see. Of no effect in others. */
+/* Adds the member's ID, which identifies the member within a remote pool. Other pools ignore it. */
 void pool_spec_tell_member(Covey__Internal__V1__PoolSpec *pool, uint64_t member, struct arena *arena);
 
 #endif

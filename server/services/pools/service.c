@@ -88,9 +88,8 @@ static int read_pools(struct sql *sql, void *ud, struct error *err)
     return status == STATUS_OK ? done : status;
 }
 
-static int list_pools(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int list_pools(struct rpc_call *call, const Covey__V1__ListStoragePoolsRequest *request, Covey__V1__ListStoragePoolsResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListStoragePoolsRequest *request = (const Covey__V1__ListStoragePoolsRequest *)message;
     struct lookup in = {.arena = rpc_arena(call), .caller = rpc_caller(call), .full = request->recursion != 0};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_pools, &in, NULL, err);
     if (status != STATUS_OK) {
@@ -107,13 +106,12 @@ static int list_pools(struct rpc_call *call, const ProtobufCMessage *message, Pr
             out->urls[out->n_urls++] = arena_printf(in.arena, "/1.0/storage-pools/%s", in.pools[i]->name);
         }
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
-static int get_pool(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int get_pool(struct rpc_call *call, const Covey__V1__GetStoragePoolRequest *request, Covey__V1__StoragePool **response, struct error *err, void *ud)
 {
-    const Covey__V1__GetStoragePoolRequest *request = (const Covey__V1__GetStoragePoolRequest *)message;
     struct lookup in = {.arena = rpc_arena(call), .caller = rpc_caller(call), .name = request->name, .full = true};
     if (target_resolve(the_daemon, request->target, &in.target, err) != STATUS_OK) {
         return err->code;
@@ -123,7 +121,7 @@ static int get_pool(struct rpc_call *call, const ProtobufCMessage *message, Prot
         status = error_set(err, STATUS_NOT_FOUND, "Storage pool not found");
     }
     if (status == STATUS_OK) {
-        *response = &in.pools[0]->base;
+        *response = in.pools[0];
     }
     return status;
 }
@@ -322,9 +320,8 @@ static void updated(struct rpc_call *call, const void *ud, const struct buf *res
     pool_lifecycle(call, "storage-pool-updated", in->request->name);
 }
 
-int pool_update(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int pool_update(struct rpc_call *call, const Covey__V1__UpdateStoragePoolRequest *request, Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__UpdateStoragePoolRequest *request = (const Covey__V1__UpdateStoragePoolRequest *)message;
     struct update in = {.request = request, .arena = rpc_arena(call), .patch = request->update_mask != NULL, .has_config = mask_has(request->update_mask, "config"),
         .has_description = mask_has(request->update_mask, "description")};
     if (target_resolve(the_daemon, request->target, &in.target, err) != STATUS_OK) {
@@ -360,24 +357,32 @@ static int read_usage(struct sql *sql, void *ud, struct error *err)
     return status == STATUS_OK ? pool_spec_load(sql, &in->row, (int64_t)in->member, &in->spec, in->arena, err) : status;
 }
 
-static int get_resources(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int get_resources(struct rpc_call *call, const Covey__V1__GetStoragePoolResourcesRequest *request, Covey__V1__StoragePoolResources **response, struct error *err, void *ud)
 {
-    const Covey__V1__GetStoragePoolResourcesRequest *request = (const Covey__V1__GetStoragePoolResourcesRequest *)message;
     struct usage in = {.arena = rpc_arena(call), .name = request->name};
     if (target_resolve(the_daemon, request->target, &in.member, err) != STATUS_OK) {
         return err->code;
     }
     in.member = in.member != 0 ? in.member : member_asked(call);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_usage, &in, NULL, err);
-    return status == STATUS_OK ? agent_call(the_daemon, in.member, "GetPoolResources", &in.spec->base, response, in.arena, 0, err) : status;
+    ProtobufCMessage *answer = NULL;
+    if (status == STATUS_OK) {
+        status = agent_call(the_daemon, in.member, "GetPoolResources", &in.spec->base, &answer, in.arena, 0, err);
+    }
+    *response = (Covey__V1__StoragePoolResources *)answer;
+    return status;
 }
 
 static const struct rpc_binding bindings[] = {
-    {"ListStoragePools", list_pools},   {"GetStoragePool", get_pool},       {"CreateStoragePool", pool_create},
-    {"UpdateStoragePool", pool_update}, {"DeleteStoragePool", pool_delete}, {"GetStoragePoolResources", get_resources},
+    RPC_METHOD(Api_StoragePools, ListStoragePools, list_pools),
+    RPC_METHOD(Api_StoragePools, GetStoragePool, get_pool),
+    RPC_METHOD(Api_StoragePools, CreateStoragePool, pool_create),
+    RPC_METHOD(Api_StoragePools, UpdateStoragePool, pool_update),
+    RPC_METHOD(Api_StoragePools, DeleteStoragePool, pool_delete),
+    RPC_METHOD(Api_StoragePools, GetStoragePoolResources, get_resources),
 };
 
-static const struct rpc_binding member_bindings[] = {{"GetMemberState", member_load}};
+static const struct rpc_binding member_bindings[] = {RPC_METHOD(Api_Cluster, GetMemberState, member_load)};
 
 static void bind(struct daemon *daemon)
 {

@@ -1,5 +1,5 @@
 /* covey.v1.Profiles: named sets of configuration and devices. All handlers run on the leader. */
-#include "covey/v1/profile.pb-c.h"
+#include "covey/v1/profile.rpc.h"
 #include "server/core/base/project.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
@@ -111,9 +111,8 @@ static int read_profiles(struct sql *sql, void *ud, struct error *err)
     return status == STATUS_OK ? read_project(sql, work, project, err) : status;
 }
 
-static int list_profiles(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int list_profiles(struct rpc_call *call, const Covey__V1__ListProfilesRequest *request, Covey__V1__ListProfilesResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListProfilesRequest *request = (const Covey__V1__ListProfilesRequest *)message;
     struct work work = {.arena = rpc_arena(call), .caller = rpc_caller(call), .project = project_or_default(request->project), .full = request->recursion != 0,
         .everywhere = request->all_projects};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_profiles, &work, NULL, err);
@@ -134,7 +133,7 @@ static int list_profiles(struct rpc_call *call, const ProtobufCMessage *message,
             buf_free(&url);
         }
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
@@ -143,16 +142,15 @@ static int not_found(struct error *err)
     return error_set(err, STATUS_NOT_FOUND, "Fetch profile: Profile not found");
 }
 
-static int get_profile(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int get_profile(struct rpc_call *call, const Covey__V1__GetProfileRequest *request, Covey__V1__Profile **response, struct error *err, void *ud)
 {
-    const Covey__V1__GetProfileRequest *request = (const Covey__V1__GetProfileRequest *)message;
     struct work work = {.arena = rpc_arena(call), .caller = rpc_caller(call), .project = project_or_default(request->project), .name = request->name, .full = true};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_profiles, &work, NULL, err);
     if (status == STATUS_OK && work.count == 0) {
         status = not_found(err);
     }
     if (status == STATUS_OK) {
-        *response = &work.profiles[0]->base;
+        *response = work.profiles[0];
     }
     return status;
 }
@@ -217,9 +215,8 @@ static int create_with_raw(struct rpc_call *call, void *ud, ProtobufCMessage **r
     return status == STATUS_OK ? change_start(call, &creation, work, sizeof *work, err) : status;
 }
 
-static int create_profile(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int create_profile(struct rpc_call *call, const Covey__V1__CreateProfileRequest *request, Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__CreateProfileRequest *request = (const Covey__V1__CreateProfileRequest *)message;
     struct work work = work_of(call, request->project, request->name);
     work.description = request->description;
     if (admission_check_size(request->n_config, request->devices, request->n_devices, 0, err) != STATUS_OK ||
@@ -353,10 +350,9 @@ static int update_with_hosts(struct rpc_call *call, void *ud, ProtobufCMessage *
     return status;
 }
 
-static int update_profile(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int update_profile(struct rpc_call *call, const Covey__V1__UpdateProfileRequest *request, Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind update = {.step = "update", .write = update_write, .tell = updated, .detour = update_with_hosts};
-    const Covey__V1__UpdateProfileRequest *request = (const Covey__V1__UpdateProfileRequest *)message;
     struct work work = work_of(call, request->project, request->name);
     work.if_match = request->if_match;
     work.patch = request->update_mask != NULL;
@@ -391,10 +387,9 @@ static void renamed(struct rpc_call *call, const void *ud, const struct buf *res
     buf_free(&context);
 }
 
-static int rename_profile(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int rename_profile(struct rpc_call *call, const Covey__V1__RenameProfileRequest *request, Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind renaming = {.step = "rename", .write = rename_write, .tell = renamed};
-    const Covey__V1__RenameProfileRequest *request = (const Covey__V1__RenameProfileRequest *)message;
     struct work work = work_of(call, request->project, request->old_name);
     work.new_name = request->name;
     if (object_name_check("profile", work.new_name, err) != STATUS_OK) {
@@ -426,10 +421,9 @@ static void deleted(struct rpc_call *call, const void *ud, const struct buf *res
     lifecycle(call, "profile-deleted", work, work->name, NULL);
 }
 
-static int delete_profile(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int delete_profile(struct rpc_call *call, const Covey__V1__DeleteProfileRequest *request, Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind deletion = {.step = "delete", .write = delete_write, .tell = deleted};
-    const Covey__V1__DeleteProfileRequest *request = (const Covey__V1__DeleteProfileRequest *)message;
     struct work work = work_of(call, request->project, request->name);
     if (strcmp(work.name, "default") == 0) {
         return error_set(err, STATUS_PERMISSION_DENIED, "The \"default\" profile cannot be deleted");
@@ -438,12 +432,12 @@ static int delete_profile(struct rpc_call *call, const ProtobufCMessage *message
 }
 
 static const struct rpc_binding bindings[] = {
-    {"ListProfiles", list_profiles},
-    {"GetProfile", get_profile},
-    {"CreateProfile", create_profile, .brief = true},
-    {"UpdateProfile", update_profile, .brief = true},
-    {"RenameProfile", rename_profile, .brief = true},
-    {"DeleteProfile", delete_profile, .brief = true},
+    RPC_METHOD(Api_Profiles, ListProfiles, list_profiles),
+    RPC_METHOD(Api_Profiles, GetProfile, get_profile),
+    RPC_METHOD(Api_Profiles, CreateProfile, create_profile, .brief = true),
+    RPC_METHOD(Api_Profiles, UpdateProfile, update_profile, .brief = true),
+    RPC_METHOD(Api_Profiles, RenameProfile, rename_profile, .brief = true),
+    RPC_METHOD(Api_Profiles, DeleteProfile, delete_profile, .brief = true),
 };
 
 static void bind(struct daemon *daemon)

@@ -1,4 +1,4 @@
-/* Whether a project may have the limits that it is given: not below what it uses. Inside transactions on the leader. */
+/* Checks that a project's new limits are not below its usage. Runs inside transactions on the leader. */
 #include "projects.h"
 #include "server/core/base/quota.h"
 

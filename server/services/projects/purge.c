@@ -1,6 +1,6 @@
-/* Emptying a project for a forced deletion. Each object is deleted through its own API method, so its checks, events and
- * clean-up are the usual ones. A purge that fails leaves the remaining objects as they are, and can be repeated. On the
- * leader; blocks. */
+/* Empties a project for a forced deletion. Each object is deleted through its own API method, with the usual
+ * checks, events and cleanup. A purge that fails leaves the remaining objects unchanged, and can be repeated. Runs on
+ * the leader and blocks. */
 #include "projects.h"
 #include "proto/rpc/registry.h"
 #include "server/core/base/project.h"
@@ -13,12 +13,12 @@ enum { PURGE_FIELDS_MAX = 4 };
 struct object_kind {
     const char *noun, *service, *method;
     bool has_operation;
-    const char *fields[PURGE_FIELDS_MAX]; /* of the request, for the columns of the query; the first is the name */
+    const char *fields[PURGE_FIELDS_MAX]; /* the request fields for the columns; the name is first */
     const char *query;                    /* ?1 is the project */
-    int (*known)(struct sql *sql, bool *known, struct error *err); /* whether its table exists; NULL: always */
+    int (*known)(struct sql *sql, bool *known, struct error *err); /* whether its table exists; may be NULL */
 };
 
-/* Users come before what they use. The default profile goes with the project. */
+/* An object is deleted before the objects that it uses. The default profile is deleted with the project. */
 static const struct object_kind kinds[] = {
     {"instance",
      "covey.v1.Instances",
@@ -38,7 +38,7 @@ static const struct object_kind kinds[] = {
      false,
      {"name"},
      "SELECT name FROM profiles WHERE project_id = ?1 AND name <> 'default'"},
-    /* An update without settings: its devices may attach volumes. */
+    /* Empty the default profile, because its devices may attach volumes. */
     {"profile",
      "covey.v1.Profiles",
      "UpdateProfile",
@@ -67,7 +67,7 @@ struct purge {
     const char *project;
     struct instance *instances;
     size_t instance_count;
-    const struct object_kind *kind; /* whose requests are being made */
+    const struct object_kind *kind; /* the kind whose requests are being built */
     ProtobufCMessage **requests;
     size_t request_count;
 };
@@ -100,7 +100,7 @@ static int read_instances(struct sql *sql, void *ud, struct error *err)
                           &purge->instances, &purge->instance_count, err);
 }
 
-/* What would stop the purge halfway is refused before anything is deleted. */
+/* Refuses, before anything is deleted, whatever would stop the purge halfway. */
 static int check_instances(const struct purge *purge, struct error *err)
 {
     for (size_t i = 0; i < purge->instance_count; i++) {
@@ -169,8 +169,11 @@ static int read_requests(struct sql *sql, void *ud, struct error *err)
     while (status == STATUS_OK && sql_next(s)) {
         status = add_request(purge, s, err);
     }
-    const int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
-    return status == STATUS_OK ? done : status;
+    if (status != STATUS_OK) {
+        sql_done(s, ERROR_IGNORED);
+        return status;
+    }
+    return sql_done(s, err);
 }
 
 int projects__purge(const char *project, struct arena *arena, struct error *err)

@@ -84,9 +84,8 @@ int projects__read(struct sql *sql, void *ud, struct error *err)
     return status == STATUS_OK ? done : status;
 }
 
-static int list(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int list(struct rpc_call *call, const Covey__V1__ListProjectsRequest *request, Covey__V1__ListProjectsResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListProjectsRequest *request = (const Covey__V1__ListProjectsRequest *)message;
     struct projects_read read = {.arena = rpc_arena(call), .caller = rpc_caller(call)};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, projects__read, &read, NULL, err);
     if (status != STATUS_OK) {
@@ -103,32 +102,31 @@ static int list(struct rpc_call *call, const ProtobufCMessage *message, Protobuf
             out->urls[out->n_urls++] = arena_printf(read.arena, "/1.0/projects/%s", read.list[i]->name);
         }
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
-static int get(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int get(struct rpc_call *call, const Covey__V1__GetProjectRequest *request, Covey__V1__Project **response, struct error *err, void *ud)
 {
-    const Covey__V1__GetProjectRequest *request = (const Covey__V1__GetProjectRequest *)message;
     struct projects_read read = {.arena = rpc_arena(call), .caller = rpc_caller(call), .only = request->name};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, projects__read, &read, NULL, err);
     if (status == STATUS_OK && read.count == 0) {
         status = error_set(err, STATUS_NOT_FOUND, "Project not found");
     }
     if (status == STATUS_OK) {
-        *response = &read.list[0]->base;
+        *response = read.list[0];
     }
     return status;
 }
 
 static const struct rpc_binding bindings[] = {
-    {"ListProjects", list},
-    {"GetProject", get},
-    {"GetProjectState", projects__state},
-    {"CreateProject", projects__create, .brief = true},
-    {"UpdateProject", projects__update, .brief = true},
-    {"RenameProject", projects__rename},
-    {"DeleteProject", projects__delete},
+    RPC_METHOD(Api_Projects, ListProjects, list),
+    RPC_METHOD(Api_Projects, GetProject, get),
+    RPC_METHOD(Api_Projects, GetProjectState, projects__state),
+    RPC_METHOD(Api_Projects, CreateProject, projects__create, .brief = true),
+    RPC_METHOD(Api_Projects, UpdateProject, projects__update, .brief = true),
+    RPC_METHOD(Api_Projects, RenameProject, projects__rename),
+    RPC_METHOD(Api_Projects, DeleteProject, projects__delete),
 };
 
 static void bind(struct daemon *daemon)

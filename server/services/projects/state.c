@@ -1,4 +1,4 @@
-/* What a project uses of what can be limited, and its limits. Runs on the leader. */
+/* GetProjectState: a project's limits and its usage of them. Runs on the leader. */
 #include "projects.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
@@ -14,18 +14,21 @@ static int read_usage(struct sql *sql, void *ud, struct error *err)
 {
     struct usage *usage = ud;
     int64_t project = 0;
-    int status = project_id(sql, usage->project, &project, err);
-    for (enum quota quota = 0; quota < QUOTAS && status == STATUS_OK; quota++) {
-        status = quota_limit(sql, project, quota, &usage->limits[quota], err);
-        status = status == STATUS_OK ? quota_used(sql, project, quota, false, &usage->used[quota], err) : status;
+    if (project_id(sql, usage->project, &project, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status;
+    for (enum quota quota = 0; quota < QUOTAS; quota++) {
+        if (quota_limit(sql, project, quota, &usage->limits[quota], err) != STATUS_OK ||
+            quota_used(sql, project, quota, false, &usage->used[quota], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
-int projects__state(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                    struct error *err, void *ud)
+int projects__state(struct rpc_call *call, const Covey__V1__GetProjectStateRequest *request,
+                    Covey__V1__ProjectState **response, struct error *err, void *ud)
 {
-    const Covey__V1__GetProjectStateRequest *request = (const Covey__V1__GetProjectStateRequest *)message;
     struct arena *arena = rpc_arena(call);
     struct usage usage = {.project = request->name};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_usage, &usage, NULL, err);
@@ -45,6 +48,6 @@ int projects__state(struct rpc_call *call, const ProtobufCMessage *message, Prot
         entry->value->usage = usage.used[quota];
         out->resources[out->n_resources++] = entry;
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }

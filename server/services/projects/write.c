@@ -1,23 +1,24 @@
 /* Creating, changing, renaming and deleting projects. Handlers run on the leader. */
 #include "projects.h"
+#include "server/cluster/members.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
-#include "server/cluster/members.h"
 #include "server/core/events/events.h"
-#include "server/services/instances/admission.h"
 #include "server/core/operations/operations.h"
+#include "server/model/key_table.h"
+#include "server/services/instances/admission.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 enum { PROJECT_NAME_MAX = 63 };
 
-struct change {
+struct project_change {
     struct arena *arena;
     const char *name, *new_name, *if_match;
-    const char *description; /* NULL = as it is */
+    const char *description; /* NULL keeps the description */
     bool merge;              /* PATCH: keys that are not named stay */
     struct settings config;
 };
@@ -52,22 +53,20 @@ static int check_values(const struct settings *config, struct error *err)
 
 /* ---- rows ---- */
 
-/* The project as it is, with its id; STATUS_NOT_FOUND when there is none. */
-static int load(struct sql *sql, const struct change *in, const Covey__V1__Project **project, int64_t *id,
-                struct error *err)
+/* Loads the project and its ID. Fails with STATUS_NOT_FOUND if there is none. */
+static int load_project(struct sql *sql, const struct project_change *in, const Covey__V1__Project **project,
+                        int64_t *id, struct error *err)
 {
     struct projects_read read = {.arena = in->arena, .only = in->name};
-    int status = project_id(sql, in->name, id, err);
-    status = status == STATUS_OK ? projects__read(sql, &read, err) : status;
-    if (status != STATUS_OK) {
-        return status;
+    if (project_id(sql, in->name, id, err) != STATUS_OK || projects__read(sql, &read, err) != STATUS_OK) {
+        return (int)err->code;
     }
     covey_assert(read.count == 1);
     *project = read.list[0];
     return STATUS_OK;
 }
 
-/* Only the default profile, which comes and goes with the project, may be there. */
+/* A project is empty if it has nothing but its default profile. */
 static bool is_empty(const Covey__V1__Project *project)
 {
     for (size_t i = 0; i < project->n_used_by; i++) {
@@ -78,13 +77,12 @@ static bool is_empty(const Covey__V1__Project *project)
     return true;
 }
 
-/* Profiles of the default project are not held against the restrictions of others. */
+/* A restricted project needs its own profiles, because the default project's are not checked against its
+ * restrictions. */
 static int check_profiles(const struct settings *config, struct error *err)
 {
-    bool restricted = false, own = true;
-    const char *value = settings_get(config, "restricted"), *feature = settings_get(config, "features.profiles");
-    restricted = value != NULL && parse_bool(value, &restricted) == 0 && restricted;
-    own = feature == NULL || parse_bool(feature, &own) != 0 || own;
+    const bool restricted = key_bool(&project_keys, "restricted", settings_get(config, "restricted"));
+    const bool own = projects__feature(config, "features.profiles", false);
     return restricted && !own
                ? error_set(err, STATUS_INVALID_ARGUMENT, "Projects without their own profiles cannot be restricted")
                : STATUS_OK;
@@ -114,7 +112,7 @@ static int store_config(struct sql *sql, int64_t id, const struct settings *befo
     return STATUS_OK;
 }
 
-/* A project with profiles of its own has a default one from its beginning. */
+/* A project with its own profiles starts with a default profile. */
 static int add_default_profile(struct sql *sql, int64_t id, const char *name, struct error *err)
 {
     char *description = xasprintf("Default LXD profile for project %s", name);
@@ -124,7 +122,7 @@ static int add_default_profile(struct sql *sql, int64_t id, const char *name, st
     return status;
 }
 
-static void tell(struct rpc_call *call, const char *action, const char *name)
+static void emit_event(struct rpc_call *call, const char *action, const char *name)
 {
     char *source = xasprintf("/1.0/projects/%s", name);
     events_lifecycle(action, source, name, rpc_caller(call), NULL, NULL);
@@ -135,7 +133,7 @@ static void tell(struct rpc_call *call, const char *action, const char *name)
 
 static int create_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct change *in = ud;
+    const struct project_change *in = ud;
     static const struct settings none;
     int status =
         sql_exec(sql, err, "INSERT INTO projects (name, description) VALUES (?1, ?2)", "ss", in->name, in->description);
@@ -153,18 +151,17 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
                                                                       : STATUS_OK;
 }
 
-static void created(struct rpc_call *call, const void *ud, const struct buf *result)
+static void emit_created(struct rpc_call *call, const void *ud, const struct buf *result)
 {
-    const struct change *in = ud;
-    tell(call, "project-created", in->name);
+    const struct project_change *in = ud;
+    emit_event(call, "project-created", in->name);
 }
 
-int projects__create(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+int projects__create(struct rpc_call *call, const Covey__V1__CreateProjectRequest *request, Covey__V1__Empty **response,
                      struct error *err, void *ud)
 {
     static const char *const written[] = {"features.images", "features.profiles", "features.storage.volumes"};
-    const Covey__V1__CreateProjectRequest *request = (const Covey__V1__CreateProjectRequest *)message;
-    struct change in = {.arena = rpc_arena(call), .name = request->name, .description = request->description};
+    struct project_change in = {.arena = rpc_arena(call), .name = request->name, .description = request->description};
     if (admission_check_size(request->n_config, NULL, 0, 0, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -176,16 +173,16 @@ int projects__create(struct rpc_call *call, const ProtobufCMessage *message, Pro
     }
     for (size_t i = 0; i < sizeof written / sizeof *written; i++) {
         if (settings_get(&in.config, written[i]) == NULL) {
-            settings_set(&in.config, written[i], "true", in.arena);
+            settings_set(&in.config, written[i], key_value(&project_keys, written[i], NULL), in.arena);
         }
     }
-    static const struct change_kind creation = {.step = "create", .write = create_write, .tell = created};
+    static const struct change_kind creation = {.step = "create", .write = create_write, .tell = emit_created};
     return change_start(call, &creation, &in, sizeof in, err);
 }
 
 /* ---- update ---- */
 
-/* Which sets a project has of its own decides where its objects are: it must have none when that changes. */
+/* A feature decides which project holds the objects, so it can change only while the project is empty. */
 static int check_features(const Covey__V1__Project *project, const struct settings *before,
                           const struct settings *after, struct error *err)
 {
@@ -220,11 +217,12 @@ static int switch_profiles(struct sql *sql, int64_t id, const char *name, bool h
 
 static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct change *in = ud;
+    const struct project_change *in = ud;
     const Covey__V1__Project *project = NULL;
     struct settings before = {0}, after = in->config;
     int64_t id = 0;
-    if (load(sql, in, &project, &id, err) != STATUS_OK || etag_check(in->if_match, project->etag, err) != STATUS_OK) {
+    if (load_project(sql, in, &project, &id, err) != STATUS_OK ||
+        etag_check(in->if_match, project->etag, err) != STATUS_OK) {
         return (int)err->code;
     }
     settings_from_map(&before, project->config, project->n_config, in->arena);
@@ -250,38 +248,39 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
                           id, in->description);
 }
 
-static void updated(struct rpc_call *call, const void *ud, const struct buf *result)
+static void emit_updated(struct rpc_call *call, const void *ud, const struct buf *result)
 {
-    const struct change *in = ud;
-    tell(call, "project-updated", in->name);
+    const struct project_change *in = ud;
+    emit_event(call, "project-updated", in->name);
 }
 
-int projects__update(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+int projects__update(struct rpc_call *call, const Covey__V1__UpdateProjectRequest *request, Covey__V1__Empty **response,
                      struct error *err, void *ud)
 {
-    const Covey__V1__UpdateProjectRequest *request = (const Covey__V1__UpdateProjectRequest *)message;
-    struct change in = {.arena = rpc_arena(call),
-                        .name = request->name,
-                        .if_match = request->if_match,
-                        .merge = request->update_mask != NULL,
-                        .description = mask_has(request->update_mask, "description") ? request->description : NULL};
+    struct project_change in = {.arena = rpc_arena(call),
+                                .name = request->name,
+                                .if_match = request->if_match,
+                                .merge = request->update_mask != NULL,
+                                .description =
+                                    mask_has(request->update_mask, "description") ? request->description : NULL};
     if (admission_check_size(request->n_config, NULL, 0, 0, err) != STATUS_OK) {
         return (int)err->code;
     }
     settings_from_map(&in.config, request->config, request->n_config, in.arena);
-    static const struct change_kind update = {.step = "update", .write = update_write, .tell = updated};
+    static const struct change_kind update = {.step = "update", .write = update_write, .tell = emit_updated};
     return change_start(call, &update, &in, sizeof in, err);
 }
 
 /* ---- rename ---- */
 
-/* Renames with the operation: programs ask for the new name as soon as they have its answer. */
+/* Renames in the transaction that creates the operation, because clients use the new name as soon as they have the
+ * response. */
 static int rename_now(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
-    const struct change *in = ud;
+    const struct project_change *in = ud;
     const Covey__V1__Project *project = NULL;
     int64_t id = 0, taken = 0;
-    if (load(sql, in, &project, &id, err) != STATUS_OK ||
+    if (load_project(sql, in, &project, &id, err) != STATUS_OK ||
         sql_get_int(sql, &taken, err, "SELECT count(*) FROM projects WHERE name = ?1", "s", in->new_name) !=
             STATUS_OK) {
         return (int)err->code;
@@ -295,10 +294,10 @@ static int rename_now(struct sql *sql, void *ud, const char *uuid, struct error 
     return sql_exec(sql, err, "UPDATE projects SET name = ?2 WHERE id = ?1", "is", id, in->new_name);
 }
 
-/* Operations of older versions come here with their work undone. */
+/* An operation that an older version created has not renamed the project yet. */
 static int rename_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct change *in = ud;
+    const struct project_change *in = ud;
     int64_t done = 0;
     if (sql_get_int(sql, &done, err, "SELECT count(*) FROM projects WHERE name = ?1", "s", in->new_name) != STATUS_OK) {
         return (int)err->code;
@@ -313,10 +312,10 @@ static int rename_run(struct op *op, struct error *err)
     if (request == NULL) {
         return (int)err->code;
     }
-    struct change in = {.arena = op_arena(op), .name = request->old_name, .new_name = request->name};
+    struct project_change in = {.arena = op_arena(op), .name = request->old_name, .new_name = request->name};
     int status = op_write(op, "rename", rename_write, &in, NULL, err);
     if (status == STATUS_OK) {
-        view_propagate(the_daemon); /* the same clients may use it, and nobody what is called as it was */
+        view_propagate(the_daemon); /* restricted clients keep access under the new name only */
         struct buf context = {0};
         char *source = xasprintf("/1.0/projects/%s", in.new_name);
         buf_puts(&context, "{\"old_name\":");
@@ -332,22 +331,18 @@ static int rename_run(struct op *op, struct error *err)
 static const struct op_kind rename_kind = {
     .type = KIND_PROJECT_RENAME, .description = "Renaming project", .class = OP_TASK, .run = rename_run};
 
-int projects__rename(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                     struct error *err, void *ud)
+int projects__rename(struct rpc_call *call, const Covey__V1__RenameProjectRequest *request,
+                     Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    const Covey__V1__RenameProjectRequest *request = (const Covey__V1__RenameProjectRequest *)message;
-    struct change in = {.arena = rpc_arena(call), .name = request->old_name, .new_name = request->name};
-    Covey__V1__Operation *operation = NULL;
+    struct project_change in = {.arena = rpc_arena(call), .name = request->old_name, .new_name = request->name};
     if (strcmp(in.name, default_project) == 0) {
         return error_set(err, STATUS_PERMISSION_DENIED, "The 'default' project cannot be renamed");
     }
     if (check_name(in.new_name, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct op_spec spec = {.kind = &rename_kind, .request = message, .prepare = rename_now, .ud = &in};
-    int status = op_create(call, &spec, &operation, err);
-    *response = operation != NULL ? &operation->base : NULL;
-    return status;
+    struct op_spec spec = {.kind = &rename_kind, .request = &request->base, .prepare = rename_now, .ud = &in};
+    return op_create(call, &spec, response, err);
 }
 
 /* ---- delete ---- */
@@ -356,24 +351,23 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
 {
     const Covey__V1__Project *project = NULL;
     int64_t id = 0;
-    if (load(sql, ud, &project, &id, err) != STATUS_OK) {
+    if (load_project(sql, ud, &project, &id, err) != STATUS_OK) {
         return (int)err->code;
     }
     return is_empty(project) ? sql_exec(sql, err, "DELETE FROM projects WHERE id = ?1", "i", id)
                              : error_set(err, STATUS_FAILED_PRECONDITION, "Only empty projects can be removed");
 }
 
-static void deleted(struct rpc_call *call, const void *ud, const struct buf *result)
+static void emit_deleted(struct rpc_call *call, const void *ud, const struct buf *result)
 {
-    const struct change *in = ud;
-    tell(call, "project-deleted", in->name);
+    const struct project_change *in = ud;
+    emit_event(call, "project-deleted", in->name);
 }
 
-int projects__delete(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+int projects__delete(struct rpc_call *call, const Covey__V1__DeleteProjectRequest *request, Covey__V1__Empty **response,
                      struct error *err, void *ud)
 {
-    const Covey__V1__DeleteProjectRequest *request = (const Covey__V1__DeleteProjectRequest *)message;
-    struct change in = {.arena = rpc_arena(call), .name = request->name};
+    struct project_change in = {.arena = rpc_arena(call), .name = request->name};
     if (strcmp(in.name, default_project) == 0) {
         return error_set(err, STATUS_PERMISSION_DENIED, "The 'default' project cannot be deleted");
     }
@@ -381,7 +375,7 @@ int projects__delete(struct rpc_call *call, const ProtobufCMessage *message, Pro
         return (int)err->code;
     }
     static const struct change_kind deletion = {
-        .step = "delete", .write = delete_write, .tell = deleted, .then = view_propagated, .then_blocks = true};
+        .step = "delete", .write = delete_write, .tell = emit_deleted, .then = view_propagated, .then_blocks = true};
     return change_start(call, &deletion, &in, sizeof in, err);
 }
 
