@@ -1,9 +1,12 @@
-/* On the leader: when replicas are made, which go, and which members are dead. The controller thread only looks at the
- * clock; short-lived threads do the rest. */
+/* The leader's periodic work for replicas: it requests those that are due, deletes those that are no longer wanted, and
+ * starts a takeover for members that have been silent for too long. */
 #include "replicas.h"
 
 #include "server/cluster/members.h"
-#include "server/services/volumes/snapshot_schedule.h"
+#include "server/core/base/ask.h"
+#include "server/core/scheduler/scheduler.h"
+#include "server/core/scheduler/self_request.h"
+#include "server/core/scheduler/timetable.h"
 #include "server/core/warnings/warnings.h"
 #include <inttypes.h>
 #include <stdatomic.h>
@@ -11,14 +14,13 @@
 
 enum {
     SWEEP_MS = 5000,
-    CALL_MS = 20000,
-    DECIDE_GAP_MS = 1000,  /* between two looks at the silent members */
-    TAKEN_GAP_MS = 30000,  /* after a takeover has begun: what nobody may take now is tried again */
-    REFUSED_GAP_MS = 5000, /* after a look at a dead member that has nothing to take */
-    SILENT_GAP_MS = 5000,  /* between two looks: the member was there meanwhile */
+    DECIDE_GAP_MS = 1000,  /* between two checks of the silent members */
+    TAKEN_GAP_MS = 30000,  /* after a takeover has begun, until the remaining instances are tried again */
+    REFUSED_GAP_MS = 5000, /* after a dead member turned out to have nothing to take over */
+    SILENT_GAP_MS = 5000,  /* a member that was not silent for this long has been back in between */
     DECIDED_MAX = 64,
-    SEND_MS = 3600 * 1000, /* so long a replica is waited for before others are asked for */
-    MISSING_MINUTES = 5,   /* how old the newest replica is before those that are missing are tried again */
+    SEND_MS = 3600 * 1000, /* the time to wait for one replica before further ones are requested */
+    MISSING_MINUTES = 5,   /* the age of the newest replica at which missing ones are tried again */
 };
 
 #define NS_PER_MINUTE (INT64_C(60) * 1000000000)
@@ -29,17 +31,17 @@ enum {
 
 struct sweep {
     struct arena arena;
-    struct snapshot_minutes minutes; /* to 0: none has begun since the last look */
+    struct timetable_round round;
     struct due {
-        const char *project, *name, *occasion;
+        const char *project, *name, *key;
     } * due;
     size_t due_count;
-    struct gone { /* instances that are to have none any more */
+    struct gone { /* instances that no longer want replicas */
         int64_t instance;
         const char *url;
     } * gone;
     size_t gone_count;
-    const char **warned; /* URLs of instances that are said to lack replicas */
+    const char **warned; /* URLs of instances with a warning about missing replicas */
     size_t warned_count;
     int64_t orphans;
 };
@@ -62,8 +64,8 @@ static int load_warned(struct sql *sql, struct sweep *in, struct error *err)
     return sql_done(s, err);
 }
 
-/* It is to have no replicas: those that it has go, and what is said of others that it should have. */
-static void give_up(struct sweep *in, const struct instance *one, bool has_some)
+/* Notes an instance that wants no replicas but still has some, or a warning about missing ones. */
+static void note_unwanted(struct sweep *in, const struct instance *one, bool has_some)
 {
     const char *url = instance_url(&in->arena, "instances", one->project, one->name);
     for (size_t i = 0; i < in->warned_count; i++) {
@@ -75,8 +77,8 @@ static void give_up(struct sweep *in, const struct instance *one, bool has_some)
     }
 }
 
-/* With a replica less than there should be it is asked for again soon. `replicas` are by instance. */
-static void judge(struct sweep *in, const struct instance *one, const struct replica *replicas, size_t count)
+/* An instance that lacks a replica is due again soon, whatever its schedule. `replicas` are sorted by instance. */
+static void check_instance(struct sweep *in, const struct instance *one, const struct replica *replicas, size_t count)
 {
     const struct replica key = {.instance = one->id}, *end = replicas + count, *own = NULL;
     own = count > 0 ? bsearch(&key, replicas, count, sizeof key, by_instance) : NULL;
@@ -87,7 +89,7 @@ static void judge(struct sweep *in, const struct instance *one, const struct rep
     const char *schedule = settings_get(&one->expanded.config, REPLICA_SCHEDULE);
     const int64_t now_minute = time_unix_ns() / NS_PER_MINUTE;
     size_t have = 0, rows = 0;
-    int64_t minute = 0, newest = 0;
+    int64_t newest = 0;
     for (; own != NULL && own < end && own->instance == one->id; own++) {
         rows++;
         if (own->snapshot == 0 && own->member != one->member) {
@@ -96,17 +98,15 @@ static void judge(struct sweep *in, const struct instance *one, const struct rep
         }
     }
     if (wanted == 0 && rows + in->warned_count > 0) {
-        give_up(in, one, rows > 0);
+        note_unwanted(in, one, rows > 0);
     }
     if (wanted == 0 || one->phase != PHASE_CREATED || !member_online(the_daemon, one->member)) {
         return;
     }
-    if (in->minutes.to != 0) {
-        minute =
-            snapshot_due(&in->minutes, str_empty(schedule) ? DEFAULT_SCHEDULE : schedule, one->id, one->created_ns);
-    }
+    int64_t minute =
+        timetable_due(&in->round, str_empty(schedule) ? DEFAULT_SCHEDULE : schedule, one->id, one->created_ns);
     if (minute == 0 && have < wanted && now_minute - newest / NS_PER_MINUTE >= MISSING_MINUTES) {
-        minute = now_minute; /* who is asked again in the same minute has done it */
+        minute = now_minute; /* a second request in the same minute has the same key and does nothing */
     }
     if (minute != 0) {
         in->due = arena_grow(&in->arena, in->due, in->due_count, sizeof *in->due);
@@ -115,7 +115,7 @@ static void judge(struct sweep *in, const struct instance *one, const struct rep
     }
 }
 
-static int look(struct sql *sql, void *ud, struct error *err)
+static int read_sweep(struct sql *sql, void *ud, struct error *err)
 {
     static const char any[] = "SELECT (SELECT count(*) FROM instances_config WHERE key = '" REPLICA_MEMBERS "') +"
                               " (SELECT count(*) FROM profiles_config WHERE key = '" REPLICA_MEMBERS "') +"
@@ -142,7 +142,7 @@ static int look(struct sql *sql, void *ud, struct error *err)
         qsort(replicas, replica_count, sizeof *replicas, by_instance);
     }
     for (size_t i = 0; i < count; i++) {
-        judge(in, &instances[i], replicas, replica_count);
+        check_instance(in, &instances[i], replicas, replica_count);
     }
     return STATUS_OK;
 }
@@ -160,7 +160,7 @@ static int write_gone(struct sql *sql, void *ud, struct buf *result, struct erro
     return status;
 }
 
-static void ask_for(void *ud, size_t index, struct arena *arena)
+static void request_replicas(void *ud, size_t index, struct arena *arena)
 {
     const struct sweep *in = ud;
     const struct due *due = &in->due[index];
@@ -168,18 +168,18 @@ static void ask_for(void *ud, size_t index, struct arena *arena)
     Covey__V1__InstanceReplicasRequest request = COVEY__V1__INSTANCE_REPLICAS_REQUEST__INIT;
     request.instance = (char *)due->name;
     request.project = (char *)due->project;
-    const struct snapshot_occasion asked = {.service = "covey.v1.Replicas",
-                                            .method = "UpdateInstanceReplicas",
-                                            .request = &request.base,
-                                            .occasion = due->occasion,
-                                            .wait_ms = SEND_MS};
-    const int status = snapshot_ask(&asked, arena, &err);
-    if (status != STATUS_OK && status != STATUS_NOT_FOUND) { /* NOT_FOUND: it was done, or the instance is gone */
+    const struct self_request asked = {.service = "covey.v1.Replicas",
+                                       .method = "UpdateInstanceReplicas",
+                                       .request = &request.base,
+                                       .key = due->key,
+                                       .wait_ms = SEND_MS};
+    const int status = self_request_send(&asked, arena, &err);
+    if (status != STATUS_OK && status != STATUS_NOT_FOUND) { /* NOT_FOUND: finished earlier, or the instance is gone */
         log_warn("replicas.schedule", "instance=%s project=%s error=\"%s\"", due->name, due->project, err.text);
     }
 }
 
-static atomic_bool sweeping, sending;
+static atomic_bool sending;
 
 static void sweep_free(struct sweep *in)
 {
@@ -187,17 +187,17 @@ static void sweep_free(struct sweep *in)
     free(in);
 }
 
-/* A few at a time, so that others find workers. What is due meanwhile waits. */
+/* Sends a few at a time, so that other operations find workers. Replicas that become due meanwhile wait. */
 static void *send_main(void *ud)
 {
     struct sweep *in = ud;
-    members_each(in->due_count, ask_for, in);
+    members_each(in->due_count, request_replicas, in);
     sweep_free(in);
     atomic_store(&sending, false);
     return NULL;
 }
 
-static void send(struct sweep *in)
+static void start_sending(struct sweep *in)
 {
     atomic_store(&sending, true);
     if (background_start("replicas.send", send_main, in) != 0) {
@@ -206,48 +206,52 @@ static void send(struct sweep *in)
     }
 }
 
-static void *sweep_main(void *ud)
+static void sweep_replicas(void)
 {
-    static int64_t last; /* minute that was looked at */
+    static int64_t last_minute;
     struct error err = ERROR_INIT;
     struct sweep *in = xcalloc(1, sizeof *in);
     const bool free_to_send = !atomic_load(&sending);
     arena_init(&in->arena);
-    if (!free_to_send || !snapshot_minutes_next(&last, &in->minutes)) {
-        in->minutes.to = 0;
+    if (free_to_send) {
+        in->round = timetable_advance(&last_minute, time_unix_ns());
     }
-    int status = daemon_read(the_daemon, DB_LOCAL, look, in, NULL, &err); /* whoever acts by it looks again */
+    int status = daemon_read(the_daemon, DB_LOCAL, read_sweep, in, NULL, &err); /* the operations read again */
     if (status == STATUS_OK && in->orphans + (int64_t)in->gone_count > 0) {
         status = daemon_write(the_daemon, NULL, write_gone, in, NULL, NULL, NULL, &err);
     }
     if (status != STATUS_OK) {
-        log_info("replicas.sweep", "error=\"%s\"", err.text); /* again in the next round */
+        log_info("replicas.sweep", "error=\"%s\"", err.text); /* the next round tries again */
     }
     if (status == STATUS_OK && free_to_send && in->due_count > 0) {
-        send(in);
+        start_sending(in);
     } else {
         sweep_free(in);
     }
-    atomic_store(&sweeping, false);
-    return NULL;
+}
+
+void replicas_sweep_register(void)
+{
+    static const struct scheduler_job job = {.name = "replicas", .interval_ms = SWEEP_MS, .run = sweep_replicas};
+    scheduler_add(&job);
 }
 
 /* ---- dead members ---- */
 
-struct attempt { /* owned by its thread */
+struct takeover_attempt { /* owned by its thread */
     uint64_t term, *members;
     size_t count;
 };
 
 static atomic_bool deciding;
 
-/* Members about which a decision was made: they are looked at again later, unless they were there meanwhile. */
+/* A member for which a takeover was attempted. The next attempt waits, unless the member has been back in between. */
 struct decided {
     uint64_t member;
     int64_t until_ms, silent_ms; /* when it was last seen among the silent ones */
 };
 
-/* Of the one thread that decides at a time. NULL: too many, this one is looked at each time. */
+/* Only the deciding thread calls this. Returns NULL if the table is full; the member is then checked every time. */
 static struct decided *decided_of(uint64_t member)
 {
     static struct decided all[DECIDED_MAX];
@@ -268,9 +272,9 @@ static struct decided *decided_of(uint64_t member)
     return found;
 }
 
-static void *attempt_main(void *ud)
+static void *takeover_main(void *ud)
 {
-    struct attempt *attempt = ud;
+    struct takeover_attempt *attempt = ud;
     for (size_t i = 0; i < attempt->count; i++) {
         struct decided *decided = decided_of(attempt->members[i]);
         if (decided != NULL && time_mono_ms() < decided->until_ms) {
@@ -278,22 +282,17 @@ static void *attempt_main(void *ud)
         }
         struct arena arena;
         struct error err = ERROR_INIT;
-        ProtobufCMessage *answer = NULL;
         Covey__Internal__V1__TakeOverRequest request = COVEY__INTERNAL__V1__TAKE_OVER_REQUEST__INIT;
-        const struct rpc_options options = {.timeout_ms = CALL_MS};
         arena_init(&arena);
         request.leader = daemon_id(the_daemon);
         request.term = attempt->term;
         request.member = attempt->members[i];
-        struct rpc_channel *self = member_channel(the_daemon, request.leader, &err);
-        if (self != NULL) {
-            rpc_unary(self, "covey.internal.v1.Replicas", "TakeOver", &request.base, &answer, &arena, &options, &err);
-            rpc_channel_unref(self);
-        }
+        ProtobufCMessage *answer = NULL;
+        ask_cluster(NULL, "covey.internal.v1.Replicas", "TakeOver", &request.base, &answer, &arena, &err);
         if (decided != NULL) {
             decided->until_ms = time_mono_ms() + (err.code == STATUS_OK ? TAKEN_GAP_MS : REFUSED_GAP_MS);
         }
-        if (err.code != STATUS_OK && err.code != STATUS_FAILED_PRECONDITION) { /* nothing is to be done there */
+        if (err.code != STATUS_OK && err.code != STATUS_FAILED_PRECONDITION) { /* the latter: nothing to take over */
             log_warn("replicas.takeover", "member=%" PRIu64 " error=\"%s\"", request.member, err.text);
         }
         arena_clear(&arena);
@@ -304,16 +303,16 @@ static void *attempt_main(void *ud)
     return NULL;
 }
 
-static void decide(const uint64_t *members, size_t count)
+static void start_takeovers(const uint64_t *members, size_t count)
 {
-    struct attempt *attempt = xcalloc(1, sizeof *attempt);
-    *attempt =
-        (struct attempt){.term = daemon_term(the_daemon), .members = xcalloc(count, sizeof *members), .count = count};
+    struct takeover_attempt *attempt = xcalloc(1, sizeof *attempt);
+    *attempt = (struct takeover_attempt){
+        .term = daemon_term(the_daemon), .members = xcalloc(count, sizeof *members), .count = count};
     for (size_t i = 0; i < count; i++) {
         attempt->members[i] = members[i];
     }
     atomic_store(&deciding, true);
-    if (background_start("takeover", attempt_main, attempt) != 0) {
+    if (background_start("takeover", takeover_main, attempt) != 0) {
         free(attempt->members);
         free(attempt);
         atomic_store(&deciding, false);
@@ -322,22 +321,16 @@ static void decide(const uint64_t *members, size_t count)
 
 void replicas_watch(struct daemon *daemon, bool serves)
 {
-    static int64_t sweep_ms, decide_ms;
+    static int64_t decide_ms;
     const uint64_t *silent = NULL;
     const int64_t now = time_mono_ms();
     leases_note_leadership();
     if (!serves) {
         return;
     }
-    if (now >= sweep_ms && !atomic_exchange(&sweeping, true)) {
-        sweep_ms = now + SWEEP_MS;
-        if (background_start("replicas", sweep_main, NULL) != 0) {
-            atomic_store(&sweeping, false);
-        }
-    }
     const size_t count = healing_silent(&silent);
     if (count > 0 && now >= decide_ms && !atomic_load(&deciding)) {
         decide_ms = now + DECIDE_GAP_MS;
-        decide(silent, count);
+        start_takeovers(silent, count);
     }
 }

@@ -1,46 +1,32 @@
-/* Backups by backups.schedule, of which backups.keep are kept. On the sweep's thread. */
+/* Creates the backups that backups.schedule asks for, and keeps the newest backups.keep of them. */
 #include "backups.h"
 
-#include <inttypes.h>
+#include "server/services/instances/scheduled.h"
 
-#define KEY "backups.schedule"
+static const ProtobufCMessage *scheduled_request(const struct instance *instance, struct arena *arena)
+{
+    Covey__V1__CreateInstanceBackupRequest *request = arena_alloc(arena, sizeof *request);
+    covey__v1__create_instance_backup_request__init(request);
+    request->instance = (char *)instance->name;
+    request->project = (char *)instance->project;
+    request->scheduled = true;
+    return &request->base;
+}
+
+static int list_scheduled(struct sql *sql, struct timetable_round *round, struct error *err)
+{
+    return instances_list_scheduled(sql, "backups.schedule", scheduled_request, round, err);
+}
 
 void backups_scheduled(void)
 {
-    static int64_t last; /* minute that was looked at */
-    static struct snapshot_waits waits;
-    struct snapshot_waits next = {0};
-    struct arena arena;
-    struct error err = ERROR_INIT;
-    struct instances_due due = {.key = KEY, .waits = &waits};
-    if (!snapshot_minutes_next(&last, &due.look_at) && waits.count == 0) {
-        return;
-    }
-    arena_init(&arena);
-    if (instances_due(&due, &arena, &err) != STATUS_OK) {
-        log_warn("backups.schedule", "error=\"%s\"", err.text);
-    }
-    for (size_t i = 0; i < due.count; i++) {
-        const struct instance *one = &due.list[i];
-        Covey__V1__CreateInstanceBackupRequest request = COVEY__V1__CREATE_INSTANCE_BACKUP_REQUEST__INIT;
-        struct error why = ERROR_INIT;
-        request.instance = (char *)one->name;
-        request.project = (char *)one->project;
-        request.scheduled = true;
-        const struct snapshot_occasion asked = {
-            .service = "covey.v1.Backups",
-            .method = "CreateInstanceBackup",
-            .request = &request.base,
-            .occasion = arena_printf(&arena, "backup %" PRId64 " %" PRId64, one->id, due.minutes[i]),
-        };
-        const int status = snapshot_ask(&asked, &arena, &why);
-        snapshot_answered(&next, one->id, due.minutes[i], status);
-        if (status != STATUS_OK && status != STATUS_FAILED_PRECONDITION) {
-            log_warn("backups.schedule", "instance=%s project=%s error=\"%s\"", one->name, one->project, why.text);
-        }
-    }
-    snapshot_round_ended(&waits, &next);
-    arena_clear(&arena);
+    static struct timetable timetable = {.event = "backups.schedule",
+                                         .noun = "instance",
+                                         .key_prefix = "backup",
+                                         .service = "covey.v1.Backups",
+                                         .method = "CreateInstanceBackup",
+                                         .list = list_scheduled};
+    timetable_run(&timetable, time_unix_ns());
 }
 
 int backups_keep_newest(struct sql *sql, const struct instance *instance, struct arena *arena, struct error *err)

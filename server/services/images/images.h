@@ -22,7 +22,7 @@ enum {
 /* Any thread that may block, any member: the leader starts the operation "Synchronizing images" (or lets the running one go round again). Call it hourly on
  * the leader, when cluster.images_minimal_replica was raised, after a join and after a removal. */
 int images_synchronize(struct daemon *daemon, struct error *err);
-void images_watch(struct daemon *daemon, bool serves); /* struct noun, tick */
+void image_jobs_register(void); /* watch.c */
 /* On the leader: all members remove files that no record names, and empty folders of pools. Blocks. */
 void images_remove_unknown(struct daemon *daemon);
 /* On the leader, before a member goes: copies images that only this member holds to others, as many as cluster.images_minimal_replica asks for (one copy is
@@ -105,7 +105,6 @@ int image_secret_check(struct sql *sql, const char *fingerprint, const char *sec
 void image_refresh_register(void);
 int image_maintain(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
 int images_refresh_all(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-void images_keep_fresh(void); /* on the leader's controller thread, each second: updates and expiry when they are due */
 int image_refresh(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
 int image_create(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
 /* keep.c: the record of a file that a member has, and its copies. A refused one leaves no file. */

@@ -2,16 +2,17 @@
  * there is something to do: an idle cluster writes nothing. One image's failure does not keep the others from their turn. */
 #include "images.h"
 
+#include "server/cluster/members.h"
+#include "server/core/base/ask.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
-#include "server/cluster/members.h"
 #include "server/core/events/events.h"
+#include "server/core/scheduler/scheduler.h"
 #include <inttypes.h>
-#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { EXPIRY_INTERVAL_S = 3600, WAIT_PAUSE_MS = 100, MAINTAIN_CALL_MS = 20000 };
+enum { HOUR_MS = 3600 * 1000, WAIT_PAUSE_MS = 100 };
 #define DAY_NS (INT64_C(24) * 3600 * 1000000000)
 
 struct named {
@@ -357,15 +358,10 @@ int images_refresh_all(struct rpc_call *call, const ProtobufCMessage *message, P
     return status;
 }
 
-/* ---- when ---- */
+/* ---- periodic jobs ---- */
 
-static atomic_bool looking;
-
-struct look {
-    bool update, expire;
-};
-
-static void ask_for(bool expire)
+/* Starts the operation if there is an image to work on. */
+static void start_maintenance(bool expire)
 {
     struct arena arena;
     struct error err = ERROR_INIT;
@@ -375,58 +371,46 @@ static void ask_for(bool expire)
     arena_init(&arena);
     prepare_list(&list, &arena);
     request.expire = expire;
-    int status = daemon_read(the_daemon, DB_LOCAL, expire ? read_expired : read_updatable, &list, NULL, &err);
-    struct rpc_channel *channel =
-        status == STATUS_OK && list.count > 0 ? member_channel(the_daemon, daemon_id(the_daemon), &err) : NULL;
-    if (channel != NULL) {
-        struct rpc_options options = {.timeout_ms = MAINTAIN_CALL_MS};
-        rpc_unary(channel, "covey.internal.v1.Images", "MaintainImages", &request.base, &response, &arena, &options,
-                  &err);
-        rpc_channel_unref(channel);
-    }
-    if (err.code != STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LOCAL, expire ? read_expired : read_updatable, &list, NULL, &err) != STATUS_OK ||
+        (list.count > 0 && ask_cluster(NULL, "covey.internal.v1.Images", "MaintainImages", &request.base, &response,
+                                       &arena, &err) != STATUS_OK)) {
         log_warn("images.maintain", "error=\"%s\"", err.text);
     }
     arena_clear(&arena);
 }
 
-static void *look_main(void *ud)
+static bool is_update_due(int64_t elapsed_ms)
 {
-    struct look *in = ud;
-    if (in->expire) {
-        ask_for(true);
-    }
-    if (in->update) {
-        ask_for(false);
-    }
-    free(in);
-    atomic_store(&looking, false);
-    return NULL;
+    const int64_t hours = config_int("images.auto_update_interval");
+    return hours > 0 && elapsed_ms / HOUR_MS >= hours;
 }
 
-void images_keep_fresh(void)
+static void start_update(void)
 {
-    static int64_t update_ms, expire_ms, days = -1; /* 0: since this daemon's start none was looked for */
-    const int64_t now = time_mono_ms(), now_days = config_int("images.remote_cache_expiry"),
-                  hours = config_int("images.auto_update_interval");
-    const bool update = hours > 0 && (update_ms == 0 || now - update_ms >= hours * 3600 * 1000);
-    const bool expire = now_days != days || now - expire_ms >= (int64_t)EXPIRY_INTERVAL_S * 1000;
-    if ((!update && !expire) || atomic_exchange(&looking, true)) {
-        return;
-    }
-    struct look *look = xcalloc(1, sizeof *look);
-    *look = (struct look){.update = update, .expire = expire};
-    update_ms = update ? now : update_ms;
-    expire_ms = expire ? now : expire_ms;
-    days = now_days;
-    if (background_start("image care", look_main, look) != 0) {
-        free(look);
-        atomic_store(&looking, false);
-    }
+    start_maintenance(false);
+}
+
+static bool has_cache_expiry_changed(int64_t elapsed_ms)
+{
+    static int64_t known_days = -1;
+    const int64_t days = config_int("images.remote_cache_expiry");
+    const bool changed = days != known_days;
+    known_days = days;
+    return changed;
+}
+
+static void start_expiry(void)
+{
+    start_maintenance(true);
 }
 
 void image_refresh_register(void)
 {
+    static const struct scheduler_job update = {.name = "image update", .is_due = is_update_due, .run = start_update};
+    static const struct scheduler_job expiry = {
+        .name = "image expiry", .interval_ms = HOUR_MS, .is_due = has_cache_expiry_changed, .run = start_expiry};
+    scheduler_add(&expiry);
+    scheduler_add(&update);
     op_register(&refresh_kind);
     op_register(&update_kind);
     op_register(&expire_kind);

@@ -276,6 +276,7 @@ static void bind(struct daemon *daemon)
     image_create_register();
     image_refresh_register();
     image_secret_register();
+    image_jobs_register();
 }
 
-const struct noun images_noun = {.bind = bind, .tick = images_watch, .secure = images_secure};
+const struct noun images_noun = {.bind = bind, .secure = images_secure};

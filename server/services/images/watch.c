@@ -1,59 +1,55 @@
-/* When the leader has images copied to more members. On the controller's thread; the work on one of its own. */
+/* The leader's periodic jobs for image files: copying them to more members, and removing unknown ones. */
 #include "images.h"
 
-#include "server/core/base/keys.h"
 #include "server/cluster/members.h"
-#include <stdatomic.h>
+#include "server/core/base/keys.h"
+#include "server/core/scheduler/scheduler.h"
 
-static atomic_bool synchronizing;
+enum { INTERVAL_MS = IMAGES_SYNC_INTERVAL_S * 1000 };
 
-static void *unknown_main(void *ud)
+static void remove_unknown(void)
 {
-    images_remove_unknown(ud);
-    return NULL;
+    images_remove_unknown(the_daemon);
 }
 
-static void *synchronize_main(void *ud)
+static void synchronize(void)
 {
     struct error err = ERROR_INIT;
-    if (images_synchronize(ud, &err) != STATUS_OK) {
+    if (images_synchronize(the_daemon, &err) != STATUS_OK) {
         log_warn("images.synchronize", "error=\"%s\"", err.text);
     }
-    atomic_store(&synchronizing, false);
-    return NULL;
 }
 
-/* When members came, when more copies are wanted, and hourly. On a thread of its own: it may wait for other members. */
-void images_watch(struct daemon *daemon, bool serves)
+static size_t count_online_members(void)
 {
-    static size_t members; /* that can hold images; who is away counts as soon as it is back */
-    static int64_t copies, due_ms, unknown_due_ms;
-    if (!serves) {
-        return;
-    }
-    images_keep_fresh();
-    if (time_mono_ms() >= unknown_due_ms && background_start("unknown files", unknown_main, daemon) == 0) {
-        unknown_due_ms = time_mono_ms() + (int64_t)IMAGES_SYNC_INTERVAL_S * 1000;
-    }
-    if (!daemon_clustered(daemon)) {
-        return;
-    }
     const struct view *view = view_get();
-    size_t now_members = 0;
+    size_t count = 0;
     for (size_t i = 0; i < view->message->n_members; i++) {
-        now_members += view->message->members[i]->state != 1 && member_online(daemon, view->message->members[i]->id);
+        const Covey__Internal__V1__ViewMember *member = view->message->members[i];
+        count += member->state != MEMBER_PENDING && member_online(the_daemon, member->id);
     }
     view_unref(view);
-    int64_t now_copies = config_int("cluster.images_minimal_replica"), now = time_mono_ms();
-    bool wanted = now_members > members || now_copies != copies || now >= due_ms;
-    if (!wanted || now_members < 2 || atomic_exchange(&synchronizing, true)) {
-        members = now_members < members ? now_members : members;
-        return;
-    }
-    members = now_members;
-    copies = now_copies;
-    due_ms = now + (int64_t)IMAGES_SYNC_INTERVAL_S * 1000;
-    if (background_start("image copies", synchronize_main, daemon) != 0) {
-        atomic_store(&synchronizing, false);
-    }
+    return count;
+}
+
+/* Copies are due when a member has joined or come back, when their required number has changed, and every hour. */
+static bool are_copies_due(int64_t elapsed_ms)
+{
+    static size_t known_members;
+    static int64_t known_copies;
+    const size_t members = daemon_clustered(the_daemon) ? count_online_members() : 0;
+    const int64_t copies = config_int("cluster.images_minimal_replica");
+    const bool due = members > known_members || copies != known_copies || elapsed_ms >= INTERVAL_MS;
+    known_members = members;
+    known_copies = copies;
+    return due && members >= 2;
+}
+
+void image_jobs_register(void)
+{
+    static const struct scheduler_job unknown = {
+        .name = "unknown files", .interval_ms = INTERVAL_MS, .run = remove_unknown};
+    static const struct scheduler_job copies = {.name = "image copies", .is_due = are_copies_due, .run = synchronize};
+    scheduler_add(&unknown);
+    scheduler_add(&copies);
 }

@@ -1,12 +1,12 @@
-/* Going back to a snapshot: root and configuration become what they were. A running instance is stopped for it and
- * started again. Every step may be repeated: the snapshot stays. */
+/* Restores an instance's root and configuration from a snapshot. A running instance is stopped and started again. Every
+ * step can be repeated, because the snapshot does not change. */
 #include "admission.h"
 #include "destination.h"
 #include "nics.h"
 #include "snapshots.h"
 
-#include "server/core/base/project.h"
 #include "server/cluster/members.h"
+#include "server/core/base/project.h"
 #include "server/model/device_rules.h"
 #include "server/services/volumes/volumes.h"
 #include <inttypes.h>
@@ -14,13 +14,13 @@
 
 enum { ARG_INSTANCE, ARG_SNAPSHOT, ARG_RAN, ARG_COUNT };
 
-struct restored { /* what the instance becomes */
+struct restored { /* the instance after the restore */
     struct spec own, expanded;
     int64_t profiles[INSTANCE_PROFILES_MAX];
     size_t profile_count;
 };
 
-/* Those that it had; when one of them has gone or has another name since, it keeps those that it has. */
+/* Chooses the profiles of the snapshot. If one of them has been deleted or renamed, the instance keeps its current ones. */
 static int choose_profiles(struct sql *sql, const struct instance *now, const Covey__V1__InstanceSnapshot *was,
                            struct restored *out, struct error *err)
 {
@@ -39,10 +39,10 @@ static int choose_profiles(struct sql *sql, const struct instance *now, const Co
     return status;
 }
 
-/* Its identity stays; who owns the files is what it was when the snapshot was taken. What it was allowed then it must
- * be allowed now. Runs pass `admin`: the request was admitted for its caller, and the snapshot does not change. */
-static int compose(struct sql *sql, const struct instance *now, const Covey__V1__InstanceSnapshot *was, bool admin,
-                   struct arena *arena, struct restored *out, struct error *err)
+/* The instance keeps its identity, and takes the ID map of its files from the snapshot. The result must pass admission
+ * under today's rules. The operation passes `admin`, because the request was admitted for its caller. */
+static int compose_restored(struct sql *sql, const struct instance *now, const Covey__V1__InstanceSnapshot *was,
+                            bool admin, struct arena *arena, struct restored *out, struct error *err)
 {
     static const char owners[] = "volatile.last_state.idmap";
     struct settings *config = &out->own.config;
@@ -62,7 +62,7 @@ static int compose(struct sql *sql, const struct instance *now, const Covey__V1_
     then.own = out->own;
     then.profile_ids = out->profiles;
     then.profile_count = out->profile_count;
-    const struct device_settings *root = root_device(&now->expanded.devices); /* it may have moved since */
+    const struct device_settings *root = root_device(&now->expanded.devices); /* the instance may have moved since */
     const char *pool = root != NULL ? settings_get(&root->options, "pool") : NULL;
     if (destination_keep_pool(sql, now, pool, &then, arena, err) != STATUS_OK) {
         return err->code;
@@ -85,33 +85,34 @@ static int compose(struct sql *sql, const struct instance *now, const Covey__V1_
 struct restoring {
     struct op *op;
     int64_t instance_id, snapshot_id;
-    bool ran; /* when the request came: a later run may find it stopped */
-    struct instance *instance;
+    bool ran; /* when the request arrived; a later run may find the instance stopped */
+    struct snapshot_target target;
+    struct instance *instance; /* these two are from the target's record */
     Covey__Internal__V1__InstanceSpec *spec;
     struct snapshot *snapshot;
-    struct restored next; /* as admitted before the root is put back */
+    struct restored next; /* as admitted before the root is restored */
 };
 
 static int read_restoring(struct sql *sql, void *ud, struct error *err)
 {
     struct restoring *in = ud;
-    struct arena *arena = op_arena(in->op);
-    struct snapshot_filter filter = {.id = in->snapshot_id, .instance = in->instance_id, .operation = ""};
-    size_t count = 0;
-    if (instance_load_id(sql, in->instance_id, arena, &in->instance, err) != STATUS_OK ||
-        instance_agent_spec(sql, in->instance, arena, &in->spec, err) != STATUS_OK ||
-        snapshots_load(sql, &filter, arena, &in->snapshot, &count, err) != STATUS_OK) {
+    const struct snapshot_selection selection = {.id = in->snapshot_id, .object = in->instance_id, .operation = ""};
+    if (snapshot_target_load(&instance_snapshot_owner, sql, selection, &in->target, err) != STATUS_OK) {
         return err->code;
     }
-    return count > 0 ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "Snapshot not found");
+    const struct snapshot_instance *record = in->target.object.record;
+    in->instance = record->instance;
+    in->spec = record->spec;
+    return snapshot_load(sql, in->instance_id, in->target.row.name, in->target.arena, &in->snapshot, err);
 }
 
 static int read_allowed(struct sql *sql, void *ud, struct error *err)
 {
     struct restoring *in = ud;
-    int status = read_restoring(sql, in, err);
-    return status == STATUS_OK ? compose(sql, in->instance, in->snapshot->was, true, op_arena(in->op), &in->next, err)
-                               : status;
+    if (read_restoring(sql, in, err) != STATUS_OK) {
+        return err->code;
+    }
+    return compose_restored(sql, in->instance, in->snapshot->was, true, op_arena(in->op), &in->next, err);
 }
 
 static int write_restored(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -122,7 +123,7 @@ static int write_restored(struct sql *sql, void *ud, struct buf *result, struct 
     struct instance *now = NULL;
     struct restored next;
     if (instance_load_id(sql, in->instance_id, arena, &now, err) != STATUS_OK ||
-        compose(sql, now, was, true, arena, &next, err) != STATUS_OK ||
+        compose_restored(sql, now, was, true, arena, &next, err) != STATUS_OK ||
         instance_fill_volatile(sql, &next.own, &next.expanded.devices, arena, err) != STATUS_OK ||
         spec_store(sql, "instance", now->id, &next.own, arena, err) != STATUS_OK ||
         instance_store_profiles(sql, now, next.profiles, next.profile_count, err) != STATUS_OK ||
@@ -133,7 +134,7 @@ static int write_restored(struct sql *sql, void *ud, struct buf *result, struct 
                     (int64_t)was->ephemeral, (int64_t)architecture_id(was->architecture));
 }
 
-static int stop(struct restoring *in, struct error *err)
+static int stop_instance(struct restoring *in, struct error *err)
 {
     const bool runs = code_alive(instance_live_status(in->instance, in->spec, op_arena(in->op)));
     if (instance_note_ran(in->op, in->instance, runs, &in->ran, err) != STATUS_OK) {
@@ -150,7 +151,7 @@ static int stop(struct restoring *in, struct error *err)
     return status;
 }
 
-/* The size that was admitted, which a changed profile or an imported snapshot may not agree with; 0 = no limit. */
+/* Returns the admitted size, or 0 for no limit. The snapshot can have another if it was imported or a profile changed. */
 static int64_t root_size(const struct spec *expanded)
 {
     int64_t bytes = 0;
@@ -159,30 +160,25 @@ static int64_t root_size(const struct spec *expanded)
     return size != NULL && size_parse(size, &bytes) == 0 ? bytes : 0;
 }
 
-static int put_back(struct restoring *in, struct error *err)
+static int restore_root(struct restoring *in, struct error *err)
 {
-    struct arena *arena = op_arena(in->op);
-    ProtobufCMessage *answer = NULL;
-    Covey__Internal__V1__RestoreVolumeRequest request = COVEY__INTERNAL__V1__RESTORE_VOLUME_REQUEST__INIT;
-    request.volume = root_volume(in->spec, arena);
-    request.volume->size = root_size(&in->next.expanded);
-    request.snapshot = snapshot_volume(in->snapshot->volume, in->spec, arena);
-    int status = agent_call_leading(the_daemon, in->instance->member, "RestoreVolume", &request.base, &answer, arena,
-                                    INSTANCE_CREATE_MS, err);
-    crash_point("restore:done");
-    return status == STATUS_OK ? op_write(in->op, "restored", write_restored, in, NULL, err) : status;
-}
-
-/* With the instance held. Whatever comes of it, one that ran runs again. */
-static int restore(struct restoring *in, struct error *err)
-{
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_allowed, in, NULL, err) != STATUS_OK ||
-        stop(in, err) != STATUS_OK) {
+    in->target.volume->size = root_size(&in->next.expanded);
+    if (snapshot_restore_content(&instance_snapshot_owner, &in->target, err) != STATUS_OK) {
         return err->code;
     }
-    int status = put_back(in, err);
+    return op_write(in->op, "restored", write_restored, in, NULL, err);
+}
+
+/* An instance that was running is started again even if the restore fails. */
+static int restore_locked(struct restoring *in, struct error *err)
+{
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_allowed, in, NULL, err) != STATUS_OK ||
+        stop_instance(in, err) != STATUS_OK) {
+        return err->code;
+    }
+    int status = restore_root(in, err);
     if (!in->ran || status == STATUS_UNKNOWN || (status != STATUS_OK && err->not_leader)) {
-        return status; /* in the latter cases the next run goes on */
+        return status; /* after an unknown result or a leader change, the next run continues */
     }
     struct error started = ERROR_INIT;
     int start = daemon_read(the_daemon, DB_LINEARIZABLE, read_restoring, in, NULL, &started);
@@ -201,37 +197,33 @@ static int restore_run(struct op *op, struct error *err)
 {
     const Covey__V1__StringList *args =
         (const Covey__V1__StringList *)op_request(op, &covey__v1__string_list__descriptor, err);
-    struct restoring in = {.op = op};
+    struct restoring in = {.op = op, .target.arena = op_arena(op)};
     if (args == NULL) {
         return err->code;
     }
     if (args->n_values != ARG_COUNT || parse_i64(args->values[ARG_INSTANCE], 1, INT64_MAX, &in.instance_id) != 0 ||
         parse_i64(args->values[ARG_SNAPSHOT], 1, INT64_MAX, &in.snapshot_id) != 0) {
-        return error_set(err, STATUS_INTERNAL, "stored request of a restoration is not valid");
+        return error_set(err, STATUS_INTERNAL, "The stored request of a snapshot restore is invalid");
     }
     in.ran = strcmp(args->values[ARG_RAN], "1") == 0;
     if (instance_enter(in.instance_id, "restore", false, err) != STATUS_OK) {
         return err->code;
     }
-    int status = restore(&in, err);
+    int status = restore_locked(&in, err);
     instance_leave(in.instance_id);
     if (status == STATUS_OK) {
-        struct buf context = {0};
-        buf_puts(&context, "{\"snapshot\":");
-        buf_json_string(&context, in.snapshot->name);
-        buf_puts(&context, "}");
-        instance_event("instance-restored", in.instance, op_requestor(op), context.data);
-        buf_free(&context);
+        instance_event("instance-restored", in.instance, op_requestor(op),
+                       snapshot_event_context("snapshot", in.snapshot->name, op_arena(op)));
     }
     return status;
 }
 
-static const struct op_kind restore_kind = {
+const struct op_kind snapshot_restore_kind = {
     .type = KIND_SNAPSHOT_RESTORE, .description = "Restoring snapshot", .class = OP_TASK, .run = restore_run};
 
 /* ---- the request ---- */
 
-struct lookup {
+struct restore_request {
     struct arena *arena;
     const char *project, *instance, *snapshot;
     bool admin;
@@ -240,32 +232,34 @@ struct lookup {
     struct snapshot *found_snapshot;
 };
 
-static int look(struct sql *sql, void *ud, struct error *err)
+static int check_request(struct sql *sql, void *ud, struct error *err)
 {
-    struct lookup *in = ud;
+    struct restore_request *in = ud;
     struct restored next;
     if (instance_load(sql, in->project, in->instance, in->arena, &in->found, err) != STATUS_OK ||
         instance_agent_spec(sql, in->found, in->arena, &in->spec, err) != STATUS_OK ||
         snapshot_load(sql, in->found->id, in->snapshot, in->arena, &in->found_snapshot, err) != STATUS_OK) {
         return err->code;
     }
-    return compose(sql, in->found, in->found_snapshot->was, in->admin, in->arena, &next, err);
+    if (compose_restored(sql, in->found, in->found_snapshot->was, in->admin, in->arena, &next, err) != STATUS_OK) {
+        return err->code;
+    }
+    return instance_reachable(in->found, err);
 }
 
 int instance_restore(struct rpc_call *call, const Covey__V1__UpdateInstanceRequest *request, Covey__V1__Operation **out,
                      struct error *err)
 {
     const char *slash = strrchr(request->restore, '/'); /* "c1/snap0" or "snap0" */
-    struct lookup in = {
+    struct restore_request in = {
         .arena = rpc_arena(call), .project = project_or_default(request->project), .instance = request->name};
     in.admin = !rpc_caller(call)->restricted;
     in.snapshot = slash != NULL ? slash + 1 : request->restore;
     if (request->stateful) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Snapshot \"%s\" does not hold the state of programs",
-                         in.snapshot);
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Snapshot \"%s\" is not stateful: restore it without \"stateful\"", in.snapshot);
     }
-    int checks = daemon_read(the_daemon, DB_LINEARIZABLE, look, &in, NULL, err);
-    checks = checks == STATUS_OK ? instance_reachable(in.found, err) : checks;
+    const int checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_request, &in, NULL, err);
     char *values[ARG_COUNT] = {"", "", "0"};
     if (checks == STATUS_OK) {
         values[ARG_INSTANCE] = arena_printf(in.arena, "%" PRId64, in.found->id);
@@ -275,15 +269,10 @@ int instance_restore(struct rpc_call *call, const Covey__V1__UpdateInstanceReque
     Covey__V1__StringList args = COVEY__V1__STRING_LIST__INIT;
     args.values = values;
     args.n_values = ARG_COUNT;
-    struct op_spec op = {.kind = &restore_kind,
+    struct op_spec op = {.kind = &snapshot_restore_kind,
                          .project = in.project,
                          .member = in.found != NULL ? in.found->member : 0,
                          .resources_json = instance_resources(in.arena, in.project, request->name),
                          .request = &args.base};
     return instance_op(call, &op, checks, out, err);
-}
-
-void snapshot_restore_register(void)
-{
-    op_register(&restore_kind);
 }

@@ -1,29 +1,13 @@
-/* Rows of snapshots, what callers see of them, their volumes on members. */
+/* The rows of instances' snapshots, their API messages, and the specifications of their volumes. */
 #include "snapshots.h"
 
 #include "server/core/base/etag.h"
-#include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
-#include "server/cluster/members.h"
 #include <stdlib.h>
-#include <string.h>
 
-static int is_known(struct sql *sql, bool *known, struct error *err)
-{
-    enum { STEP = 7 }; /* storage/schema/007_snapshots.sql */
-    return db_schema_has(sql, STEP, known, err);
-}
+/* ---- rows ---- */
 
-int snapshots_ready(struct sql *sql, struct error *err)
-{
-    bool known = false;
-    int status = is_known(sql, &known, err);
-    return status != STATUS_OK || known
-               ? status
-               : error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
-}
-
-static Covey__V1__InstanceSnapshot *unpack(struct sql_stmt *s, int column, struct arena *arena)
+static Covey__V1__InstanceSnapshot *unpack_instance(struct sql_stmt *s, int column, struct arena *arena)
 {
     size_t len = 0;
     const void *data = sql_blob(s, column, &len);
@@ -37,39 +21,53 @@ static Covey__V1__InstanceSnapshot *unpack(struct sql_stmt *s, int column, struc
     return empty;
 }
 
-/* By a struct snapshot_filter. */
-#define CHOSEN                                                                                                         \
-    "(?1 = 0 OR id = ?1) AND (?2 = 0 OR instance_id = ?2) AND (?3 IS NULL OR name = ?3) AND (?4 IS NULL OR operation " \
-    "= ?4)"
+static void read_snapshot(struct sql_stmt *s, struct arena *arena, void *out)
+{
+    const struct snapshot_row row = snapshot_row_read(s, arena);
+    *(struct snapshot *)out = (struct snapshot){.id = row.id,
+                                                .instance_id = row.object,
+                                                .created_ns = row.created_ns,
+                                                .expires_ns = row.expires_ns,
+                                                .name = row.name,
+                                                .volume = row.volume,
+                                                .source = sql_int(s, SNAPSHOT_OWN_COLUMN),
+                                                .was = unpack_instance(s, SNAPSHOT_OWN_COLUMN + 1, arena)};
+}
+
+const struct snapshot_table instance_snapshot_table = {
+    .name = "instances_snapshots",
+    .object_column = "instance_id",
+    .schema_step = 7,
+    .objects = "SELECT i.id, i.node_id, i.storage_pool_id, i.name,"
+               " (SELECT name FROM projects WHERE id = i.project_id) AS project,"
+               " coalesce((SELECT value FROM instances_config WHERE instance_id = i.id AND key = 'volatile.uuid'), '')"
+               " AS uuid FROM instances i",
+    /* If the creation of an instance has failed, instance_remove_failed() decides about its snapshots. */
+    .abandoned = "instance_id IN (SELECT id FROM instances WHERE phase = 0)",
+    .columns = "source_id, instance",
+    .size = sizeof(struct snapshot),
+    .read = read_snapshot,
+};
+
+static struct snapshot_selection selection_of(const struct snapshot_filter *filter)
+{
+    return (struct snapshot_selection){
+        .id = filter->id, .object = filter->instance, .name = filter->name, .operation = filter->operation};
+}
+
+int snapshots_ready(struct sql *sql, struct error *err)
+{
+    return snapshot_table_ready(sql, &instance_snapshot_table, err);
+}
 
 int snapshots_load(struct sql *sql, const struct snapshot_filter *filter, struct arena *arena, struct snapshot **out,
                    size_t *count, struct error *err)
 {
-    bool known = false;
-    *out = NULL;
-    *count = 0;
-    int status = is_known(sql, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
-    struct sql_stmt *s =
-        sql_query(sql,
-                  "SELECT id, instance_id, creation_date, expiry_date, source_id, name, volume, instance FROM "
-                  "instances_snapshots WHERE " CHOSEN " ORDER BY instance_id, creation_date, id",
-                  "iiss", filter->id, filter->instance, filter->name, filter->operation);
-    while (sql_next(s)) {
-        *out = arena_grow(arena, *out, *count, sizeof **out);
-        struct snapshot *one = &(*out)[(*count)++];
-        *one = (struct snapshot){.id = sql_int(s, 0),
-                                 .instance_id = sql_int(s, 1),
-                                 .created_ns = sql_int(s, 2),
-                                 .expires_ns = sql_int(s, 3),
-                                 .source = sql_int(s, 4)};
-        one->name = arena_strdup(arena, sql_text(s, 5));
-        one->volume = arena_strdup(arena, sql_text(s, 6));
-        one->was = unpack(s, 7, arena);
-    }
-    return sql_done(s, err);
+    void *list = NULL;
+    const int status =
+        snapshot_rows_load(sql, &instance_snapshot_table, selection_of(filter), arena, &list, count, err);
+    *out = list;
+    return status;
 }
 
 int snapshot_insert(struct sql *sql, const struct snapshot *snapshot, const char *operation, struct error *err)
@@ -92,23 +90,7 @@ int snapshot_insert(struct sql *sql, const struct snapshot *snapshot, const char
 
 int snapshots_drop(struct sql *sql, const struct snapshot_filter *filter, int64_t *count, struct error *err)
 {
-    static const char note[] =
-        "INSERT INTO volume_copies (kind, volume, node_id, storage_pool_id, project, name, uuid, operation, epoch)"
-        " SELECT 2, s.volume, i.node_id, i.storage_pool_id, p.name, i.name, coalesce(c.value, ''), '', " COPIES_EPOCH
-        " FROM (SELECT instance_id, volume FROM instances_snapshots WHERE " CHOSEN ") s"
-        " JOIN instances i ON i.id = s.instance_id JOIN projects p ON p.id = i.project_id"
-        " LEFT JOIN instances_config c ON c.instance_id = i.id AND c.key = 'volatile.uuid'";
-    static const char drop[] = "DELETE FROM instances_snapshots WHERE " CHOSEN;
-    bool known = false;
-    int status = is_known(sql, &known, err);
-    const char *const steps[] = {note, drop};
-    for (size_t i = 0; i < 2 && known && status == STATUS_OK; i++) {
-        status = sql_exec(sql, err, steps[i], "iiss", filter->id, filter->instance, filter->name, filter->operation);
-    }
-    if (count != NULL) {
-        *count = known && status == STATUS_OK ? sql_changes(sql) : 0;
-    }
-    return status;
+    return snapshot_rows_drop(sql, &instance_snapshot_table, selection_of(filter), count, err);
 }
 
 int snapshot_load(struct sql *sql, int64_t instance, const char *name, struct arena *arena, struct snapshot **out,
@@ -117,8 +99,10 @@ int snapshot_load(struct sql *sql, int64_t instance, const char *name, struct ar
     struct snapshot_filter filter = {.instance = instance, .name = name, .operation = ""};
     size_t count = 0;
     int status = snapshots_load(sql, &filter, arena, out, &count, err);
-    return status == STATUS_OK && count == 0 ? error_set(err, STATUS_NOT_FOUND, "Snapshot not found") : status;
+    return status == STATUS_OK && count == 0 ? snapshot_not_found(err) : status;
 }
+
+/* ---- messages ---- */
 
 Covey__V1__InstanceSnapshot *snapshot_show(const struct snapshot *snapshot, struct arena *arena)
 {
@@ -126,22 +110,19 @@ Covey__V1__InstanceSnapshot *snapshot_show(const struct snapshot *snapshot, stru
     out->name = (char *)snapshot->name;
     out->created_at = timestamp_make(snapshot->created_ns, arena);
     out->expires_at = timestamp_make(snapshot->expires_ns, arena);
-    out->size = -1; /* how much only it holds is known to no driver without reading all */
+    out->size = -1; /* unknown: a driver would have to read all data to find the unshared size */
     return out;
 }
 
-void snapshot_event(const char *action, const struct instance *instance, const char *name,
-                    const struct caller *requestor, const char *context_json)
+char *snapshot_etag(const struct snapshot *snapshot, struct arena *arena)
 {
-    struct arena arena;
-    arena_init(&arena);
-    char *path = arena_printf(&arena, "%s/snapshots/%s", instance->name, name);
-    events_lifecycle(action, instance_url(&arena, "instances", instance->project, path), instance->project, requestor,
-                     context_json, instance->member_name);
-    arena_clear(&arena);
+    return etag_make(arena, &snapshot_show(snapshot, arena)->base, "expires_at");
 }
 
-/* ---- volumes ---- */
+char *snapshot_url(const char *project, const char *instance, const char *name, struct arena *arena)
+{
+    return instance_url(arena, "instances", project, arena_printf(arena, "%s/snapshots/%s", instance, name));
+}
 
 Covey__Internal__V1__VolumeSpec *snapshot_volume(const char *volume, const Covey__Internal__V1__InstanceSpec *spec,
                                                  struct arena *arena)
@@ -166,16 +147,16 @@ Covey__Internal__V1__VolumeSpec *root_volume(const Covey__Internal__V1__Instance
 
 /* ---- handlers ---- */
 
-struct lookup {
+struct snapshot_query {
     struct arena *arena;
-    const char *project, *instance, *name; /* name NULL = all */
+    const char *project, *instance, *name; /* a NULL name selects all */
     struct snapshot *list;
     size_t count;
 };
 
 static int read_snapshots(struct sql *sql, void *ud, struct error *err)
 {
-    struct lookup *in = ud;
+    struct snapshot_query *in = ud;
     struct instance *instance = NULL;
     int status = instance_load(sql, in->project, in->instance, in->arena, &instance, err);
     if (status != STATUS_OK) {
@@ -187,11 +168,10 @@ static int read_snapshots(struct sql *sql, void *ud, struct error *err)
                             : snapshots_load(sql, &filter, in->arena, &in->list, &in->count, err);
 }
 
-int list_instance_snapshots(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                            struct error *err, void *ud)
+int list_instance_snapshots(struct rpc_call *call, const Covey__V1__ListInstanceSnapshotsRequest *request,
+                            Covey__V1__ListInstanceSnapshotsResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListInstanceSnapshotsRequest *request = (const Covey__V1__ListInstanceSnapshotsRequest *)message;
-    struct lookup in = {
+    struct snapshot_query in = {
         .arena = rpc_arena(call), .project = project_or_default(request->project), .instance = request->instance};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_snapshots, &in, NULL, err) != STATUS_OK) {
         return err->code;
@@ -204,27 +184,25 @@ int list_instance_snapshots(struct rpc_call *call, const ProtobufCMessage *messa
         if (request->recursion != 0) {
             out->snapshots[out->n_snapshots++] = snapshot_show(&in.list[i], in.arena);
         } else {
-            char *path = arena_printf(in.arena, "%s/snapshots/%s", in.instance, in.list[i].name);
-            out->urls[out->n_urls++] = instance_url(in.arena, "instances", in.project, path);
+            out->urls[out->n_urls++] = snapshot_url(in.project, in.instance, in.list[i].name, in.arena);
         }
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
-int get_instance_snapshot(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                          struct error *err, void *ud)
+int get_instance_snapshot(struct rpc_call *call, const Covey__V1__InstanceSnapshotRequest *request,
+                          Covey__V1__InstanceSnapshot **response, struct error *err, void *ud)
 {
-    const Covey__V1__InstanceSnapshotRequest *request = (const Covey__V1__InstanceSnapshotRequest *)message;
-    struct lookup in = {.arena = rpc_arena(call),
-                        .project = project_or_default(request->project),
-                        .instance = request->instance,
-                        .name = request->name};
+    struct snapshot_query in = {.arena = rpc_arena(call),
+                                .project = project_or_default(request->project),
+                                .instance = request->instance,
+                                .name = request->name};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_snapshots, &in, NULL, err) != STATUS_OK) {
         return err->code;
     }
     Covey__V1__InstanceSnapshot *out = snapshot_show(in.list, in.arena);
-    out->etag = etag_make(in.arena, &out->base, "expires_at");
-    *response = &out->base;
+    out->etag = snapshot_etag(in.list, in.arena);
+    *response = out;
     return STATUS_OK;
 }

@@ -1,25 +1,25 @@
-/* What callers see of snapshots: of custom volumes, and of instances' volumes, whose rows are the instances'. */
+/* Lists and shows the snapshots of custom volumes and of instances' root volumes. */
+#include "snapshots.h"
 #include "volumes.h"
 
+#include "server/cluster/members.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
-#include "server/cluster/members.h"
-#include "server/services/pools/pools.h"
 #include <string.h>
 
 typedef Covey__V1__StorageVolumeSnapshot Snapshot;
 
-struct lookup {
+struct snapshot_query {
     struct arena *arena;
-    const char *type, *name; /* name NULL = all */
+    const char *type, *name; /* a NULL name selects all */
     struct volume_filter filter;
-    struct volume *volume; /* of instances: name, project, pool and member only */
+    struct volume *volume; /* a root volume has only name, project, pool and member */
     struct volume_snapshot *list;
     size_t count;
 };
 
-static int custom(struct sql *sql, struct lookup *in, struct error *err)
+static int read_custom(struct sql *sql, struct snapshot_query *in, struct error *err)
 {
     struct volume_snapshot_filter filter = {.name = in->name, .operation = ""};
     if (volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK) {
@@ -29,7 +29,7 @@ static int custom(struct sql *sql, struct lookup *in, struct error *err)
     return volume_snapshots_load(sql, &filter, in->arena, &in->list, &in->count, err);
 }
 
-static int of_instance(struct sql *sql, struct lookup *in, struct error *err)
+static int read_of_instance(struct sql *sql, struct snapshot_query *in, struct error *err)
 {
     int status = volume_find_instance(sql, &in->filter, in->arena, &in->volume, err);
     if (status != STATUS_OK || volume_snapshots_ready(sql, ERROR_IGNORED) != STATUS_OK) {
@@ -50,21 +50,21 @@ static int of_instance(struct sql *sql, struct lookup *in, struct error *err)
     return sql_done(s, err);
 }
 
-static int look(struct sql *sql, void *ud, struct error *err)
+static int read_snapshots(struct sql *sql, void *ud, struct error *err)
 {
-    struct lookup *in = ud;
+    struct snapshot_query *in = ud;
     in->list = NULL;
     in->count = 0;
-    return strcmp(in->type, "custom") == 0 ? custom(sql, in, err) : of_instance(sql, in, err);
+    return strcmp(in->type, "custom") == 0 ? read_custom(sql, in, err) : read_of_instance(sql, in, err);
 }
 
-static int read_them(struct lookup *in, const char *target, struct error *err)
+static int run_query(struct snapshot_query *in, const char *target, struct error *err)
 {
     if (volume_has_rows(in->type, err) != STATUS_OK ||
         target_resolve(the_daemon, target, &in->filter.member, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return daemon_read(the_daemon, DB_LINEARIZABLE, look, in, NULL, err);
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_snapshots, in, NULL, err);
 }
 
 Snapshot *volume_snapshot_show(const struct volume *volume, const struct volume_snapshot *snapshot, struct arena *arena)
@@ -82,16 +82,14 @@ Snapshot *volume_snapshot_show(const struct volume *volume, const struct volume_
     return out;
 }
 
-int list_storage_volume_snapshots(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                                  struct error *err, void *ud)
+int list_storage_volume_snapshots(struct rpc_call *call, const Covey__V1__ListStorageVolumeSnapshotsRequest *request,
+                                  Covey__V1__ListStorageVolumeSnapshotsResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListStorageVolumeSnapshotsRequest *request =
-        (const Covey__V1__ListStorageVolumeSnapshotsRequest *)message;
-    struct lookup in = {
+    struct snapshot_query in = {
         .arena = rpc_arena(call),
         .type = request->type,
         .filter = {.pool = request->pool, .project = project_or_default(request->project), .name = request->volume}};
-    if (read_them(&in, request->target, err) != STATUS_OK) {
+    if (run_query(&in, request->target, err) != STATUS_OK) {
         return (int)err->code;
     }
     Covey__V1__ListStorageVolumeSnapshotsResponse *out = arena_alloc(in.arena, sizeof *out);
@@ -101,31 +99,31 @@ int list_storage_volume_snapshots(struct rpc_call *call, const ProtobufCMessage 
     for (size_t i = 0; i < in.count; i++) {
         if (request->recursion != 0) {
             Snapshot *one = volume_snapshot_show(in.volume, &in.list[i], in.arena);
-            one->name = arena_printf(in.arena, "%s/%s", in.volume->name, one->name); /* clients cut it there */
+            one->name =
+                arena_printf(in.arena, "%s/%s", in.volume->name, one->name); /* clients split the name at the slash */
             out->snapshots[out->n_snapshots++] = one;
         } else {
             out->urls[out->n_urls++] = volume_snapshot_url(in.volume, in.type, in.list[i].name, in.arena);
         }
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
-int get_storage_volume_snapshot(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                                struct error *err, void *ud)
+int get_storage_volume_snapshot(struct rpc_call *call, const Covey__V1__StorageVolumeSnapshotRequest *request,
+                                Snapshot **response, struct error *err, void *ud)
 {
-    const Covey__V1__StorageVolumeSnapshotRequest *request = (const Covey__V1__StorageVolumeSnapshotRequest *)message;
-    struct lookup in = {
+    struct snapshot_query in = {
         .arena = rpc_arena(call),
         .type = request->type,
         .name = request->name,
         .filter = {.pool = request->pool, .project = project_or_default(request->project), .name = request->volume}};
-    if (read_them(&in, request->target, err) != STATUS_OK) {
+    if (run_query(&in, request->target, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (in.list == NULL) {
-        return error_set(err, STATUS_NOT_FOUND, "Snapshot not found");
+        return snapshot_not_found(err);
     }
-    *response = &volume_snapshot_show(in.volume, in.list, in.arena)->base;
+    *response = volume_snapshot_show(in.volume, in.list, in.arena);
     return STATUS_OK;
 }

@@ -1,24 +1,8 @@
-/* Rows of snapshots of custom volumes, and settings as rows keep them. Inside of transactions. */
+/* The rows of custom volumes' snapshots, and the form in which rows store a volume's settings. */
+#include "snapshots.h"
 #include "volumes.h"
 
-#include <string.h>
-
 typedef Covey__Internal__V1__VolumeSettings VolumeSettings;
-
-static int is_known(struct sql *sql, bool *known, struct error *err)
-{
-    enum { STEP = 11 }; /* storage/schema/011_volume_snapshots.sql */
-    return db_schema_has(sql, STEP, known, err);
-}
-
-int volume_snapshots_ready(struct sql *sql, struct error *err)
-{
-    bool known = false;
-    int status = is_known(sql, &known, err);
-    return status != STATUS_OK || known
-               ? status
-               : error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
-}
 
 /* ---- settings ---- */
 
@@ -60,42 +44,52 @@ void volume_settings_unpack(struct sql_stmt *s, int column, struct arena *arena,
 
 /* ---- rows ---- */
 
-/* By a struct volume_snapshot_filter. */
-#define CHOSEN                                                                                                         \
-    "(?1 = 0 OR id = ?1) AND (?2 = 0 OR storage_volume_id = ?2) AND (?3 IS NULL OR name = ?3)"                         \
-    " AND (?4 IS NULL OR operation = ?4)"
+static void read_snapshot(struct sql_stmt *s, struct arena *arena, void *out)
+{
+    const struct snapshot_row row = snapshot_row_read(s, arena);
+    struct volume_snapshot *snapshot = out;
+    *snapshot = (struct volume_snapshot){.id = row.id,
+                                         .volume_id = row.object,
+                                         .created_ns = row.created_ns,
+                                         .expires_ns = row.expires_ns,
+                                         .name = row.name,
+                                         .volume = row.volume,
+                                         .description = arena_strdup(arena, sql_text(s, SNAPSHOT_OWN_COLUMN))};
+    volume_settings_unpack(s, SNAPSHOT_OWN_COLUMN + 1, arena, &snapshot->config, NULL);
+}
+
+const struct snapshot_table volume_snapshot_table = {
+    .name = "storage_volumes_snapshots",
+    .object_column = "storage_volume_id",
+    .schema_step = 11,
+    .objects = "SELECT id, node_id, storage_pool_id, '' AS project, '' AS name, volume AS uuid FROM storage_volumes",
+    .abandoned = "TRUE",
+    .columns = "description, settings",
+    .size = sizeof(struct volume_snapshot),
+    .read = read_snapshot,
+};
+
+static struct snapshot_selection selection_of(const struct volume_snapshot_filter *filter)
+{
+    return (struct snapshot_selection){.id = filter->id,
+                                       .object = filter->volume,
+                                       .name = filter->name,
+                                       .operation = filter->operation,
+                                       .hidden_by = filter->leaving ? KIND_VOLUME_SNAPSHOT_DELETE : 0};
+}
+
+int volume_snapshots_ready(struct sql *sql, struct error *err)
+{
+    return snapshot_table_ready(sql, &volume_snapshot_table, err);
+}
 
 int volume_snapshots_load(struct sql *sql, const struct volume_snapshot_filter *filter, struct arena *arena,
                           struct volume_snapshot **out, size_t *count, struct error *err)
 {
-    bool known = false;
-    *out = NULL;
-    *count = 0;
-    int status = is_known(sql, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
-    struct sql_stmt *s = sql_query(sql,
-                                   "SELECT id, storage_volume_id, creation_date, expiry_date, name, description, "
-                                   "volume, settings FROM storage_volumes_snapshots WHERE (" CHOSEN
-                                   ") OR (?5 <> 0 AND storage_volume_id = ?2 AND operation IN"
-                                   " (SELECT uuid FROM operations WHERE type = ?5))"
-                                   " ORDER BY storage_volume_id, creation_date, id",
-                                   "iissi", filter->id, filter->volume, filter->name, filter->operation,
-                                   (int64_t)(filter->leaving ? KIND_VOLUME_SNAPSHOT_DELETE : 0));
-    while (sql_next(s)) {
-        *out = arena_grow(arena, *out, *count, sizeof **out);
-        struct volume_snapshot *one = &(*out)[(*count)++];
-        *one = (struct volume_snapshot){.id = sql_int(s, 0),
-                                        .volume_id = sql_int(s, 1),
-                                        .created_ns = sql_int(s, 2),
-                                        .expires_ns = sql_int(s, 3),
-                                        .name = arena_strdup(arena, sql_text(s, 4)),
-                                        .description = arena_strdup(arena, sql_text(s, 5)),
-                                        .volume = arena_strdup(arena, sql_text(s, 6))};
-        volume_settings_unpack(s, 7, arena, &one->config, NULL);
-    }
-    return sql_done(s, err);
+    void *list = NULL;
+    const int status = snapshot_rows_load(sql, &volume_snapshot_table, selection_of(filter), arena, &list, count, err);
+    *out = list;
+    return status;
 }
 
 int volume_snapshot_load(struct sql *sql, int64_t volume, const char *name, struct arena *arena,
@@ -104,7 +98,7 @@ int volume_snapshot_load(struct sql *sql, int64_t volume, const char *name, stru
     const struct volume_snapshot_filter filter = {.volume = volume, .name = name, .operation = ""};
     size_t count = 0;
     int status = volume_snapshots_load(sql, &filter, arena, out, &count, err);
-    return status == STATUS_OK && count == 0 ? error_set(err, STATUS_NOT_FOUND, "Snapshot not found") : status;
+    return status == STATUS_OK && count == 0 ? snapshot_not_found(err) : status;
 }
 
 int volume_snapshot_add(struct sql *sql, struct volume_snapshot *snapshot, const char *operation, struct error *err)
@@ -127,22 +121,7 @@ int volume_snapshot_add(struct sql *sql, struct volume_snapshot *snapshot, const
 int volume_snapshots_drop(struct sql *sql, const struct volume_snapshot_filter *filter, int64_t *count,
                           struct error *err)
 {
-    static const char note[] =
-        "INSERT INTO volume_copies (kind, volume, node_id, storage_pool_id, project, name, uuid, operation, epoch)"
-        " SELECT 2, s.volume, v.node_id, v.storage_pool_id, '', '', v.volume, '', " COPIES_EPOCH
-        " FROM (SELECT storage_volume_id, volume FROM storage_volumes_snapshots WHERE " CHOSEN ") s"
-        " JOIN storage_volumes v ON v.id = s.storage_volume_id";
-    static const char drop[] = "DELETE FROM storage_volumes_snapshots WHERE " CHOSEN;
-    const char *const steps[] = {note, drop};
-    bool known = false;
-    int status = is_known(sql, &known, err);
-    for (size_t i = 0; i < 2 && known && status == STATUS_OK; i++) {
-        status = sql_exec(sql, err, steps[i], "iiss", filter->id, filter->volume, filter->name, filter->operation);
-    }
-    if (count != NULL) {
-        *count = known && status == STATUS_OK ? sql_changes(sql) : 0;
-    }
-    return status;
+    return snapshot_rows_drop(sql, &volume_snapshot_table, selection_of(filter), count, err);
 }
 
 Covey__Internal__V1__VolumeSpec *volume_snapshot_spec(const struct volume_snapshot *snapshot,

@@ -55,7 +55,7 @@ def snapshots():
     refused(409, "already exists", one.rest.post, "/1.0/instances/c1/snapshots", {"name": "given"})
     refused(400, 'Cannot contain "/"', one.rest.post, "/1.0/instances/c1/snapshots", {"name": "a/b"})
     refused(404, "Snapshot not found", one.rest.get, "/1.0/instances/c1/snapshots/none")
-    refused(400, "does not hold the state", one.rest.put, "/1.0/instances/c1", {"restore": "given", "stateful": True})
+    refused(400, "is not stateful", one.rest.put, "/1.0/instances/c1", {"restore": "given", "stateful": True})
     one.lxc("config", "set", "c1", "snapshots.pattern", "day-{{ creation_date|date:'2006' }}-%d")
     one.lxc("snapshot", "c1")
     assert names(one, "c1")[-1] == time.strftime("day-%Y-0", time.gmtime())

@@ -215,7 +215,7 @@ def volume_work_outlives_its_leader():
     member.bootstrap()
     member.lxc("storage", "create", "second", "dir")
     member.lxc("storage", "volume", "create", "default", "v")
-    killed(member, "volume:snapshot", f"{VOLUMES}/v/snapshots", {"name": "s"})
+    killed(member, "snapshot:made", f"{VOLUMES}/v/snapshots", {"name": "s"})
     wait_until(lambda: names(member, "v") == ["s"], 30, "the snapshot")
     assert on_disk(member) == 2
     killed(member, "volume:brought", f"{POOLS}/second/volumes/custom",

@@ -1,7 +1,8 @@
-/* Names that snapshots get by themselves, and their ends. */
-#include "server/services/volumes/snapshot_names.h"
+/* Generated names and expiry times of snapshots, and the cost of the queries for one snapshot. */
+#include "server/services/instances/snapshots.h"
 
 #include "proto/rpc/registry.h"
+#include "storage/db_private.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -14,37 +15,58 @@ struct daemon *the_daemon; /* none: times are in UTC */
 
 enum { NOON = 1000000000 * INT64_C(43200) }; /* of 1970-01-01 */
 
+static struct sql *sql;
+static struct arena arena;
+
+static void add_snapshot(int64_t instance, const char *name, const char *operation)
+{
+    Covey__V1__InstanceSnapshot was = COVEY__V1__INSTANCE_SNAPSHOT__INIT;
+    const struct snapshot snapshot = {.instance_id = instance, .name = name, .was = &was};
+    assert_int_equal(snapshot_insert(sql, &snapshot, operation, ERROR_IGNORED), STATUS_OK);
+}
+
+static int new_name(int64_t instance, const char *pattern, int64_t now_ns, const char **name)
+{
+    return snapshot_name_new(sql, &instance_snapshot_table, instance, pattern, now_ns, &arena, name, ERROR_IGNORED);
+}
+
 static void names_are_free_and_go_on(void **state)
 {
-    const char *there[] = {"snap0", "snap7", "snap7x", "snap-9", "day", "day-3", "x2y"};
-    const struct snapshot_names taken = {there, sizeof there / sizeof *there};
+    const char *there[] = {"snap0", "snap7", "snap7x", "snap-9", "day", "day-3", "x2y", "n9", "n10"};
+    for (size_t i = 0; i < sizeof there / sizeof *there; i++) {
+        add_snapshot(1, there[i], "");
+    }
     static const struct {
         const char *pattern, *expected;
-    } cases[] = {{NULL, "snap8"},     {"", "snap8"},
-                 {"new%d", "new0"},   {"%d", "0"},
-                 {"x%dy", "x3y"},     {"new", "new"},
-                 {"day", "day-4"},    {"snap0", "snap0-0"},
-                 {"%d-end", "0-end"}, {"{{ creation_date|date:'15' }}", "12"}};
+    } cases[] = {{NULL, "snap8"},
+                 {"", "snap8"},
+                 {"new%d", "new0"},
+                 {"%d", "0"},
+                 {"x%dy", "x3y"},
+                 {"new", "new"},
+                 {"day", "day-4"},
+                 {"snap0", "snap0-0"},
+                 {"%d-end", "0-end"},
+                 {"n%d", "n11"},
+                 {"{{ creation_date|date:'15' }}", "12"}};
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        char name[SNAPSHOT_NAME_BYTES_MAX + 1];
-        struct error err = ERROR_INIT;
-        assert_int_equal(snapshot_name_new(cases[i].pattern, NOON, &taken, name, &err), STATUS_OK);
+        const char *name = NULL;
+        assert_int_equal(new_name(1, cases[i].pattern, NOON, &name), STATUS_OK);
         assert_string_equal(name, cases[i].expected);
     }
 }
 
 static void names_stay_short(void **state)
 {
-    char longest[SNAPSHOT_NAME_BYTES_MAX + 1], name[SNAPSHOT_NAME_BYTES_MAX + 1];
-    const char *there[] = {longest};
-    const struct snapshot_names none = {0}, taken = {there, 1};
-    struct error err = ERROR_INIT;
+    char longest[SNAPSHOT_NAME_BYTES_MAX + 1];
+    const char *name = NULL;
     memset(longest, 'a', SNAPSHOT_NAME_BYTES_MAX);
     longest[SNAPSHOT_NAME_BYTES_MAX] = '\0';
-    assert_int_equal(snapshot_name_new(longest, 0, &none, name, &err), STATUS_OK);
+    assert_int_equal(new_name(2, longest, 0, &name), STATUS_OK);
     assert_string_equal(name, longest);
-    assert_int_equal(snapshot_name_new(longest, 0, &taken, name, &err), STATUS_INVALID_ARGUMENT);
-    assert_int_equal(snapshot_name_new("a/%d", 0, &none, name, &err), STATUS_INVALID_ARGUMENT);
+    add_snapshot(2, longest, "");
+    assert_int_equal(new_name(2, longest, 0, &name), STATUS_INVALID_ARGUMENT);
+    assert_int_equal(new_name(2, "a/%d", 0, &name), STATUS_INVALID_ARGUMENT);
 }
 
 static void patterns_know_the_layouts_of_go(void **state)
@@ -58,11 +80,9 @@ static void patterns_know_the_layouts_of_go(void **state)
                  {"{{ creation_date.Year() }}-{{ creation_date.YearDay }}-%d", "1970-1-0"},
                  {"A{{ creation_date|date:'Mon'|lower }}", "Athu"}};
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        char name[SNAPSHOT_NAME_BYTES_MAX + 1];
-        struct error err = ERROR_INIT;
-        const struct snapshot_names none = {0};
-        assert_int_equal(snapshot_pattern_check(cases[i].pattern, &err), STATUS_OK);
-        assert_int_equal(snapshot_name_new(cases[i].pattern, NOON + 250000000, &none, name, &err), STATUS_OK);
+        const char *name = NULL;
+        assert_int_equal(snapshot_pattern_check(cases[i].pattern, ERROR_IGNORED), STATUS_OK);
+        assert_int_equal(new_name(3, cases[i].pattern, NOON + 250000000, &name), STATUS_OK);
         assert_string_equal(name, cases[i].expected);
     }
 }
@@ -90,13 +110,77 @@ static void ends_are_counted_from_now(void **state)
     assert_int_equal(snapshot_expiry("2X", NOON, &ends, &err), STATUS_INVALID_ARGUMENT);
 }
 
+static int count_step(void *steps)
+{
+    ++*(int64_t *)steps;
+    return 0;
+}
+
+/* Counts SQLite's instructions for adding, finding, completing, loading and deleting one snapshot. */
+static int64_t steps_for_one_snapshot(void)
+{
+    const struct snapshot_table *table = &instance_snapshot_table;
+    struct error err = ERROR_INIT;
+    struct snapshot_row row;
+    struct snapshot *loaded = NULL;
+    const char *name = NULL;
+    int64_t steps = 0, dropped = 0;
+    sqlite3_progress_handler(sql_handle(sql), 1, count_step, &steps);
+    assert_int_equal(new_name(4, "latest", 0, &name), STATUS_OK);
+    add_snapshot(4, name, "op");
+    struct snapshot_selection selection = {.operation = "op"};
+    assert_int_equal(snapshot_row_find(sql, table, selection, &arena, &row, &err), STATUS_OK);
+    selection.object = 4;
+    assert_int_equal(snapshot_row_find(sql, table, selection, &arena, &row, &err), STATUS_OK);
+    assert_int_equal(snapshot_row_store(sql, table, &row, "", &err), STATUS_OK);
+    assert_int_equal(snapshot_load(sql, 4, name, &arena, &loaded, &err), STATUS_OK);
+    const struct snapshot_filter filter = {.instance = 4, .name = name, .operation = ""};
+    assert_int_equal(snapshots_drop(sql, &filter, &dropped, &err), STATUS_OK);
+    assert_int_equal(dropped, 1);
+    sqlite3_progress_handler(sql_handle(sql), 0, NULL, NULL);
+    return steps;
+}
+
+static void cost_does_not_grow_with_other_snapshots(void **state)
+{
+    steps_for_one_snapshot(); /* prepares the statements */
+    const int64_t alone = steps_for_one_snapshot();
+    for (int i = 0; i < 1000; i++) {
+        add_snapshot(4, arena_printf(&arena, "snap%d", i), "");
+    }
+    assert_in_range(steps_for_one_snapshot(), 1, 2 * alone);
+}
+
+static int open_database(void **state)
+{
+    struct error err = ERROR_INIT;
+    arena_init(&arena);
+    assert_int_equal(sql_open(":memory:", SQL_CREATE, &sql, &err), STATUS_OK);
+    assert_int_equal(schema_create(sql, &err), STATUS_OK);
+    for (int version = 1; version <= db_schema_version(); version++) {
+        const struct schema_step step = schema_step(version);
+        assert_int_equal(sql_script(sql, "BEGIN", &err), STATUS_OK);
+        assert_int_equal(schema_run(sql, version, step.text, strlen(step.text), 0, &err), STATUS_OK);
+        assert_int_equal(sql_script(sql, "COMMIT", &err), STATUS_OK);
+    }
+    /* The snapshots of these tests have no instances. */
+    return sql_script(sql, "PRAGMA foreign_keys = OFF", &err);
+}
+
+static int close_database(void **state)
+{
+    sql_close(sql);
+    arena_clear(&arena);
+    return 0;
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(names_are_free_and_go_on),        cmocka_unit_test(names_stay_short),
         cmocka_unit_test(patterns_know_the_layouts_of_go), cmocka_unit_test(patterns_must_work_on_every_day),
-        cmocka_unit_test(ends_are_counted_from_now),
+        cmocka_unit_test(ends_are_counted_from_now),       cmocka_unit_test(cost_does_not_grow_with_other_snapshots),
     };
     registry_init();
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return cmocka_run_group_tests(tests, open_database, close_database);
 }

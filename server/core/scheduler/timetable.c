@@ -1,0 +1,103 @@
+/* See timetable.h. */
+#include "timetable.h"
+
+#include "self_request.h"
+#include "server/core/base/daemon.h"
+#include "server/core/base/local_time.h"
+#include <inttypes.h>
+#include <stdlib.h>
+
+#define NS_PER_MINUTE (INT64_C(60) * 1000000000)
+
+enum { SPREAD_FACTOR = 97 }; /* gives objects with neighbouring IDs different times for @hourly and @daily */
+
+struct timetable_round timetable_advance(int64_t *last_minute, int64_t now_ns)
+{
+    const int64_t now = now_ns / NS_PER_MINUTE, oldest = now - TIMETABLE_CATCH_UP_MINUTES;
+    const int64_t first = *last_minute + 1 > oldest ? *last_minute + 1 : oldest;
+    *last_minute = now;
+    return (struct timetable_round){.first_minute = first, .last_minute = now};
+}
+
+int64_t timetable_due(const struct timetable_round *round, const char *schedule, int64_t object, int64_t created_ns)
+{
+    const int64_t created = created_ns / NS_PER_MINUTE;
+    for (int64_t minute = round->last_minute; minute >= round->first_minute && minute >= created; minute--) {
+        if (local_time_due(schedule, minute, (uint64_t)object * SPREAD_FACTOR)) {
+            return minute;
+        }
+    }
+    for (size_t i = 0; i < round->retry_count; i++) {
+        if (round->retries[i].object == object) {
+            return round->retries[i].minute;
+        }
+    }
+    return 0;
+}
+
+void timetable_add(struct timetable_round *round, struct timetable_entry entry)
+{
+    round->entries = arena_grow(round->arena, round->entries, round->count, sizeof *round->entries);
+    round->entries[round->count++] = entry;
+}
+
+struct listing {
+    const struct timetable *timetable;
+    struct timetable_round *round;
+};
+
+static int read_entries(struct sql *sql, void *ud, struct error *err)
+{
+    const struct listing *in = ud;
+    in->round->entries = NULL;
+    in->round->count = 0;
+    return in->timetable->list(sql, in->round, err);
+}
+
+/* Returns whether the request is to be repeated. */
+static bool send_entry(const struct timetable *timetable, const struct timetable_entry *entry, struct arena *arena)
+{
+    if (timetable->is_busy != NULL && timetable->is_busy(entry->object)) {
+        return true; /* the operation would time out waiting for the object, and nobody would notice */
+    }
+    struct error err = ERROR_INIT;
+    const struct self_request request = {
+        .service = timetable->service,
+        .method = timetable->method,
+        .request = entry->request,
+        .key = arena_printf(arena, "%s %" PRId64 " %" PRId64, timetable->key_prefix, entry->object, entry->minute)};
+    const int status = self_request_send(&request, arena, &err);
+    if (status != STATUS_OK && status != STATUS_FAILED_PRECONDITION) {
+        log_warn(timetable->event, "%s=%s project=%s error=\"%s\"", timetable->noun, entry->name, entry->project,
+                 err.text);
+    }
+    return status == STATUS_FAILED_PRECONDITION;
+}
+
+void timetable_run(struct timetable *timetable, int64_t now_ns)
+{
+    struct timetable_round round = timetable_advance(&timetable->last_minute, now_ns);
+    if (round.first_minute > round.last_minute && timetable->retry_count == 0) {
+        return;
+    }
+    struct arena arena;
+    struct error err = ERROR_INIT;
+    arena_init(&arena);
+    round.arena = &arena;
+    round.retries = timetable->retries;
+    round.retry_count = timetable->retry_count;
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_entries, &(struct listing){timetable, &round}, NULL, &err) !=
+        STATUS_OK) {
+        log_warn(timetable->event, "error=\"%s\"", err.text);
+        round.count = 0;
+    }
+    timetable->retries = xrealloc(timetable->retries, (round.count + 1) * sizeof *timetable->retries);
+    timetable->retry_count = 0;
+    for (size_t i = 0; i < round.count; i++) {
+        const struct timetable_entry *entry = &round.entries[i];
+        if (send_entry(timetable, entry, &arena) && timetable->retry_count < TIMETABLE_RETRIES_MAX) {
+            timetable->retries[timetable->retry_count++] = (struct timetable_retry){entry->object, entry->minute};
+        }
+    }
+    arena_clear(&arena);
+}

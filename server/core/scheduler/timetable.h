@@ -1,0 +1,63 @@
+/* Work that objects request with a cron schedule, such as snapshots.schedule. Schedules are read in the zone of
+ * core.timezone. A minute that was missed, because no member led or the job was busy, is made up for once within
+ * TIMETABLE_CATCH_UP_MINUTES. Each request's ID is derived from the object and the minute, so a new leader that looks at
+ * the same minutes again repeats nothing. A timetable belongs to one scheduler job. */
+#ifndef COVEY_SERVER_SCHEDULER_TIMETABLE_H
+#define COVEY_SERVER_SCHEDULER_TIMETABLE_H
+
+#include "proto/rpc/rpc.h"
+#include "storage/sql.h"
+
+enum {
+    TIMETABLE_CATCH_UP_MINUTES = 10,
+    TIMETABLE_RETRIES_MAX = 4096, /* further busy objects wait for their next scheduled time */
+};
+
+struct timetable_entry {
+    int64_t object, minute;
+    const char *project, *name; /* for the log */
+    const ProtobufCMessage *request;
+};
+
+/* One pass over the objects. */
+struct timetable_round {
+    int64_t first_minute, last_minute; /* Unix minutes that no earlier round has covered; none if first > last */
+    const struct timetable_retry *retries;
+    size_t retry_count;
+    struct arena *arena;
+    struct timetable_entry *entries;
+    size_t count;
+};
+
+struct timetable {
+    const char *event;      /* of log lines */
+    const char *noun;       /* names the object in log lines */
+    const char *key_prefix; /* of the request's key; released versions must derive the same key */
+    const char *service, *method;
+    /* Inside a transaction: calls timetable_due() for each object, and timetable_add() for those that are due. */
+    int (*list)(struct sql *sql, struct timetable_round *round, struct error *err);
+    bool (*is_busy)(int64_t object); /* optional; the object is tried again in the next round */
+
+    /* The state between rounds, zero at first. */
+    int64_t last_minute;
+    struct timetable_retry {
+        int64_t object, minute;
+    } * retries;
+    size_t retry_count;
+};
+
+/* Sends the requests that are due at `now_ns`. One that is refused with FAILED_PRECONDITION is repeated in the next
+ * round. Reads nothing unless a minute has begun or a request is to be repeated. Blocks. */
+void timetable_run(struct timetable *timetable, int64_t now_ns);
+
+/* For callers that send the requests themselves: returns a round that covers the minutes after *last_minute, and
+ * advances that. */
+struct timetable_round timetable_advance(int64_t *last_minute, int64_t now_ns);
+
+/* Returns the latest minute for which the object is due in this round, or 0. Minutes before its creation do not count. */
+int64_t timetable_due(const struct timetable_round *round, const char *schedule, int64_t object, int64_t created_ns);
+
+/* What the entry points to must live in round->arena. */
+void timetable_add(struct timetable_round *round, struct timetable_entry entry);
+
+#endif

@@ -1,0 +1,219 @@
+/* Renames, updates, deletes and restores snapshots. */
+#include "names.h"
+#include "private.h"
+
+#include "server/cluster/members.h"
+#include "server/services/transfer/copies.h"
+#include "server/services/transfer/failure.h"
+
+/* ---- renaming and updating: both take effect with the first write ---- */
+
+static int write_name(struct sql *sql, struct snapshot_change *change, const char *operation, struct error *err)
+{
+    const struct snapshot_owner *owner = change->owner;
+    const struct snapshot_request *request = change->request;
+    struct snapshot_target *target = &change->target;
+    bool taken = false;
+    if (snapshot__find(owner, sql, request, target, err) != STATUS_OK ||
+        snapshot_name_taken(sql, owner->table, target->object.id, request->new_name, &taken, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (taken) {
+        return owner->name_conflict(target->object.name, request->new_name, true, err);
+    }
+    target->row.name = request->new_name;
+    if (snapshot_row_store(sql, owner->table, &target->row, "", err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    owner->emit(target, "renamed", change->requestor, snapshot_event_context("old_name", request->name, target->arena));
+    return STATUS_OK;
+}
+
+int snapshot_rename(const struct snapshot_owner *owner, struct rpc_call *call, const struct snapshot_request *request,
+                    Covey__V1__Operation **out, struct error *err)
+{
+    struct snapshot_change change = {.owner = owner, .request = request, .write = write_name};
+    if (snapshot_name_check(request->new_name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return snapshot__submit(call, &change, owner->rename_kind, out, err);
+}
+
+struct change_run {
+    const struct snapshot_owner *owner;
+    struct op *op;
+    struct snapshot_request request;
+    struct snapshot_target target;
+    bool gone; /* nothing is left to do */
+};
+
+/* Turns NOT_FOUND into in->gone. */
+static int accept_gone(struct change_run *in, const struct error *lookup, struct error *err)
+{
+    in->gone = lookup->code == STATUS_NOT_FOUND;
+    if (in->gone || lookup->code == STATUS_OK) {
+        return STATUS_OK;
+    }
+    *err = *lookup;
+    return (int)err->code;
+}
+
+static int read_renamed(struct sql *sql, void *ud, struct error *err)
+{
+    struct change_run *in = ud;
+    struct error lookup = ERROR_INIT;
+    snapshot_target_find(in->owner, sql, &in->request, &in->target, &lookup);
+    return accept_gone(in, &lookup, err);
+}
+
+int snapshot_run_rename(const struct snapshot_owner *owner, struct op *op, struct error *err)
+{
+    struct change_run in = {.owner = owner, .op = op, .target.arena = op_arena(op)};
+    if (owner->link == NULL) {
+        return STATUS_OK;
+    }
+    if (snapshot__stored_request(op, &in.request, err) != STATUS_OK ||
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_renamed, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!in.gone) { /* otherwise a later rename or deletion takes care of the link */
+        owner->link(&in.target);
+    }
+    return STATUS_OK;
+}
+
+static int write_update(struct sql *sql, struct snapshot_change *change, const char *operation, struct error *err)
+{
+    const struct snapshot_owner *owner = change->owner;
+    struct snapshot_target *target = &change->target;
+    if (snapshot__find(owner, sql, change->request, target, err) != STATUS_OK ||
+        owner->update(sql, change->request, target, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!change->request->keeps_expiry) {
+        target->row.expires_ns = change->expires_ns;
+    }
+    if (snapshot_row_store(sql, owner->table, &target->row, "", err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    owner->emit(target, "updated", change->requestor, NULL);
+    return STATUS_OK;
+}
+
+int snapshot_update(const struct snapshot_owner *owner, struct rpc_call *call, const struct snapshot_request *request,
+                    Covey__V1__Operation **out, struct error *err)
+{
+    struct snapshot_change change = {.owner = owner, .request = request, .write = write_update};
+    return snapshot__submit(call, &change, owner->update_kind, out, err);
+}
+
+/* ---- deleting ---- */
+
+static int write_deleting(struct sql *sql, struct snapshot_change *change, const char *operation, struct error *err)
+{
+    const struct snapshot_owner *owner = change->owner;
+    if (snapshot__find(owner, sql, change->request, &change->target, err) != STATUS_OK ||
+        (owner->check_delete != NULL && owner->check_delete(&change->target.object, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    return owner->hides_deleted ? snapshot_row_store(sql, owner->table, &change->target.row, operation, err)
+                                : STATUS_OK;
+}
+
+int snapshot_delete(const struct snapshot_owner *owner, struct rpc_call *call, const struct snapshot_request *request,
+                    Covey__V1__Operation **out, struct error *err)
+{
+    struct snapshot_change change = {.owner = owner, .request = request, .write = write_deleting};
+    return snapshot__submit(call, &change, owner->delete_kind, out, err);
+}
+
+static int read_deletion(struct sql *sql, void *ud, struct error *err)
+{
+    struct change_run *in = ud;
+    const struct snapshot_owner *owner = in->owner;
+    struct error lookup = ERROR_INIT;
+    if (volume_op_earlier_failure(sql, in->op, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (owner->hides_deleted) {
+        snapshot_target_load(owner, sql, (struct snapshot_selection){.operation = op_uuid(in->op)}, &in->target,
+                             &lookup);
+    } else if (owner->find(sql, &in->request, &in->target, &lookup) == STATUS_OK) {
+        in->target.row.name = in->request.name;
+        owner->load_volumes(sql, &in->target, &lookup);
+    }
+    return accept_gone(in, &lookup, err);
+}
+
+static int write_removed(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct change_run *in = ud;
+    const struct snapshot_owner *owner = in->owner;
+    const struct snapshot_selection selection = {.id = in->target.row.id,
+                                                 .object = in->target.object.id,
+                                                 .name = in->target.row.name,
+                                                 .operation = owner->hides_deleted ? op_uuid(in->op) : ""};
+    int64_t count = 0;
+    if (snapshot_rows_drop(sql, owner->table, selection, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (count == 0 && !owner->hides_deleted) { /* a hidden row disappears only when the object is deleted or moved */
+        return snapshot_not_found(err);
+    }
+    owner->emit(&in->target, "deleted", op_requestor(in->op), NULL);
+    return STATUS_OK;
+}
+
+static int write_visible(struct sql *sql, void *operation, struct buf *result, struct error *err)
+{
+    for (const struct snapshot_owner *const *owner = snapshot__owners(); *owner != NULL; owner++) {
+        char text[128];
+        snprintf(text, sizeof text, "UPDATE %s SET operation = '' WHERE operation = ?1", (*owner)->table->name);
+        if ((*owner)->hides_deleted && sql_exec(sql, err, text, "s", operation) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+int snapshot_run_delete(const struct snapshot_owner *owner, struct op *op, struct error *err)
+{
+    struct change_run in = {.owner = owner, .op = op, .target.arena = op_arena(op)};
+    const struct snapshot_object *object = &in.target.object;
+    if ((!owner->hides_deleted && snapshot__stored_request(op, &in.request, err) != STATUS_OK) ||
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_deletion, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in.gone) {
+        return STATUS_OK; /* an earlier run has finished, or the snapshot was deleted with its object */
+    }
+    /* The lock waits for a move, copy or restore that may be using the snapshot. */
+    if ((in.target.volume->pool != NULL && owner->check_mounted(object->member, in.target.volume, err) != STATUS_OK) ||
+        busy_enter(owner->lock, object->id, "snapshot", NULL, err) != STATUS_OK) {
+        if (owner->hides_deleted) {
+            volume_op_undo(op, write_visible, err);
+        }
+        return (int)err->code;
+    }
+    const int status = op_write(op, "removed", write_removed, &in, NULL, err);
+    busy_leave(owner->lock, object->id);
+    if (status == STATUS_OK) {
+        copies_remove(object->uuid);
+    }
+    return status;
+}
+
+/* ---- restoring ---- */
+
+int snapshot_restore_content(const struct snapshot_owner *owner, const struct snapshot_target *target,
+                             struct error *err)
+{
+    ProtobufCMessage *answer = NULL;
+    Covey__Internal__V1__RestoreVolumeRequest request = COVEY__INTERNAL__V1__RESTORE_VOLUME_REQUEST__INIT;
+    request.volume = target->volume;
+    request.snapshot = target->snapshot_volume;
+    const int status = agent_call_leading(the_daemon, target->object.member, "RestoreVolume", &request.base, &answer,
+                                          target->arena, owner->copy_ms, err);
+    crash_point("restore:done");
+    return status;
+}

@@ -1,0 +1,234 @@
+/* Takes snapshots. The row is inserted together with the operation and names it. The member then creates the volume,
+ * and a second write completes the row. After a crash, the next run continues with the same volume, or the sweep
+ * removes it. */
+#include "names.h"
+#include "private.h"
+
+#include "server/cluster/members.h"
+#include "server/services/transfer/copies.h"
+#include "server/services/transfer/failure.h"
+#include <inttypes.h>
+
+/* ---- the row ---- */
+
+static int check_count(struct sql *sql, const struct snapshot_change *change, struct error *err)
+{
+    const struct snapshot_table *table = change->owner->table;
+    const char *text =
+        arena_printf(change->target.arena, "SELECT count(*) FROM %s WHERE %s = ?1", table->name, table->object_column);
+    int64_t count = 0;
+    if (sql_get_int(sql, &count, err, text, "i", change->target.object.id) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return count < SNAPSHOTS_MAX
+               ? STATUS_OK
+               : error_set(err, STATUS_RESOURCE_EXHAUSTED, "The %s cannot have more than %d snapshots",
+                           change->owner->noun, SNAPSHOTS_MAX);
+}
+
+static int choose_name(struct sql *sql, struct snapshot_change *change, struct error *err)
+{
+    const struct snapshot_owner *owner = change->owner;
+    const struct snapshot_object *object = &change->target.object;
+    struct snapshot_row *row = &change->target.row;
+    if (str_empty(change->request->name)) {
+        return snapshot_name_new(sql, owner->table, object->id, settings_get(object->config, "snapshots.pattern"),
+                                 row->created_ns, change->target.arena, &row->name, err);
+    }
+    bool taken = false;
+    row->name = change->request->name;
+    const int status = snapshot_name_taken(sql, owner->table, object->id, row->name, &taken, err);
+    return taken ? owner->name_conflict(object->name, row->name, false, err) : status;
+}
+
+static int insert_row(struct sql *sql, struct snapshot_change *change, const char *operation, struct error *err)
+{
+    const struct snapshot_owner *owner = change->owner;
+    struct snapshot_target *target = &change->target;
+    if (snapshot_table_ready(sql, owner->table, err) != STATUS_OK ||
+        owner->find(sql, change->request, target, err) != STATUS_OK ||
+        owner->check_create(sql, &target->object, err) != STATUS_OK || check_count(sql, change, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    char volume[37];
+    uuid_new(volume);
+    target->row = (struct snapshot_row){.object = target->object.id,
+                                        .created_ns = time_unix_ns(),
+                                        .expires_ns = change->expires_ns,
+                                        .volume = arena_strdup(target->arena, volume)};
+    if (choose_name(sql, change, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* Clients ask for no expiry at all with a time in the year 1. */
+    if (change->request->expires_at == NULL &&
+        snapshot_expiry(settings_get(target->object.config, "snapshots.expiry"), target->row.created_ns,
+                        &target->row.expires_ns, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return owner->insert(sql, change->request, target, operation, err);
+}
+
+int snapshot_create(const struct snapshot_owner *owner, struct rpc_call *call, const struct snapshot_request *request,
+                    Covey__V1__Operation **out, struct error *err)
+{
+    struct snapshot_change change = {.owner = owner, .request = request, .write = insert_row};
+    if (!str_empty(request->name) && snapshot_name_check(request->name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return snapshot__submit(call, &change, owner->create_kind, out, err);
+}
+
+/* ---- the volume ---- */
+
+struct creation {
+    const struct snapshot_owner *owner;
+    struct op *op;
+    bool is_step; /* of an operation that does more, and that does not fail with the snapshot */
+    struct snapshot_selection selection;
+    struct snapshot_target target;
+    bool found;
+};
+
+static int read_creation(struct sql *sql, void *ud, struct error *err)
+{
+    struct creation *in = ud;
+    struct error lookup = ERROR_INIT;
+    if (!in->is_step && volume_op_earlier_failure(sql, in->op, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->target.row.id = 0;
+    in->found = snapshot_target_load(in->owner, sql, in->selection, &in->target, &lookup) == STATUS_OK;
+    if (in->found || (lookup.code == STATUS_NOT_FOUND && in->target.row.id == 0)) {
+        return STATUS_OK;
+    }
+    *err = lookup;
+    return (int)err->code;
+}
+
+/* The object's ID is part of the step's key, because a bulk start takes a snapshot of each instance. */
+static int write_step(struct op *op, const char *step, int64_t object, db_write_fn fn, void *ud, struct error *err)
+{
+    char name[48];
+    snprintf(name, sizeof name, "%s-%" PRId64, step, object);
+    return op_write(op, name, fn, ud, NULL, err);
+}
+
+static int write_complete(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct creation *in = ud;
+    if (snapshot_row_store(sql, in->owner->table, &in->target.row, "", err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->owner->emit(&in->target, "created", op_requestor(in->op), NULL);
+    return STATUS_OK;
+}
+
+/* The caller holds the object's lock. */
+static int create_volume(struct creation *in, struct error *err)
+{
+    const struct snapshot_target *target = &in->target;
+    /* Read again: the previous holder of the lock may have changed the object. */
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_creation, in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!in->found) {
+        return error_set(err, STATUS_ABORTED, "The %s was deleted meanwhile", in->owner->noun);
+    }
+    ProtobufCMessage *answer = NULL;
+    Covey__Internal__V1__SnapshotVolumeRequest request = COVEY__INTERNAL__V1__SNAPSHOT_VOLUME_REQUEST__INIT;
+    request.volume = target->volume;
+    request.snapshot = target->snapshot_volume;
+    const int status = agent_call_leading(the_daemon, target->object.member, "SnapshotVolume", &request.base, &answer,
+                                          target->arena, in->owner->copy_ms, err);
+    crash_point("snapshot:made");
+    if (status != STATUS_OK || write_step(in->op, "taken", target->object.id, write_complete, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in->owner->link != NULL) {
+        in->owner->link(target); /* under the lock, so that the object is not renamed in between */
+    }
+    return STATUS_OK;
+}
+
+static int drop_step_row(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct creation *in = ud;
+    return snapshot_rows_drop(sql, in->owner->table, in->selection, NULL, err);
+}
+
+static int drop_operation_rows(struct sql *sql, void *operation, struct buf *result, struct error *err)
+{
+    const struct snapshot_selection selection = {.operation = operation};
+    for (const struct snapshot_owner *const *owner = snapshot__owners(); *owner != NULL; owner++) {
+        if (snapshot_rows_drop(sql, (*owner)->table, selection, NULL, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* If this fails too, the sweep removes the row once the operation has ended. */
+static void undo_creation(struct creation *in, const struct error *failure)
+{
+    const struct snapshot_object *object = &in->target.object;
+    struct error err = ERROR_INIT;
+    if (!in->is_step) {
+        volume_op_undo(in->op, drop_operation_rows, failure);
+    } else if (write_step(in->op, "undo-snapshot", object->id, drop_step_row, in, &err) != STATUS_OK) {
+        log_warn("snapshots.undo", "%s=%s error=\"%s\"", in->owner->noun, object->name, err.text);
+    }
+    copies_remove(object->uuid);
+}
+
+static int complete_creation(struct creation *in, struct error *err)
+{
+    in->selection.operation = op_uuid(in->op);
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_creation, in, NULL, err);
+    if (status != STATUS_OK || !in->found) {
+        return status; /* without a row, an earlier run has finished */
+    }
+    const int64_t object = in->target.object.id;
+    in->selection.id = in->target.row.id;
+    status = busy_enter(in->owner->lock, object, "snapshot", NULL, err);
+    if (status == STATUS_OK) {
+        status = create_volume(in, err);
+        busy_leave(in->owner->lock, object);
+    }
+    if (status != STATUS_OK && status != STATUS_UNKNOWN && !err->not_leader) { /* otherwise the next run continues */
+        undo_creation(in, err);
+    }
+    return status;
+}
+
+int snapshot_run_create(const struct snapshot_owner *owner, struct op *op, struct error *err)
+{
+    struct creation creation = {.owner = owner, .op = op, .target.arena = op_arena(op)};
+    return complete_creation(&creation, err);
+}
+
+struct step_row {
+    struct snapshot_change change;
+    const char *operation;
+};
+
+static int insert_step_row(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct step_row *in = ud;
+    return insert_row(sql, &in->change, in->operation, err);
+}
+
+int snapshot_create_in_step(const struct snapshot_owner *owner, struct op *op, int64_t object,
+                            const struct snapshot_request *request, struct error *err)
+{
+    struct arena arena; /* the threads of a bulk operation cannot share the operation's arena */
+    arena_init(&arena);
+    struct step_row row = {{.owner = owner, .request = request, .target.arena = &arena}, op_uuid(op)};
+    struct creation creation = {
+        .owner = owner, .op = op, .is_step = true, .selection.object = object, .target.arena = &arena};
+    int status = write_step(op, "startup-snapshot", object, insert_step_row, &row, err);
+    if (status == STATUS_OK) {
+        status = complete_creation(&creation, err);
+    }
+    arena_clear(&arena);
+    return status;
+}

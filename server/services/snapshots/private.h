@@ -1,0 +1,36 @@
+/* Shared by the files of this directory. */
+#ifndef COVEY_SERVER_SNAPSHOTS_PRIVATE_H
+#define COVEY_SERVER_SNAPSHOTS_PRIVATE_H
+
+#include "snapshots.h"
+
+enum { SNAPSHOT_OWNERS_MAX = 2 };
+
+/* The registered owners, ended by NULL. */
+const struct snapshot_owner *const *snapshot__owners(void);
+
+/* A request while its first transaction runs. */
+struct snapshot_change {
+    const struct snapshot_owner *owner;
+    const struct snapshot_request *request;
+    const struct caller *requestor;
+    int64_t expires_ns; /* of the request */
+    struct snapshot_target target;
+    /* Checks the request, sets target.object and writes the row. `operation` is "" for a plain write. */
+    int (*write)(struct sql *sql, struct snapshot_change *change, const char *operation, struct error *err);
+};
+
+/* Runs change->write in the transaction that creates an operation of this kind, or in a plain write if `kind` is NULL. */
+int snapshot__submit(struct rpc_call *call, struct snapshot_change *change, const struct op_kind *kind,
+                     Covey__V1__Operation **out, struct error *err);
+
+/* Reads the names that snapshot__submit() stored with an operation. After a rename, `name` is the new name. */
+int snapshot__stored_request(struct op *op, struct snapshot_request *out, struct error *err);
+
+/* Sets target->object and target->row from the names in the request. */
+int snapshot__find(const struct snapshot_owner *owner, struct sql *sql, const struct snapshot_request *request,
+                   struct snapshot_target *target, struct error *err);
+
+extern const struct scheduler_job snapshot__sweep_job;
+
+#endif

@@ -1,0 +1,185 @@
+/* When periodic jobs run, and which requests a timetable sends. Threads, the database and requests are simulated. */
+#include "server/core/base/phase.h"
+#include "server/core/scheduler/scheduler.h"
+#include "server/core/scheduler/self_request.h"
+#include "server/core/scheduler/timetable.h"
+
+#include "proto/rpc/registry.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+struct daemon *the_daemon; /* main.c is not linked */
+
+int __wrap_background_start(const char *name, void *(*run)(void *ud), void *ud);
+int __wrap_self_request_send(const struct self_request *request, struct arena *arena, struct error *err);
+int __wrap_daemon_read(struct daemon *daemon, enum db_consistency consistency, db_read_fn fn, void *ud,
+                       uint64_t *revision, struct error *err);
+
+static char happened[256]; /* names of started jobs, or keys of requests, each followed by ";" */
+
+static void note(const char *text)
+{
+    snprintf(happened + strlen(happened), sizeof happened - strlen(happened), "%s;", text);
+}
+
+static void expect_happened(const char *expected)
+{
+    assert_string_equal(happened, expected);
+    happened[0] = '\0';
+}
+
+/* ---- jobs ---- */
+
+static struct {
+    void *(*run)(void *ud);
+    void *ud;
+} threads[SCHEDULER_JOBS_MAX];
+static size_t thread_count;
+static bool triggered;
+
+int __wrap_background_start(const char *name, void *(*run)(void *ud), void *ud)
+{
+    note(name);
+    threads[thread_count].run = run;
+    threads[thread_count++].ud = ud;
+    return 0;
+}
+
+static void finish_threads(void)
+{
+    for (; thread_count > 0; thread_count--) {
+        threads[thread_count - 1].run(threads[thread_count - 1].ud);
+    }
+}
+
+static void do_nothing(void)
+{
+}
+
+static bool is_triggered(int64_t elapsed_ms)
+{
+    const bool due = triggered;
+    triggered = false;
+    return due;
+}
+
+static void expect_tick(uint64_t term, bool serves, int64_t now_ms, const char *started)
+{
+    scheduler_tick(term, serves, now_ms);
+    expect_happened(started);
+}
+
+static void jobs_run_when_due_and_never_twice_at_once(void **state)
+{
+    static const struct scheduler_job jobs[] = {
+        {.name = "plain", .interval_ms = 20000, .run = do_nothing},
+        {.name = "settling", .interval_ms = 1000, .run = do_nothing, .settles = true},
+        {.name = "blocked", .interval_ms = 3600000, .run = do_nothing, .while_blocked = true},
+        {.name = "triggered", .is_due = is_triggered, .run = do_nothing},
+    };
+    for (size_t i = 0; i < sizeof jobs / sizeof *jobs; i++) {
+        scheduler_add(&jobs[i]);
+    }
+    daemon_set_phase(DAEMON_READY);
+    expect_tick(1, false, 0, "blocked;");
+    expect_tick(1, true, 1000, "plain;");
+    triggered = true;
+    expect_tick(1, true, SCHEDULER_SETTLE_MS, "settling;triggered;");
+    triggered = true;
+    expect_tick(1, true, 30000, ""); /* all are still running */
+    finish_threads();
+    expect_tick(1, true, 31000, "plain;settling;triggered;");
+    finish_threads();
+    expect_tick(1, true, 31500, "");
+    expect_tick(3, true, 51000, "plain;"); /* a new term settles again */
+    finish_threads();
+    expect_tick(3, true, 51000 + SCHEDULER_SETTLE_MS, "settling;");
+    finish_threads();
+    daemon_set_phase(DAEMON_STOPPING);
+    expect_tick(3, true, 100000, "");
+}
+
+/* ---- timetables ---- */
+
+#define MINUTE(n) ((n)*INT64_C(60) * 1000000000)
+
+enum { OBJECTS = 3 };
+static struct {
+    const char *schedule;
+    int64_t created_ns;
+} objects[OBJECTS + 1];
+static int64_t busy_object;
+static int answer;
+static unsigned reads;
+
+int __wrap_daemon_read(struct daemon *daemon, enum db_consistency consistency, db_read_fn fn, void *ud,
+                       uint64_t *revision, struct error *err)
+{
+    reads++;
+    return fn(NULL, ud, err);
+}
+
+int __wrap_self_request_send(const struct self_request *request, struct arena *arena, struct error *err)
+{
+    note(request->key);
+    return answer;
+}
+
+static int list_objects(struct sql *sql, struct timetable_round *round, struct error *err)
+{
+    for (int64_t id = 1; id <= OBJECTS; id++) {
+        const int64_t minute = timetable_due(round, objects[id].schedule, id, objects[id].created_ns);
+        if (minute != 0) {
+            timetable_add(round, (struct timetable_entry){id, minute, "default", "name", NULL});
+        }
+    }
+    return STATUS_OK;
+}
+
+static bool is_busy(int64_t object)
+{
+    return object == busy_object;
+}
+
+static void expect_round(int64_t now_ns, const char *keys)
+{
+    static struct timetable timetable = {
+        .event = "test", .noun = "object", .key_prefix = "k", .list = list_objects, .is_busy = is_busy};
+    timetable_run(&timetable, now_ns);
+    expect_happened(keys);
+}
+
+static void timetables_catch_up_and_retry(void **state)
+{
+    objects[1].schedule = "*/5 * * * *";
+    objects[2].schedule = "0 * * * *";
+    objects[3].schedule = "0 * * * *";
+    objects[3].created_ns = MINUTE(61);
+    expect_round(MINUTE(67), "k 1 65;k 2 60;"); /* the latest missed minute, but none before an object's creation */
+    expect_round(MINUTE(67) + 1, "");
+    assert_int_equal(reads, 1);
+    expect_round(MINUTE(120 + TIMETABLE_CATCH_UP_MINUTES + 1), "k 1 130;"); /* minute 120 is too long ago */
+
+    busy_object = 2;
+    expect_round(MINUTE(180), "k 1 180;k 3 180;");
+    expect_round(MINUTE(181), "");
+    busy_object = 0;
+    answer = STATUS_FAILED_PRECONDITION;
+    expect_round(MINUTE(181) + 1, "k 2 180;");
+    answer = STATUS_UNAVAILABLE; /* other errors are not retried */
+    expect_round(MINUTE(181) + 2, "k 2 180;");
+    expect_round(MINUTE(181) + 3, "");
+    expect_round(MINUTE(175), ""); /* the clock was set back */
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(jobs_run_when_due_and_never_twice_at_once),
+                                       cmocka_unit_test(timetables_catch_up_and_retry)};
+    registry_init();
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
