@@ -11,6 +11,7 @@
 #include "server/core/base/state.h"
 #include "server/core/events/events.h"
 #include "server/core/operations/operations.h"
+#include "server/core/scheduler/scheduler.h"
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -292,10 +293,10 @@ int controller_rebalance(struct daemon *daemon, struct error *err)
 
 /* ---- sweeps ---- */
 
-static void sweep(struct daemon *daemon)
+static void sweep(void)
 {
-    joins_sweep(daemon);
-    tokens_sweep(daemon);
+    joins_sweep(the_daemon);
+    tokens_sweep(the_daemon);
 }
 
 /* ---- digests ---- */
@@ -311,16 +312,11 @@ static int digest_round(struct db *db, void *ud, struct error *err)
 }
 
 /* Now and then, but only when something was written since: an idle cluster writes nothing. */
-static void check_digest(struct daemon *daemon)
+static void check_digest(void)
 {
-    static int64_t due_ms;
     static uint64_t last;
+    struct daemon *daemon = the_daemon;
     uint64_t revision = 0;
-    int64_t now = time_mono_ms();
-    if (now < due_ms) {
-        return;
-    }
-    due_ms = now + (int64_t)DB_DIGEST_INTERVAL_S * 1000;
     struct error err = ERROR_INIT;
     int64_t ignored = 0;
     if (daemon_read(daemon, DB_LOCAL, has_member, &ignored, &revision, &err) != STATUS_OK || revision == last) {
@@ -329,6 +325,11 @@ static void check_digest(struct daemon *daemon)
     if (state_with_db(daemon, digest_round, &last, &err) != STATUS_OK) {
         log_warn("digest", "error=\"%s\"", err.text);
     }
+}
+
+static bool is_digest_due(int64_t elapsed_ms)
+{
+    return elapsed_ms >= (int64_t)DB_DIGEST_INTERVAL_S * 1000 && daemon_clustered(the_daemon);
 }
 
 /* ---- first start ---- */
@@ -417,7 +418,7 @@ static bool follow_leadership(struct daemon *daemon)
 static void *controller_main(void *ud)
 {
     struct daemon *daemon = ud;
-    int64_t roles_after = 0, sweep_after = 0, tick_after = 0, yield_after = 0;
+    int64_t roles_after = 0, tick_after = 0, yield_after = 0;
     bool ticking = true;
     for (;;) {
         pthread_mutex_lock(&controller.lock);
@@ -463,15 +464,9 @@ static void *controller_main(void *ud)
                 nouns()[i]->tick(daemon, controller.serving);
             }
         }
-        if (daemon_clustered(daemon) && controller.serving) {
-            check_digest(daemon);
-        }
+        scheduler_tick(controller.led_term, controller.serving, now);
         if (controller.serving) {
             removal_round(daemon);
-        }
-        if (now >= sweep_after && controller.serving) {
-            sweep_after = now + TOKEN_SWEEP_MS;
-            sweep(daemon);
         }
         if (daemon_clustered(daemon) && now >= roles_after) {
             struct error err = ERROR_INIT;
@@ -494,6 +489,10 @@ static void on_state_change(bool tables)
 
 void controller_start(struct daemon *daemon)
 {
+    static const struct scheduler_job sweep_job = {.name = "tokens", .interval_ms = TOKEN_SWEEP_MS, .run = sweep};
+    static const struct scheduler_job digest_job = {.name = "digest", .is_due = is_digest_due, .run = check_digest};
+    scheduler_add(&sweep_job);
+    scheduler_add(&digest_job);
     controller.daemon = daemon;
     pthread_condattr_t attr;
     pthread_condattr_init(&attr);

@@ -8,6 +8,7 @@
 #include "recovery.h"
 
 #include "server/core/base/state.h"
+#include "server/core/scheduler/scheduler.h"
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -20,7 +21,6 @@ enum { LOOK_MS = 3000, SPLIT_LOG_MS = 60000 };
 static struct {
     pthread_mutex_t acting; /* held while the database is exchanged; `stopping` under it */
     bool stopping;
-    atomic_bool looking;
 } epochs = {.acting = PTHREAD_MUTEX_INITIALIZER};
 
 /* ---- questions ---- */
@@ -157,9 +157,9 @@ void epoch_follow(struct daemon *daemon)
     forming_end();
 }
 
-static void *look_main(void *ud)
+static void ask_absent(void)
 {
-    struct daemon *daemon = ud;
+    struct daemon *daemon = the_daemon;
     struct epoch_finding finding = {0};
     ask_round(daemon, state_own_epoch(daemon), true, &finding);
     if (certificate_seek(daemon)) {
@@ -168,8 +168,6 @@ static void *look_main(void *ud)
     if (finding.newest != 0 || finding.removed != 0) {
         epoch_follow(daemon);
     }
-    atomic_store(&epochs.looking, false);
-    return NULL;
 }
 
 static bool somebody_absent(struct daemon *daemon)
@@ -184,16 +182,15 @@ static bool somebody_absent(struct daemon *daemon)
     return found;
 }
 
-void epoch_look(struct daemon *daemon, bool serves)
+static bool is_check_due(int64_t elapsed_ms)
 {
-    static int64_t due_ms; /* the controller's thread */
-    if (!daemon_clustered(daemon) || time_mono_ms() < due_ms || !somebody_absent(daemon) || atomic_exchange(&epochs.looking, true)) {
-        return;
-    }
-    due_ms = time_mono_ms() + LOOK_MS;
-    if (background_start("epochs", look_main, daemon) != 0) {
-        atomic_store(&epochs.looking, false);
-    }
+    return elapsed_ms >= LOOK_MS && daemon_clustered(the_daemon) && somebody_absent(the_daemon);
+}
+
+void epoch_check_register(void)
+{
+    static const struct scheduler_job job = {.name = "epochs", .is_due = is_check_due, .run = ask_absent, .while_blocked = true};
+    scheduler_add(&job);
 }
 
 void epoch_stop(void)

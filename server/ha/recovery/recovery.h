@@ -51,8 +51,8 @@ bool recovery_failed(struct error *err);
 int epoch_check_start(struct daemon *daemon, struct error *err);
 /* While running, by a member that another epoch's leader or everybody refused: follows a newer epoch, or stands down if it was removed. Blocking. */
 void epoch_follow(struct daemon *daemon);
-/* The same for a leader, which nobody refuses: asks those who are not with it, now and then. On the controller's tick; does not block. */
-void epoch_look(struct daemon *daemon, bool serves);
+/* The same for a leader, which nobody refuses: asks those who are not with it, now and then, as a periodic job. */
+void epoch_check_register(void);
 void epoch_stop(void); /* before the database is closed for good */
 /* Recovery.Standing */
 int epoch_standing(struct daemon *daemon, const struct caller *caller, const Covey__Internal__V1__StandingRequest *request, struct arena *arena,

@@ -145,12 +145,7 @@ static void bind(struct daemon *daemon)
 {
     rpc_bind("covey.internal.v1.Recovery", bindings, sizeof bindings / sizeof *bindings, NULL);
     describe_bind();
+    epoch_check_register();
 }
 
-static void tick(struct daemon *daemon, bool serves)
-{
-    epoch_look(daemon, serves);
-    describe_tick(daemon, serves);
-}
-
-const struct noun recovery_noun = {.bind = bind, .lead = recovery_lead, .tick = tick, .refused = epoch_follow};
+const struct noun recovery_noun = {.bind = bind, .lead = recovery_lead, .tick = describe_tick, .refused = epoch_follow};

@@ -34,6 +34,7 @@ int update_instance_replicas(struct rpc_call *call, const ProtobufCMessage *mess
 void replicas_send_register(void);
 
 /* ---- watch.c ---- */
+void replicas_sweep_register(void);
 void replicas_watch(struct daemon *daemon, bool serves); /* struct noun, tick */
 
 /* ---- takeover.c ---- */

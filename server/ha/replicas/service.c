@@ -1,8 +1,8 @@
 /* covey.v1.Replicas and its counterpart between members: what is bound where. */
 #include "replicas.h"
 
-#include "server/core/base/timestamp.h"
 #include "server/cluster/noun.h"
+#include "server/core/base/timestamp.h"
 
 struct question {
     const Covey__V1__InstanceReplicasRequest *request;
@@ -59,6 +59,7 @@ static void bind(struct daemon *daemon)
 {
     replicas_send_register();
     takeover_register();
+    replicas_sweep_register();
     rpc_bind("covey.v1.Replicas", bindings, sizeof bindings / sizeof *bindings, NULL);
     rpc_bind("covey.internal.v1.Replicas", between_members, sizeof between_members / sizeof *between_members, NULL);
     guard_begin(daemon);

@@ -3,12 +3,12 @@
  * Whatever step a leader dies at, the next one goes on: what was changed over and does not run is started then. */
 #include "replicas.h"
 
-#include "server/core/base/phase.h"
 #include "server/cluster/members.h"
+#include "server/core/base/phase.h"
+#include "server/core/scheduler/self_request.h"
+#include "server/core/warnings/warnings.h"
 #include "server/services/pools/rules.h"
 #include "server/services/volumes/remote.h"
-#include "server/services/volumes/snapshot_schedule.h"
-#include "server/core/warnings/warnings.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -289,13 +289,13 @@ int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct e
     if (daemon_phase() == DAEMON_BLOCKED) {           /* no operation runs, and this removal may be what ends that */
         takeover_blocked(&request, &arena, &why);
     } else {
-        const struct snapshot_occasion asked = {
+        const struct self_request asked = {
             .service = "covey.internal.v1.Replicas",
             .method = "TakeOver",
             .request = &request.base,
-            .occasion = arena_printf(&arena, "removal %" PRIu64 " %" PRId64, member, time_unix_ns()),
+            .key = arena_printf(&arena, "removal %" PRIu64 " %" PRId64, member, time_unix_ns()),
             .wait_ms = TAKEN_MS};
-        snapshot_ask(&asked, &arena, &why);
+        self_request_send(&asked, &arena, &why);
     }
     arena_clear(&arena);
     if (daemon_read(daemon, DB_LINEARIZABLE, count_left, &left, NULL, err) != STATUS_OK ||

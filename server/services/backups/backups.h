@@ -86,7 +86,6 @@ void backup_create_register(void);
 void backup_change_register(void);
 void backup_holder_register(void);
 void volume_restore_register(void);
-/* Of the noun: on the leader, from time to time. */
-void backups_watch(struct daemon *daemon, bool serves);
+void backups_sweep_register(void);
 
 #endif

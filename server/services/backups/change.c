@@ -3,8 +3,8 @@
 #include "backups.h"
 
 #include "server/core/base/project.h"
+#include "server/core/scheduler/scheduler.h"
 #include <inttypes.h>
-#include <stdatomic.h>
 #include <string.h>
 
 struct change {
@@ -178,8 +178,6 @@ void backup_change_register(void)
 
 /* ---- the leader's sweep ---- */
 
-static atomic_bool sweeping;
-
 static int write_swept(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct arena *arena = ud;
@@ -217,7 +215,7 @@ static int look(struct sql *sql, void *ud, struct error *err)
                : status;
 }
 
-static void *sweep_main(void *ud)
+static void run_sweep(void)
 {
     struct error err = ERROR_INIT;
     struct arena arena;
@@ -233,19 +231,11 @@ static void *sweep_main(void *ud)
     }
     arena_clear(&arena);
     backups_scheduled();
-    atomic_store(&sweeping, false);
-    return NULL;
 }
 
-void backups_watch(struct daemon *daemon, bool serves)
+void backups_sweep_register(void)
 {
-    static int64_t due_ms;
-    int64_t now = time_mono_ms();
-    if (!serves || now < due_ms || atomic_exchange(&sweeping, true)) {
-        return;
-    }
-    due_ms = now + (int64_t)BACKUP_SWEEP_S * 1000;
-    if (background_start("backups", sweep_main, NULL) != 0) {
-        atomic_store(&sweeping, false);
-    }
+    static const struct scheduler_job job = {
+        .name = "backups", .interval_ms = (int64_t)BACKUP_SWEEP_S * 1000, .run = run_sweep};
+    scheduler_add(&job);
 }

@@ -22,10 +22,11 @@ static void bind(struct daemon *daemon)
 {
     backup_create_register();
     backup_change_register();
+    backups_sweep_register();
     backup_holder_register();
     volume_restore_register();
     rpc_bind("covey.v1.Backups", bindings, sizeof bindings / sizeof *bindings, NULL);
     rpc_bind("covey.internal.v1.Backups", between_members, sizeof between_members / sizeof *between_members, NULL);
 }
 
-const struct noun backups_noun = {.bind = bind, .tick = backups_watch};
+const struct noun backups_noun = {.bind = bind};

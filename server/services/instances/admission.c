@@ -7,8 +7,8 @@
 #include "restricted.h"
 #include "server/core/base/quota.h"
 #include "server/services/networks/devices.h"
+#include "server/services/snapshots/names.h"
 #include "server/services/volumes/devices.h"
-#include "server/services/volumes/snapshot_names.h"
 #include <string.h>
 
 static const struct spec no_settings;

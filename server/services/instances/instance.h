@@ -214,6 +214,6 @@ void instances_autostart(struct daemon *daemon);
 bool instances_starting(void);
 /* Clean stop of all containers on this member (shutdown): in parallel, bounded, killed after their timeout; works without a leader. */
 void instances_stop_all(struct daemon *daemon);
-void instances_sweep_start(struct daemon *daemon);
+void instances_sweep_register(void);
 
 #endif

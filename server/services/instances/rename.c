@@ -13,7 +13,7 @@
 #include "server/cluster/members.h"
 #include "server/services/pools/rules.h"
 #include "server/services/volumes/backup_rows.h"
-#include "server/services/volumes/snapshot_schedule.h"
+#include "server/core/scheduler/self_request.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -321,12 +321,12 @@ static int shut_out(const struct run *run, struct error *err)
     request.term = daemon_term(the_daemon);
     request.member = run->instance->member;
     request.only_bar = true;
-    const struct snapshot_occasion asked = {.service = "covey.internal.v1.Replicas",
+    const struct self_request asked = {.service = "covey.internal.v1.Replicas",
                                             .method = "TakeOver",
                                             .request = &request.base,
-                                            .occasion = arena_printf(arena, "move %s %lld", op_uuid(run->op), (long long)time_unix_ns()),
+                                            .key = arena_printf(arena, "move %s %lld", op_uuid(run->op), (long long)time_unix_ns()),
                                             .wait_ms = SHUT_OUT_MS};
-    return snapshot_ask(&asked, arena, err);
+    return self_request_send(&asked, arena, err);
 }
 
 /* Others can have its root when that stays in a pool that all members see. */

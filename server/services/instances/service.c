@@ -83,12 +83,6 @@ static const struct rpc_binding bindings[] = {
     {"ConsoleInstance", console_instance},
     {"GetInstanceConsoleLog", get_instance_console_log},
     {"DeleteInstanceConsoleLog", delete_instance_console_log},
-    {"ListInstanceSnapshots", list_instance_snapshots},
-    {"GetInstanceSnapshot", get_instance_snapshot},
-    {"CreateInstanceSnapshot", create_instance_snapshot},
-    {"UpdateInstanceSnapshot", update_instance_snapshot},
-    {"RenameInstanceSnapshot", rename_instance_snapshot},
-    {"DeleteInstanceSnapshot", delete_instance_snapshot},
     {"ListInstanceLogs", list_instance_logs},
     {"GetInstanceLog", get_instance_log},
     {"DeleteInstanceLog", delete_instance_log},
@@ -117,9 +111,8 @@ static void bind(struct daemon *daemon)
     delete_register();
     exec_register();
     console_register();
-    snapshot_create_register();
-    snapshot_change_register();
-    snapshot_restore_register();
+    instance_snapshots_bind();
+    instances_sweep_register();
     instance_holder_bind();
     rpc_bind("covey.v1.Instances", bindings, sizeof bindings / sizeof *bindings, NULL);
 }

@@ -4,8 +4,8 @@
 #include "apply.h"
 #include "halted.h"
 #include "rules.h"
-#include "snapshots.h"
 #include "server/services/volumes/volumes.h"
+#include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
 
 #include "server/cluster/cluster.h"
@@ -224,7 +224,7 @@ void instances_autostart(struct daemon *daemon)
     if (background_start("autostart", autostart_main, daemon) != 0) {
         atomic_store(&awaited_until_ms, 0);
     }
-    instances_sweep_start(daemon);
+    instances_watch_halted();
 }
 
 /* ---- the leader's sweep ---- */
@@ -317,37 +317,31 @@ static void sweep_one(struct sweep *sweep, const struct leftover *one)
     arena_clear(&arena);
 }
 
-static void *sweep_main(void *ud)
+static void run_sweep(void)
 {
-    struct daemon *daemon = ud;
-    struct sweep *sweep = xcalloc(1, sizeof *sweep);
-    while (background_pause(INSTANCE_SWEEP_MS)) {
-        struct error err = ERROR_INIT;
-        if (!daemon_leads(daemon) || daemon_read(daemon, DB_LINEARIZABLE, look, sweep, NULL, &err) != STATUS_OK) {
-            continue;
-        }
-        instances_settle_halted();
-        if (sweep->orphans && daemon_write(daemon, NULL, settle_orphans, NULL, NULL, NULL, NULL, &err) != STATUS_OK) {
-            log_info("instances.sweep", "error=\"%s\"", err.text);
-        }
-        for (size_t i = 0; i < sweep->count; i++) {
-            sweep_one(sweep, &sweep->list[i]);
-        }
-        sweep->after = sweep->count == SWEEP_MAX ? sweep->list[SWEEP_MAX - 1].id : 0;
-        snapshots_sweep();
-        volumes_sweep();
-        copies_sweep(); /* the volumes of those too */
-        snapshots_scheduled();
-        apply_sweep();
-        instances_settle_devices();
-        admission_audit_sweep();
+    static struct sweep sweep;
+    struct error err = ERROR_INIT;
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, look, &sweep, NULL, &err) != STATUS_OK) {
+        return;
     }
-    free(sweep);
-    return NULL;
+    instances_settle_halted();
+    if (sweep.orphans && daemon_write(the_daemon, NULL, settle_orphans, NULL, NULL, NULL, NULL, &err) != STATUS_OK) {
+        log_info("instances.sweep", "error=\"%s\"", err.text);
+    }
+    for (size_t i = 0; i < sweep.count; i++) {
+        sweep_one(&sweep, &sweep.list[i]);
+    }
+    sweep.after = sweep.count == SWEEP_MAX ? sweep.list[SWEEP_MAX - 1].id : 0;
+    volumes_sweep();
+    copies_sweep(); /* the volumes of those too */
+    apply_sweep();
+    instances_settle_devices();
+    admission_audit_sweep();
 }
 
-void instances_sweep_start(struct daemon *daemon)
+void instances_sweep_register(void)
 {
-    instances_watch_halted();
-    background_start("sweep", sweep_main, daemon);
+    static const struct scheduler_job job = {
+        .name = "sweep", .interval_ms = INSTANCE_SWEEP_MS, .run = run_sweep, .settles = true, .while_blocked = true};
+    scheduler_add(&job);
 }

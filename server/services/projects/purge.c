@@ -4,9 +4,9 @@
 #include "projects.h"
 #include "proto/rpc/registry.h"
 #include "server/core/base/project.h"
+#include "server/core/scheduler/self_request.h"
 #include "server/services/instances/instance.h"
 #include "server/services/networks/rules.h"
-#include "server/services/volumes/snapshot_schedule.h"
 
 enum { PURGE_FIELDS_MAX = 4 };
 
@@ -75,14 +75,11 @@ struct purge {
 static int call_method(const struct purge *purge, const struct object_kind *kind, const ProtobufCMessage *request,
                        struct error *err)
 {
-    char id[37];
-    uuid_new(id);
-    const struct snapshot_occasion call = {.service = kind->service,
-                                           .method = kind->method,
-                                           .request = request,
-                                           .occasion = id,
-                                           .wait_ms = kind->has_operation ? INSTANCE_DELETE_MS : 0};
-    const int status = snapshot_ask(&call, purge->arena, err);
+    const struct self_request call = {.service = kind->service,
+                                      .method = kind->method,
+                                      .request = request,
+                                      .wait_ms = kind->has_operation ? INSTANCE_DELETE_MS : 0};
+    const int status = self_request_send(&call, purge->arena, err);
     if (status == STATUS_NOT_FOUND) { /* an ephemeral instance is deleted when it stops */
         *err = (struct error)ERROR_INIT;
         return STATUS_OK;

@@ -1,12 +1,12 @@
 /* See admission.h. */
 #include "admission.h"
 
-#include "snapshot_names.h"
+#include "server/services/snapshots/names.h"
 
+#include "server/cluster/members.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
 #include "server/core/base/restrictions.h"
-#include "server/cluster/members.h"
 #include "server/services/pools/pools.h"
 #include <stdlib.h>
 #include <string.h>

@@ -4,8 +4,8 @@
 #include "admission.h"
 #include "backup_rows.h"
 
-#include "server/core/base/project.h"
 #include "server/cluster/members.h"
+#include "server/core/base/project.h"
 #include "server/core/events/events.h"
 #include "server/services/pools/pools.h"
 #include <stdlib.h>
@@ -460,5 +460,4 @@ void volumes_sweep(void)
         log_info("volumes.sweep", "error=\"%s\"", err.text); /* again in the next round */
     }
     arena_clear(&arena);
-    volume_snapshots_sweep();
 }

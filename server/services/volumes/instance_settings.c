@@ -2,11 +2,11 @@
  * keep what it was (instances.volume_settings, instances_snapshots.volume_settings). */
 #include "volumes.h"
 
+#include "server/cluster/members.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
-#include "server/cluster/members.h"
 #include "server/services/pools/pools.h"
 #include <string.h>
 
@@ -127,16 +127,6 @@ int volume_of_instance_snapshot_update(struct rpc_call *call,
                    target_resolve(the_daemon, request->target, &in.filter.member, err) == STATUS_OK
                ? daemon_write_call(call, "update", write_snapshot, &in, NULL, NULL, err)
                : (int)err->code;
-}
-
-int volume_settings_keep(struct sql *sql, const char *operation, struct error *err)
-{
-    return volume_snapshots_ready(sql, ERROR_IGNORED) != STATUS_OK
-               ? STATUS_OK
-               : sql_exec(sql, err,
-                          "UPDATE instances_snapshots SET volume_settings = (SELECT volume_settings FROM instances i "
-                          "WHERE i.id = instance_id) WHERE operation = ?1",
-                          "s", operation);
 }
 
 int volume_settings_restore(struct sql *sql, int64_t instance, int64_t snapshot, struct error *err)

@@ -1,30 +1,21 @@
 /* covey.v1.StorageVolumes: what is bound where. */
 #include "remote.h"
 #include "server/cluster/noun.h"
+#include "snapshots.h"
 #include "volumes.h"
 
 static const struct rpc_binding bindings[] = {
-    {"ListStorageVolumes", list_storage_volumes},
-    {"GetStorageVolume", get_storage_volume},
-    {"GetStorageVolumeState", get_storage_volume_state},
-    {"CreateStorageVolume", create_storage_volume},
-    {"UpdateStorageVolume", update_storage_volume},
-    {"RenameStorageVolume", rename_storage_volume},
+    {"ListStorageVolumes", list_storage_volumes},        {"GetStorageVolume", get_storage_volume},
+    {"GetStorageVolumeState", get_storage_volume_state}, {"CreateStorageVolume", create_storage_volume},
+    {"UpdateStorageVolume", update_storage_volume},      {"RenameStorageVolume", rename_storage_volume},
     {"DeleteStorageVolume", delete_storage_volume},
-    {"ListStorageVolumeSnapshots", list_storage_volume_snapshots},
-    {"GetStorageVolumeSnapshot", get_storage_volume_snapshot},
-    {"CreateStorageVolumeSnapshot", create_storage_volume_snapshot},
-    {"UpdateStorageVolumeSnapshot", update_storage_volume_snapshot},
-    {"RenameStorageVolumeSnapshot", rename_storage_volume_snapshot},
-    {"DeleteStorageVolumeSnapshot", delete_storage_volume_snapshot},
 };
 
 static const struct rpc_binding between_members[] = {{"UseVolumes", use_volumes}};
 
 static void bind(struct daemon *daemon)
 {
-    volume_snapshot_create_register();
-    volume_snapshot_change_register();
+    volume_snapshots_bind();
     volume_copy_register();
     volume_move_register();
     volume_offer_register();

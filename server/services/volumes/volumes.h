@@ -3,11 +3,11 @@
 #ifndef COVEY_SERVER_VOLUMES_VOLUMES_H
 #define COVEY_SERVER_VOLUMES_VOLUMES_H
 
-#include "server/services/transfer/copies.h"
 #include "covey/v1/volume.pb-c.h"
 #include "server/core/base/settings.h"
 #include "server/core/operations/busy.h"
 #include "server/core/operations/operations.h"
+#include "server/services/transfer/copies.h"
 
 enum {
     VOLUME_NAME_BYTES_MAX = 63,
@@ -158,9 +158,7 @@ int volume_of_instance_update(struct rpc_call *call, const Covey__V1__UpdateStor
 /* The description that a snapshot of one has. */
 int volume_of_instance_snapshot_update(struct rpc_call *call,
                                        const Covey__V1__UpdateStorageVolumeSnapshotRequest *request, struct error *err);
-/* In transactions: the snapshot that the operation takes of an instance keeps the settings that its volume has; the
- * instance gets them back. */
-int volume_settings_keep(struct sql *sql, const char *operation, struct error *err);
+/* Inside a transaction: gives the instance's volume the settings that the snapshot has recorded. */
 int volume_settings_restore(struct sql *sql, int64_t instance, int64_t snapshot, struct error *err);
 /* What they are now, and by a backup. `snapshot`: NULL for the instance. */
 int volume_settings_read(struct sql *sql, int64_t instance, const char *snapshot, struct arena *arena,
@@ -212,24 +210,9 @@ void volume_receive_register(void);
 int volume_restore(struct rpc_call *call, const struct volume_filter *filter, const char *snapshot,
                    const struct error *refusal, struct error *err);
 
-/* ---- snapshot_*.c ---- */
+/* ---- snapshot_show.c ---- */
 Covey__V1__StorageVolumeSnapshot *volume_snapshot_show(const struct volume *volume,
                                                        const struct volume_snapshot *snapshot, struct arena *arena);
-int list_storage_volume_snapshots(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                                  struct error *err, void *ud);
-int get_storage_volume_snapshot(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                                struct error *err, void *ud);
-int create_storage_volume_snapshot(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                                   struct error *err, void *ud);
-int update_storage_volume_snapshot(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                                   struct error *err, void *ud);
-int rename_storage_volume_snapshot(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                                   struct error *err, void *ud);
-int delete_storage_volume_snapshot(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                                   struct error *err, void *ud);
-void volume_snapshot_create_register(void);
-void volume_snapshot_change_register(void);
-void volume_snapshots_sweep(void);
 
 /* ---- names.c: links on hosts ---- */
 /* After a custom volume came into being or got another name or place. */

@@ -7,8 +7,8 @@
 #include <cmocka.h>
 
 #include "server/cluster/members.h"
+#include "server/core/scheduler/self_request.h"
 #include "server/services/instances/destination.h"
-#include "server/services/volumes/snapshot_schedule.h"
 
 enum { POOL = 5, OTHER_POOL = 6 };
 
@@ -32,7 +32,7 @@ int __wrap_instance_agent_spec(struct sql *sql, const struct instance *instance,
                                Covey__Internal__V1__InstanceSpec **out, struct error *err);
 int __wrap_destination_compose(struct sql *sql, const struct instance *now, const struct destination *to,
                                struct arena *in, struct instance *out, struct error *err);
-int __wrap_snapshot_ask(const struct snapshot_occasion *asked, struct arena *in, struct error *err);
+int __wrap_self_request_send(const struct self_request *asked, struct arena *in, struct error *err);
 int __wrap_instance_move_to(struct op *op, const struct instance *instance, const struct destination *to,
                             struct error *err);
 
@@ -97,7 +97,7 @@ int __wrap_destination_compose(struct sql *sql, const struct instance *now, cons
     return STATUS_OK;
 }
 
-int __wrap_snapshot_ask(const struct snapshot_occasion *asked, struct arena *in, struct error *err)
+int __wrap_self_request_send(const struct self_request *asked, struct arena *in, struct error *err)
 {
     shut_out++;
     return STATUS_OK;
