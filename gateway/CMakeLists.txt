@@ -6,6 +6,8 @@ target_link_libraries(covey_gateway PUBLIC covey_rpc PkgConfig::MICROHTTPD PkgCo
 
 add_executable(covey-gateway main.c)
 target_link_libraries(covey-gateway PRIVATE covey_gateway)
+# A daemon that runs from the build tree finds it there (proto/core/program.h).
+set_target_properties(covey-gateway PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/libexec/covey")
 install(TARGETS covey-gateway RUNTIME DESTINATION "${CMAKE_INSTALL_BINDIR}")
 
 # Every tests/unit/gateway/*_test.c runs the gateway against a fake daemon.

@@ -3,19 +3,7 @@
 #define COVEY_SERVER_AGENT_HOST_H
 
 #include "covey/internal/v1/departure.pb-c.h"
-#include "server/agent/images/image_files.h"
-#include "server/agent/instance/files.h"
-#include "server/agent/instance/logs.h"
-#include "server/agent/instance/usage.h"
-#include "server/agent/lxc/raw_lxc.h"
-#include "server/agent/network/networks.h"
-#include "server/agent/registry/statuses.h"
-#include "server/agent/storage/drivers/available.h"
-#include "server/agent/storage/own_folders.h"
-#include "server/agent/storage/storage.h"
-#include "server/agent/system/helper.h"
 #include "server/agent/system/host_config.h"
-#include "server/agent/transfer/backup_files.h"
 
 /* Creates the directories, removes the remains of interrupted work and finds the running containers. Copies the strings of `config`. FAILED_PRECONDITION without a usable helper. */
 int host_start(const struct host_config *config, struct host **out, struct error *err);

@@ -7,6 +7,7 @@
 #include "attach_peers.h"
 #include "covey/internal/v1/membership.rpc.h"
 
+#include "server/agent/registry/statuses.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/phase.h"
 #include "server/core/base/state.h"

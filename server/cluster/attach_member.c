@@ -2,6 +2,7 @@
  * do, its clock when asked); downwards come views and events, on completion-queue threads. The leader's side is attach.c. */
 #include "attach.h"
 
+#include "server/agent/registry/statuses.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/phase.h"
 #include "server/core/base/state.h"

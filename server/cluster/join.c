@@ -10,6 +10,7 @@
 
 #include "upgrade.h"
 
+#include "server/agent/registry/statuses.h"
 #include "server/core/operations/tokens.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/identity.h"

@@ -12,6 +12,7 @@
 #include "cluster.h"
 
 #include "covey/internal/v1/departure.rpc.h"
+#include "server/agent/host.h"
 #include "server/core/base/identity.h"
 #include "server/core/base/phase.h"
 #include "server/core/base/state.h"

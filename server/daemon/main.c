@@ -2,6 +2,10 @@
 #include "route.h"
 
 #include "nouns.h"
+#include "server/agent/host.h"
+#include "server/agent/network/networks.h"
+#include "server/agent/storage/storage.h"
+#include "server/agent/system/host_config.h"
 #include "server/core/base/identity.h"
 #include "server/core/listener/listener.h"
 #include "server/cluster/upgrade.h"

@@ -7,7 +7,8 @@
 
 #include "covey/internal/v1/membership.pb-c.h"
 #include "proto/rpc/rpc.h"
-#include "server/agent/host.h"
+#include "covey/internal/v1/agent.pb-c.h"
+#include "covey/internal/v1/departure.pb-c.h"
 #include "storage/db.h"
 #include "storage/local.h"
 #include <signal.h>
@@ -24,6 +25,8 @@ enum {
 
 enum member_role { ROLE_VOTER = 0, ROLE_STANDBY = 1, ROLE_SPARE = 2 };              /* spec numbering */
 enum member_state { MEMBER_CREATED = 0, MEMBER_PENDING = 1, MEMBER_EVACUATED = 2 }; /* column nodes.state */
+
+struct host;
 
 struct daemon {
     char *dir;   /* state directory, absolute */

@@ -3,6 +3,7 @@
  * there is something to guard. `lock` is held while a leader is asked: who starts an instance waits for the answer. */
 #include "replicas.h"
 
+#include "server/agent/registry/statuses.h"
 #include "server/core/base/ask.h"
 #include "server/cluster/members.h"
 #include "server/services/pools/rules.h"

@@ -1,5 +1,6 @@
 #include "watchdog.h"
 
+#include "server/agent/system/helper.h"
 #include "server/core/base/daemon.h"
 #include <stdio.h>
 #include <stdlib.h>

@@ -2,6 +2,7 @@
  * disk. */
 #include "backups.h"
 
+#include "server/agent/transfer/backup_files.h"
 #include "server/core/base/ask.h"
 #include "server/core/base/bytes.h"
 #include "server/core/base/project.h"

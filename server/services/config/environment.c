@@ -1,4 +1,6 @@
 /* What a server is: the `environment` of GET /1.0. Facts that cannot change while the daemon runs are read once. Thread: any. */
+#include "server/agent/storage/drivers/available.h"
+#include "server/agent/system/helper.h"
 #include "server/core/base/keys.h"
 #include "server.h"
 

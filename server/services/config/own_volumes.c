@@ -5,7 +5,7 @@
 #include "server.h"
 
 #include "covey/internal/v1/control.pb-c.h"
-#include "server/agent/host.h"
+#include "server/agent/storage/own_folders.h"
 #include "server/cluster/members.h"
 #include "server/core/warnings/warnings.h"
 #include <pthread.h>

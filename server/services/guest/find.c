@@ -1,6 +1,7 @@
 /* Finds the container of a process by comparing its PID namespace with those of the running containers' init
  * processes. Runs on the container's member, and reads only /proc. */
 #include "guest.h"
+#include "server/agent/registry/statuses.h"
 #include "server/core/base/daemon.h"
 #include <errno.h>
 #include <inttypes.h>

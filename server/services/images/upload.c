@@ -1,6 +1,7 @@
 /* Image files of the member that a client talks to: receiving one, sending one. Handlers block on their own threads (the methods are long streams); the file
  * is this member's business, the record the leader's. An upload that fails before its record was asked for leaves nothing behind. */
 #include "admission.h"
+#include "server/agent/images/image_files.h"
 #include "server/core/base/project.h"
 
 #include "server/core/base/ask.h"

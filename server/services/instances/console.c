@@ -3,6 +3,7 @@
 #include "holder.h"
 #include "session.h"
 
+#include "server/agent/instance/logs.h"
 #include "server/core/base/bytes.h"
 #include "server/core/base/project.h"
 #include "server/cluster/members.h"

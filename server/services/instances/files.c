@@ -4,6 +4,7 @@
 #include "instance.h"
 
 #include "proto/rpc/bytes.h"
+#include "server/agent/instance/files.h"
 #include "server/core/base/bytes.h"
 #include "server/core/listener/gateway_socket.h"
 #include <string.h>

@@ -2,6 +2,7 @@
  * passes on what the helper answers, one beside it what the client asks. */
 #include "holder.h"
 #include "instance.h"
+#include "server/agent/instance/files.h"
 
 #include <errno.h>
 #include <poll.h>

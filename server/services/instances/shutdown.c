@@ -2,6 +2,7 @@
  * by force. A member that shuts down needs no leader for that. Thread: the caller's, and workers that it joins. */
 #include "instance.h"
 
+#include "server/agent/registry/statuses.h"
 #include "server/cluster/cluster.h"
 #include <pthread.h>
 #include <stdlib.h>

@@ -4,6 +4,7 @@
 #include "apply.h"
 #include "halted.h"
 #include "rules.h"
+#include "server/agent/registry/statuses.h"
 #include "server/services/volumes/volumes.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"

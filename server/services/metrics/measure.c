@@ -1,5 +1,6 @@
 /* Measures one running instance from its cgroups (v1 or v2) and /proc; see metrics.h. */
 #include "metrics.h"
+#include "server/agent/instance/usage.h"
 
 #include <inttypes.h>
 #include <limits.h>

@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_METRICS_H
 #define COVEY_SERVER_METRICS_H
 
-#include "server/agent/host.h"
+#include "server/agent/system/specs.h"
 
 enum family { /* in output order */
               CPU_SECONDS,

@@ -3,6 +3,7 @@
 #include "metrics.h"
 
 #include "covey/v1/metrics.rpc.h"
+#include "server/agent/registry/statuses.h"
 #include "server/cluster/noun.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/view.h"

@@ -2,6 +2,7 @@
 #include "networks.h"
 
 #include "covey/v1/project.pb-c.h"
+#include "server/agent/network/networks.h"
 #include "server/core/base/ask.h"
 #include "server/core/base/restrictions.h"
 #include <string.h>

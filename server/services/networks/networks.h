@@ -3,6 +3,7 @@
 #define COVEY_SERVER_NETWORKS_NETWORKS_H
 
 #include "covey/v1/network.pb-c.h"
+#include "server/agent/network/networks.h"
 #include "server/model/network_rules.h"
 #include "server/services/phased/phased.h"
 

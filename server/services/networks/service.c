@@ -3,6 +3,7 @@
 #include "networks.h"
 #include "rules.h"
 
+#include "server/agent/network/networks.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"

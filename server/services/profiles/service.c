@@ -1,5 +1,6 @@
 /* covey.v1.Profiles: named sets of configuration and devices. All handlers run on the leader. */
 #include "covey/v1/profile.rpc.h"
+#include "server/agent/lxc/raw_lxc.h"
 #include "server/core/base/project.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"

@@ -12,7 +12,6 @@
 #include <unistd.h>
 
 #include "covey/internal/v1/control.pb-c.h"
-#include "server/agent/host.h"
 #include "server/cluster/members.h"
 #include "server/services/config/server.h"
 
