@@ -132,10 +132,10 @@ static int issue_token(struct rpc_call *call, const ProtobufCMessage *message, P
     return status;
 }
 
-static int delete_pool(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                       struct error *err, void *ud)
+static int delete_pool(struct rpc_call *call, const Covey__V1__DeleteStoragePoolRequest *request,
+                       Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const int status = pool_delete(call, message, response, err, ud);
+    const int status = pool_delete(call, request, response, err, ud);
     atomic_fetch_add(&test.returned, 1);
     return status;
 }
@@ -175,7 +175,7 @@ static int setup(void **state)
 {
     static const struct rpc_binding bindings[] = {{"CreateProfile", create_profile, .brief = true},
                                                   {"RenameProfile", issue_token}};
-    static const struct rpc_binding pools[] = {{"DeleteStoragePool", delete_pool}};
+    static const struct rpc_binding pools[] = {RPC_METHOD(Api_StoragePools, DeleteStoragePool, delete_pool)};
     static const struct rpc_binding networks[] = {{"UpdateNetwork", update_network}};
     static const struct rpc_policy policy = {.route = route, .here_now = here_now};
     struct error err = ERROR_INIT;
