@@ -26,11 +26,10 @@ static int check_new_hwaddr(const struct device *device, struct error *err)
         (sscanf(hwaddr, "%2x", &head) == 1 && (head & 1) == 0 && strspn(hwaddr, "0:") < strlen(hwaddr))) {
         return STATUS_OK;
     }
-    return device__invalid(
-        device, err,
-        "Invalid value for device option \"hwaddr\": \"%s\" is the address of a group or of nobody, which "
-        "no interface can have",
-        hwaddr);
+    return device__invalid(device, err,
+                           "Invalid value for device option \"hwaddr\": \"%s\" is a multicast or all-zero address, "
+                           "which an interface cannot have",
+                           hwaddr);
 }
 
 static int check_new_vlans(const struct device *device, struct error *err)

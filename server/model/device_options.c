@@ -205,11 +205,11 @@ static bool is_vlans(const char *value)
 
 /* In an error, the rule follows "it must be". */
 static const struct value_type boolean = {VALUE_BOOL, "true or false"};
-static const struct value_type number = {VALUE_INTEGER, "a number from 0 on", .max = INT64_MAX};
-static const struct value_type mtu = {VALUE_INTEGER, "a number of 68 to 65535", .min = MTU_MIN, .max = MTU_MAX};
+static const struct value_type number = {VALUE_INTEGER, "a non-negative integer", .max = INT64_MAX};
+static const struct value_type mtu = {VALUE_INTEGER, "a number from 68 to 65535", .min = MTU_MIN, .max = MTU_MAX};
 static const struct value_type byte_size = {VALUE_SIZE, "a size like 10GiB"};
 static const struct value_type interface_name = {
-    VALUE_STRING, "a name of at most 15 letters, without blanks, \"/\" and \":\"", is_interface};
+    VALUE_STRING, "a name of at most 15 characters, without spaces, \"/\" and \":\"", is_interface};
 static const struct value_type mac_address = {VALUE_STRING, "an address like 00:16:3e:12:34:56", device_is_mac};
 static const struct value_type ipv4_address = {VALUE_STRING, "an IPv4 address", is_ipv4};
 static const struct value_type ipv6_address = {VALUE_STRING, "an IPv6 address", is_ipv6};
@@ -218,12 +218,10 @@ static const struct value_type nic_type = {VALUE_STRING,
                                            "one of bridged, ipvlan, macvlan, p2p, physical, routed, sriov",
                                            .choices = NIC_TYPES, .unimplemented = "ovn"};
 static const struct value_type infiniband_type = {VALUE_STRING, "physical or sriov", .choices = "physical sriov"};
-static const struct value_type ipv4_addresses = {VALUE_STRING, "IPv4 addresses with commas between, or none", is_ipv4s};
-static const struct value_type ipv6_addresses = {VALUE_STRING, "IPv6 addresses with commas between, or none", is_ipv6s};
-static const struct value_type ipv4_routes = {VALUE_STRING, "networks like 10.0.0.0/24 with commas between",
-                                              is_ipv4_routes};
-static const struct value_type ipv6_routes = {VALUE_STRING, "networks like fd42::/64 with commas between",
-                                              is_ipv6_routes};
+static const struct value_type ipv4_addresses = {VALUE_STRING, "comma-separated IPv4 addresses, or none", is_ipv4s};
+static const struct value_type ipv6_addresses = {VALUE_STRING, "comma-separated IPv6 addresses, or none", is_ipv6s};
+static const struct value_type ipv4_routes = {VALUE_STRING, "comma-separated subnets like 10.0.0.0/24", is_ipv4_routes};
+static const struct value_type ipv6_routes = {VALUE_STRING, "comma-separated subnets like fd42::/64", is_ipv6_routes};
 static const struct value_type bit_rate = {VALUE_STRING, "a rate like 100Mbit", is_rate};
 static const struct value_type nic_gateway = {VALUE_STRING, "auto, none or an address", is_gateway};
 static const struct value_type file_mode = {VALUE_STRING, "permissions like 0644", is_mode};
@@ -236,13 +234,12 @@ static const struct value_type gpu_type = {VALUE_STRING, "physical", .choices = 
                                            .unimplemented = "mdev mig sriov"};
 static const struct value_type disk_rate = {VALUE_STRING, "a rate like 30MB or 100iops", is_io_rate};
 static const struct value_type propagation = {
-    VALUE_STRING, "one of private, shared, slave, unbindable, each with an r before it, too",
+    VALUE_STRING, "one of private, shared, slave, unbindable, optionally prefixed with r",
     .choices = "private shared slave unbindable rprivate rshared rslave runbindable"};
-static const struct value_type mount_options = {VALUE_STRING, "options as mount takes them after -o, without blanks",
-                                                is_options};
-static const struct value_type port_vlan = {VALUE_STRING, "none or a number of 1 to 4094", is_port_vlan};
-static const struct value_type vlan_list = {VALUE_STRING, "numbers of 1 to 4094 like 5,10-20", is_vlans};
-static const struct value_type routing_table = {VALUE_INTEGER, "a number from 1 on", .min = 1, .max = UINT32_MAX};
+static const struct value_type mount_options = {VALUE_STRING, "options as for mount -o, without spaces", is_options};
+static const struct value_type port_vlan = {VALUE_STRING, "none or a number from 1 to 4094", is_port_vlan};
+static const struct value_type vlan_list = {VALUE_STRING, "numbers from 1 to 4094, like 5,10-20", is_vlans};
+static const struct value_type routing_table = {VALUE_INTEGER, "a positive integer", .min = 1, .max = UINT32_MAX};
 static const struct value_type ipvlan_mode = {VALUE_STRING, "l2 or l3s", .choices = "l2 l3s"};
 
 #define TYPE_OPTION                                                                                                    \
@@ -470,5 +467,5 @@ int device_option_check(const struct key_table *options, const char *name, const
         return STATUS_OK;
     return error_set(err, STATUS_INVALID_ARGUMENT,
                      "Invalid value for device option \"%.32s\": Invalid value \"%.64s\": it must be %s", name, value,
-                     key->type->rule != NULL ? key->type->rule : "a shorter text in one line");
+                     key->type->rule != NULL ? key->type->rule : "at most 4096 bytes long");
 }

@@ -81,7 +81,7 @@ static int check_nic_options(const struct device *device, struct error *err)
     if (vlan && !device_get(device, "parent") && !device_get(device, "network"))
         return device__invalid(device, err, "The \"vlan\" option needs \"parent\"%s", "");
     if (str_eq(vlan, "none") && nictype && !str_eq(nictype, "bridged"))
-        return device__invalid(device, err, "Invalid value for device option \"vlan\": %s", "only ports of bridges can be in none");
+        return device__invalid(device, err, "Invalid value for device option \"vlan\": %s", "only a bridged NIC can have the value none");
     static const char *const lists[] = {"ipv4.address", "ipv6.address"}, *const gateways[] = {"ipv4.gateway", "ipv6.gateway"};
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         const char *value = device_get(device, lists[i]);
@@ -211,13 +211,13 @@ int device_supported(const struct device *device, struct error *err)
     if (type && str_eq(type->name, "pci"))
         return device__invalid(device, err, "Unsupported device type%s", ": devices of type pci are for virtual machines");
     if (!type)
-        return device__invalid(device, err, "not built yet: device type \"%s\"", "");
+        return device__invalid(device, err, "not implemented: device type \"%s\"", "");
     if (str_eq(type->name, "disk") && device_get(device, "source") && !device_get(device, "pool") && is_ceph(device_get(device, "source")))
-        return device__invalid(device, err, "not built yet: source \"%s\": sources on Ceph", device_get(device, "source"));
+        return device__invalid(device, err, "not implemented: source \"%s\": sources on Ceph", device_get(device, "source"));
     if (str_eq(nictype, "ovn"))
-        return device__invalid(device, err, "not built yet: nictype \"%s\"", nictype);
+        return device__invalid(device, err, "not implemented: nictype \"%s\"", nictype);
     if (gputype && !str_eq(gputype, "physical"))
-        return device__invalid(device, err, "not built yet: gputype \"%s\"", gputype);
+        return device__invalid(device, err, "not implemented: gputype \"%s\"", gputype);
     for (size_t i = 0; i < device->option_count; i++) {
         const struct config_key *rule = key_find(type->options, NULL, device->options[i].key);
         bool on = true;
@@ -225,7 +225,7 @@ int device_supported(const struct device *device, struct error *err)
             continue;
         if (rule->type->kind == VALUE_BOOL && parse_bool(device->options[i].value, &on) == 0 && !on)
             continue; /* switched off is what we do anyway */
-        return device__invalid(device, err, "not built yet: option \"%s\"", rule->name);
+        return device__invalid(device, err, "not implemented: option \"%s\"", rule->name);
     }
     return STATUS_OK;
 }

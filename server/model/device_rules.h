@@ -33,7 +33,7 @@ char *device_file_name(const char *name, const char *special);
 int devices_check(const struct device *devices, size_t count, bool need_root, struct error *err);
 /* The root disk (type disk, path "/", no source), NULL if none. */
 const struct device *devices_root(const struct device *devices, size_t count);
-/* What this version can start: `Device validation failed for "NAME": not built yet: …`. Supposes device_check. */
+/* What this version can start: `Device validation failed for "NAME": not implemented: …`. Supposes device_check. */
 int device_supported(const struct device *device, struct error *err);
 /* What older versions took though it cannot work: refused in devices that are new or changed (device_changes.c). Supposes device_check. */
 int device_check_new(const struct device *device, struct error *err);

@@ -96,7 +96,7 @@ static int add_line(struct id_ranges *set, const char *line, struct error *err)
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "Invalid value: not like \"uid 1000 1000\", \"gid\" or \"both\": \"%.200s\"", line);
     if (read_range(host, &new.host, &size) || read_range(inside, &new.inside, &new.size) || size != new.size)
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value: not two ranges of ids of one length: \"%.200s\"",
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value: not two ID ranges of equal length: \"%.200s\"",
                          line);
     bool users = !str_eq(type, "gid"), groups = !str_eq(type, "uid");
     int failed = users ? replace_range(set, new) : 0;
@@ -234,7 +234,7 @@ int id_ranges_read(const json_t *json, struct id_ranges *set, struct error *err)
                         &inside, "Maprange", &size) < 0 ||
             host < 0 || inside < 0 || size <= 0 || host > UINT32_MAX - size || inside > UINT32_MAX - size) {
             id_ranges_free(set);
-            return error_set(err, STATUS_DATA_LOSS, "The id map of the instance's files is damaged");
+            return error_set(err, STATUS_DATA_LOSS, "The UID/GID map of the instance's files is damaged");
         }
         if (group && json_is_true(json_object_get(one, "Isuid"))) { /* LXD has one range for users and groups */
             append_range(set, (struct id_range){false, host, inside, size});
@@ -242,7 +242,7 @@ int id_ranges_read(const json_t *json, struct id_ranges *set, struct error *err)
         append_range(set, (struct id_range){group, host, inside, size});
     }
     return json_is_array(json) ? STATUS_OK
-                               : error_set(err, STATUS_DATA_LOSS, "The id map of the instance's files is damaged");
+                               : error_set(err, STATUS_DATA_LOSS, "The UID/GID map of the instance's files is damaged");
 }
 
 int id_ranges_of_volume(const char *path, int64_t size, struct id_ranges *out, struct error *err)
@@ -260,7 +260,7 @@ int id_ranges_of_volume(const char *path, int64_t size, struct id_ranges *out, s
             json_decref(json);
         }
     } else if (stat(path, &st) < 0) {
-        status = error_errno(err, errno, "Failed to look at the instance's volume");
+        status = error_errno(err, errno, "Failed to stat the instance's volume");
     } else if (st.st_uid != 0) {
         id_ranges_plain(out, st.st_uid, st.st_gid, size);
     }

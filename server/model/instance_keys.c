@@ -243,14 +243,14 @@ static int check_not_stateful(const char *value, struct error *err)
 static int check_backup_schedule(const char *value, struct error *err)
 {
     return schedule_check(value, err) == STATUS_OK && schedule_at_start(value)
-               ? error_set(err, STATUS_INVALID_ARGUMENT, "Backups are not made at starts: \"@startup\"")
+               ? error_set(err, STATUS_INVALID_ARGUMENT, "\"@startup\" is not supported for backups")
                : (int)err->code;
 }
 
 static int check_replica_schedule(const char *value, struct error *err)
 {
     return schedule_check(value, err) == STATUS_OK && schedule_at_start(value)
-               ? error_set(err, STATUS_INVALID_ARGUMENT, "Replicas are not made at starts: \"@startup\"")
+               ? error_set(err, STATUS_INVALID_ARGUMENT, "\"@startup\" is not supported for replicas")
                : (int)err->code;
 }
 

@@ -267,11 +267,10 @@ static const struct value_type bridge_driver = {VALUE_STRING, "native", .choices
                                                 .unimplemented = "openvswitch"};
 static const struct value_type bridge_mode = {VALUE_STRING, "standard or overlay", .choices = "standard overlay",
                                               .unimplemented = "fan"};
-static const struct value_type interface_list = {VALUE_STRING, "names of interfaces with commas between",
-                                                 are_interfaces};
+static const struct value_type interface_list = {VALUE_STRING, "comma-separated interface names", are_interfaces};
 static const struct value_type interface_name = {VALUE_STRING, "the name of an interface", is_interface};
 static const struct value_type mac_address = {VALUE_STRING, "an address like 00:16:3e:12:34:56", is_mac};
-static const struct value_type mtu = {VALUE_INTEGER, "a number of 68 to 65535", .min = NETWORK_MTU_MIN,
+static const struct value_type mtu = {VALUE_INTEGER, "a number from 68 to 65535", .min = NETWORK_MTU_MIN,
                                       .max = NETWORK_MTU_MAX};
 static const struct value_type bridge_ipv4 = {VALUE_STRING, "none, auto or an address of the bridge like 10.20.0.1/24",
                                               is_cidr4};
@@ -279,22 +278,20 @@ static const struct value_type bridge_ipv6 = {VALUE_STRING, "none, auto or an ad
                                               is_cidr6};
 static const struct value_type ipv4_address = {VALUE_STRING, "an IPv4 address", is_ipv4};
 static const struct value_type ipv6_address = {VALUE_STRING, "an IPv6 address", is_ipv6};
-static const struct value_type ipv4_ranges = {VALUE_STRING, "ranges like 10.20.0.10-10.20.0.99 with commas between",
+static const struct value_type ipv4_ranges = {VALUE_STRING, "comma-separated ranges like 10.20.0.10-10.20.0.99",
                                               are_ranges4};
-static const struct value_type ipv6_ranges = {VALUE_STRING, "ranges like fd42::10-fd42::99 with commas between",
+static const struct value_type ipv6_ranges = {VALUE_STRING, "comma-separated ranges like fd42::10-fd42::99",
                                               are_ranges6};
-static const struct value_type ipv4_subnets = {VALUE_STRING, "networks like 10.0.0.0/24 with commas between",
-                                               are_networks4};
-static const struct value_type ipv6_subnets = {VALUE_STRING, "networks like fd42::/64 with commas between",
-                                               are_networks6};
+static const struct value_type ipv4_subnets = {VALUE_STRING, "comma-separated subnets like 10.0.0.0/24", are_networks4};
+static const struct value_type ipv6_subnets = {VALUE_STRING, "comma-separated subnets like fd42::/64", are_networks6};
 static const struct value_type lease_time = {VALUE_STRING, "infinite, or seconds, or a number with m, h, d or w",
                                              is_expiry};
 static const struct value_type dns_mode = {VALUE_STRING, "managed, dynamic or none", .choices = "managed dynamic none"};
-static const struct value_type domain_name = {VALUE_STRING, "a domain's name", is_domain};
-static const struct value_type domain_list = {VALUE_STRING, "names of domains with commas between", are_domains};
-static const struct value_type acl_list = {VALUE_STRING, "names of ACLs with commas between", are_acls};
+static const struct value_type domain_name = {VALUE_STRING, "a domain name", is_domain};
+static const struct value_type domain_list = {VALUE_STRING, "comma-separated domain names", are_domains};
+static const struct value_type acl_list = {VALUE_STRING, "comma-separated ACL names", are_acls};
 static const struct value_type acl_action = {VALUE_STRING, "allow, reject or drop", .choices = "allow reject drop"};
-static const struct value_type vlan_id = {VALUE_INTEGER, "a number of 1 to 4094", .min = 1, .max = 4094};
+static const struct value_type vlan_id = {VALUE_INTEGER, "a number from 1 to 4094", .min = 1, .max = 4094};
 static const struct value_type ip_address = {VALUE_STRING, "an IP address", is_any_ip};
 static const struct value_type tunnel_protocol = {VALUE_STRING, "vxlan or gre", .choices = "vxlan gre"};
 static const struct value_type udp_port = {VALUE_INTEGER, "a number from 1 to 65535", .min = 1, .max = 65535};
@@ -458,10 +455,10 @@ int network_key_check(int64_t type, const char *network, const char *key, const 
     if (verdict == KEY_CHECK_FAILED)
         return error_prefix(err, "Invalid value for network \"%s\" option \"%s\"", network, key);
     if (row->effect == KEY_REFUSED)
-        return error_set(err, STATUS_INVALID_ARGUMENT, "not built yet: %.100s of network \"%s\"", key, network);
+        return error_set(err, STATUS_INVALID_ARGUMENT, "not implemented: %.100s of network \"%s\"", key, network);
     if (verdict == KEY_NOT_IMPLEMENTED)
-        return error_set(err, STATUS_INVALID_ARGUMENT, "not built yet: %s=%s of network \"%s\"", key, value, network);
+        return error_set(err, STATUS_INVALID_ARGUMENT, "not implemented: %s=%s of network \"%s\"", key, value, network);
     return error_set(err, STATUS_INVALID_ARGUMENT,
                      "Invalid value for network \"%s\" option \"%s\": Invalid value \"%.64s\": it must be %s", network,
-                     key, value, row->type->rule != NULL ? row->type->rule : "a shorter text in one line");
+                     key, value, row->type->rule != NULL ? row->type->rule : "at most 4096 bytes long");
 }

@@ -225,8 +225,7 @@ int project_key_check(const char *name, const char *value, struct error *err)
 int project_key_check_new(const char *name, const char *value, struct error *err)
 {
     if (!str_eq(name, "restricted.networks.subnets") ||
-        check_items(value, is_whole_subnet, "Address bits behind the prefix of a subnet must be zero:", err) ==
-            STATUS_OK) {
+        check_items(value, is_whole_subnet, "The host bits of a subnet must be zero:", err) == STATUS_OK) {
         return STATUS_OK;
     }
     return error_prefix(err, "Invalid project configuration key \"%s\" value", name);

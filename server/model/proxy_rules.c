@@ -78,9 +78,8 @@ int proxy_address_parse(const char *text, struct proxy_address *out, struct erro
         return error_set(err, STATUS_INVALID_ARGUMENT, "\"%.64s\" has no port", text);
     }
     if (!parse_host(host, (size_t)(colon - host), out)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "\"%.*s\" is not an IP address (those of version 6 stand in brackets)", (int)(colon - host),
-                         host);
+        return error_set(err, STATUS_INVALID_ARGUMENT, "\"%.*s\" is not an IP address (IPv6 addresses need brackets)",
+                         (int)(colon - host), host);
     }
     return parse_ports(colon + 1, out, err);
 }
@@ -143,7 +142,7 @@ int proxy_check(const struct device *device, struct error *err)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Mismatch between listen port(s) and connect port(s) count");
     }
     if (listen.protocol == PROXY_UDP && connect.protocol != PROXY_UDP) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "What listens on udp can only connect to udp");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "A proxy that listens on udp can only connect to udp");
     }
     if (is_on(device, "proxy_protocol") && (connect.protocol != PROXY_TCP || is_on(device, "nat"))) {
         return error_set(err, STATUS_INVALID_ARGUMENT,

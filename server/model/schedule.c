@@ -160,7 +160,7 @@ int schedule_check(const char *schedule, struct error *err)
     const char *at = schedule;
     bool more = next_part(&at, part);
     if (!more) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Schedule \"%.100s\" says no time", schedule);
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Schedule \"%.100s\" is empty", schedule);
     }
     for (; more; more = next_part(&at, part)) {
         if (part[0] != '@' && read_cron(part, sets, any_day, err) != STATUS_OK) {
@@ -168,7 +168,7 @@ int schedule_check(const char *schedule, struct error *err)
         }
         if (part[0] == '@' && name_index(part) < 0) {
             return error_set(err, STATUS_INVALID_ARGUMENT,
-                             "Schedule \"%.100s\": unknown name; known are @hourly, @daily, @midnight, @weekly, "
+                             "Schedule \"%.100s\": unknown name; use one of @hourly, @daily, @midnight, @weekly, "
                              "@monthly, @yearly, @startup and @never",
                              schedule);
         }

@@ -85,7 +85,7 @@ static int check_debug_address(const char *value, struct error *err)
         return (int)err->code;
     }
     return error_set(err, STATUS_INVALID_ARGUMENT,
-                     "profiles of Go programs are served there, and covey is none (perf shows where its time goes)");
+                     "covey is not a Go program and has no Go profiler; use perf instead");
 }
 
 /* Comma-separated IP addresses. */
@@ -125,7 +125,7 @@ static const struct value_type concrete_address = {VALUE_ADDRESS, .check = check
 static const struct value_type debug_address = {VALUE_ADDRESS, .check = check_debug_address};
 static const struct value_type router_id = {VALUE_STRING, "Not an IPv4 address", is_ipv4};
 static const struct value_type ip_addresses = {VALUE_STRING, .check = check_addresses};
-static const struct value_type http_header = {VALUE_STRING, "only printable ASCII characters may stand in a header",
+static const struct value_type http_header = {VALUE_STRING, "only printable ASCII characters are allowed in a header",
                                               is_printable};
 static const struct value_type time_zone = {VALUE_STRING, .check = timezone_check};
 static const struct value_type instance_type_list = {VALUE_STRING, .check = instance_types_check};
@@ -239,7 +239,7 @@ int server_key_check(const char *name, const char *value, struct error *err)
         return (int)err->code;
     case KEY_NOT_IMPLEMENTED: /* "false" asks for nothing, so it is accepted */
         return parse_bool(value, &on) == 0 && !on ? STATUS_OK
-                                                  : error_set(err, STATUS_INVALID_ARGUMENT, "not built yet");
+                                                  : error_set(err, STATUS_INVALID_ARGUMENT, "not implemented");
     default:
         return server_key_explain(key->type, value, err);
     }

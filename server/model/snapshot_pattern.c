@@ -203,8 +203,8 @@ static int expand_pattern(const char *pattern, const struct tm *now, int64_t nan
                 !add_formatted(&at, now, nanoseconds, name) || !apply_filters(&at, name, length) ||
                 !accept_token(&at, "}}")) {
                 return error_set(err, STATUS_INVALID_ARGUMENT,
-                                 "snapshots.pattern: only {{ creation_date|date:'2006-01-02_15-04-05' }} is known "
-                                 "here, not \"%.40s\"",
+                                 "snapshots.pattern: only {{ creation_date|date:'2006-01-02_15-04-05' }} is supported, "
+                                 "not \"%.40s\"",
                                  start);
             }
         } else if (str_prefix(at, "%d")) {

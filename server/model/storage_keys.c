@@ -80,17 +80,17 @@ static const struct value_type byte_size = {VALUE_SIZE, "not a size"};
 static const struct value_type number = {VALUE_INTEGER, "not a number", .max = INT64_C(1) << 32};
 static const struct value_type expiry = {VALUE_EXPIRY, "not an expiry like \"1d 12H\""};
 static const struct value_type name_pattern = {VALUE_STRING, .check = snapshot_pattern_check};
-static const struct value_type schedule = {VALUE_STRING, "volumes have no \"@startup\"", is_not_at_start,
+static const struct value_type schedule = {VALUE_STRING, "\"@startup\" is only for instances", is_not_at_start,
                                            schedule_check};
 static const struct value_type file_system = {VALUE_STRING, "not ext4, xfs or btrfs", .choices = "ext4 xfs btrfs"};
-static const struct value_type lvm_name = {VALUE_STRING, "not a name of LVM", lvm_name_valid};
-static const struct value_type dataset_name = {VALUE_STRING, "not a name of ZFS", dataset_valid};
+static const struct value_type lvm_name = {VALUE_STRING, "not a valid LVM name", lvm_name_valid};
+static const struct value_type dataset_name = {VALUE_STRING, "not a valid ZFS pool or dataset name", dataset_valid};
 static const struct value_type clone_mode = {VALUE_STRING, "not a boolean, nor \"rebase\"", clones_valid};
 static const struct value_type record_size = {VALUE_SIZE, "not a power of two from 512 bytes to 16 MiB", record_valid};
 static const struct value_type ceph_name = {
     VALUE_STRING, "not a name of at most 63 letters, digits, \"+\", \"_\", \".\" and \"-\"", ceph_name_valid};
 static const struct value_type rbd_features = {
-    VALUE_STRING, "not layering, alone or with striping and deep-flatten (others are not built yet)",
+    VALUE_STRING, "not layering, alone or with striping and deep-flatten (others are not implemented)",
     ceph_features_valid};
 
 static const struct config_key pool_rows[] = {
@@ -244,7 +244,7 @@ int volume_key_check(const char *name, const char *value, struct error *err)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid option for volume: \"%.200s\"", name);
     }
     if (key->effect == KEY_REFUSED) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Volume option \"%s\" is not built yet", name);
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Volume option \"%s\" is not implemented", name);
     }
     if (verdict == KEY_TOO_LONG) {
         error_set(&why, STATUS_INVALID_ARGUMENT, "longer than %d bytes", VOLUME_VALUE_BYTES_MAX);

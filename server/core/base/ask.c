@@ -58,5 +58,5 @@ int holder_of(struct rpc_call *call, const ProtobufCMessage *request, uint64_t *
             return holders[i].find(call, request, member, err);
         }
     }
-    return error_set(err, STATUS_INTERNAL, "nobody says where objects of %s are", service);
+    return error_set(err, STATUS_INTERNAL, "No holder lookup is registered for %s", service);
 }

@@ -50,7 +50,7 @@ static void load_files(const char *const paths[2])
 {
     struct buf text = {0}, list = {0};
     struct error err = ERROR_INIT;
-    const char *why = "server.ca has no certificate in PEM";
+    const char *why = "server.ca has no PEM certificate";
     X509_free(state.authority);
     X509_CRL_free(state.revoked);
     state.authority = NULL;
@@ -66,7 +66,7 @@ static void load_files(const char *const paths[2])
         state.revoked = in != NULL ? PEM_read_bio_X509_CRL(in, NULL, NULL, NULL) : NULL;
         BIO_free(in);
         state.usable = state.revoked != NULL && X509_CRL_verify(state.revoked, X509_get0_pubkey(state.authority)) == 1;
-        why = state.revoked == NULL ? "ca.crl has no list in PEM" : "ca.crl is not signed by server.ca";
+        why = state.revoked == NULL ? "ca.crl has no PEM revocation list" : "ca.crl is not signed by server.ca";
     }
     if (state.present && !state.usable) {
         log_warn("authority.unusable", "text=\"No client is trusted by its signature\" error=\"%s\"",

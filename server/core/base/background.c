@@ -49,6 +49,6 @@ void background_end(void)
 void background_join(void)
 {
     if (!thread_group_join(&threads, END_MS)) {
-        log_warn("background.join", "text=\"not waiting any longer\"");
+        log_warn("background.join", "text=\"stopping without waiting for background threads\"");
     }
 }

@@ -47,7 +47,7 @@ int bytes_send(struct rpc_call *call, int fd, int64_t size, uint32_t index, stru
             return status;
         }
         if (sent < wanted) {
-            return error_set(err, STATUS_DATA_LOSS, "The file is shorter than it was");
+            return error_set(err, STATUS_DATA_LOSS, "The file shrank while it was being sent");
         }
         left -= (int64_t)sent;
     }

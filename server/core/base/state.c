@@ -303,7 +303,7 @@ static void on_digest(void *ud, uint64_t revision, const char *digest)
 
 static void on_lost(void *ud, const char *why)
 {
-    log_error("database.lost", "error=\"%s\" text=\"starting anew: the next start makes another copy from the log\"", why);
+    log_error("database.lost", "error=\"%s\" text=\"restarting, which rebuilds the database from the log\"", why);
     daemon_start_anew();
 }
 

@@ -23,7 +23,7 @@ int64_t config_int(const char *name)
     covey_assert(key != NULL && key->type->kind == VALUE_INTEGER);
     config_text(name, text, sizeof text);
     if (parse_i64(text, INT64_MIN, INT64_MAX, &n) != 0) { /* edited by hand in the database */
-        log_warn("config.value", "key=%s value=\"%s\" error=\"not a number, the default counts\"", name, text);
+        log_warn("config.value", "key=%s value=\"%s\" error=\"not a number; using the default\"", name, text);
         covey_assert(parse_i64(key->fallback, INT64_MIN, INT64_MAX, &n) == 0);
     }
     return n;

@@ -16,7 +16,7 @@ int pool_name_check(const char *name, struct error *err)
     }
     return good ? STATUS_OK
                 : error_set(err, STATUS_INVALID_ARGUMENT,
-                      "Invalid storage pool name \"%.128s\": at most %d letters, digits, \"-\", \"_\" and \".\", not first \"-\" or \".\"", name, POOL_NAME_BYTES_MAX);
+                      "Invalid storage pool name \"%.128s\": at most %d letters, digits, \"-\", \"_\" and \".\", not starting with \"-\" or \".\"", name, POOL_NAME_BYTES_MAX);
 }
 
 int pool_driver_check(const char *driver, struct error *err)
@@ -28,7 +28,7 @@ int pool_driver_check(const char *driver, struct error *err)
         return STATUS_OK;
     }
     if (strcmp(driver, "cephfs") == 0) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Storage driver \"cephfs\" is not supported yet: not built yet: file systems of Ceph");
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Storage driver \"cephfs\" is not supported: CephFS is not implemented");
     }
     struct buf known = {0};
     char name[WORD_BYTES_MAX];

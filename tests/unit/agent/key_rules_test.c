@@ -16,7 +16,7 @@ static const struct {
 } keys[] = {
     {"agent.nic_config", "true", "maybe", "Invalid value for a boolean \"maybe\""},
     {"backups.keep", "7", "0", "Invalid value for an integer \"0\""},
-    {"backups.schedule", "@daily", "@startup", "Backups are not made at starts: \"@startup\""},
+    {"backups.schedule", "@daily", "@startup", "\"@startup\" is not supported for backups"},
     {"boot.autostart", "off", "2", "Invalid value for a boolean \"2\""},
     {"boot.autostart.delay", "30", "1s", "Invalid value for an integer \"1s\""},
     {"boot.autostart.priority", "-5", "high", "Invalid value for an integer \"high\""},
@@ -55,7 +55,7 @@ static const struct {
     {"nvidia.require.driver", ">=400", "", ""},
     {"nvidia.runtime", "false", "x", "Invalid value for a boolean \"x\""},
     {"raw.idmap", "both 1000 1000\ngid 50-60 500-510", "uid 1-2 5-7",
-     "Invalid value: not two ranges of ids of one length: \"uid 1-2 5-7\""},
+     "Invalid value: not two ID ranges of equal length: \"uid 1-2 5-7\""},
     {"raw.lxc", "lxc.cap.drop =\n# a comment\n\nlxc.signal.halt = SIGPWR", "lxc.idmap = u 0 0 1",
      "Setting lxc.idmap is not allowed in raw.lxc"},
     {"raw.qemu", "-device x", "", ""},

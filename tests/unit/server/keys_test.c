@@ -179,7 +179,7 @@ static void refusals_name_key_and_rule(void **state)
         const char *json, *text;
     } cases[] = {
         {"{\"a.b\":\"c\"}", "cannot set 'a.b' to 'c': unknown key"},
-        {"{\"core.dns_address\":\":9\"}", "cannot set 'core.dns_address' to ':9': not built yet"},
+        {"{\"core.dns_address\":\":9\"}", "cannot set 'core.dns_address' to ':9': not implemented"},
         {"{\"core.https_trusted_proxy\":\"192.0.2.1,proxy\"}", "cannot set 'core.https_trusted_proxy' to '192.0.2.1,proxy': Not an IP address \"proxy\""},
         {"{\"cluster.max_voters\":3}", "cannot set 'cluster.max_voters': invalid type float64"},
         {"{\"cluster.max_voters\":true}", "cannot set 'cluster.max_voters' to 'true': invalid integer"},

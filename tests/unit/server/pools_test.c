@@ -17,7 +17,7 @@ static void drivers(void **state)
     assert_string_equal(err.text, "Unknown driver \"floppy\"; there are btrfs, ceph, dir, lvm and zfs");
     assert_int_equal(pool_driver_check("", &err), STATUS_INVALID_ARGUMENT);
     assert_int_equal(pool_driver_check("cephfs", &err), STATUS_FAILED_PRECONDITION); /* before anything is recorded */
-    assert_non_null(strstr(err.text, "not built yet"));
+    assert_non_null(strstr(err.text, "not implemented"));
 }
 
 static void names(void **state)
