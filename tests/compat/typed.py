@@ -161,7 +161,7 @@ def projects(member):
     for subnet in ("192.0.2.1/24", "2001:db8::1/64"):
         refused(
             400,
-            f'subnets" value: Address bits behind the prefix of a subnet must be zero: "lxdbr0:{subnet}"',
+            f'subnets" value: The host bits of a subnet must be zero: "lxdbr0:{subnet}"',
             member.rest.patch,
             "/1.0/projects/sites",
             {"config": {"restricted.networks.subnets": f"lxdbr0:{subnet}"}},

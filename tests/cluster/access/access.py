@@ -153,7 +153,7 @@ def clients_of_an_authority(member):
     with open(f"{member.dir}/ca.crl", "w", encoding="ascii") as file:
         file.write("no list")
     wait_until(lambda: signed.get("/1.0")["auth"] == "untrusted", 10, "nobody trusted without knowing who is revoked")
-    assert "ca.crl has no list in PEM" in member.log_tail(1000)
+    assert "ca.crl has no PEM revocation list" in member.log_tail(1000)
     shutil.copy(f"{folder}/ca.crl", f"{member.dir}/ca.crl")
     wait_until(lambda: signed.get("/1.0")["auth"] == "trusted", 10, "trust by signature again")
     member.rest.patch("/1.0", {"config": {"core.trust_ca_certificates": ""}})

@@ -459,7 +459,7 @@ def check_disks(member):
                           ("memory", "source=tmpfs: size=1MB")):
         member.lxc("config", "device", "add", "c1", name, "disk", f"path=/mnt/{name}", *options.split())
     for error, options in (("needs a block device", f"source={source} raw.mount.options=uid=7"),
-                           ("not built yet", "source=ceph:pool/volume"),
+                           ("not implemented", "source=ceph:pool/volume"),
                            ("Invalid value", f"source={source} limits.max=fast"),
                            ("on no block device", "source=/proc limits.max=1MB")):
         result = member.lxc("config", "device", "add", "c1", "bad", "disk", "path=/bad", *options.split(), check=False)

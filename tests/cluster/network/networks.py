@@ -57,8 +57,8 @@ def network_bridge_serves_containers():
     for last in (".0", ".255"):
         edge = {"eth0": static | {"ipv4.address": gateway.rsplit(".", 1)[0] + last}}
         refused(400, 'device option "ipv4.address"', member.rest.post, "/1.0/profiles", {"name": "edge", "devices": edge})
-        refused(400, "which no interface can have", member.rest.patch, "/1.0/profiles/default", {"devices": edge})
-        refused(400, "which no interface can have", member.rest.patch, "/1.0/instances/c1", {"devices": edge})
+        refused(400, "which an interface cannot have", member.rest.patch, "/1.0/profiles/default", {"devices": edge})
+        refused(400, "which an interface cannot have", member.rest.patch, "/1.0/instances/c1", {"devices": edge})
     member.lxc("launch", "bb", "c2", "-d", f"eth0,ipv4.address={fixed}")
     wait_until(lambda: address("c2") == fixed, 60, "the fixed address of c2")
     assert lease(member, "br0", "static", "c2")[0]["address"] == fixed
@@ -154,9 +154,9 @@ def network_keys_and_names():
     for kind, code, text in (("ovn", 501, "not implemented"), ("sriov", 501, "not implemented"), ("wire", 400, "Unrecognised network type")):
         refused(code, text, create, member, "n1", type=kind)
     for config, text in (({"nope": "1"}, 'Invalid option for network "n1" option "nope"'),
-                         ({"fan.type": "vxlan"}, 'not built yet: fan.type of network "n1"'),
+                         ({"fan.type": "vxlan"}, 'not implemented: fan.type of network "n1"'),
                          ({"ipv4.address": "10.0.0.0/24"}, "ipv4.address"), ({"ipv4.address": "10.0.0.1"}, "ipv4.address"),
-                         ({"bridge.driver": "openvswitch"}, "not built yet: bridge.driver=openvswitch"),
+                         ({"bridge.driver": "openvswitch"}, "not implemented: bridge.driver=openvswitch"),
                          ({"ipv4.nat": "perhaps"}, "ipv4.nat"), ({"bridge.mtu": "1"}, "bridge.mtu"), ({"dns.mode": "x"}, "dns.mode"),
                          ({"ipv4.address": "10.9.0.1/24", "ipv4.dhcp.ranges": "10.8.0.1-10.8.0.2"}, "10.8.0.1-10.8.0.2"),
                          ({"bridge.hwaddr": "01:16:3e:00:00:01"}, "bridge.hwaddr"), ({"bridge.mtu": "1000"}, "minimum MTU")):
