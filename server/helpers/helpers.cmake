@@ -7,12 +7,12 @@ target_link_libraries(covey_templates PUBLIC covey_core PkgConfig::YAML PkgConfi
 # covey-instance and covey-archive: each takes what it needs of the same library, and loads only what that needs.
 set(helper_programs covey-instance covey-archive)
 set(covey-instance_main "${CMAKE_CURRENT_LIST_DIR}/instance/main.c")
-set(covey-archive_main "${CMAKE_CURRENT_LIST_DIR}/archive/archive_main.c")
+set(covey-archive_main "${CMAKE_CURRENT_LIST_DIR}/archive/main.c")
 file(GLOB_RECURSE helper_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/instance/*.c
   ${CMAKE_CURRENT_LIST_DIR}/archive/*.c ${CMAKE_CURRENT_LIST_DIR}/common/*.c)
 list(REMOVE_ITEM helper_sources ${covey-instance_main} ${covey-archive_main})
 list(APPEND helper_sources ${templates_sources})
-foreach(rules id_ranges device_rules device_options amounts proxy_rules)
+foreach(rules id_ranges key_table expiry device_rules device_options amounts proxy_rules)
   list(APPEND helper_sources "${PROJECT_SOURCE_DIR}/server/model/${rules}.c")
 endforeach()
 # Never gRPC here: these programs fork.

@@ -1,9 +1,10 @@
-# One libFuzzer program per decoder: fuzz_<noun>.c, its seeds below seeds/ (text) or made by seeds.py.
+# One libFuzzer program for each decoder: fuzz_NAME.c. Its seeds are in seeds/ (text) or are created by seeds.py.
 function(covey_fuzz noun)
   add_executable(fuzz_${noun} fuzz_${noun}.c)
   target_link_libraries(fuzz_${noun} PRIVATE covey_flags ${ARGN})
   target_link_options(fuzz_${noun} PRIVATE -fsanitize=fuzzer)
-  set_target_properties(fuzz_${noun} PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/fuzz" EXCLUDE_FROM_ALL ON)
+  set_target_properties(fuzz_${noun} PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/fuzz"
+    EXCLUDE_FROM_ALL ON)
   add_dependencies(fuzz_targets fuzz_${noun})
 endfunction()
 add_custom_target(fuzz_targets)
@@ -23,7 +24,7 @@ covey_fuzz(route covey_gateway)
 covey_fuzz(filter covey_server)
 covey_fuzz(backup covey_storage_sql)
 covey_fuzz(archive covey_contract covey_templates PkgConfig::ARCHIVE PkgConfig::ZLIB PkgConfig::LXC PkgConfig::JANSSON)
-foreach(part archive/archive archive/early common/fields archive/gunzip)
+foreach(part archive/archive common/writeback common/fields archive/gunzip)
   target_sources(fuzz_archive PRIVATE "${PROJECT_SOURCE_DIR}/server/helpers/${part}.c")
 endforeach()
 covey_fuzz(gateway covey_gateway cmocka)

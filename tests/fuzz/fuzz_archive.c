@@ -1,6 +1,6 @@
 /* Image archives as the helper reads them: metadata.yaml is found, names of entries are cleaned. libarchive itself is not instrumented. */
 #include "fuzz.h"
-#include "server/helpers/common/helper.h"
+#include "server/helpers/archive/archive_io.h"
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <unistd.h>

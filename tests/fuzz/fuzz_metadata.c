@@ -1,4 +1,4 @@
-/* metadata.yaml of an image that somebody uploads: what was read can be written and reads back the same. */
+/* metadata.yaml of an uploaded image: what was parsed can be written, and parses to the same value. */
 #include "fuzz.h"
 #include "server/lib/templates/metadata.h"
 

@@ -1,4 +1,4 @@
-/* Templates of an image that somebody uploads: they end, within their limits, and a refusal says why. */
+/* Templates of an uploaded image: rendering ends within its limits, and a refusal has a reason. */
 #include "fuzz.h"
 #include "server/lib/templates/render.h"
 

@@ -1,4 +1,4 @@
-/* Programs that somebody writes: they end within their limits, twice in the same way, and an error says why. */
+/* Arbitrary programs: they end within their limits, give the same result twice, and every error has a reason. */
 #include "fuzz.h"
 #include "server/lib/starlark/starlark.h"
 
@@ -11,7 +11,7 @@ static void must_explain(const struct starlark_error *error)
     must(error->status != STARLARK_REFUSED || (error->line > 0 && error->column > 0));
 }
 
-/* Runs a text; returns how it ended, and what repr(x) was when it defined x. */
+/* Runs a text and returns how it ended. If it defined x, also gets repr(x). */
 static struct starlark_error run(const char *text, size_t len, char **repr, size_t *repr_len)
 {
     struct starlark_program *program;
@@ -37,7 +37,7 @@ static struct starlark_error run(const char *text, size_t len, char **repr, size
     return error;
 }
 
-/* What repr() writes means the same value, if it is a program at all (a function is none). */
+/* The output of repr() evaluates to the same value, if it is a valid program (that of a function is not). */
 static void read_back(const char *repr, size_t repr_len)
 {
     char *text = xmalloc(repr_len + 4), *again;

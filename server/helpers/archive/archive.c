@@ -1,6 +1,7 @@
 /* Reading image archives: the filters and formats that images may have (spec/api.md 8.3), checked entry names, and finding
  * metadata.yaml. Runs on hostile input: in a confined child, never in the daemon. */
-#include "server/helpers/common/helper.h"
+#include "archive_io.h"
+#include "server/helpers/common/writeback.h"
 #include "server/lib/templates/metadata.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -29,7 +30,7 @@ static struct archive *open_filtered(int fd, int (*support_format)(struct archiv
              archive_read_support_filter_lzma(a) | archive_read_support_filter_zstd(a) | archive_read_support_filter_lz4(a);
     if (rc != ARCHIVE_OK) {
         /* A filter without its library would start a program of that name: not here. */
-        error_set(err, STATUS_INTERNAL, "The archive library lacks a compression format: %s", archive_error_string(a));
+        error_set(err, STATUS_INTERNAL, "libarchive lacks a compression format: %s", archive_error_string(a));
         archive_read_free(a);
         return NULL;
     }
@@ -62,7 +63,7 @@ static la_ssize_t read_span(struct archive *a, void *ud, const void **block)
         int64_t *left = span->skip > 0 ? &span->skip : &span->length;
         const ssize_t n = read(span->fd, data, *left < ARCHIVE_BLOCK_BYTES ? (size_t)*left : ARCHIVE_BLOCK_BYTES);
         if (n <= 0) {
-            archive_set_error(a, EIO, "%s", n < 0 ? strerror(errno) : "it ends too early");
+            archive_set_error(a, EIO, "%s", n < 0 ? strerror(errno) : "it is truncated");
             return ARCHIVE_FATAL;
         }
         *left -= n;
@@ -133,7 +134,7 @@ int helper__check_space(int64_t *unchecked, int64_t more, struct error *err)
     *unchecked = 0;
     if (statvfs("/", &fs) == 0 && (int64_t)fs.f_bavail * (int64_t)fs.f_frsize < FREE_BYTES_MIN)
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "No space left for the instance's files");
-    helper__write_early(open("/", O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    helper__start_writeback(open("/", O_RDONLY | O_DIRECTORY | O_CLOEXEC));
     return STATUS_OK;
 }
 
@@ -206,7 +207,7 @@ static int find_metadata(struct archive *a, int64_t bytes_max, bool whole, struc
     for (int64_t count = 0; !metadata || !rootfs; count++) {
         int rc = archive_read_next_header(a, &entry);
         if (rc == ARCHIVE_EOF)
-            return error_set(err, STATUS_INVALID_ARGUMENT, metadata ? "Image has no rootfs folder" : "Metadata tarball is missing metadata.yaml");
+            return error_set(err, STATUS_INVALID_ARGUMENT, metadata ? "Image has no rootfs directory" : "Metadata tarball is missing metadata.yaml");
         if (rc < ARCHIVE_WARN)
             return error_set(err, STATUS_INVALID_ARGUMENT, "The file is not a readable archive: %s", archive_error_string(a));
         if (count >= METADATA_ENTRIES_MAX)
@@ -221,7 +222,7 @@ static int find_metadata(struct archive *a, int64_t bytes_max, bool whole, struc
         }
         if ((!metadata || !rootfs) && stored_bytes(entry) > bytes_max - archive_filter_bytes(a, 0))
             return error_set(err, STATUS_INVALID_ARGUMENT, "Image has no %s within the first %lld MiB of its content: put it at the start of the archive",
-                             metadata ? "rootfs folder" : "metadata.yaml", (long long)(bytes_max >> 20));
+                             metadata ? "rootfs directory" : "metadata.yaml", (long long)(bytes_max >> 20));
     }
     return STATUS_OK;
 }
@@ -249,7 +250,7 @@ int helper__archive_check(int fd, struct error *err)
     if (!a)
         return err->code;
     int status = archive_read_next_header(a, &entry) >= ARCHIVE_WARN
-                     ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Image's root is not a readable archive: %s", archive_error_string(a));
+                     ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "The image's root file system is not a readable archive: %s", archive_error_string(a));
     archive_read_free(a);
     return status;
 }

@@ -1,8 +1,11 @@
-/* `backup`: volumes of an instance, or a custom one, as one file of LXD's form. What each volume holds is read by a child
- * with the rights of its container's root (transfer.c); another one, without any rights, compresses what all of them
- * write. It ends when its file is removed: nobody wants the backup any more. */
-#include "server/helpers/common/helper.h"
+/* `backup`: writes an instance's volumes, or a custom volume, as one file in LXD's format. A child with the privileges
+ * of the container's root reads each volume (transfer.c), and a child without privileges compresses their output.
+ * Removing the file cancels the backup. */
+#include "backup_format.h"
+#include "commands.h"
+#include "compression.h"
 #include "server/lib/templates/yaml_text.h"
+#include "tar_part.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/openat2.h>
@@ -12,20 +15,21 @@
 #include <unistd.h>
 
 enum {
-    END_BYTES = 1024,           /* zeros behind the last file */
-    INDEX_BYTES_MAX = 16 << 20, /* no reader takes more */
+    END_BYTES = 1024,           /* the zeros that end a tar archive */
+    INDEX_BYTES_MAX = 16 << 20, /* the limit of backup_index.c */
 };
 
 static int write_yaml(int stream, const char *path, int mode, const json_t *value, struct error *err)
 {
     struct buf text = {0};
     int status = yaml_write(value, path, INDEX_BYTES_MAX, &text, err);
-    status = status ? status : helper__part_text(stream, path, mode, &text, err);
+    if (!status)
+        status = helper__part_text(stream, path, mode, &text, err);
     buf_free(&text);
     return status;
 }
 
-/* A volume that is a disk: its bytes are one file beside where others have their folder. */
+/* A block volume is stored as one file, beside the path at which other volumes have their directory. */
 static int write_disk(const char *volume, const char *prefix, int stream, struct confined_result *result,
                       struct error *err)
 {
@@ -51,7 +55,7 @@ static int write_disk(const char *volume, const char *prefix, int stream, struct
     return status;
 }
 
-/* What the driver of the pool made of a volume. */
+/* Writes a stream that the pool's driver has created from a volume. */
 static int write_stream(const char *stream, const char *prefix, int to, struct confined_result *result,
                         struct error *err)
 {
@@ -71,8 +75,8 @@ static int write_stream(const char *stream, const char *prefix, int to, struct c
     return status;
 }
 
-/* The configuration is in the index and again in backup.yaml, which comes early so that an import need not search for it.
- * By its digest in the index an import knows which of the two was edited. */
+/* The configuration is in the index and again in backup.yaml, which comes early so that an import need not search for
+ * it. Its digest in the index tells an import which of the two was edited. */
 static int write_index(const json_t *in, int stream, struct error *err)
 {
     json_t *index = json_object_get(in, "index");
@@ -122,20 +126,21 @@ static int write_all(const json_t *in, int stream, struct confined_result *resul
         result->bytes += one.bytes;
     }
     if (!status && write(stream, end, sizeof(end)) != (ssize_t)sizeof(end)) {
-        status = error_set(err, STATUS_UNAVAILABLE, "Failed to end the backup");
+        status = error_set(err, STATUS_UNAVAILABLE, "Failed to finish the backup");
     }
     return status;
 }
 
-/* "file" (there already, to be filled), "compression" (compressor.c), "index" (of the whole, as JSON), "config": where in the archive
- * the part "config" of that is told again, "volumes" (each "volume", "prefix", "folder", "disk", "stream"), "header" (of streams), "size" (of id maps) -> "entries", "bytes". */
+/* Input: "file" (an existing file to fill), "compression" (compressor.c), "index" (as JSON), "config" (the path in the
+ * archive at which the index's "config" is repeated), "volumes" (each with "volume", "prefix", "folder", "disk" and
+ * "stream"), "header" (for streams) and "size" (of UID/GID maps). Output: "entries" and "bytes". */
 int helper__backup(const json_t *in, json_t *out, struct error *err)
 {
     struct compressor compressor = {0};
     struct confined_result result = {0};
     int file = open(helper__text(in, "file"), O_WRONLY | O_CLOEXEC | O_NOFOLLOW);
     if (file < 0) {
-        return errno == ENOENT ? error_set(err, STATUS_CANCELLED, "The backup was given up")
+        return errno == ENOENT ? error_set(err, STATUS_CANCELLED, "The backup was cancelled")
                                : error_errno(err, errno, "Failed to open the backup");
     }
     int status = helper__compressor_begin(json_object_get(in, "compression"), file, "backup", &compressor, err);

@@ -1,5 +1,7 @@
-/* Where the files of a volume lie in a backup, and what comes back of one that anybody may have made. */
-#include "server/helpers/common/helper.h"
+/* Maps the files of a volume to the entries of a backup, and the entries of an untrusted backup to files. */
+#include "archive_io.h"
+#include "backup_format.h"
+#include "entries.h"
 #include <endian.h>
 #include <stdlib.h>
 #include <string.h>
@@ -7,7 +9,7 @@
 #include <sys/xattr.h>
 
 enum {
-    LIST_BYTES_MAX = 65536 /* the longest attribute */,
+    LIST_BYTES_MAX = 65536 /* the largest extended attribute */,
     LIST_HEAD_BYTES = 4,
     LIST_ENTRY_BYTES = 8,
     PERMISSIONS = 07777
@@ -15,8 +17,8 @@ enum {
 
 static const char *const lists[] = {"system.posix_acl_access", "system.posix_acl_default"};
 
-/* Access lists travel as attributes, as LXD has them: tar restores those without being told to. */
-static void take_lists(struct archive_entry *entry, const char *path)
+/* ACLs are stored as extended attributes, as in LXD, because tar restores those by default. */
+static void store_acls(struct archive_entry *entry, const char *path)
 {
     char value[LIST_BYTES_MAX];
     struct stat st;
@@ -24,7 +26,7 @@ static void take_lists(struct archive_entry *entry, const char *path)
         return;
     }
     archive_entry_acl_clear(entry);
-    archive_entry_set_perm(entry, st.st_mode & PERMISSIONS); /* the list had changed them */
+    archive_entry_set_perm(entry, st.st_mode & PERMISSIONS); /* setting the ACL changed the permissions */
     for (size_t i = 0; i < sizeof(lists) / sizeof(*lists); i++) {
         ssize_t size = lgetxattr(path, lists[i], value, sizeof(value));
         if (size > 0) {
@@ -33,8 +35,8 @@ static void take_lists(struct archive_entry *entry, const char *path)
     }
 }
 
-/* One as the library knows it, which sets it when all files are there: else they would inherit it. */
-static void add_list(struct archive_entry *entry, int type, const unsigned char *value, size_t size)
+/* Adds an ACL in libarchive's form. libarchive sets it after all files exist, so that they do not inherit it. */
+static void add_acl(struct archive_entry *entry, int type, const unsigned char *value, size_t size)
 {
     static const struct {
         uint16_t kernel;
@@ -49,7 +51,8 @@ static void add_list(struct archive_entry *entry, int type, const unsigned char 
         memcpy(&id, value + at + 4, sizeof(id));
         id = le32toh(id);
         for (size_t i = 0; i < sizeof(tags) / sizeof(*tags); i++) {
-            if (tags[i].kernel == tag && (!tags[i].named || id != UINT32_MAX)) { /* else somebody outside */
+            /* UINT32_MAX is an ID outside the container */
+            if (tags[i].kernel == tag && (!tags[i].named || id != UINT32_MAX)) {
                 archive_entry_acl_add_entry(entry, type, value[at + 2] & 7, tags[i].tag, tags[i].named ? (int)id : -1,
                                             NULL);
             }
@@ -67,7 +70,7 @@ void helper__adopt_lists(struct archive_entry *entry)
     while (archive_entry_xattr_next(entry, &name, &value, &size) == ARCHIVE_OK) {
         for (size_t i = 0; i < sizeof(lists) / sizeof(*lists); i++) {
             if (str_eq(name, lists[i])) {
-                add_list(entry, types[i], value, size);
+                add_acl(entry, types[i], value, size);
             }
         }
     }
@@ -77,15 +80,15 @@ bool helper__place_entry(struct archive_entry *entry, const struct backup_place 
 {
     const char *path = archive_entry_pathname(entry) + 1; /* without the "." */
     char *inside = xasprintf("/%s%s", place->folder, path), *name = xasprintf("%s%s", place->prefix, path);
-    take_lists(entry, inside);
+    store_acls(entry, inside);
     archive_entry_set_pathname(entry, name);
     free(inside);
     free(name);
-    return archive_entry_filetype(entry) != AE_IFSOCK; /* archives have none; who listens makes it anew */
+    return archive_entry_filetype(entry) != AE_IFSOCK; /* tar cannot store sockets; the listener creates them again */
 }
 
-/* The name behind the prefix; NULL: it lies elsewhere. */
-static const char *behind(const char *path, const char *prefix)
+/* Returns the part of the path after the prefix, or NULL if it has another prefix. */
+static const char *strip_prefix(const char *path, const char *prefix)
 {
     size_t len = strlen(prefix);
     if (!str_prefix(path, prefix) || (path[len] && path[len] != '/')) {
@@ -94,7 +97,7 @@ static const char *behind(const char *path, const char *prefix)
     return path + len + (path[len] == '/');
 }
 
-/* A name in the archive as one in the volume; *taken: it is one. */
+/* Converts a name in the archive to a name in the volume. Sets *taken if it belongs to the volume. */
 static int adopt_name(const char *name, const struct backup_place *place, char out[HELPER_PATH_BYTES_MAX], bool *taken,
                       struct error *err)
 {
@@ -102,7 +105,7 @@ static int adopt_name(const char *name, const struct backup_place *place, char o
     if (!helper__entry_path(name, path, sizeof(path), err)) {
         return (int)err->code;
     }
-    const char *rest = behind(path, place->prefix);
+    const char *rest = strip_prefix(path, place->prefix);
     *taken = rest && (*place->folder || helper__belongs(rest));
     if (*taken && snprintf(out, HELPER_PATH_BYTES_MAX, "%s%s%s", place->folder, *place->folder && *rest ? "/" : "",
                            rest) >= HELPER_PATH_BYTES_MAX) {
@@ -112,7 +115,7 @@ static int adopt_name(const char *name, const struct backup_place *place, char o
     return STATUS_OK;
 }
 
-/* -1: the volume has no such id. Beside the root folder lie files of the host's root. */
+/* Returns -1 if the volume's map lacks the ID. The files beside the root directory belong to the host's root. */
 static int64_t adopt_id(const struct id_ranges *owners, bool group, int64_t id, bool root)
 {
     int64_t inside = id_ranges_inside(owners, group, id);
@@ -133,9 +136,9 @@ int helper__adopt_entry(struct archive_entry *entry, const struct backup_place *
         return (int)err->code;
     }
     if (target && (!inside || helper__in_rootfs(link) !=
-                                  helper__in_rootfs(path))) { /* nor may a container reach what describes it */
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "The backup has a link to a file outside of its volume: \"%.200s\"", target);
+                                  helper__in_rootfs(path))) { /* a hard link must not give a container its metadata */
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The backup has a link to a file outside its volume: \"%.200s\"",
+                         target);
     }
     *taken = target || type == AE_IFREG || type == AE_IFDIR || type == AE_IFLNK || type == AE_IFIFO ||
              type == AE_IFCHR || type == AE_IFBLK;

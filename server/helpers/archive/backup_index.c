@@ -1,6 +1,8 @@
-/* `backup-index`: what a backup says of itself, and where its snapshots are. `backup-stream`: the backup as an uncompressed
- * tar archive. The file may be anybody's: a child without privileges reads it. */
-#include "server/helpers/common/helper.h"
+/* `backup-index` reads a backup's metadata and the positions of its snapshots. `backup-stream` outputs the backup as an
+ * uncompressed tar archive. The file is untrusted, so a child without privileges reads it. */
+#include "archive_io.h"
+#include "backup_format.h"
+#include "commands.h"
 #include "server/lib/templates/yaml_text.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -8,12 +10,12 @@
 #include <unistd.h>
 
 enum {
-    INDEX_BYTES_MAX = 16 << 20, /* of one with thousands of snapshots */
+    INDEX_BYTES_MAX = 16 << 20, /* enough for thousands of snapshots */
     INDEX_EVENTS_MAX = 4 << 20,
     SNAPSHOTS_MAX = 10000, /* as many as an instance or a volume can have */
     BLOCK_BYTES = 256 << 10,
 };
-#define HEADER "backup/optimized_header.yaml" /* what streams there are */
+#define HEADER "backup/optimized_header.yaml" /* lists the streams */
 #define CONFIG "backup/container/" BACKUP_CONFIG
 
 struct scan {
@@ -21,7 +23,7 @@ struct scan {
     json_t *index, *config, *header;
     char config_digest[65];
     json_t *layout;  /* the path of each snapshot -> [start, end] in the uncompressed archive */
-    json_t *current; /* the span of the last entry, borrowed; NULL: that was no part of a snapshot */
+    json_t *current; /* the span of the last entry, borrowed; NULL if it was not in a snapshot */
 };
 
 /* ---- the configuration ---- */
@@ -80,8 +82,8 @@ static int convert_to_version_1(json_t *config, struct error *err)
     return STATUS_OK;
 }
 
-/* What nobody asks for makes most of a long index. */
-static void prune(json_t *config)
+/* Removes unused fields, which make up most of a long index. */
+static void prune_config(json_t *config)
 {
     json_t *one;
     size_t i;
@@ -135,7 +137,7 @@ static int begin_entry(struct scan *scan, const char *path, struct error *err)
 
 /* ---- the scan ---- */
 
-static bool index_says(const struct scan *scan, const char *key, const char *value)
+static bool index_has_value(const struct scan *scan, const char *key, const char *value)
 {
     return str_eq(helper__text(scan->index, key), value);
 }
@@ -143,17 +145,18 @@ static bool index_says(const struct scan *scan, const char *key, const char *val
 /* With a single snapshot, finding it takes as long as unpacking it. */
 static bool needs_layout(const struct scan *scan)
 {
-    return json_array_size(json_object_get(scan->index, "snapshots")) > 1 && !index_says(scan, "optimized", "true");
+    return json_array_size(json_object_get(scan->index, "snapshots")) > 1 &&
+           !index_has_value(scan, "optimized", "true");
 }
 
 static bool lacks_header(const struct scan *scan)
 {
-    return !scan->header && index_says(scan, "optimized_header", "true");
+    return !scan->header && index_has_value(scan, "optimized_header", "true");
 }
 
 static bool may_stop(const struct scan *scan)
 {
-    const bool only_index = index_says(scan, "optimized", "true") || index_says(scan, "type", "custom");
+    const bool only_index = index_has_value(scan, "optimized", "true") || index_has_value(scan, "type", "custom");
     return scan->index && (scan->config || (only_index && json_object_get(scan->index, "config"))) &&
            !lacks_header(scan) && !needs_layout(scan);
 }
@@ -202,13 +205,13 @@ static int complete_index(const struct scan *scan, struct error *err)
     if (!scan->index) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Backup is missing index.yaml");
     }
-    if (scan->config &&
-        (!json_object_get(scan->index, "config") || !index_says(scan, BACKUP_CONFIG_DIGEST, scan->config_digest))) {
+    if (scan->config && (!json_object_get(scan->index, "config") ||
+                         !index_has_value(scan, BACKUP_CONFIG_DIGEST, scan->config_digest))) {
         json_object_set(scan->index, "config", scan->config);
     }
     json_t *config = json_object_get(scan->index, "config");
     if (!config) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Backup has no configuration in it");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The backup has no configuration");
     }
     if (lacks_header(scan)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Backup is missing optimized_header.yaml");
@@ -216,22 +219,22 @@ static int complete_index(const struct scan *scan, struct error *err)
     if (convert_to_version_1(config, err) != STATUS_OK) {
         return (int)err->code;
     }
-    prune(config);
+    prune_config(config);
     json_object_set(scan->index, "header", scan->header);
     json_object_set(scan->index, "layout", needs_layout(scan) ? scan->layout : json_null());
     return STATUS_OK;
 }
 
-struct reading {
-    helper_question work;
+struct read_job {
+    helper_query work;
     int archive;
-    int stream; /* of backup-stream */
+    int stream; /* the output of backup-stream */
     json_t *out;
 };
 
 static int read_index(void *ud, json_t *out, struct error *err)
 {
-    const struct reading *reading = ud;
+    const struct read_job *reading = ud;
     struct scan scan = {.archive = helper__archive_open(reading->archive, NULL, err)};
     if (!scan.archive) {
         return (int)err->code;
@@ -251,7 +254,7 @@ static int read_index(void *ud, json_t *out, struct error *err)
 static int copy_decompressed(void *ud, json_t *out, struct error *err)
 {
     static char block[BLOCK_BYTES];
-    const struct reading *reading = ud;
+    const struct read_job *reading = ud;
     struct archive_entry *entry;
     struct archive *archive = helper__archive_open_raw(reading->archive, err);
     if (!archive) {
@@ -275,12 +278,12 @@ static int copy_decompressed(void *ud, json_t *out, struct error *err)
 static int read_confined(void *ud, int archive, struct error *err)
 {
     const struct confined nothing = {.uid = -1, .gid = -1, .folder = -1};
-    struct reading *reading = ud;
+    struct read_job *reading = ud;
     reading->archive = archive;
-    return helper__ask_confined(&nothing, reading->work, reading, reading->out, err);
+    return helper__query_confined(&nothing, reading->work, reading, reading->out, err);
 }
 
-static int read_file(const json_t *in, struct reading *reading, struct error *err)
+static int read_file(const json_t *in, struct read_job *reading, struct error *err)
 {
     int file = open(helper__text(in, "file"), O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     if (file < 0) {
@@ -291,17 +294,17 @@ static int read_file(const json_t *in, struct reading *reading, struct error *er
     return status;
 }
 
-/* "file" -> "index", in version 1 of the format: all its values are texts, lists and maps. Added are "header" (of an
- * optimized backup) and "layout" (see struct scan; null unless there are several snapshots). */
+/* Input: "file". Output: "index", in version 1 of the format, with only strings, lists and maps as values. It also has
+ * "header" (for an optimized backup) and "layout" (see struct scan; null unless there are several snapshots). */
 int helper__backup_index(const json_t *in, json_t *out, struct error *err)
 {
-    return read_file(in, &(struct reading){.work = read_index, .out = out}, err);
+    return read_file(in, &(struct read_job){.work = read_index, .out = out}, err);
 }
 
-/* "file", "stream" (a pipe to write to). */
+/* Input: "file" and "stream" (a pipe to write to). */
 int helper__backup_stream(const json_t *in, json_t *out, struct error *err)
 {
-    struct reading reading = {
+    struct read_job reading = {
         .work = copy_decompressed, .stream = open(helper__text(in, "stream"), O_WRONLY | O_CLOEXEC), .out = out};
     if (reading.stream < 0) {
         return error_errno(err, errno, "Failed to open the transfer");

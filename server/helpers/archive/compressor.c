@@ -1,6 +1,7 @@
-/* Compresses a backup or an image: a child without any privileges reads the tar archive from a pipe and writes the result
- * to a file or to another pipe. It has no memory limit, because only the setting decides how much the algorithm takes. */
-#include "server/helpers/common/helper.h"
+/* Compresses a backup or an image. A child without privileges reads the tar archive from a pipe, and writes the result
+ * to a file or another pipe. It has no memory limit, because the algorithm's memory use depends only on the setting. */
+#include "archive_io.h"
+#include "server/helpers/common/confine.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -14,20 +15,20 @@ enum {
     BLOCK_BYTES = 256 << 10,
     CHECK_BYTES = 8 << 20, /* written between two checks of the disk */
 };
-#define FREE_BYTES_MIN (INT64_C(128) << 20) /* left on the disk: the database may be there too */
-#define ZSTD_LONG_WINDOW_LOG "27"           /* the largest that decompressors accept without being told */
+#define FREE_BYTES_MIN (INT64_C(128) << 20) /* kept free, because the database may be on the same disk */
+#define ZSTD_LONG_WINDOW_LOG "27"           /* the largest window that decompressors accept by default */
 
-struct outcome {
+struct compressor_result {
     int status;
     struct error err;
 };
 
 struct sink {
     int file;
-    bool is_regular;  /* else a pipe */
+    bool is_regular;  /* otherwise it is a pipe */
     const char *what; /* "backup" or "image" */
     int64_t unchecked;
-    struct error err; /* why the file takes no more */
+    struct error err; /* why writing to the file failed */
 };
 
 /* How much may still be written to the file system of `file`. */
@@ -46,7 +47,7 @@ static int check_file(struct sink *sink, size_t more)
     }
     sink->unchecked = 0;
     if (fstat(sink->file, &st) == 0 && st.st_nlink == 0) {
-        return error_set(&sink->err, STATUS_CANCELLED, "The %s was given up", sink->what);
+        return error_set(&sink->err, STATUS_CANCELLED, "The %s was cancelled", sink->what);
     }
     if (usable_bytes(sink->file) < 0) {
         return error_set(&sink->err, STATUS_RESOURCE_EXHAUSTED, "No space left for the %s", sink->what);
@@ -95,7 +96,7 @@ static int add_filter(struct archive *archive, const json_t *setting, struct err
         rc = archive_write_set_filter_option(archive, NULL, "compression-level", level);
     }
     if (rc != ARCHIVE_OK) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "This member cannot compress by %s", name);
+        return error_set(err, STATUS_INVALID_ARGUMENT, "This member cannot compress with %s", name);
     }
     /* Not every filter and version of the library has these options, and the result is valid without them. */
     if (*threads) {
@@ -184,11 +185,11 @@ int helper__compressor_begin(const json_t *setting, int file, const char *what, 
     int stream[2], answer[2];
     struct stat st;
     if (fstat(file, &st) < 0 || pipe2(stream, O_CLOEXEC) < 0 || pipe2(answer, O_CLOEXEC) < 0) {
-        return error_errno(err, errno, "Failed to make a pipe");
+        return error_errno(err, errno, "Failed to create a pipe");
     }
     *out = (struct compressor){.pid = fork(), .stream = stream[1], .answer = answer[0]};
     if (out->pid == 0) {
-        struct outcome outcome = {.err = ERROR_INIT};
+        struct compressor_result outcome = {.err = ERROR_INIT};
         struct sink sink = {.file = file, .is_regular = S_ISREG(st.st_mode), .what = what, .err = ERROR_INIT};
         close(stream[1]);
         outcome.status = run_child(setting, stream[0], &sink, &outcome.err);
@@ -201,7 +202,7 @@ int helper__compressor_begin(const json_t *setting, int file, const char *what, 
 
 int helper__compressor_end(struct compressor *compressor, int status, struct error *err)
 {
-    struct outcome outcome = {.status = STATUS_INTERNAL, .err = ERROR_INIT};
+    struct compressor_result outcome = {.status = STATUS_INTERNAL, .err = ERROR_INIT};
     close(compressor->stream);
     if (read(compressor->answer, &outcome, sizeof(outcome)) != (ssize_t)sizeof(outcome)) {
         outcome.status = error_set(&outcome.err, STATUS_INTERNAL, "The compressing process was killed");

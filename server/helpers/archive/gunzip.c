@@ -1,7 +1,6 @@
-/* Files compressed by gzip. The archive library inflates them without comparing the checksum at their end, so that damaged
- * ones would pass for whole: here zlib does both, and the library gets the archive itself. Runs on hostile input, in a
- * confined child. */
-#include "server/helpers/common/helper.h"
+/* Decompresses gzip files. libarchive does not verify their checksum, so it would accept damaged files. Here zlib
+ * decompresses and verifies, and libarchive gets the plain archive. Runs on untrusted input, in a confined child. */
+#include "compression.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,15 +10,15 @@
 enum {
     IN_BYTES = 64 << 10,
     OUT_BYTES = 256 << 10,
-    GZIP_WINDOW_BITS = 16 + MAX_WBITS, /* with gzip's head and end, which zlib compares */
+    GZIP_WINDOW_BITS = 16 + MAX_WBITS, /* with gzip's header and trailer, which zlib verifies */
 };
 
 struct gunzip {
     int file;
     z_stream stream;
-    bool within; /* a part that has not ended */
+    bool within; /* inside a gzip member */
     bool ended;
-    const char *why; /* it is damaged */
+    const char *why; /* set if the file is damaged */
     uint8_t in[IN_BYTES], out[OUT_BYTES];
 };
 
@@ -38,8 +37,8 @@ bool helper__gunzip_open(int file, struct gunzip **out)
     return true;
 }
 
-/* More of the file, if nothing is left of what was read; false at its end. */
-static bool feed(struct gunzip *in)
+/* Reads more of the file if the input buffer is empty. Returns false at its end. */
+static bool refill_input(struct gunzip *in)
 {
     ssize_t n = 1;
     if (in->stream.avail_in == 0) {
@@ -54,15 +53,16 @@ static bool feed(struct gunzip *in)
     return n > 0;
 }
 
-/* Inflates until there is something, or nothing more: a file may have several parts, and anything behind the last. */
+/* Inflates until there is output or the file ends. A file may have several gzip members, and any data after the last.
+ */
 static size_t next_block(struct gunzip *in)
 {
     in->stream.next_out = in->out;
     in->stream.avail_out = sizeof(in->out);
     while (!in->ended && !in->why && in->stream.avail_out == sizeof(in->out)) {
-        const bool more = feed(in);
+        const bool more = refill_input(in);
         if (!more && in->within && !in->why)
-            in->why = "it ends too early";
+            in->why = "it is truncated";
         if (!more || (!in->within && *in->stream.next_in != 0x1f)) {
             in->ended = true;
             break;
@@ -72,7 +72,7 @@ static size_t next_block(struct gunzip *in)
         const int rc = inflate(&in->stream, Z_NO_FLUSH);
         in->within = rc != Z_STREAM_END;
         if (rc != Z_OK && rc != Z_STREAM_END && rc != Z_BUF_ERROR)
-            in->why = in->stream.msg ? in->stream.msg : "it is not gzip's";
+            in->why = in->stream.msg ? in->stream.msg : "it is not in gzip format";
     }
     return sizeof(in->out) - in->stream.avail_out;
 }

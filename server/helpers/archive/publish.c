@@ -1,6 +1,10 @@
-/* `publish`: an image of a container's root volume, or of a snapshot: metadata.yaml, templates/ and rootfs/ as one compressed tar archive, made with the rights
- * of the container's root. Equal files give equal images. */
-#include "server/helpers/common/helper.h"
+/* `publish`: creates an image from a container's root volume or snapshot. It is one compressed tar archive of
+ * metadata.yaml, templates/ and rootfs/, read with the privileges of the container's root. Equal files give equal
+ * images. */
+#include "backup_format.h"
+#include "commands.h"
+#include "compression.h"
+#include "instance_metadata.h"
 #include "server/lib/templates/metadata.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -14,11 +18,11 @@ enum { BLOCK_BYTES = 256 << 10 };
 struct publish {
     const json_t *in;
     struct confined volume;
-    int archive; /* where it goes */
+    int archive; /* the output */
 };
 
-/* The instance's own description, changed by what the request says. */
-static int describe(const json_t *in, json_t **out, struct error *err)
+/* Returns the instance's metadata with the request's changes. */
+static int build_metadata(const json_t *in, json_t **out, struct error *err)
 {
     const json_t *properties = json_object_get(in, "properties");
     int64_t expires = helper__number(in, "expires_at", 0);
@@ -45,7 +49,7 @@ static int write_description(const json_t *in, struct archive *out, struct error
 {
     json_t *metadata = NULL;
     struct buf yaml = {0};
-    int status = describe(in, &metadata, err);
+    int status = build_metadata(in, &metadata, err);
     if (status == STATUS_OK) {
         status = metadata_write(metadata, &yaml, err);
     }
@@ -58,7 +62,7 @@ static int write_description(const json_t *in, struct archive *out, struct error
         archive_entry_set_mtime(entry, (time_t)helper__number(metadata, "creation_date", 0), 0);
         if (archive_write_header(out, entry) != ARCHIVE_OK ||
             archive_write_data(out, yaml.data, yaml.len) != (la_ssize_t)yaml.len) {
-            status = error_set(err, STATUS_UNAVAILABLE, "The image broke off: %s", archive_error_string(out));
+            status = error_set(err, STATUS_UNAVAILABLE, "Failed to write the image: %s", archive_error_string(out));
         }
         archive_entry_free(entry);
     }
@@ -79,13 +83,13 @@ static int write_image(void *ud, struct confined_result *result, struct error *e
     if (!out) {
         core_oom();
     }
-    setlocale(LC_CTYPE, "C.UTF-8"); /* names in UTF-8 are for everybody */
+    setlocale(LC_CTYPE, "C.UTF-8"); /* store names as UTF-8, which is portable */
     if (archive_write_set_format_pax_restricted(out) != ARCHIVE_OK ||
         archive_write_set_options(out, "xattrheader=SCHILY") != ARCHIVE_OK ||
         archive_write_set_bytes_per_block(out, BLOCK_BYTES) != ARCHIVE_OK ||
         archive_write_set_bytes_in_last_block(out, 1) != ARCHIVE_OK ||
         archive_write_open_fd(out, in->archive) != ARCHIVE_OK) {
-        status = error_set(err, STATUS_INTERNAL, "Failed to begin the image: %s", archive_error_string(out));
+        status = error_set(err, STATUS_INTERNAL, "Failed to start the image: %s", archive_error_string(out));
     }
     if (status == STATUS_OK) {
         status = write_description(in->in, out, err);
@@ -97,14 +101,14 @@ static int write_image(void *ud, struct confined_result *result, struct error *e
         status = helper__pack_folder(out, "rootfs", result, err);
     }
     if (archive_write_close(out) != ARCHIVE_OK && status == STATUS_OK) {
-        status = error_set(err, STATUS_UNAVAILABLE, "The image broke off: %s", archive_error_string(out));
+        status = error_set(err, STATUS_UNAVAILABLE, "Failed to write the image: %s", archive_error_string(out));
     }
     archive_write_free(out);
     return status;
 }
 
-/* "volume", "size" (of its id map), "stream" (a pipe to write to), "compression" (compressor.c), "architecture" (when its metadata
- * has none), "properties", "expires_at". */
+/* Input: "volume", "size" (of its UID/GID map), "stream" (a pipe to write to), "compression" (compressor.c),
+ * "architecture" (used if the metadata has none), "properties" and "expires_at". */
 int helper__publish(const json_t *in, json_t *out, struct error *err)
 {
     struct compressor compressor = {0};

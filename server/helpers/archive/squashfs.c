@@ -1,7 +1,8 @@
-/* Images and backups as squashfs: sqfs2tar (squashfs-tools-ng) reads them, as a user without any rights and with little
- * memory whatever the number of processors, and writes a tar archive into a pipe. So they are unpacked by the same code,
- * with the same checks and limits, as all other archives. tar2sqfs writes them. */
-#include "server/helpers/common/helper.h"
+/* Images and backups in squashfs format. sqfs2tar (squashfs-tools-ng) converts one to a tar archive in a pipe. It runs
+ * without privileges, and with little memory regardless of the number of CPUs. So the same code unpacks it as any other
+ * archive, with the same checks and limits. tar2sqfs writes the format. */
+#include "compression.h"
+#include "server/helpers/common/confine.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -14,9 +15,9 @@
 
 enum {
     READER_MEMORY_BYTES_MAX = 512 << 20, /* address space */
-    MESSAGES_BYTES_MAX = 64 << 10,       /* a file of any kind that it writes */
-    MESSAGE_BYTES_MAX = 300,             /* of the last line, which tells why it failed */
-    REST_BYTES_MAX = 1 << 20,            /* of an archive behind its end: blocks of zeros */
+    MESSAGES_BYTES_MAX = 64 << 10,       /* the limit on any file that it writes */
+    MESSAGE_BYTES_MAX = 300,             /* of the last line, which says why it failed */
+    REST_BYTES_MAX = 1 << 20,            /* the zero padding after the end of an archive */
     EXIT_NO_PROGRAM = 127,
     EXIT_NOT_CONFINED = 126,
 };
@@ -53,7 +54,7 @@ static int start_reader(int image, struct squashfs *out, struct error *err)
     int ends[2];
     *out = (struct squashfs){.archive = -1, .messages = memfd_create("messages", MFD_CLOEXEC), .reader = -1};
     if (out->messages < 0 || pipe2(ends, O_CLOEXEC) < 0) {
-        error_errno(err, errno, "Failed to make a pipe");
+        error_errno(err, errno, "Failed to create a pipe");
         close(out->messages);
         return (int)err->code;
     }
@@ -94,13 +95,13 @@ static int end_reader(struct squashfs *squashfs, bool whole, struct error *err)
     for (ssize_t n = 1; whole && n > 0 && count<REST_BYTES_MAX; count += n> 0 ? (size_t)n : 0) {
         n = read(squashfs->archive, rest, sizeof(rest));
     }
-    close(squashfs->archive); /* a reader that still writes ends by this */
+    close(squashfs->archive); /* this ends a reader that is still writing */
     while (waitpid(squashfs->reader, &wait_status, 0) < 0 && errno == EINTR) {
     }
     last_line(squashfs->messages, why, sizeof(why));
     close(squashfs->messages);
     if (WIFSIGNALED(wait_status) && WTERMSIG(wait_status) == SIGPIPE) {
-        return STATUS_OK; /* we had enough */
+        return STATUS_OK; /* the caller stopped reading early */
     }
     if (WIFEXITED(wait_status) && WEXITSTATUS(wait_status) == 0) {
         return STATUS_OK;
@@ -124,7 +125,7 @@ int helper__with_tar(int file, bool whole, helper_tar_user use, void *ud, struct
         return (int)err->code;
     }
     const int status = use(ud, squashfs.archive, err);
-    if (end_reader(&squashfs, whole && status == STATUS_OK, &why) != STATUS_OK) { /* the cause comes first */
+    if (end_reader(&squashfs, whole && status == STATUS_OK, &why) != STATUS_OK) { /* the reader's error is the cause */
         *err = why;
         return (int)why.code;
     }
@@ -140,7 +141,7 @@ static void run_writer(int archive, int file, int messages, int64_t bytes_max, c
         setrlimit(RLIMIT_FSIZE, &size) < 0) {
         _exit(EXIT_NOT_CONFINED);
     }
-    const bool jobs = *threads && !str_eq(threads, "0"); /* else one for each processor */
+    const bool jobs = *threads && !str_eq(threads, "0"); /* otherwise one for each CPU */
     execlp("tar2sqfs", "tar2sqfs", "--quiet", "--force", "--compressor", "xz", "/proc/self/fd/1",
            jobs ? "--num-jobs" : NULL, threads, (char *)NULL);
     _exit(EXIT_NO_PROGRAM);
@@ -156,14 +157,14 @@ int helper__squashfs_write(int archive, int file, int64_t bytes_max, const char 
         run_writer(archive, file, messages, bytes_max > 0 ? bytes_max : 0, threads);
     }
     if (writer < 0) {
-        return error_errno(err, errno, "Failed to start tar2sqfs"); /* this process ends now, and its files with it */
+        return error_errno(err, errno, "Failed to start tar2sqfs"); /* the exit closes the descriptors */
     }
     while (waitpid(writer, &wait_status, 0) < 0 && errno == EINTR) {
     }
     last_line(messages, why, sizeof(why));
     close(messages);
     if (WIFEXITED(wait_status) && WEXITSTATUS(wait_status) == 0) {
-        for (char rest[4096]; read(archive, rest, sizeof(rest)) > 0;) { /* padding behind the archive's end */
+        for (char rest[4096]; read(archive, rest, sizeof(rest)) > 0;) { /* padding after the end of the archive */
         }
         return STATUS_OK;
     }

@@ -1,6 +1,6 @@
-/* Subvolumes of btrfs that lie in a volume, when it travels as an archive: folders whose owner's name says that they are
- * some. Who unpacks by numbers, as older versions do, gets folders; so does a target on another file system. */
-#include "server/helpers/common/helper.h"
+/* Nested btrfs subvolumes in an archive. They are stored as directories with a special owner name. Older versions use
+ * numeric owners and so create plain directories, as does a target on another file system. */
+#include "entries.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/btrfs.h>
@@ -36,7 +36,7 @@ void helper__subvolume_make(struct archive_entry *entry, const char *path, struc
     char *parent = slash ? xasprintf("%.*s", (int)(slash - path), path) : xstrdup(".");
     int fd = open(*parent ? parent : "/", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     memcpy(args.name, name, strlen(name));
-    bool made = fd >= 0 && ioctl(fd, BTRFS_IOC_SUBVOL_CREATE, &args) == 0; /* else a folder is made */
+    bool made = fd >= 0 && ioctl(fd, BTRFS_IOC_SUBVOL_CREATE, &args) == 0; /* otherwise it becomes a directory */
     if (fd >= 0)
         close(fd);
     free(parent);
@@ -53,7 +53,7 @@ int helper__subvolumes_close(struct subvolumes *closed, bool complete, struct er
     for (size_t i = 0; i < closed->count; i++) {
         int fd = complete && !status ? open(closed->paths[i], O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW) : -1;
         if (complete && !status && (fd < 0 || ioctl(fd, BTRFS_IOC_SUBVOL_SETFLAGS, &flags) < 0))
-            status = error_errno(err, errno, "Failed to close the subvolume \"%.200s\" to changes", closed->paths[i]);
+            status = error_errno(err, errno, "Failed to make the subvolume \"%.200s\" read-only", closed->paths[i]);
         if (fd >= 0)
             close(fd);
         free(closed->paths[i]);

@@ -1,7 +1,8 @@
-/* The command `templates`: files of the container that its image wants made anew, from the templates in the instance's
- * folder. A child does it as the container's root, with that folder as its root; paths are resolved inside the container's
- * own root, so that no link of the guest leads out of it. */
-#include "server/helpers/common/helper.h"
+/* `templates`: generates the files in a container that its image's templates describe. A child does this as the
+ * container's root, with the volume as its root directory. Paths are resolved inside the container's root file system,
+ * so that no link of the guest leads out of it. */
+#include "commands.h"
+#include "instance_metadata.h"
 #include "server/lib/templates/metadata.h"
 #include "server/lib/templates/render.h"
 #include <errno.h>
@@ -11,36 +12,37 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { RESULTS_BYTES_MAX = 64 << 20 }; /* of all templates of one start */
+enum { RESULTS_BYTES_MAX = 64 << 20 }; /* for all templates of one start */
 
-struct result { /* a file that is to be written */
+struct rendered_file { /* a file that is to be written */
     const char *path;
     struct buf text;
 };
 
-struct pass { /* what is done at one trigger */
+struct trigger_pass { /* the work for one trigger */
     const char *trigger;
     const json_t *variables;
     int rootfs, templates;
-    struct result *results;
+    struct rendered_file *results;
     size_t count, bytes;
 };
 
-static int open_in_root(const struct pass *pass, const char *path, int flags)
+static int open_in_root(const struct trigger_pass *pass, const char *path, int flags)
 {
     return helper__open_within(pass->rootfs, path, flags, 0644, RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS);
 }
 
-/* Whether the file is to be written: not when it is there and the template only creates it. */
-static int check_target(const struct pass *pass, const char *path, bool create_only, bool *write, struct error *err)
+/* Decides whether to write the file. An existing file is kept if its template is create-only. */
+static int check_target(const struct trigger_pass *pass, const char *path, bool create_only, bool *write,
+                        struct error *err)
 {
     struct stat st;
     int file = open_in_root(pass, path, O_PATH);
     *write = true;
     if (file < 0 && errno != ENOENT) {
-        return error_errno(err, errno, "Failed to look at the file");
+        return error_errno(err, errno, "Failed to inspect the file");
     }
-    int link = file < 0 ? open_in_root(pass, path, O_PATH | O_NOFOLLOW) : -1; /* leads to what is not there yet */
+    int link = file < 0 ? open_in_root(pass, path, O_PATH | O_NOFOLLOW) : -1; /* the link may be dangling */
     bool there = file >= 0 || link >= 0, regular = file < 0 || (fstat(file, &st) == 0 && S_ISREG(st.st_mode));
     if (file >= 0) {
         close(file);
@@ -50,10 +52,10 @@ static int check_target(const struct pass *pass, const char *path, bool create_o
     }
     *write = !there || !create_only;
     return regular || !*write ? STATUS_OK
-                              : error_set(err, STATUS_FAILED_PRECONDITION, "it is there and no regular file");
+                              : error_set(err, STATUS_FAILED_PRECONDITION, "it exists and is not a regular file");
 }
 
-static int read_template(const struct pass *pass, const char *name, struct buf *text, struct error *err)
+static int read_template(const struct trigger_pass *pass, const char *name, struct buf *text, struct error *err)
 {
     char what[160];
     int file =
@@ -65,7 +67,7 @@ static int read_template(const struct pass *pass, const char *name, struct buf *
     return helper__read_small(file, what, RENDER_TEXT_BYTES_MAX, text, err);
 }
 
-static int render(struct pass *pass, const char *path, const json_t *template, struct error *err)
+static int render_file(struct trigger_pass *pass, const char *path, const json_t *template, struct error *err)
 {
     const char *name = json_string_value(json_object_get(template, "template"));
     struct buf text = {0}, out = {0};
@@ -82,13 +84,14 @@ static int render(struct pass *pass, const char *path, const json_t *template, s
     buf_free(&text);
     pass->bytes += out.len;
     if (status == STATUS_OK && pass->bytes > RESULTS_BYTES_MAX) {
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "All results are larger than %d bytes", RESULTS_BYTES_MAX);
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "The generated files together are larger than %d bytes",
+                           RESULTS_BYTES_MAX);
     }
     if (status != STATUS_OK) {
         buf_free(&out);
         return status;
     }
-    pass->results[pass->count++] = (struct result){path, out};
+    pass->results[pass->count++] = (struct rendered_file){path, out};
     return STATUS_OK;
 }
 
@@ -105,8 +108,8 @@ static bool is_due(const json_t *template, const char *trigger)
     return false;
 }
 
-/* Makes the folders that lead to the file. */
-static int make_parents(const struct pass *pass, const char *path, struct error *err)
+/* Creates the file's parent directories. */
+static int make_parents(const struct trigger_pass *pass, const char *path, struct error *err)
 {
     char *folder = xstrdup(path);
     int status = STATUS_OK, parent = dup(pass->rootfs);
@@ -117,7 +120,7 @@ static int make_parents(const struct pass *pass, const char *path, struct error 
             next = open_in_root(pass, folder, O_PATH | O_DIRECTORY);
         }
         if (next < 0) {
-            status = error_errno(err, errno, "Failed to make the folder \"%.200s\"", folder);
+            status = error_errno(err, errno, "Failed to create the directory \"%.200s\"", folder);
         } else {
             close(parent);
             parent = next;
@@ -129,7 +132,7 @@ static int make_parents(const struct pass *pass, const char *path, struct error 
     return status;
 }
 
-static int write_result(const struct pass *pass, const struct result *result, struct error *err)
+static int write_result(const struct trigger_pass *pass, const struct rendered_file *result, struct error *err)
 {
     int status = make_parents(pass, result->path, err);
     if (status != STATUS_OK) {
@@ -146,7 +149,7 @@ static int write_result(const struct pass *pass, const struct result *result, st
         }
         done += n > 0 ? (size_t)n : 0;
     }
-    /* Those of each start are written again after a crash, the others not. */
+    /* Files of the "start" trigger are written again after a crash. The others are not, so they are synced. */
     if (status == STATUS_OK && !str_eq(pass->trigger, "start") && fsync(file) < 0) {
         status = error_errno(err, errno, "Failed to write the file");
     }
@@ -154,8 +157,8 @@ static int write_result(const struct pass *pass, const struct result *result, st
     return status;
 }
 
-/* All are made before the first is written: one that cannot be made changes nothing. */
-static int run_pass(struct pass *pass, const json_t *templates, struct error *err)
+/* Renders all templates before it writes any, so that a failing template changes nothing. */
+static int run_pass(struct trigger_pass *pass, const json_t *templates, struct error *err)
 {
     const char *path;
     json_t *template;
@@ -169,7 +172,7 @@ static int run_pass(struct pass *pass, const json_t *templates, struct error *er
             status = check_target(pass, inside, create_only, &write, err);
         }
         if (status == STATUS_OK && write) {
-            status = render(pass, path, template, err);
+            status = render_file(pass, path, template, err);
         }
         if (status != STATUS_OK) {
             return error_prefix(err, "Failed to apply the template of \"%.200s\"", path);
@@ -188,24 +191,26 @@ static int run_passes(const json_t *in, const json_t *templates, int rootfs, int
 {
     size_t i;
     const json_t *trigger;
-    int status = STATUS_OK;
     json_array_foreach(json_object_get(in, "triggers"), i, trigger)
     {
-        struct pass pass = {.trigger = json_string_value(trigger),
-                            .variables = json_object_get(in, "variables"),
-                            .rootfs = rootfs,
-                            .templates = files,
-                            .results = xcalloc(json_object_size(templates) + 1, sizeof(*pass.results))};
-        status = status == STATUS_OK ? run_pass(&pass, templates, err) : status;
+        struct trigger_pass pass = {.trigger = json_string_value(trigger),
+                                    .variables = json_object_get(in, "variables"),
+                                    .rootfs = rootfs,
+                                    .templates = files,
+                                    .results = xcalloc(json_object_size(templates) + 1, sizeof(*pass.results))};
+        const int status = run_pass(&pass, templates, err);
         for (size_t k = 0; k < pass.count; k++) {
             buf_free(&pass.results[k].text);
         }
         free(pass.results);
+        if (status != STATUS_OK) {
+            return status;
+        }
     }
-    return status;
+    return STATUS_OK;
 }
 
-static int apply(void *ud, json_t *out, struct error *err)
+static int apply_templates(void *ud, json_t *out, struct error *err)
 {
     json_t *metadata = NULL;
     int status = helper__read_description(&metadata, err);
@@ -226,8 +231,8 @@ static int apply(void *ud, json_t *out, struct error *err)
     return status;
 }
 
-/* "volume" and "size" (helper__ask_volume), "triggers" in their order, "variables" of the templates. */
+/* Input: "volume" and "size" (helper__query_volume), "triggers" in order, and the templates' "variables". */
 int helper__templates(const json_t *in, json_t *out, struct error *err)
 {
-    return helper__ask_volume(in, apply, (void *)(uintptr_t)in, out, err);
+    return helper__query_volume(in, apply_templates, (void *)(uintptr_t)in, out, err);
 }

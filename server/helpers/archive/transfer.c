@@ -2,7 +2,13 @@
  * (confine.c), so owners, access lists and capabilities travel as the container knows them, whatever id map the members have. Kept are all kinds of files,
  * hard links, holes, times to the nanosecond and extended attributes; not kept: labels of the host's security policy, flags of chattr, properties of btrfs on another
  * file system, device nodes other than whiteouts in an unprivileged container. Anything else that cannot be restored is an error. */
-#include "arriving.h"
+#include "incoming_volume.h"
+#include "archive_io.h"
+#include "backup_format.h"
+#include "commands.h"
+#include "entries.h"
+#include "server/helpers/common/writeback.h"
+#include "tar_part.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <locale.h>
@@ -85,7 +91,7 @@ static int write_bytes(struct archive *out, const char *data, size_t len, struct
     for (size_t at = 0; at < len;) {
         la_ssize_t n = archive_write_data(out, data + at, len - at);
         if (n <= 0)
-            return error_set(err, STATUS_UNAVAILABLE, "The transfer broke off: %s", archive_error_string(out));
+            return error_set(err, STATUS_UNAVAILABLE, "The transfer was interrupted: %s", archive_error_string(out));
         at += (size_t)n;
     }
     return STATUS_OK;
@@ -218,11 +224,11 @@ static int pack_work(void *ud, struct confined_result *result, struct error *err
         /* Names are bytes, in no character set; a backup is for other programs too, which take UTF-8 and know no records of this library. */
         archive_write_set_options(out, place ? "xattrheader=SCHILY" : "hdrcharset=BINARY") != ARCHIVE_OK ||
         helper__part_open(out, transfer->stream, &transfer->part) != ARCHIVE_OK)
-        status = error_set(err, STATUS_INTERNAL, "Failed to begin the archive: %s", archive_error_string(out));
+        status = error_set(err, STATUS_INTERNAL, "Failed to start the archive: %s", archive_error_string(out));
     if (!status)
         status = pack_tree(transfer, out, result, err);
     if (!status && end_archive(transfer, out) != ARCHIVE_OK)
-        status = error_set(err, STATUS_UNAVAILABLE, "The transfer broke off: %s", archive_error_string(out));
+        status = error_set(err, STATUS_UNAVAILABLE, "The transfer was interrupted: %s", archive_error_string(out));
     archive_write_free(out);
     free(transfer->part);
     return status;
@@ -233,7 +239,7 @@ int helper__pack_folder(struct archive *out, const char *folder, struct confined
     const struct backup_place place = {.prefix = folder, .folder = folder, .stable = true};
     const struct transfer transfer = {.place = &place};
     if (chdir("/") < 0 || chdir(folder) < 0)
-        return error_errno(err, errno, "Failed to read the folder \"%s\" of the volume", folder);
+        return error_errno(err, errno, "Failed to read the directory \"%s\" of the volume", folder);
     return pack_tree(&transfer, out, result, err);
 }
 
@@ -275,7 +281,7 @@ static int make_socket(struct archive_entry *entry, const char *path, struct err
     struct timespec times[2] = {{archive_entry_atime(entry), archive_entry_atime_nsec(entry)}, {archive_entry_mtime(entry), archive_entry_mtime_nsec(entry)}};
     if (mknod(path, S_IFSOCK, 0) < 0 || lchown(path, (uid_t)archive_entry_uid(entry), (gid_t)archive_entry_gid(entry)) < 0 ||
         chmod(path, archive_entry_perm(entry)) < 0 || utimensat(AT_FDCWD, path, times, AT_SYMLINK_NOFOLLOW) < 0)
-        return error_errno(err, errno, "Failed to make the socket \"%.200s\"", path);
+        return error_errno(err, errno, "Failed to create the socket \"%.200s\"", path);
     return STATUS_OK;
 }
 
@@ -292,7 +298,7 @@ static bool is_socket(struct archive_entry *entry)
 }
 
 /* `arriving`: what `in` belongs to, unless that is a backup. */
-static int restore_entry(struct archive *in, struct arriving *arriving, struct archive *disk, struct archive_entry *entry, const struct confined *to, int64_t *unchecked,
+static int restore_entry(struct archive *in, struct incoming_volume *arriving, struct archive *disk, struct archive_entry *entry, const struct confined *to, int64_t *unchecked,
                          struct subvolumes *closed, struct confined_result *result, struct error *err)
 {
     char path[HELPER_PATH_BYTES_MAX], link[HELPER_PATH_BYTES_MAX];
@@ -308,7 +314,7 @@ static int restore_entry(struct archive *in, struct arriving *arriving, struct a
     if (to->uid >= 0 && helper__is_device(entry))
         return STATUS_OK;
     if (!helper__has_owner(to, archive_entry_uid(entry), archive_entry_gid(entry)))
-        return error_set(err, STATUS_FAILED_PRECONDITION, "\"%.200s\" belongs to %lld:%lld, which the instance's id map on this member does not have", path,
+        return error_set(err, STATUS_FAILED_PRECONDITION, "\"%.200s\" belongs to %lld:%lld, which is outside the instance's UID/GID map on this member", path,
                          (long long)archive_entry_uid(entry), (long long)archive_entry_gid(entry));
     if (helper__count_entry(unchecked, err))
         return err->code;
@@ -318,7 +324,7 @@ static int restore_entry(struct archive *in, struct arriving *arriving, struct a
     if (archive_write_header(disk, entry) != ARCHIVE_OK)
         return error_set(err, archive_errno(disk) == ENOSPC ? STATUS_RESOURCE_EXHAUSTED : STATUS_INTERNAL, "Failed to restore \"%.200s\": %s", path,
                          archive_error_string(disk));
-    if (size && (arriving ? arriving_copy(arriving, disk, entry, path, unchecked, err) : helper__copy_data(in, disk, path, INT64_MAX, unchecked, err)))
+    if (size && (arriving ? incoming_volume_copy(arriving, disk, entry, path, unchecked, err) : helper__copy_data(in, disk, path, INT64_MAX, unchecked, err)))
         return err->code;
     if (archive_write_finish_entry(disk) != ARCHIVE_OK)
         return error_set(err, STATUS_INTERNAL, "Failed to restore \"%.200s\": %s", path, archive_error_string(disk));
@@ -337,10 +343,10 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
     struct subvolumes closed = {0};
     int64_t unchecked = 0;
     int status = helper__enter_root(&transfer->in, err);
-    struct arriving arriving = {0};
+    struct incoming_volume arriving = {0};
     const bool arrives = !status && !transfer->place;
     if (arrives)
-        status = arriving_open(&arriving, transfer->stream, err);
+        status = incoming_volume_open(&arriving, transfer->stream, err);
     struct gunzip *gunzip = NULL;
     struct archive *in = arrives ? arriving.archive : status ? NULL : open_backup(transfer, &gunzip, err), *disk = archive_write_disk_new();
     if (!disk)
@@ -358,7 +364,7 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
         bool taken = true;
         if (rc != ARCHIVE_OK && (rc < ARCHIVE_WARN || !transfer->place)) /* others write what this library only warns of */
             status = error_set(err, STATUS_DATA_LOSS, transfer->place ? "The backup is damaged: %s" : "The transfer is damaged: %s",
-                               archive_error_string(in) ? archive_error_string(in) : "it ends too early");
+                               archive_error_string(in) ? archive_error_string(in) : "it is truncated");
         if (!status && transfer->place)
             status = helper__adopt_entry(entry, transfer->place, &transfer->owners, &taken, err);
         if (!status && taken)
@@ -370,7 +376,7 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
         status = error_set(err, STATUS_INTERNAL, "Failed to restore the instance's files: %s", archive_error_string(disk));
     archive_write_free(disk);
     if (arrives)
-        arriving_close(&arriving);
+        incoming_volume_close(&arriving);
     else
         archive_read_free(in);
     const int whole = helper__gunzip_close(gunzip, !status, err);
@@ -409,7 +415,7 @@ int helper__restore(const json_t *in, json_t *out, struct error *err)
     transfer.in.attributes = true;
     transfer.in.folder = open(helper__text(in, "target"), O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
     if (transfer.in.folder < 0)
-        status = error_errno(err, errno, "Failed to open the target folder");
+        status = error_errno(err, errno, "Failed to open the target directory");
     status = status ? status : helper__give_folder(&transfer.in, err);
     transfer.btrfs = !status && helper__is_btrfs(transfer.in.folder);
     if (!status)

@@ -1,7 +1,8 @@
-/* Walks a directory tree that may be in use, and describes each file as an entry of an archive. A regular file is opened
- * before it is described, so its content can still be read after it was deleted. libarchive's own walk opens it only
- * after the header was written, and loses its place when a directory is moved. Runs in a confined child. */
-#include "server/helpers/common/helper.h"
+/* Walks a directory tree that may be in use, and describes each file as an entry of an archive. A regular file is
+ * opened before it is described, so its content can still be read after it was deleted. libarchive's own walk opens it
+ * only after the header was written, and loses its place when a directory is moved. Runs in a confined child. */
+#include "backup_format.h"
+#include "entries.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -1,6 +1,10 @@
 /* `unpack`: an image's files into an instance's folder. A child does the work, confined to the folder and to what the container's root may do (confine.c):
  * hostile archives reach nothing outside of it; paths that try are refused with a text besides. The caller removes the folder after a failure. */
-#include "server/helpers/common/helper.h"
+#include "archive_io.h"
+#include "backup_format.h"
+#include "commands.h"
+#include "entries.h"
+#include "server/helpers/common/writeback.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/openat2.h>
@@ -44,7 +48,7 @@ static int check_entry(struct unpack *u, struct archive_entry *entry, const char
     u->bytes += size;
     int64_t uid = archive_entry_uid(entry), gid = archive_entry_gid(entry);
     if (!helper__has_owner(&u->to, uid, gid))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Image has an owner %lld:%lld outside of the id map for \"%.200s\"", (long long)uid,
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Image has an owner %lld:%lld outside the UID/GID map for \"%.200s\"", (long long)uid,
                          (long long)gid, path);
     return STATUS_OK;
 }
@@ -90,7 +94,7 @@ static int write_entry(struct unpack *u, struct archive *in, struct archive *dis
         if (!helper__entry_path(target, link, sizeof(link), err))
             return err->code;
         if (u->whole && (!helper__belongs(link) || helper__in_rootfs(link) != helper__in_rootfs(path))) /* nor may the container reach its own metadata */
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Image has a link to a file outside of it: \"%.200s\"", target);
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Image has a link to a file outside the image: \"%.200s\"", target);
         archive_entry_set_hardlink(entry, link);
     }
     archive_entry_set_pathname(entry, path);
@@ -202,12 +206,12 @@ static int unpack_file(struct unpack *u, const char *path, struct error *err)
 static int make_rootfs(struct unpack *u, struct error *err)
 {
     if (mkdirat(u->to.folder, "rootfs", 0755) < 0 && errno != EEXIST)
-        return error_errno(err, errno, "Failed to make the root folder");
+        return error_errno(err, errno, "Failed to create the root directory");
     int fd = openat(u->to.folder, "rootfs", O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
     if (fd < 0)
-        return error_errno(err, errno, "Failed to open the root folder");
+        return error_errno(err, errno, "Failed to open the root directory");
     if (u->to.uid >= 0 && fchown(fd, (uid_t)u->to.uid, (gid_t)u->to.gid) < 0) {
-        error_errno(err, errno, "Failed to give the root folder to the container");
+        error_errno(err, errno, "Failed to set the owner of the root directory");
         close(fd);
         return err->code;
     }
@@ -229,13 +233,13 @@ int helper__unpack(const json_t *in, json_t *out, struct error *err)
         return err->code;
     const int target = open(helper__text(in, "target"), O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
     if (target < 0)
-        return error_errno(err, errno, "Failed to open the target folder");
+        return error_errno(err, errno, "Failed to open the target directory");
     u.to.folder = target;
     int status = helper__give_folder(&u.to, err);
     if (!status && *image)
         status = unpack_file(&u, image, err);
     if (!status && *image && !*rootfs && !u.rootfs_seen)
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "Image has no rootfs folder");
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "Image has no rootfs directory");
     if (!status)
         status = make_rootfs(&u, err);
     if (!status && *rootfs) {

@@ -2,7 +2,7 @@
  * as the container knows them, set-id bits mean nothing outside, and no device node can be made), with one folder as its root. For a privileged container
  * there is no map; then the child keeps only the capabilities that files need. Whatever an archive holds thus reaches nothing outside of the folder.
  * Whoever only reads bytes needs no folder: it becomes a user that owns nothing. */
-#include "helper.h"
+#include "confine.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
@@ -79,7 +79,7 @@ int helper__give_folder(const struct confined *to, struct error *err)
         return STATUS_OK;
     if (fchown(to->folder, (uid_t)to->uid, (gid_t)to->gid) < 0 ||
         (fchownat(to->folder, "rootfs", (uid_t)to->uid, (gid_t)to->gid, AT_SYMLINK_NOFOLLOW) < 0 && errno != ENOENT))
-        return error_errno(err, errno, "Failed to give the folder to the container");
+        return error_errno(err, errno, "Failed to set the owner of the directory");
     return STATUS_OK;
 }
 
@@ -124,7 +124,7 @@ int helper__give_up_rights(struct error *err)
     /* A change of the user also forgets the signal at the parent's death. */
     if (setgroups(0, NULL) < 0 || setresgid(READER_ID, READER_ID, READER_ID) < 0 || setresuid(READER_ID, READER_ID, READER_ID) < 0 ||
         prctl(PR_SET_PDEATHSIG, SIGKILL) < 0)
-        return error_errno(err, errno, "Failed to give up the rights of root");
+        return error_errno(err, errno, "Failed to drop root privileges");
     return STATUS_OK;
 }
 
@@ -163,7 +163,7 @@ int helper__enter_root(const struct confined *in, struct error *err)
         return status ? status : helper__give_up_rights(err);
     }
     if (chroot(".") < 0 || chdir("/") < 0)
-        return error_errno(err, errno, "Failed to enter the target folder");
+        return error_errno(err, errno, "Failed to enter the target directory");
     if (in->uid < 0 && keep_capabilities(1u << CAP_MKNOD | (in->attributes ? 1u << CAP_SYS_ADMIN : 0)) < 0)
         return error_errno(err, errno, "Failed to drop capabilities");
     return STATUS_OK;
@@ -180,7 +180,7 @@ int helper__read_small(int file, const char *what, size_t max, struct buf *out, 
     struct stat st;
     int status = STATUS_OK;
     if (fstat(file, &st) < 0 || !S_ISREG(st.st_mode) || (size_t)st.st_size > max) {
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "%.200s is no regular file of at most %zu bytes", what, max);
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "%.200s is not a regular file of at most %zu bytes", what, max);
     }
     for (ssize_t n = 1; status == STATUS_OK && n > 0 && out->len <= max;) {
         char part[16384];
@@ -204,7 +204,7 @@ int helper__limit(int64_t memory_bytes, int namespaces, struct error *err)
         prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0)
         return error_errno(err, errno, "Failed to limit the unpacking process");
     if (unshare(CLONE_NEWNET | CLONE_NEWIPC | namespaces) < 0)
-        return error_errno(err, errno, "Failed to make a namespace");
+        return error_errno(err, errno, "Failed to create a namespace");
     return STATUS_OK;
 }
 
@@ -213,12 +213,12 @@ static int child_begin(const struct confined *in, int ready, int go, struct erro
 {
     char byte = 0;
     if (in->folder >= 0 && fchdir(in->folder) < 0)
-        return error_errno(err, errno, "Failed to enter the target folder");
+        return error_errno(err, errno, "Failed to enter the target directory");
     /* No mount namespace: its copies of the host's mounts would keep the devices of unrelated volumes open. */
     if (helper__limit(CHILD_MEMORY_BYTES_MAX, in->uid >= 0 ? CLONE_NEWUSER : 0, err))
         return err->code;
     if (write(ready, "r", 1) != 1 || read(go, &byte, 1) != 1)
-        return error_set(err, STATUS_INTERNAL, "Failed to synchronise the unpacking process");
+        return error_set(err, STATUS_INTERNAL, "Failed to synchronize with the unpacking process");
     if (in->uid >= 0 && (setresgid(0, 0, 0) < 0 || setgroups(0, NULL) < 0 || setresuid(0, 0, 0) < 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) < 0))
         return error_errno(err, errno, "Failed to become the mapped root");
     umask(0);
@@ -243,8 +243,8 @@ static int write_map(pid_t pid, const struct id_ranges *ids, bool group, struct 
     if (!status || !first)
         return status;
     return error_prefix(err,
-                        "This host refuses the id map of containers (%lld ids from %lld on); root's lines in /etc/subuid and /etc/subgid, "
-                        "read when covey starts, set another",
+                        "This host refuses the UID/GID map for containers (%lld IDs from %lld); to change it, edit root's lines in /etc/subuid and "
+                        "/etc/subgid and restart covey",
                         (long long)first->size, (long long)first->host);
 }
 
@@ -260,7 +260,7 @@ int helper__confined(const struct confined *in, helper_confined_work work, void 
 {
     int ready[2], go[2], result[2];
     if (pipe2(ready, O_CLOEXEC) < 0 || pipe2(go, O_CLOEXEC) < 0 || pipe2(result, O_CLOEXEC) < 0)
-        return error_errno(err, errno, "Failed to make a pipe");
+        return error_errno(err, errno, "Failed to create a pipe");
     pid_t pid = fork();
     if (pid < 0)
         return error_errno(err, errno, "Failed to fork");
@@ -283,7 +283,7 @@ int helper__confined(const struct confined *in, helper_confined_work work, void 
     bool is_ready = read(ready[0], &byte, 1) == 1;
     int mapped = is_ready ? write_maps(in, pid, &map_error) : STATUS_OK;
     if (is_ready && !mapped && write(go[1], "g", 1) != 1)
-        mapped = error_errno(&map_error, errno, "Failed to synchronise the unpacking process");
+        mapped = error_errno(&map_error, errno, "Failed to synchronize with the unpacking process");
     close(ready[0]);
     close(go[1]);
     ssize_t n = read(result[0], &told, sizeof(told));
@@ -310,7 +310,7 @@ int helper__confined(const struct confined *in, helper_confined_work work, void 
 
 struct question {
     const struct confined *in;
-    helper_question work;
+    helper_query work;
     void *ud;
     int answer;
 };
@@ -322,24 +322,24 @@ static int question_work(void *ud, struct confined_result *result, struct error 
     int status = helper__enter_root(question->in, err);
     status = status ? status : question->work(question->ud, out, err);
     if (!status && json_dumpfd(out, question->answer, JSON_COMPACT) < 0)
-        status = error_set(err, STATUS_INTERNAL, "Failed to tell the answer");
+        status = error_set(err, STATUS_INTERNAL, "Failed to send the answer");
     json_decref(out);
     return status;
 }
 
-int helper__ask_confined(const struct confined *in, helper_question work, void *ud, json_t *out, struct error *err)
+int helper__query_confined(const struct confined *in, helper_query work, void *ud, json_t *out, struct error *err)
 {
     struct question question = {in, work, ud, memfd_create("answer", MFD_CLOEXEC)};
     struct confined_result result = {0};
     struct stat st;
     if (question.answer < 0)
-        return error_errno(err, errno, "Failed to make room for an answer");
+        return error_errno(err, errno, "Failed to create a buffer for the answer");
     int status = helper__confined(in, question_work, &question, &result, err);
     if (!status && (fstat(question.answer, &st) < 0 || st.st_size > ANSWER_BYTES_MAX || lseek(question.answer, 0, SEEK_SET) < 0))
         status = error_set(err, STATUS_INVALID_ARGUMENT, "The answer is larger than %d bytes", ANSWER_BYTES_MAX);
     json_t *made = status ? NULL : json_loadfd(question.answer, 0, NULL);
     if (!status && json_object_update(out, made) < 0)
-        status = error_set(err, STATUS_INTERNAL, "The answer makes no sense");
+        status = error_set(err, STATUS_INTERNAL, "The answer is not valid JSON");
     json_decref(made);
     close(question.answer);
     return status;

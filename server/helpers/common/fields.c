@@ -1,5 +1,5 @@
 /* Fields of a command's input. Pure. */
-#include "helper.h"
+#include "command.h"
 
 const char *helper__text(const json_t *in, const char *key)
 {

@@ -1,4 +1,4 @@
-/* A URL whose answer to HEAD names an image by its headers: LXD-Image-Hash, LXD-Image-URL. */
+/* A URL that names an image in the headers of its response to HEAD: LXD-Image-Hash and LXD-Image-URL. */
 #include "download.h"
 #include <string.h>
 

@@ -1,4 +1,5 @@
-/* What the files of covey-download share. Single-threaded but for libcurl's resolver; every function may block for the limits of web.c. */
+/* Functions shared by the files of covey-download. It is single-threaded except for libcurl's resolver. Every function
+ * may block, within the limits of http.c. */
 #ifndef COVEY_SERVER_DOWNLOADER_DOWNLOAD_H
 #define COVEY_SERVER_DOWNLOADER_DOWNLOAD_H
 
@@ -6,32 +7,34 @@
 #include <jansson.h>
 
 enum {
-    DOWNLOAD_JSON_BYTES_MAX = 64 << 20, /* the longest list of products that is known has 20 MB */
+    DOWNLOAD_JSON_BYTES_MAX = 64 << 20, /* the largest known product list has 20 MB */
     DOWNLOAD_ANSWER_BYTES_MAX = 8 << 20,
     DOWNLOAD_URL_BYTES_MAX = 4096,
     DOWNLOAD_FILES_MAX = 2,
 };
 
-/* Text field or "". */
+/* Returns a string field, or "". */
 const char *text_of(const json_t *object, const char *key);
 
-/* ---- web.c ---- */
-/* Takes a part of the body; an error ends the transfer. */
+/* ---- http.c ---- */
+/* Receives a part of the body. An error aborts the transfer. */
 typedef int (*web_sink)(void *ud, const void *data, size_t len, struct error *err);
 struct web_answer {
-    int64_t status;                                         /* of HTTP */
+    int64_t status;                                         /* the HTTP status */
     char type[256];                                         /* Content-Type */
     char image_hash[80], image_url[DOWNLOAD_URL_BYTES_MAX]; /* LXD-Image-Hash, LXD-Image-URL */
 };
-/* `in`: the command, whose "certificate" (PEM, of the only server that is meant) and "proxies" count. Before rights are given up. */
+/* Reads the command's "proxies" and "certificate" (PEM; if set, only that server is accepted). Call it before dropping
+ * privileges. */
 int web_init(const json_t *in, struct error *err);
-/* GET. Only a 2xx answer's body goes to the sink; any other status is an error unless `tolerant`. bytes_max: of the body. */
+/* Sends GET. Only the body of a 2xx response goes to the sink, up to `bytes_max`. Any other status is an error unless
+ * `tolerant` is set. */
 int web_get(const char *url, web_sink sink, void *ud, int64_t bytes_max, bool tolerant, struct web_answer *out,
             struct error *err);
-int web_head(const char *url, struct web_answer *out, struct error *err); /* asks with this machine's architectures */
-/* A JSON object; NULL in *out, and no error, when the answer is 404. The caller releases it. */
+int web_head(const char *url, struct web_answer *out, struct error *err); /* sends this machine's architectures */
+/* Gets a JSON object, which the caller releases. A 404 response sets *out to NULL and is not an error. */
 int web_json(const char *url, int64_t bytes_max, json_t **out, struct error *err);
-/* POST of one file, or of two as a form; the answer must be JSON. `headers`: ends with NULL. */
+/* Sends one file with POST, or two as a multipart body. The response must be JSON. `headers` ends with NULL. */
 struct web_upload {
     const char *name;
     int fd;
@@ -39,29 +42,33 @@ struct web_upload {
 };
 int web_post_files(const char *url, const struct web_upload *files, size_t count, const char *const *headers,
                    json_t **out, struct error *err);
-void url_add(struct buf *url, const char *text); /* as one segment or value */
+void url_add(struct buf *url, const char *text); /* escapes it as one segment or value */
 
-/* ---- lxd.c, streams.c, direct.c: what `alias` of a server means. *image: "fingerprint", "architecture", "size", "filename", "created_at", "expires_at"
- * (unix s), "properties", "files" [{"url", "size"}] (size -1: not known before) ---- */
+/* lxd.c, simplestreams.c, direct.c: resolve an `alias` on a server. *image has "fingerprint", "architecture", "size",
+ * "filename", "created_at", "expires_at" (Unix seconds), "properties" and "files" [{"url", "size"}], where a size of -1
+ * means unknown. */
 int lxd_resolve(const json_t *in, json_t **image, struct error *err);
 int lxd_push(const json_t *in, const struct web_upload *files, size_t count, struct error *err);
 int streams_resolve(const json_t *in, json_t **image, struct error *err);
 int direct_resolve(const json_t *in, json_t **image, struct error *err);
-/* The image among the products of a stream. Pure. `wish`: "alias" (or the beginning of a fingerprint), "architectures" in order of preference, "server". NULL: none. */
+/* Returns the matching image among the products of a stream, or NULL. `wish` has "alias" (or a fingerprint prefix),
+ * "architectures" in order of preference, and "server". Pure. */
 json_t *streams_choose(const json_t *products, const json_t *wish);
-/* Appends the newest version of each product, with "aliases" [{"name"}] and without whole URLs. Pure. `wish`: "alias" and "server" as above; NULL: all. */
+/* Appends the newest version of each product, with "aliases" [{"name"}] and without full URLs. `wish` has "alias" and
+ * "server" as above, or is NULL for all products. Pure. */
 void streams_newest(const json_t *products, const json_t *wish, json_t *images);
-/* What a server offers, for people: `name` (or the beginning of a fingerprint) for any architecture; NULL: all. *images is the caller's, also after an error. */
+/* Lists a server's images for users, for all architectures. `name` is an alias or a fingerprint prefix, or NULL for
+ * all. The caller releases *images, also after an error. */
 int streams_list(const char *server, const char *name, json_t **images, struct error *err);
 
-/* ---- form.c: multipart/form-data, as it comes ---- */
+/* ---- multipart.c: a streaming parser of multipart/form-data ---- */
 struct form;
-/* part: 0, 1. */
+/* `part` is 0 or 1. */
 typedef int (*form_part)(void *ud, unsigned part, const void *data, size_t len, struct error *err);
-/* `type`: Content-Type; NULL when it names no boundary. */
+/* `type` is the Content-Type. Returns NULL if it names no boundary. */
 struct form *form_begin(const char *type, form_part take, void *ud);
 int form_add(struct form *form, const void *data, size_t len, struct error *err);
-/* Whether all parts were there, and how many. Frees it. */
+/* Checks that the body was complete, sets *parts, and frees the parser. */
 int form_end(struct form *form, unsigned *parts, struct error *err);
 
 #endif

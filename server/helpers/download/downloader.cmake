@@ -1,5 +1,5 @@
 # covey-download: a program of its own, so that containers start without loading what HTTPS needs.
-foreach(file web lxd streams direct form)
+foreach(file http lxd simplestreams direct multipart)
   list(APPEND downloader_sources "${CMAKE_CURRENT_LIST_DIR}/${file}.c")
 endforeach()
 add_library(covey_downloader STATIC ${downloader_sources})

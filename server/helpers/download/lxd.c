@@ -1,4 +1,5 @@
-/* Servers that speak `/1.0`: another LXD, or covey. Asked without a client certificate: public images, and private ones by a secret. */
+/* Servers with the `/1.0` API: LXD or covey. Requests have no client certificate, so they reach public images, and
+ * private ones with a secret. */
 #include "download.h"
 #include <inttypes.h>
 #include <stdlib.h>
@@ -33,8 +34,8 @@ static char *image_url(const json_t *in, const char *folder, const char *name, c
     return buf_take(&url);
 }
 
-/* The answer's metadata, with a reference; NULL: 404. */
-static int ask(const json_t *in, const char *folder, const char *name, json_t **out, struct error *err)
+/* Sets *out to a new reference to the response's metadata, or to NULL after a 404. */
+static int get_metadata(const json_t *in, const char *folder, const char *name, json_t **out, struct error *err)
 {
     json_t *answer = NULL;
     char *url = image_url(in, folder, name, "");
@@ -52,7 +53,7 @@ static int64_t seconds_of(const json_t *image, const char *key)
     return time_parse_rfc3339_parts(text_of(image, key), &seconds, &nanos) == 0 && seconds > 0 ? seconds : 0;
 }
 
-static json_t *describe(const json_t *in, const json_t *image)
+static json_t *describe_image(const json_t *in, const json_t *image)
 {
     json_t *properties = json_object(), *value = NULL;
     const char *key, *fingerprint = text_of(image, "fingerprint");
@@ -76,9 +77,9 @@ int lxd_resolve(const json_t *in, json_t **image, struct error *err)
 {
     json_t *alias = NULL, *found = NULL;
     const char *name = text_of(in, "alias");
-    int status = *text_of(in, "secret") == '\0' ? ask(in, "/aliases", name, &alias, err) : STATUS_OK;
+    int status = *text_of(in, "secret") == '\0' ? get_metadata(in, "/aliases", name, &alias, err) : STATUS_OK;
     if (status == STATUS_OK) {
-        status = ask(in, "", *text_of(alias, "target") != '\0' ? text_of(alias, "target") : name, &found, err);
+        status = get_metadata(in, "", *text_of(alias, "target") != '\0' ? text_of(alias, "target") : name, &found, err);
     }
     if (status == STATUS_OK && found == NULL) {
         status = error_set(err, STATUS_NOT_FOUND, "The image server has no image \"%.200s\"", name);
@@ -87,16 +88,16 @@ int lxd_resolve(const json_t *in, json_t **image, struct error *err)
     if (status == STATUS_OK && *type != '\0' && strcmp(type, "container") != 0) {
         status = error_set(err, STATUS_INVALID_ARGUMENT, "Image \"%.200s\" is for virtual machines", name);
     }
-    *image = status == STATUS_OK ? describe(in, found) : NULL;
+    *image = status == STATUS_OK ? describe_image(in, found) : NULL;
     json_decref(alias);
     json_decref(found);
     return status;
 }
 
-/* ---- to another server, with the secret that it gave for this ---- */
+/* ---- pushing to another server, with the secret that it issued ---- */
 
-/* Asked again and again: an answer that is long in coming looks like a broken connection. */
-static int wait_for(const json_t *in, const json_t *operation, struct error *err)
+/* Polls the operation, because a slow response would look like a broken connection. */
+static int wait_for_operation(const json_t *in, const json_t *operation, struct error *err)
 {
     struct buf url = {0};
     json_t *answer = NULL;
@@ -115,8 +116,8 @@ static int wait_for(const json_t *in, const json_t *operation, struct error *err
     const json_t *ended = json_object_get(answer, "metadata");
     if (status == STATUS_OK && code != 200) {
         const char *why = text_of(ended, "err");
-        status = error_set(err, STATUS_ABORTED, "The other server did not take the image: %.300s",
-                           *why != '\0' ? why : "its operation is gone");
+        status = error_set(err, STATUS_ABORTED, "The other server did not accept the image: %.300s",
+                           *why != '\0' ? why : "its operation no longer exists");
     }
     json_decref(answer);
     buf_free(&url);
@@ -143,7 +144,7 @@ int lxd_push(const json_t *in, const struct web_upload *files, size_t count, str
     const char *headers[] = {fingerprint, secret, filename, i > 0 ? profiles.data : NULL, NULL};
     int status = web_post_files(url.data, files, count, headers, &answer, err);
     if (status == STATUS_OK) {
-        status = wait_for(in, json_object_get(answer, "metadata"), err);
+        status = wait_for_operation(in, json_object_get(answer, "metadata"), err);
     }
     free(fingerprint);
     free(secret);

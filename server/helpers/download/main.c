@@ -1,5 +1,6 @@
-/* covey-download: see README.md. JSON in on stdin, JSON out on stdout. Rights are given up before the first byte of another server is read; what needs them is
- * opened before: the pipe, files that are sent, the host's own list of certificate authorities. */
+/* covey-download: see README.md. It reads JSON on standard input and writes JSON on standard output. It drops its
+ * privileges before it reads anything from another server. The pipe, the files to send and the host's certificate
+ * authorities are opened before that. */
 #include "download.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -13,13 +14,13 @@
 #include <unistd.h>
 
 enum {
-    NOBODYS_ID = 65533, /* as covey-instance: not even services run as it */
+    NOBODYS_ID = 65533, /* as in covey-instance; no service runs as this user */
     INPUT_BYTES_MAX = 1 << 20,
-    MEMORY_BYTES_MAX = 1 << 30, /* address space: the products of a large server take a part of it */
+    MEMORY_BYTES_MAX = 1 << 30, /* address space; the product list of a large server needs a part of it */
 };
 #define FILE_BYTES_MAX (INT64_C(64) << 30)
 
-static int give_up_rights(struct error *err)
+static int drop_privileges(struct error *err)
 {
     const struct rlimit none = {0, 0};
 #if !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
@@ -32,14 +33,14 @@ static int give_up_rights(struct error *err)
         (geteuid() == 0 && (setgroups(0, NULL) < 0 || setresgid(NOBODYS_ID, NOBODYS_ID, NOBODYS_ID) < 0 ||
                             setresuid(NOBODYS_ID, NOBODYS_ID, NOBODYS_ID) < 0)) ||
         prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) < 0) {
-        return error_errno(err, errno, "Failed to give up the rights of root");
+        return error_errno(err, errno, "Failed to drop root privileges");
     }
     return STATUS_OK;
 }
 
-/* ---- fetch: frames of {file, length} and data; the first one has the number of files and no data ---- */
+/* ---- fetch: frames of {file, length} and data; the first has the number of files and no data ---- */
 
-struct fetching {
+struct fetch_state {
     int pipe;
     unsigned file, files;
     bool began;
@@ -47,72 +48,80 @@ struct fetching {
     struct web_answer answer;
 };
 
-static int put(int fd, const void *data, size_t len, struct error *err)
+static int write_to_pipe(int fd, const void *data, size_t len, struct error *err)
 {
     for (size_t done = 0; done < len;) {
         const ssize_t n = write(fd, (const char *)data + done, len - done);
         if (n < 0 && errno != EINTR) {
-            return error_errno(err, errno, "Nobody wants the image any more");
+            return error_errno(err, errno, "The download was cancelled");
         }
         done += n > 0 ? (size_t)n : 0;
     }
     return STATUS_OK;
 }
 
-static int put_frame(const struct fetching *in, unsigned file, const void *data, size_t len, struct error *err)
+static int write_frame(const struct fetch_state *in, unsigned file, const void *data, size_t len, struct error *err)
 {
     const uint32_t head[2] = {file, (uint32_t)len};
-    const int status = put(in->pipe, head, sizeof head, err);
-    return status == STATUS_OK ? put(in->pipe, data, len, err) : status;
+    if (write_to_pipe(in->pipe, head, sizeof head, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return write_to_pipe(in->pipe, data, len, err);
 }
 
-static int take_part(void *ud, unsigned part, const void *data, size_t len, struct error *err)
+static int on_part(void *ud, unsigned part, const void *data, size_t len, struct error *err)
 {
-    return put_frame(ud, part, data, len, err);
+    return write_frame(ud, part, data, len, err);
 }
 
-static int take(void *ud, const void *data, size_t len, struct error *err)
+static int on_body(void *ud, const void *data, size_t len, struct error *err)
 {
-    struct fetching *in = ud;
+    struct fetch_state *in = ud;
     if (!in->began) {
         in->began = true;
-        in->form = in->files == 1 ? form_begin(in->answer.type, take_part, in) : NULL;
-        if (put_frame(in, in->form != NULL ? 2 : in->files, "", 0, err) != STATUS_OK) {
+        in->form = in->files == 1 ? form_begin(in->answer.type, on_part, in) : NULL;
+        if (write_frame(in, in->form != NULL ? 2 : in->files, "", 0, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
-    return in->form != NULL ? form_add(in->form, data, len, err) : put_frame(in, in->file, data, len, err);
+    return in->form != NULL ? form_add(in->form, data, len, err) : write_frame(in, in->file, data, len, err);
 }
 
-static int fetch(const json_t *in, json_t *out, struct error *err)
+static int fetch_image(const json_t *in, json_t *out, struct error *err)
 {
-    struct fetching work = {.pipe = (int)json_integer_value(json_object_get(in, "fd"))};
+    struct fetch_state work = {.pipe = (int)json_integer_value(json_object_get(in, "fd"))};
     const json_t *files = json_object_get(in, "files");
     int status = STATUS_OK;
     work.files = (unsigned)json_array_size(files);
     if (work.files < 1 || work.files > DOWNLOAD_FILES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "An image has one or two files");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "An image must have one or two files");
     }
     for (work.file = 0; work.file < work.files && status == STATUS_OK; work.file++) {
         const json_t *file = json_array_get(files, work.file);
         const int64_t size = json_integer_value(json_object_get(file, "size"));
-        status =
-            web_get(text_of(file, "url"), take, &work, size >= 0 ? size : 2 * FILE_BYTES_MAX, false, &work.answer, err);
+        status = web_get(text_of(file, "url"), on_body, &work, size >= 0 ? size : 2 * FILE_BYTES_MAX, false,
+                         &work.answer, err);
     }
-    if (work.form != NULL) {
-        unsigned parts = 0;
-        const int ended = form_end(work.form, &parts, status == STATUS_OK ? err : ERROR_IGNORED);
-        status = status == STATUS_OK ? ended : status;
-        if (status == STATUS_OK && parts != 2) {
-            status = error_set(err, STATUS_INVALID_ARGUMENT, "The image's form has not two files");
-        }
+    if (work.form == NULL) {
+        return status;
     }
-    return status;
+    unsigned parts = 0;
+    if (status != STATUS_OK) {
+        form_end(work.form, &parts, ERROR_IGNORED);
+        return status;
+    }
+    if (form_end(work.form, &parts, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (parts != 2) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The image's multipart body must have two files");
+    }
+    return STATUS_OK;
 }
 
-/* ---- the other two ---- */
+/* ---- resolve and push ---- */
 
-static int resolve(const json_t *in, json_t *out, struct error *err)
+static int resolve_image(const json_t *in, json_t *out, struct error *err)
 {
     const char *protocol = text_of(in, "protocol");
     json_t *image = NULL;
@@ -130,7 +139,7 @@ static int resolve(const json_t *in, json_t *out, struct error *err)
     return status;
 }
 
-static int push(const json_t *in, json_t *out, struct error *err)
+static int push_image(const json_t *in, json_t *out, struct error *err)
 {
     struct web_upload files[DOWNLOAD_FILES_MAX] = {0};
     const json_t *list = json_object_get(in, "sends"), *one;
@@ -151,7 +160,7 @@ static int push(const json_t *in, json_t *out, struct error *err)
     return lxd_push(in, files, count, err);
 }
 
-/* Files of this host, while root may open them: their descriptors take the place of their paths. */
+/* Opens the local files while the process is still root, and replaces their paths by descriptors. */
 static int open_files(json_t *in, struct error *err)
 {
     size_t i;
@@ -196,7 +205,7 @@ int main(int argc, char **argv)
     static const struct {
         const char *name;
         int (*run)(const json_t *in, json_t *out, struct error *err);
-    } commands[] = {{"resolve", resolve}, {"fetch", fetch}, {"push", push}};
+    } commands[] = {{"resolve", resolve_image}, {"fetch", fetch_image}, {"push", push_image}};
     struct error err = ERROR_INIT;
     size_t command = 0;
     log_init("covey-download", LOG_LEVEL_WARN);
@@ -211,7 +220,7 @@ int main(int argc, char **argv)
     }
     json_t *in = read_command(&err), *out = json_object();
     if (err.code == STATUS_OK && open_files(in, &err) == STATUS_OK && web_init(in, &err) == STATUS_OK &&
-        give_up_rights(&err) == STATUS_OK && commands[command].run(in, out, &err) == STATUS_OK) {
+        drop_privileges(&err) == STATUS_OK && commands[command].run(in, out, &err) == STATUS_OK) {
         json_object_set_new(out, "ok", json_true());
     } else {
         json_decref(out);

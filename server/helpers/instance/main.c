@@ -1,10 +1,13 @@
 /* covey-instance: commands on containers and files. What needs the libraries of archives is in covey-archive
- * (archive_main.c), for a program takes as long to start as its libraries take to load. */
-#include "server/helpers/common/helper.h"
-#include "server/helpers/instance/container/places.h"
+ * (../archive/main.c), for a program takes as long to start as its libraries take to load. */
+#include "server/helpers/common/rsync.h"
+#include "server/helpers/instance/container/commands.h"
+#include "server/helpers/instance/files/commands.h"
+#include "server/helpers/instance/syscalls/interception.h"
 #include "server/helpers/instance/syscalls/syscalls.h"
 #include <fcntl.h>
 #include <linux/close_range.h>
+#include <lxc/lxccontainer.h>
 #include <unistd.h>
 
 /* liblxc's version, and what it can do by its own names. */

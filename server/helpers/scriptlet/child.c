@@ -1,4 +1,4 @@
-/* See child.h. What it reads comes from the daemon and is believed; all memory goes with the process. */
+/* See child.h. Its input comes from the daemon and is trusted. Memory is freed only by the exit. */
 #include "child.h"
 #include "output.h"
 #include "program.h"
@@ -27,7 +27,7 @@ static void read_all(void *out, size_t len)
     while (len > 0) {
         ssize_t part = read(STDIN_FILENO, at, len);
         if (part == 0 || (part < 0 && errno != EINTR)) {
-            _exit(1); /* nobody asks any more */
+            _exit(1); /* the daemon has closed the socket */
         }
         if (part > 0) {
             at += part;
@@ -36,7 +36,7 @@ static void read_all(void *out, size_t len)
     }
 }
 
-/* The next frame; returns its kind. */
+/* Reads the next frame and returns its kind. */
 static char read_frame(void)
 {
     uint32_t len = 0;
@@ -55,7 +55,7 @@ static char read_frame(void)
     return frame.bytes[0];
 }
 
-static void take(void *out, size_t len)
+static void read_bytes(void *out, size_t len)
 {
     if (len > frame.len - frame.at) {
         _exit(1);
@@ -64,7 +64,7 @@ static void take(void *out, size_t len)
     frame.at += len;
 }
 
-static const char *take_text(void)
+static const char *read_text(void)
 {
     const char *text = frame.bytes + frame.at;
     const char *end = memchr(text, '\0', frame.len - frame.at);
@@ -80,19 +80,19 @@ struct message {
     char bytes[CHILD_FRAME_BYTES_MAX];
 } __attribute__((packed));
 
-static void put(struct message *message, char byte)
+static void append_bytes(struct message *message, char byte)
 {
     message->bytes[message->len++] = byte;
 }
 
-/* Cut where it does not fit; a 0 in it ends it. */
+/* Truncates the text if it does not fit, or at a null byte. */
 static void put_text(struct message *message, const char *text, size_t len)
 {
-    size_t room = sizeof(message->bytes) - message->len - 64; /* for what follows */
+    size_t room = sizeof(message->bytes) - message->len - 64; /* for the fields that follow */
     len = strnlen(text, len < room ? len : room);
     memcpy(message->bytes + message->len, text, len);
     message->len += (uint32_t)len;
-    put(message, '\0');
+    append_bytes(message, '\0');
 }
 
 static void send_message(const struct message *message)
@@ -104,7 +104,7 @@ static void send_message(const struct message *message)
 
 /* ---- values ---- */
 
-/* Types of objects must stay when the frame goes. */
+/* Copies an object's type name, which must outlive the frame. */
 static const char *type_name(const char *name)
 {
     static char *known[TYPES_MAX];
@@ -119,7 +119,7 @@ static const char *type_name(const char *name)
     return "object";
 }
 
-/* Thousands of instances have most of their keys and values in common: equal texts are kept once while they are recent. */
+/* Thousands of instances share most keys and values, so recently seen strings are stored only once. */
 static struct starlark_value make_text(struct starlark *run, const char *text)
 {
     static struct starlark_value known[TEXTS_KNOWN];
@@ -142,68 +142,68 @@ static struct starlark_value make_text(struct starlark *run, const char *text)
     return known[slot];
 }
 
-static struct starlark_value take_value(struct starlark *run);
+static struct starlark_value read_value(struct starlark *run);
 
-static struct starlark_value take_list(struct starlark *run)
+static struct starlark_value read_list(struct starlark *run)
 {
     struct starlark_value list = starlark_list(run);
     while (frame.at < frame.len && frame.bytes[frame.at] != VALUE_END) {
-        starlark_list_append(run, list, take_value(run));
+        starlark_list_append(run, list, read_value(run));
     }
     frame.at++;
     return list;
 }
 
-static struct starlark_value take_dict(struct starlark *run)
+static struct starlark_value read_dict(struct starlark *run)
 {
     struct starlark_value dict = starlark_dict(run);
     char kind;
-    for (take(&kind, 1); kind == VALUE_TEXT; take(&kind, 1)) {
-        const struct starlark_value key = make_text(run, take_text());
-        starlark_dict_set(run, dict, key, take_value(run));
+    for (read_bytes(&kind, 1); kind == VALUE_TEXT; read_bytes(&kind, 1)) {
+        const struct starlark_value key = make_text(run, read_text());
+        starlark_dict_set(run, dict, key, read_value(run));
     }
     return dict;
 }
 
-static struct starlark_value take_object(struct starlark *run)
+static struct starlark_value read_object(struct starlark *run)
 {
-    struct starlark_value object = starlark_object(run, type_name(take_text()));
+    struct starlark_value object = starlark_object(run, type_name(read_text()));
     char kind;
-    for (take(&kind, 1); kind == VALUE_TEXT; take(&kind, 1)) {
-        const char *name = take_text();
-        starlark_object_set(run, object, name, take_value(run));
+    for (read_bytes(&kind, 1); kind == VALUE_TEXT; read_bytes(&kind, 1)) {
+        const char *name = read_text();
+        starlark_object_set(run, object, name, read_value(run));
     }
     return object;
 }
 
-static struct starlark_value take_value(struct starlark *run)
+static struct starlark_value read_value(struct starlark *run)
 {
     char kind;
     int64_t number = 0;
     uint64_t natural = 0;
     double real = 0;
-    take(&kind, 1);
+    read_bytes(&kind, 1);
     switch (kind) {
     case VALUE_FALSE:
     case VALUE_TRUE:
         return starlark_bool(kind == VALUE_TRUE);
     case VALUE_INT:
-        take(&number, sizeof(number));
+        read_bytes(&number, sizeof(number));
         return starlark_int(number);
     case VALUE_UNSIGNED:
-        take(&natural, sizeof(natural));
+        read_bytes(&natural, sizeof(natural));
         return starlark_unsigned(run, natural);
     case VALUE_FLOAT:
-        take(&real, sizeof(real));
+        read_bytes(&real, sizeof(real));
         return starlark_float(real);
     case VALUE_TEXT:
-        return make_text(run, take_text());
+        return make_text(run, read_text());
     case VALUE_LIST:
-        return take_list(run);
+        return read_list(run);
     case VALUE_DICT:
-        return take_dict(run);
+        return read_dict(run);
     case VALUE_OBJECT:
-        return take_object(run);
+        return read_object(run);
     default:
         return starlark_none();
     }
@@ -223,42 +223,42 @@ static void put_argument(struct message *message, struct starlark_value value)
     } else if (strcmp(starlark_type(value), "bool") == 0 && starlark_get_bool(value, &truth)) {
         given = truth ? GIVEN_TRUE : GIVEN_FALSE;
     }
-    put(message, (char)given);
+    append_bytes(message, (char)given);
     put_text(message, text, len);
 }
 
-static bool ask(enum scriptlet_function function, struct starlark *run, const struct starlark_value *values,
-                struct starlark_value *result)
+static bool call_daemon(enum scriptlet_function function, struct starlark *run, const struct starlark_value *values,
+                        struct starlark_value *result)
 {
     struct message message = {.len = 0};
-    put(&message, FRAME_QUESTION);
-    put(&message, (char)function);
+    append_bytes(&message, FRAME_QUESTION);
+    append_bytes(&message, (char)function);
     for (size_t i = 0; scriptlet_functions[function].parameters[i].name != NULL; i++) {
         put_argument(&message, values[i]);
     }
     send_message(&message);
     if (read_frame() == FRAME_REFUSAL) {
-        return starlark_fail_plainly(run, "%s", take_text());
+        return starlark_fail_plainly(run, "%s", read_text());
     }
-    *result = take_value(run);
+    *result = read_value(run);
     return true;
 }
 
-static void tell_line(enum scriptlet_level level, const char *text, size_t len)
+static void send_log_line(enum scriptlet_level level, const char *text, size_t len)
 {
     struct message message = {.len = 0};
-    put(&message, FRAME_LINE);
-    put(&message, (char)level);
+    append_bytes(&message, FRAME_LINE);
+    append_bytes(&message, (char)level);
     put_text(&message, text, len);
     send_message(&message);
 }
 
-static _Noreturn void finish(enum scriptlet_end end, const struct starlark_error *error)
+static _Noreturn void send_end(enum scriptlet_end end, const struct starlark_error *error)
 {
     struct message message = {.len = 0};
     char text[sizeof(error->text) + sizeof(error->file) + 32];
-    put(&message, FRAME_END);
-    put(&message, (char)end);
+    append_bytes(&message, FRAME_END);
+    append_bytes(&message, (char)end);
     if (end == END_REFUSED && error->line > 0) {
         snprintf(text, sizeof(text), "%s:%u:%u: %s", error->file, error->line, error->column, error->text);
     } else {
@@ -272,23 +272,23 @@ static _Noreturn void finish(enum scriptlet_end end, const struct starlark_error
 
 void child_serve(void)
 {
-    static const struct program_host host = {.call = ask, .line = tell_line};
+    static const struct program_host host = {.call = call_daemon, .line = send_log_line};
     struct program program;
     struct starlark_value arguments[ENTRY_PARAMETERS];
     uint32_t time_ms = 0;
     char kind = read_frame();
     if (kind == FRAME_RUN) {
-        take(&time_ms, sizeof(time_ms));
+        read_bytes(&time_ms, sizeof(time_ms));
     }
-    const char *text = take_text();
+    const char *text = read_text();
     if (!program_open(&program, &host, SCRIPTLET_ENTRY, text, strlen(text), time_ms)) {
-        finish(END_REFUSED, &program.error);
+        send_end(END_REFUSED, &program.error);
     }
     if (kind != FRAME_RUN) {
-        finish(END_DONE, &program.error);
+        send_end(END_DONE, &program.error);
     }
     for (size_t i = 0; i < ENTRY_PARAMETERS; i++) {
-        arguments[i] = take_value(program.run);
+        arguments[i] = read_value(program.run);
     }
-    finish(program_place(&program, arguments), &program.error);
+    send_end(program_place(&program, arguments), &program.error);
 }

@@ -1,4 +1,4 @@
-/* covey-scriptlet as coveyd starts it: does what wire.h says, once. */
+/* covey-scriptlet as coveyd starts it. It serves one request of the protocol in wire.h. */
 #ifndef COVEY_SERVER_SCRIPTLET_CHILD_H
 #define COVEY_SERVER_SCRIPTLET_CHILD_H
 

@@ -1,4 +1,4 @@
-/* See functions.h. Parameters stand in the order in which they may be given without names. */
+/* See functions.h. Parameters are listed in their positional order. */
 #include "functions.h"
 
 const char *const scriptlet_entry_parameters[ENTRY_PARAMETERS] = {"request", "candidate_members"};

@@ -1,11 +1,12 @@
-/* What a placement scriptlet is: its entry, and the functions that it may call. The one table, for daemon and child. */
+/* The entry function of a placement scriptlet and the functions that it may call. The daemon and the child share this
+ * table. */
 #ifndef COVEY_SERVER_SCRIPTLET_FUNCTIONS_H
 #define COVEY_SERVER_SCRIPTLET_FUNCTIONS_H
 
 #include <stdbool.h>
 #include <stddef.h>
 
-#define SCRIPTLET_ENTRY "instance_placement" /* the function, and the file in positions */
+#define SCRIPTLET_ENTRY "instance_placement" /* the function's name, and the file name in error positions */
 
 enum { ENTRY_PARAMETERS = 2, FUNCTION_PARAMETERS_MAX = 3, SCRIPTLET_SOURCE_BYTES_MAX = 64 << 10 };
 
@@ -25,7 +26,7 @@ enum scriptlet_function {
 };
 
 struct scriptlet_parameter {
-    const char *name; /* NULL behind the last one */
+    const char *name; /* NULL after the last one */
     const char *type; /* "string" or "bool" */
     bool optional;
 };

@@ -11,17 +11,17 @@
 
 enum {
     SOURCE_BYTES_MAX = 1 << 20,
-    MEMORY_BYTES_MAX = 192 << 20, /* of the process: program, tree and evaluation */
-    CPU_SECONDS_MAX = 12          /* compiling and running each have 5 seconds by the clock */
+    MEMORY_BYTES_MAX = 192 << 20, /* for the whole process: source, syntax tree and evaluation */
+    CPU_SECONDS_MAX = 12          /* compiling and running each have 5 seconds of wall time */
 };
 
-/* Standard output, written in large pieces. */
+/* The buffer of standard output. */
 static struct {
     char bytes[32 << 10];
     size_t len;
 } output;
 
-static void flush(void)
+static void flush_output(void)
 {
     if (!write_whole(STDOUT_FILENO, output.bytes, output.len)) {
         static const char text[] = "covey-scriptlet: Failed to write to standard output\n";
@@ -31,7 +31,7 @@ static void flush(void)
     output.len = 0;
 }
 
-static void put(const char *at, size_t len)
+static void buffer_output(const char *at, size_t len)
 {
     while (len > 0) {
         size_t part = sizeof(output.bytes) - output.len;
@@ -41,18 +41,18 @@ static void put(const char *at, size_t len)
         at += part;
         len -= part;
         if (output.len == sizeof(output.bytes)) {
-            flush();
+            flush_output();
         }
     }
 }
 
 static void print_line(void *payload, const char *line, size_t len)
 {
-    put(line, len);
-    put("\n", 1);
+    buffer_output(line, len);
+    buffer_output("\n", 1);
 }
 
-static int complain(const char *subject, const char *text)
+static int print_problem(const char *subject, const char *text)
 {
     char line[1200];
     int len = snprintf(line, sizeof(line), "covey-scriptlet: %s: %s\n", subject, text);
@@ -60,7 +60,7 @@ static int complain(const char *subject, const char *text)
     return 1;
 }
 
-/* Returns the length; -1 and an errno when the file cannot be read or is too long. */
+/* Returns the length, or -1 with errno if the file cannot be read or is too long. */
 static ssize_t read_source(const char *path, char *text, size_t size)
 {
     size_t len = 0;
@@ -78,11 +78,11 @@ static ssize_t read_source(const char *path, char *text, size_t size)
     return part < 0 || len == size ? -1 : (ssize_t)len;
 }
 
-/* What is to be done, and the exit status when it was. */
-static int report(const char *path, const struct starlark_error *error)
+/* Prints the error, and returns the exit status. */
+static int report_error(const char *path, const struct starlark_error *error)
 {
     char line[sizeof(error->text) + 4200], place[32] = "";
-    flush();
+    flush_output();
     if (error->status == STARLARK_OK) {
         return 0;
     }
@@ -94,7 +94,7 @@ static int report(const char *path, const struct starlark_error *error)
     return 1;
 }
 
-static int run(const char *path, const char *text, size_t len)
+static int run_file(const char *path, const char *text, size_t len)
 {
     static const struct starlark_host host = {.print = print_line};
     struct starlark_program *program;
@@ -105,26 +105,26 @@ static int run(const char *path, const char *text, size_t len)
     }
     starlark_close(evaluation);
     starlark_program_free(program);
-    return report(path, &error);
+    return report_error(path, &error);
 }
 
-/* Top levels may print; functions of the cluster are not called here. */
+/* The top level may print, but it cannot call the cluster's functions. */
 static void print_checked(enum scriptlet_level level, const char *text, size_t len)
 {
     print_line(NULL, text, len);
 }
 
-static int check(const char *path, const char *text, size_t len)
+static int check_file(const char *path, const char *text, size_t len)
 {
     static const struct program_host host = {.line = print_checked};
     struct program program;
     if (len > SCRIPTLET_SOURCE_BYTES_MAX) {
-        return complain(path, "longer than the 65536 bytes that a cluster takes");
+        return print_problem(path, "longer than the 65536 bytes that a cluster accepts");
     }
     _Static_assert(SCRIPTLET_SOURCE_BYTES_MAX == 65536, "said in the text");
     program_open(&program, &host, path, text, len, 0);
     program_close(&program);
-    return report(path, &program.error);
+    return report_error(path, &program.error);
 }
 
 static int usage(void)
@@ -135,7 +135,8 @@ static int usage(void)
     return 2;
 }
 
-/* `covey`, installed beside this program, asks the cluster. Returns only when it cannot be run. */
+/* Executes `covey`, which is installed beside this program, to try the scriptlet on the cluster. Returns only on
+ * failure. */
 static int try_on_cluster(char *file, char *request)
 {
     char path[4096];
@@ -148,14 +149,14 @@ static int try_on_cluster(char *file, char *request)
         execv(path, argv);
     }
     execvp(argv[0], argv);
-    return complain("Failed to run covey", strerror(errno));
+    return print_problem("Failed to run covey", strerror(errno));
 }
 
-static void give_up_rights(bool reads)
+static void drop_privileges(bool reads)
 {
     int status = sandbox_enter(MEMORY_BYTES_MAX, CPU_SECONDS_MAX, reads);
     if (status != 0) {
-        _exit(complain("Failed to give up rights", strerror(status)));
+        _exit(print_problem("Failed to drop privileges", strerror(status)));
     }
 }
 
@@ -163,7 +164,7 @@ int main(int argc, char **argv)
 {
     static char text[SOURCE_BYTES_MAX + 1];
     if (argc == 2 && strcmp(argv[1], SCRIPTLET_SERVE) == 0) {
-        give_up_rights(true);
+        drop_privileges(true);
         child_serve();
     }
     if (argc == 5 && strcmp(argv[1], "--try") == 0 && strcmp(argv[3], "--request") == 0) {
@@ -176,8 +177,8 @@ int main(int argc, char **argv)
     }
     ssize_t len = read_source(path, text, sizeof(text));
     if (len < 0) {
-        return complain(path, strerror(errno));
+        return print_problem(path, strerror(errno));
     }
-    give_up_rights(false);
-    _exit(checks ? check(path, text, (size_t)len) : run(path, text, (size_t)len));
+    drop_privileges(false);
+    _exit(checks ? check_file(path, text, (size_t)len) : run_file(path, text, (size_t)len));
 }

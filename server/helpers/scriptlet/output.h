@@ -1,11 +1,11 @@
-/* Writing by a process that may do little else. */
+/* Output for a sandboxed process. */
 #ifndef COVEY_SERVER_SCRIPTLET_OUTPUT_H
 #define COVEY_SERVER_SCRIPTLET_OUTPUT_H
 
 #include <stdbool.h>
 #include <stddef.h>
 
-/* False when nobody reads any more, or the disk is full. */
+/* Returns false if the reader has gone or the disk is full. */
 bool write_whole(int fd, const void *bytes, size_t len);
 
 #endif

@@ -21,24 +21,24 @@ static struct program *program_of(const struct starlark *run)
 
 static bool may_call(struct starlark *run)
 {
-    return program_of(run)->placing || starlark_fail(run, "can be called while an instance is placed only");
+    return program_of(run)->placing || starlark_fail(run, "can be called only while an instance is being placed");
 }
 
-/* They travel as C strings, and no name has one. */
-static bool are_whole(struct starlark *run, const struct starlark_value *values, size_t count)
+/* Refuses null bytes. Arguments are sent as C strings, and no valid name contains one. */
+static bool check_no_null_bytes(struct starlark *run, const struct starlark_value *values, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         const char *text = NULL;
         size_t size = 0;
         if (starlark_get_string(values[i], &text, &size) && memchr(text, 0, size) != NULL) {
-            return starlark_fail(run, "an argument has a zero byte in it");
+            return starlark_fail(run, "an argument contains a null byte");
         }
     }
     return true;
 }
 
-static bool call(enum scriptlet_function function, struct starlark *run, const struct starlark_arguments *arguments,
-                 struct starlark_value *result)
+static bool call_function(enum scriptlet_function function, struct starlark *run,
+                          const struct starlark_arguments *arguments, struct starlark_value *result)
 {
     struct starlark_value values[FUNCTION_PARAMETERS_MAX] = {starlark_none(), starlark_none(), starlark_none()};
     struct starlark_parameter parameters[FUNCTION_PARAMETERS_MAX];
@@ -48,14 +48,14 @@ static bool call(enum scriptlet_function function, struct starlark *run, const s
         parameters[count] = (struct starlark_parameter){known[count].name, known[count].type, known[count].optional};
     }
     return may_call(run) && starlark_unpack(run, arguments, parameters, count, values) &&
-           are_whole(run, values, count) && program_of(run)->host->call(function, run, values, result);
+           check_no_null_bytes(run, values, count) && program_of(run)->host->call(function, run, values, result);
 }
 
-/* The language gives a host's function nothing that tells which one it is. */
+/* The interpreter does not tell a host function its own name, so each needs a wrapper. */
 #define FUNCTION(name, function)                                                                                       \
     static bool name(struct starlark *run, const struct starlark_arguments *arguments, struct starlark_value *result)  \
     {                                                                                                                  \
-        return call(function, run, arguments, result);                                                                 \
+        return call_function(function, run, arguments, result);                                                        \
     }
 FUNCTION(set_target, SET_TARGET)
 FUNCTION(set_cluster_member_target, SET_CLUSTER_MEMBER_TARGET)
@@ -67,7 +67,7 @@ FUNCTION(get_instances_count, GET_INSTANCES_COUNT)
 FUNCTION(get_cluster_members, GET_CLUSTER_MEMBERS)
 FUNCTION(get_project, GET_PROJECT)
 
-/* The arguments one after the other: strings as they are, others as repr() writes them. */
+/* Concatenates the arguments: strings as they are, and other values as repr() writes them. */
 static bool log_line(enum scriptlet_level level, struct starlark *run, const struct starlark_arguments *arguments)
 {
     char line[LINE_BYTES_MAX];
@@ -79,7 +79,7 @@ static bool log_line(enum scriptlet_level level, struct starlark *run, const str
         const char *text = NULL;
         size_t size = 0;
         if (!starlark_get_string(starlark_str(run, arguments->values[i]), &text, &size)) {
-            return false; /* a limit */
+            return false; /* a limit was reached */
         }
         const size_t part = text_cut(text, size, sizeof(line) - len);
         memcpy(line + len, text, part);
@@ -128,8 +128,8 @@ static void print_line(void *payload, const char *line, size_t len)
     program->host->line(LEVEL_DEBUG, line, text_cut(line, len, LINE_BYTES_MAX));
 }
 
-/* An error about the program as a whole. */
-static bool refuse(struct program *program, const char *text)
+/* Sets an error that has no position. */
+static bool refuse_program(struct program *program, const char *text)
 {
     program->error.status = STARLARK_REFUSED;
     program->error.line = 0;
@@ -155,7 +155,7 @@ static bool check_parameters(struct program *program)
     }
     snprintf(text, sizeof(text), "The function %s must have the parameters %s and %s, and has (%s)", SCRIPTLET_ENTRY,
              scriptlet_entry_parameters[0], scriptlet_entry_parameters[1], found);
-    return refuse(program, text);
+    return refuse_program(program, text);
 }
 
 bool program_open(struct program *program, const struct program_host *host, const char *file, const char *text,
@@ -170,13 +170,13 @@ bool program_open(struct program *program, const struct program_host *host, cons
         return false;
     }
     if (!starlark_global(program->run, SCRIPTLET_ENTRY, &program->entry)) {
-        return refuse(program, "The function " SCRIPTLET_ENTRY "(request, candidate_members) is missing");
+        return refuse_program(program, "The function " SCRIPTLET_ENTRY "(request, candidate_members) is missing");
     }
     if (strcmp(starlark_type(program->entry), "function") != 0) {
         char why[128];
         snprintf(why, sizeof(why), "%s must be a function, and is of type %.32s", SCRIPTLET_ENTRY,
                  starlark_type(program->entry));
-        return refuse(program, why);
+        return refuse_program(program, why);
     }
     return check_parameters(program);
 }
@@ -202,7 +202,7 @@ enum scriptlet_end program_place(struct program *program, const struct starlark_
     const char *text = "";
     size_t len = 0;
     if (!starlark_get_string(starlark_repr(program->run, result), &text, &len)) {
-        refuse(program, "out of memory");
+        refuse_program(program, "out of memory");
         return END_FAILED;
     }
     snprintf(program->error.text, sizeof(program->error.text), "%.*s",

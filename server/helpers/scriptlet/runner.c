@@ -1,10 +1,10 @@
 /* See runner.h. */
 #include "runner.h"
+#include "proto/core/program.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,8 +14,8 @@
 #include <unistd.h>
 
 enum {
-    WATCH_MS = 100,      /* between two looks whether anybody still waits */
-    KILL_WAIT_MS = 5000, /* for a killed process to be gone */
+    WATCH_MS = 100,      /* between checks that the caller is still waiting */
+    KILL_WAIT_MS = 5000, /* for a killed process to exit */
 };
 
 struct child {
@@ -23,14 +23,14 @@ struct child {
     int socket;
     int64_t deadline_ms;
     const struct scriptlet_run *run;
-    uint32_t len; /* of the frame that was received last */
+    uint32_t len; /* the length of the last received frame */
     char frame[CHILD_FRAME_BYTES_MAX + 1];
 };
 
-/* ---- how many ---- */
+/* ---- the limit on concurrent children ---- */
 
 static struct {
-    pthread_mutex_t lock; /* protects the rest */
+    pthread_mutex_t lock; /* protects the other fields */
     pthread_cond_t ended;
     pthread_once_t once;
     unsigned running;
@@ -50,13 +50,13 @@ static bool is_abandoned(const struct scriptlet_run *run)
     return run != NULL && run->gone != NULL && run->gone(run->payload);
 }
 
-static int abandoned(struct error *err)
+static int report_abandoned(struct error *err)
 {
-    return error_set(err, STATUS_CANCELLED, "nobody waits for it any more");
+    return error_set(err, STATUS_CANCELLED, "the request was cancelled");
 }
 
-/* Waits for room, at most RUNNER_QUEUE_MS. `run` may be NULL. */
-static int enter(const struct scriptlet_run *run, struct error *err)
+/* Waits at most RUNNER_QUEUE_MS for a free slot. `run` may be NULL. */
+static int acquire_slot(const struct scriptlet_run *run, struct error *err)
 {
     const int64_t until = time_mono_ms() + RUNNER_QUEUE_MS;
     bool room = false;
@@ -64,7 +64,7 @@ static int enter(const struct scriptlet_run *run, struct error *err)
     while (!room && time_mono_ms() < until) {
         struct timespec pause;
         if (is_abandoned(run)) {
-            return abandoned(err);
+            return report_abandoned(err);
         }
         time_deadline(&pause, WATCH_MS);
         pthread_mutex_lock(&children.lock);
@@ -76,10 +76,10 @@ static int enter(const struct scriptlet_run *run, struct error *err)
         pthread_mutex_unlock(&children.lock);
     }
     return room ? STATUS_OK
-                : error_set(err, STATUS_RESOURCE_EXHAUSTED, "%d scriptlets are running already", RUNNER_CHILDREN_MAX);
+                : error_set(err, STATUS_RESOURCE_EXHAUSTED, "%d scriptlets are already running", RUNNER_CHILDREN_MAX);
 }
 
-static void leave(void)
+static void release_slot(void)
 {
     pthread_mutex_lock(&children.lock);
     children.running--;
@@ -89,74 +89,55 @@ static void leave(void)
 
 /* ---- the process ---- */
 
-/* Beside the daemon, or where $COVEY_SCRIPTLET says. */
-static void find_program(char *path, size_t size)
+/* Returns $COVEY_SCRIPTLET if it is set, or else the installed program. The caller frees it. */
+static char *find_program(struct error *err)
 {
     const char *given = getenv("COVEY_SCRIPTLET");
-    if (!str_empty(given)) {
-        snprintf(path, size, "%s", given);
-        return;
-    }
-    ssize_t len = readlink("/proc/self/exe", path, size - 1);
-    path[len > 0 ? len : 0] = '\0';
-    char *slash = strrchr(path, '/');
-    size_t folder = slash != NULL ? (size_t)(slash - path) : 0;
-    snprintf(path + folder, size - folder, "/covey-scriptlet");
+    return str_empty(given) ? program_find("covey-scriptlet", err) : xstrdup(given);
 }
 
-/* 0 or an errno. The child has the socket and nothing else. */
-static int spawn(const char *path, int socket, pid_t *pid)
+/* The child gets the socket and no other descriptor. */
+static int start_program(const char *path, struct child *child, struct error *err)
 {
-    char *const argv[] = {"covey-scriptlet", SCRIPTLET_SERVE, NULL};
-    char *const environment[] = {"LC_ALL=C", NULL};
-    posix_spawn_file_actions_t actions;
-    posix_spawnattr_t attributes;
-    sigset_t none, all;
-    sigemptyset(&none);
-    sigfillset(&all);
-    int status = posix_spawn_file_actions_init(&actions);
-    if (status != 0) {
-        return status;
-    }
-    status = posix_spawnattr_init(&attributes);
-    if (status != 0) {
-        posix_spawn_file_actions_destroy(&actions);
-        return status;
-    }
-    posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETPGROUP | POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF);
-    posix_spawnattr_setsigmask(&attributes, &none);
-    posix_spawnattr_setsigdefault(&attributes, &all);
-    if ((status = posix_spawn_file_actions_adddup2(&actions, socket, STDIN_FILENO)) == 0 &&
-        (status = posix_spawn_file_actions_addopen(&actions, STDOUT_FILENO, "/dev/null", O_WRONLY, 0)) == 0 &&
-        (status = posix_spawn_file_actions_addopen(&actions, STDERR_FILENO, "/dev/null", O_WRONLY, 0)) == 0 &&
-        (status = posix_spawn_file_actions_addclosefrom_np(&actions, STDERR_FILENO + 1)) == 0) {
-        status = posix_spawn(pid, path, &actions, &attributes, argv, environment);
-    }
-    posix_spawnattr_destroy(&attributes);
-    posix_spawn_file_actions_destroy(&actions);
-    return status;
-}
-
-static int start(struct child *child, struct error *err)
-{
-    char path[4096];
+    static const char *const argv[] = {"covey-scriptlet", SCRIPTLET_SERVE, NULL};
+    static const char *const environment[] = {"LC_ALL=C", NULL};
     int ends[2];
-    find_program(path, sizeof(path));
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) < 0) {
         return error_errno(err, errno, "Failed to start a scriptlet");
     }
-    int status = fcntl(ends[0], F_SETFL, O_NONBLOCK) < 0 ? errno : spawn(path, ends[1], &child->pid);
+    const int fds[] = {ends[1], PROGRAM_FD_NULL, PROGRAM_FD_NULL};
+    const struct program program = {.path = path,
+                                    .argv = argv,
+                                    .env = environment,
+                                    .fds = fds,
+                                    .fd_count = 3,
+                                    .close_other_fds = true,
+                                    .isolated = true};
+    const int failure = fcntl(ends[0], F_SETFL, O_NONBLOCK) < 0 ? errno : program_start(&program, &child->pid);
     close(ends[1]);
-    child->socket = ends[0];
-    if (status == 0) {
-        return STATUS_OK;
+    if (failure != 0) {
+        close(ends[0]);
+        return error_errno(err, failure, "Failed to run %s", path);
     }
-    close(ends[0]);
-    return error_errno(err, status, "Failed to run %s", path);
+    child->socket = ends[0];
+    return STATUS_OK;
 }
 
-/* Kills it, if it is still there; what waitpid() said of it. */
-static int stop(struct child *child)
+static int start_child(struct child *child, struct error *err)
+{
+    char *path = find_program(err);
+    if (path == NULL) {
+        /* FAILED_PRECONDITION would tell the caller that the scriptlet's text is invalid. */
+        err->code = STATUS_NOT_FOUND;
+        return STATUS_NOT_FOUND;
+    }
+    const int status = start_program(path, child, err);
+    free(path);
+    return status;
+}
+
+/* Kills the child if it is still running, and returns its wait status. */
+static int stop_child(struct child *child)
 {
     int status = 0;
     int pidfd = pidfd_open(child->pid, 0);
@@ -164,7 +145,7 @@ static int stop(struct child *child)
     kill(child->pid, SIGKILL);
     struct pollfd gone = {.fd = pidfd, .events = POLLIN};
     if (pidfd >= 0 && poll(&gone, 1, KILL_WAIT_MS) == 0) {
-        log_warn("scriptlet.stuck", "pid=%d text=\"killed but not gone\"", (int)child->pid);
+        log_warn("scriptlet.stuck", "pid=%d text=\"it was killed but has not exited\"", (int)child->pid);
     }
     waitpid(child->pid, &status, pidfd >= 0 ? WNOHANG : 0);
     if (pidfd >= 0) {
@@ -175,17 +156,17 @@ static int stop(struct child *child)
 
 /* ---- frames ---- */
 
-/* Whether it is to go on. */
+/* Fails if the deadline has passed or the caller has stopped waiting. */
 static int check_time(const struct child *child, struct error *err)
 {
     if (time_mono_ms() >= child->deadline_ms) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Failed to run: timeout");
     }
-    return is_abandoned(child->run) ? abandoned(err) : STATUS_OK;
+    return is_abandoned(child->run) ? report_abandoned(err) : STATUS_OK;
 }
 
-/* Until the socket is ready for `events`. */
-static int await(const struct child *child, short events, struct error *err)
+/* Waits until the socket is ready for `events`. */
+static int wait_for_socket(const struct child *child, short events, struct error *err)
 {
     struct pollfd ready = {.fd = child->socket, .events = events};
     do {
@@ -196,7 +177,7 @@ static int await(const struct child *child, short events, struct error *err)
     return STATUS_OK;
 }
 
-static int ended(struct error *err)
+static int report_exit(struct error *err)
 {
     return error_set(err, STATUS_INTERNAL, "The process that runs the scriptlet ended unexpectedly");
 }
@@ -210,15 +191,15 @@ static int send_bytes(const struct child *child, const void *bytes, size_t len, 
             at += sent;
             len -= (size_t)sent;
         } else if (errno != EAGAIN && errno != EINTR) {
-            return ended(err);
-        } else if (await(child, POLLOUT, err) != STATUS_OK) {
+            return report_exit(err);
+        } else if (wait_for_socket(child, POLLOUT, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
     return STATUS_OK;
 }
 
-/* `frame` begins with room for the length. */
+/* `frame` begins with space for the length. */
 static int send_frame(const struct child *child, struct buf *frame, struct error *err)
 {
     if (frame->len > FRAME_BYTES_MAX) {
@@ -244,35 +225,35 @@ static int receive_bytes(const struct child *child, void *out, size_t len, struc
             at += got;
             len -= (size_t)got;
         } else if (got == 0 || (errno != EAGAIN && errno != EINTR)) {
-            return ended(err);
-        } else if (await(child, POLLIN, err) != STATUS_OK) {
+            return report_exit(err);
+        } else if (wait_for_socket(child, POLLIN, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
     return STATUS_OK;
 }
 
-static int malformed(struct error *err)
+static int report_malformed(struct error *err)
 {
-    return error_set(err, STATUS_INTERNAL, "The process that runs the scriptlet sent what it must not send");
+    return error_set(err, STATUS_INTERNAL, "The process that runs the scriptlet sent an invalid message");
 }
 
-/* At least a kind and one more byte; a 0 stands behind its end. */
+/* A frame has at least a kind and one more byte. A null byte is added after it. */
 static int receive_frame(struct child *child, struct error *err)
 {
-    /* One that sends all the time is never waited for. */
+    /* Check here too, because a child that sends continuously never causes a wait. */
     if (check_time(child, err) != STATUS_OK ||
         receive_bytes(child, &child->len, sizeof(child->len), err) != STATUS_OK) {
         return (int)err->code;
     }
     if (child->len < 2 || child->len > CHILD_FRAME_BYTES_MAX) {
-        return malformed(err);
+        return report_malformed(err);
     }
     child->frame[child->len] = '\0';
     return receive_bytes(child, child->frame, child->len, err);
 }
 
-/* The text at *at, which moves behind it; "" behind the end. Texts of a broken child need not be UTF-8. */
+/* Returns the string at *at, or "" at the end, and advances *at. A faulty child's strings need not be UTF-8. */
 static const char *next_text(const struct child *child, size_t *at)
 {
     const char *text = child->frame + (*at < child->len ? *at : child->len);
@@ -290,14 +271,15 @@ static int answer_question(struct child *child, struct error *err)
     struct buf frame = {0};
     size_t at = 2;
     if (function >= SCRIPTLET_FUNCTIONS) {
-        return malformed(err);
+        return report_malformed(err);
     }
     for (size_t i = 0; scriptlet_functions[function].parameters[i].name != NULL; i++) {
         arguments[i].given = at < child->len ? (enum scriptlet_given)child->frame[at++] : GIVEN_NOT;
         arguments[i].text = next_text(child, &at);
     }
     frame_begin(&frame, FRAME_ANSWER);
-    /* The interpreter looks at its clock now and then; one that asks all the time hears it here. */
+    /* The interpreter checks its clock only at intervals, so a scriptlet that keeps calling functions is stopped here.
+     */
     const bool over = time_mono_ms() >= child->deadline_ms - RUNNER_SLACK_MS;
     int refused = over ? error_set(&refusal, STATUS_INVALID_ARGUMENT, "timeout")
                        : child->run->answer(child->run->payload, function, arguments, &frame, &refusal);
@@ -311,7 +293,7 @@ static int answer_question(struct child *child, struct error *err)
     return status;
 }
 
-static void take_line(const struct child *child, size_t *lines)
+static void handle_line(const struct child *child, size_t *lines)
 {
     size_t at = 2;
     const unsigned char level = (unsigned char)child->frame[1];
@@ -320,7 +302,7 @@ static void take_line(const struct child *child, size_t *lines)
     }
 }
 
-static int take_end(const struct child *child, char **where, struct error *err)
+static int handle_end(const struct child *child, char **where, struct error *err)
 {
     size_t at = 2;
     const char *text = next_text(child, &at);
@@ -337,23 +319,24 @@ static int take_end(const struct child *child, char **where, struct error *err)
         }
         return error_set(err, STATUS_INVALID_ARGUMENT, "Failed to run: %s", text);
     default:
-        return malformed(err);
+        return report_malformed(err);
     }
 }
 
-static int converse(struct child *child, struct buf *request, char **where, struct error *err)
+static int exchange_frames(struct child *child, struct buf *request, char **where, struct error *err)
 {
     size_t lines = 0;
     int status = send_frame(child, request, err);
     while (status == STATUS_OK && (status = receive_frame(child, err)) == STATUS_OK) {
         if (child->frame[0] == FRAME_END) {
-            status = take_end(child, where, err);
+            status = handle_end(child, where, err);
             break;
         }
         if (child->run == NULL || (child->frame[0] != FRAME_LINE && child->frame[0] != FRAME_QUESTION)) {
-            status = child->frame[0] == FRAME_LINE ? STATUS_OK : malformed(err); /* a check: what top levels print */
+            /* a check ignores what the top level prints */
+            status = child->frame[0] == FRAME_LINE ? STATUS_OK : report_malformed(err);
         } else if (child->frame[0] == FRAME_LINE) {
-            take_line(child, &lines);
+            handle_line(child, &lines);
         } else {
             status = answer_question(child, err);
         }
@@ -367,27 +350,27 @@ static int converse(struct child *child, struct buf *request, char **where, stru
 }
 
 /* Starts a child for this request. */
-static int perform(const struct scriptlet_run *run, unsigned time_ms, struct buf *request, char **where,
-                   struct error *err)
+static int run_in_child(const struct scriptlet_run *run, unsigned time_ms, struct buf *request, char **where,
+                        struct error *err)
 {
     struct child *child = xcalloc(1, sizeof(*child));
-    int status = enter(run, err);
+    int status = acquire_slot(run, err);
     if (status != STATUS_OK) {
         free(child);
         return status;
     }
     child->run = run;
     child->deadline_ms = time_mono_ms() + time_ms + RUNNER_SLACK_MS;
-    status = start(child, err);
+    status = start_child(child, err);
     if (status == STATUS_OK) {
-        status = converse(child, request, where, err);
-        int how = stop(child);
+        status = exchange_frames(child, request, where, err);
+        int how = stop_child(child);
         if (status == STATUS_INTERNAL) {
             log_error("scriptlet.child", "signal=%d exit=%d error=\"%s\"", WIFSIGNALED(how) ? WTERMSIG(how) : 0,
                       WIFEXITED(how) ? WEXITSTATUS(how) : 0, err->text);
         }
     }
-    leave();
+    release_slot();
     free(child);
     return status;
 }
@@ -414,7 +397,7 @@ int scriptlet_run(const struct scriptlet_run *run, char **where, struct error *e
     buf_add(&request, &time_ms, sizeof(time_ms));
     buf_add(&request, run->source, strlen(run->source) + 1);
     buf_add(&request, run->arguments->data, run->arguments->len);
-    int status = perform(run, time_ms, &request, where, err);
+    int status = run_in_child(run, time_ms, &request, where, err);
     buf_free(&request);
     return status;
 }
@@ -427,7 +410,7 @@ int scriptlet_check(const char *source, struct error *err)
     }
     frame_begin(&request, FRAME_CHECK);
     buf_add(&request, source, strlen(source) + 1);
-    int status = perform(NULL, RUNNER_TIME_MS, &request, NULL, err);
+    int status = run_in_child(NULL, RUNNER_TIME_MS, &request, NULL, err);
     buf_free(&request);
     return status;
 }

@@ -1,4 +1,4 @@
-/* See sandbox.h. The order matters: each step needs what a later one takes away. */
+/* See sandbox.h. The order matters, because each step needs something that a later one removes. */
 #include "sandbox.h"
 #include <errno.h>
 #include <grp.h>
@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 enum {
-    NOBODYS_ID = 65533,               /* as covey-instance: not even services run as it */
+    NOBODYS_ID = 65533,               /* as in covey-instance; no service runs as this user */
     OUTPUT_FILE_BYTES_MAX = 256 << 20 /* when standard output is a file */
 };
 
@@ -59,7 +59,7 @@ static int filter_calls(bool reads)
     if (status == 0 && reads) {
         status = seccomp_rule_add(filter, SCMP_ACT_ALLOW, SCMP_SYS(read), 0);
     }
-    /* Memory that cannot be executed. */
+    /* Allow only memory that is not executable. */
     if (status == 0) {
         status = seccomp_rule_add(filter, SCMP_ACT_ALLOW, SCMP_SYS(mmap), 1,
                                   SCMP_A2(SCMP_CMP_MASKED_EQ, (scmp_datum_t)PROT_EXEC, 0));
@@ -72,16 +72,38 @@ static int filter_calls(bool reads)
 }
 #endif
 
+static int limit_resources(unsigned cpu_seconds)
+{
+    const struct {
+        int resource;
+        rlim_t value;
+    } limits[] = {
+        {RLIMIT_CPU, cpu_seconds}, {RLIMIT_CORE, 0}, {RLIMIT_NOFILE, 0}, {RLIMIT_FSIZE, OUTPUT_FILE_BYTES_MAX}};
+    for (size_t i = 0; i < sizeof(limits) / sizeof(limits[0]); i++) {
+        const int status = set_limit(limits[i].resource, limits[i].value);
+        if (status != 0) {
+            return status;
+        }
+    }
+    return 0;
+}
+
 int sandbox_enter(size_t memory_bytes, unsigned cpu_seconds, bool reads)
 {
     int status = drop_user();
-    if (status == 0 && prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0) {
-        status = errno;
+    if (status != 0) {
+        return status;
     }
-    status = status != 0 ? status : set_limit(RLIMIT_CPU, cpu_seconds);
-    status = status != 0 ? status : set_limit(RLIMIT_CORE, 0);
-    status = status != 0 ? status : set_limit(RLIMIT_NOFILE, 0);
-    status = status != 0 ? status : set_limit(RLIMIT_FSIZE, OUTPUT_FILE_BYTES_MAX);
-    status = status != 0 ? status : limit_memory(memory_bytes);
-    return status != 0 ? status : filter_calls(reads);
+    if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0) {
+        return errno;
+    }
+    status = limit_resources(cpu_seconds);
+    if (status != 0) {
+        return status;
+    }
+    status = limit_memory(memory_bytes);
+    if (status != 0) {
+        return status;
+    }
+    return filter_calls(reads);
 }

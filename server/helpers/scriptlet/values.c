@@ -3,7 +3,7 @@
 #include "wire.h"
 #include <string.h>
 
-static void put(struct buf *out, enum scriptlet_value kind)
+static void append_value(struct buf *out, enum scriptlet_value kind)
 {
     const char byte = (char)kind;
     buf_add(out, &byte, 1);
@@ -16,51 +16,51 @@ static void put_text(struct buf *out, const char *text)
 
 void value_none(struct buf *out)
 {
-    put(out, VALUE_NONE);
+    append_value(out, VALUE_NONE);
 }
 
 void value_bool(struct buf *out, bool truth)
 {
-    put(out, truth ? VALUE_TRUE : VALUE_FALSE);
+    append_value(out, truth ? VALUE_TRUE : VALUE_FALSE);
 }
 
 void value_int(struct buf *out, int64_t number)
 {
-    put(out, VALUE_INT);
+    append_value(out, VALUE_INT);
     buf_add(out, &number, sizeof(number));
 }
 
 void value_unsigned(struct buf *out, uint64_t number)
 {
-    put(out, VALUE_UNSIGNED);
+    append_value(out, VALUE_UNSIGNED);
     buf_add(out, &number, sizeof(number));
 }
 
 void value_float(struct buf *out, double number)
 {
-    put(out, VALUE_FLOAT);
+    append_value(out, VALUE_FLOAT);
     buf_add(out, &number, sizeof(number));
 }
 
 void value_text(struct buf *out, const char *text)
 {
-    put(out, VALUE_TEXT);
+    append_value(out, VALUE_TEXT);
     put_text(out, text);
 }
 
 void value_list_begin(struct buf *out)
 {
-    put(out, VALUE_LIST);
+    append_value(out, VALUE_LIST);
 }
 
 void value_dict_begin(struct buf *out)
 {
-    put(out, VALUE_DICT);
+    append_value(out, VALUE_DICT);
 }
 
 void value_object_begin(struct buf *out, const char *type)
 {
-    put(out, VALUE_OBJECT);
+    append_value(out, VALUE_OBJECT);
     put_text(out, type);
 }
 
@@ -71,5 +71,5 @@ void value_key(struct buf *out, const char *name)
 
 void value_end(struct buf *out)
 {
-    put(out, VALUE_END);
+    append_value(out, VALUE_END);
 }

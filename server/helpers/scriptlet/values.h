@@ -1,4 +1,4 @@
-/* Values for the child, written one after the other into a buffer: what wire.h says of them. Pure. */
+/* Encodes values for the child into a buffer, in the format of wire.h. Pure. */
 #ifndef COVEY_SERVER_SCRIPTLET_VALUES_H
 #define COVEY_SERVER_SCRIPTLET_VALUES_H
 
@@ -11,7 +11,8 @@ void value_unsigned(struct buf *out, uint64_t number);
 void value_float(struct buf *out, double number);
 void value_text(struct buf *out, const char *text); /* NULL counts as "" */
 
-/* What stands between a begin and value_end() belongs to it: values in a list, pairs of value_key() and a value in the others. */
+/* A container holds what is written until value_end(): values in a list, and pairs of value_key() and a value in the
+ * others. */
 void value_list_begin(struct buf *out);
 void value_dict_begin(struct buf *out);
 void value_object_begin(struct buf *out, const char *type);

@@ -1,5 +1,6 @@
-/* The monitor itself lives on: it cleans up and says that its container has stopped. One that starts the container anew
- * meanwhile, because that had asked for a reboot, loses the next init, too. Only the first look allocates. */
+/* See kill.h. The monitor is not killed, so that it cleans up and reports that its container has stopped. If it
+ * restarts a container that had requested a reboot, the new init is killed too. Only the first scan allocates memory.
+ */
 #include "kill.h"
 
 #include <dirent.h>
@@ -36,8 +37,9 @@ static int parent_of(int pid)
     return after != NULL && sscanf(after + 1, " %*c %d", &parent) == 1 ? parent : 0;
 }
 
-/* The name of the container that the process is the monitor of, in `title`; NULL: of none in this folder. */
-static const char *monitored(int pid, const char *path, char title[TITLE_BYTES_MAX])
+/* If the process is the monitor of a container in this directory, returns the container's name (in `title`). Otherwise
+ * returns NULL. */
+static const char *monitored_name(int pid, const char *path, char title[TITLE_BYTES_MAX])
 {
     const size_t length = strlen(path);
     if (!read_proc(pid, "cmdline", title, TITLE_BYTES_MAX) || strncmp(title, TITLE, strlen(TITLE)) != 0) {
@@ -47,8 +49,8 @@ static const char *monitored(int pid, const char *path, char title[TITLE_BYTES_M
     return strncmp(at, path, length) == 0 && at[length] == ' ' ? at + length + 1 : NULL;
 }
 
-/* By a descriptor: the number may be another process's by now. */
-static void end_child(int pid, int parent)
+/* Kills through a pidfd, because the PID may have been reused. */
+static void kill_child(int pid, int parent)
 {
     const int fd = (int)syscall(SYS_pidfd_open, pid, 0);
     if (fd < 0) {
@@ -72,14 +74,14 @@ unsigned kill_children(const struct kill_order *order)
     }
     for (struct dirent *entry; all != NULL && (entry = readdir(all)) != NULL;) {
         const int pid = atoi(entry->d_name), parent = pid > 0 ? parent_of(pid) : 0;
-        const char *name = parent > 1 ? monitored(parent, order->path, title) : NULL;
+        const char *name = parent > 1 ? monitored_name(parent, order->path, title) : NULL;
         if (name == NULL || !order->watched(name)) {
             continue;
         }
         count++;
         order->seen(name);
         if (order->ends) {
-            end_child(pid, parent);
+            kill_child(pid, parent);
         }
     }
     return count;

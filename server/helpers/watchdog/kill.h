@@ -1,12 +1,11 @@
-/* Processes of containers, found by what their monitors are called: liblxc gives these the title
- * "[lxc monitor] PATH NAME". */
+/* Finds the processes of containers by their monitors, to which liblxc gives the title "[lxc monitor] PATH NAME". */
 #ifndef COVEY_SERVER_WATCHDOG_KILL_H
 #define COVEY_SERVER_WATCHDOG_KILL_H
 
 #include <stdbool.h>
 
-/* Calls `seen` for each child of a monitor whose container lies in the folder `path` and is one that `watched` knows.
- * The number of children; with `ends` each is killed: it is the container's init, and what is in there goes with it. */
+/* Calls `seen` for each child of a monitor whose container is in the directory `path` and accepted by `watched`, and
+ * returns their number. With `ends`, it kills each child. That is the container's init, so all its processes die. */
 struct kill_order {
     const char *path;
     bool (*watched)(const char *name);

@@ -1,4 +1,4 @@
-/* covey-watchdog DIR: see README.md. One thread; all memory is there from the start. */
+/* covey-watchdog DIR: see README.md. It has one thread, and allocates all its memory at startup. */
 #include "kill.h"
 #include "stand_in.h"
 
@@ -23,27 +23,27 @@
 
 enum {
     MESSAGE_BYTES_MAX = 64 << 10,
-    NAMES_BYTES_MAX = 2 * MESSAGE_BYTES_MAX, /* each has a flag besides */
-    MESSAGE_WAIT_MS = 100,                   /* for the message of whoever has connected */
-    EAGER_MS = 5000,                         /* so long after the lease's end, or a kill, it looks often */
-    EAGER_GAP_MS = 50,                       /* … */
-    LATER_GAP_MS = 500,                      /* afterwards: a start that was under way may still come */
-    LONELY_MS = 300 * 1000,                  /* without a word of the daemon and with nothing to kill: it ends */
+    NAMES_BYTES_MAX = 2 * MESSAGE_BYTES_MAX, /* each name also has a flag */
+    MESSAGE_WAIT_MS = 100,                   /* for a client's message */
+    EAGER_MS = 5000,                         /* scan often for this long after the lease has ended or after a kill */
+    EAGER_GAP_MS = 50,                       /* the interval during that time */
+    LATER_GAP_MS = 500,                      /* the interval afterwards, because a pending start may still finish */
+    LONELY_MS = 300 * 1000,                  /* exit after this long without a message or anything to kill */
 };
 
-struct known {
+struct watchdog_state {
     const char *program, *dir;
-    char path[4096];                 /* of the containers */
-    int listener, timer;             /* sockets and clocks */
-    int64_t until_ms;                /* of the boot clock; 0 = never */
-    int64_t heard_ms, killed_ms;     /* last message; last kill, or the lease's end */
-    char names[NAMES_BYTES_MAX + 1]; /* a line for each that is watched: a flag, and the name */
+    char path[4096];                 /* the directory of the containers */
+    int listener, timer;             /* the socket and the timer */
+    int64_t until_ms;                /* by the boot clock; 0 means never */
+    int64_t heard_ms, killed_ms;     /* the last message; the last kill or the end of the lease */
+    char names[NAMES_BYTES_MAX + 1]; /* a line for each watched container: a flag and the name */
     char answer[NAMES_BYTES_MAX + 64];
 };
 
-static struct known *own; /* shared with the one that stands in for this process */
+static struct watchdog_state *own; /* shared with the stand-in process */
 
-enum { QUIET = '.', RUNS = 'r', KILLED = 'k' }; /* flags; what was killed is so until the daemon has heard it */
+enum { QUIET = '.', RUNS = 'r', KILLED = 'k' }; /* flags; KILLED stays until the daemon has been told */
 
 static volatile sig_atomic_t asked_to_end;
 
@@ -52,7 +52,7 @@ static void note_end(int number)
     asked_to_end = 1;
 }
 
-/* It goes on while the host sleeps. */
+/* This clock also runs while the host is suspended. */
 static int64_t boot_ms(void)
 {
     struct timespec now;
@@ -62,7 +62,7 @@ static int64_t boot_ms(void)
 
 /* ---- names ---- */
 
-/* The line of this name, at its flag; NULL: it is not watched. */
+/* Returns the name's line, which starts with its flag, or NULL if the name is not watched. */
 static char *line_of(const char *name)
 {
     const size_t length = strlen(name);
@@ -97,7 +97,7 @@ static void note_killed(const char *name)
 
 /* ---- the lease ---- */
 
-static bool is_over(void)
+static bool lease_has_ended(void)
 {
     return own->until_ms != 0 && boot_ms() >= own->until_ms;
 }
@@ -110,8 +110,8 @@ static void set_until(int64_t until_ms)
     timerfd_settime(own->timer, TFD_TIMER_ABSTIME, &at, NULL);
 }
 
-/* Their daemon takes no end for a container's own decision whose run it has no record of (server/agent/registry/ends.h). A child does
- * it: the disk may hang. */
+/* Removes the records of the runs, so that the daemon does not take the kills for the containers' own shutdowns (see
+ * server/agent/registry). A child does this, because the disk may hang. */
 static void forget_runs(void)
 {
     while (waitpid(-1, NULL, WNOHANG) > 0) {
@@ -129,7 +129,7 @@ static void forget_runs(void)
     _exit(0);
 }
 
-static void end_all(void)
+static void kill_watched(void)
 {
     const struct kill_order order = {own->path, watched, note_killed, true};
     const int64_t now = boot_ms();
@@ -143,8 +143,8 @@ static void end_all(void)
 
 /* ---- messages ---- */
 
-/* Lines "NAME" become the list. */
-static void take_names(const char *lines)
+/* Replaces the list by these lines, one name each. */
+static void set_names(const char *lines)
 {
     size_t length = 0;
     for (const char *line = lines; *line != '\0';) {
@@ -160,7 +160,7 @@ static void take_names(const char *lines)
     own->names[length] = '\0';
 }
 
-static void show_names(bool all)
+static void list_names(bool all)
 {
     size_t length = 0;
     for (const char *line = own->names; *line != '\0';) {
@@ -174,18 +174,19 @@ static void show_names(bool all)
     own->answer[length] = '\0';
 }
 
-static void look(void)
+static void scan_containers(void)
 {
     const struct kill_order order = {own->path, watched, note_runs, false};
     for (char *line = own->names; *line != '\0'; line = strchr(line, '\n') + 1) {
         *line = *line == KILLED ? KILLED : QUIET;
     }
     kill_children(&order);
-    show_names(true);
+    list_names(true);
 }
 
-/* This process with the program as it is now; the list waits in a file in memory. When that fails, the old one goes on. */
-static void execute_again(void)
+/* Re-executes the program as it is installed now, and passes the list in a memory file. On failure the old program
+ * continues. */
+static void reexecute(void)
 {
     char numbers[2][16] = {"", ""};
     char *arguments[] = {(char *)own->program, (char *)own->dir, numbers[0], numbers[1], NULL};
@@ -203,7 +204,7 @@ static void execute_again(void)
     }
 }
 
-static void obey(int peer, char *message)
+static void handle_message(int peer, char *message)
 {
     long long until = 0;
     int after = 0;
@@ -211,13 +212,13 @@ static void obey(int peer, char *message)
     own->heard_ms = boot_ms();
     const bool again = strcmp(message, "again") == 0, sets = sscanf(message, "until %lld\n%n", &until, &after) == 1;
     if (sets) {
-        show_names(false);
-        take_names(message + after);
+        list_names(false);
+        set_names(message + after);
         set_until(until);
     } else if (!again) {
-        look();
+        scan_containers();
     }
-    /* An empty message would look like the end. */
+    /* An empty message would look like the end of the connection. */
     char head[32];
     const int size = snprintf(head, sizeof head, "until %lld\n", (long long)own->until_ms);
     memmove(own->answer + size, own->answer, strlen(own->answer) + 1);
@@ -231,7 +232,7 @@ static void obey(int peer, char *message)
     }
 }
 
-static void serve(void)
+static void serve_connection(void)
 {
     static char message[MESSAGE_BYTES_MAX + 1];
     const int peer = accept4(own->listener, NULL, NULL, SOCK_CLOEXEC);
@@ -243,43 +244,43 @@ static void serve(void)
         poll(&waiting, 1, MESSAGE_WAIT_MS) > 0 ? recv(peer, message, MESSAGE_BYTES_MAX, MSG_DONTWAIT) : 0;
     if (length > 0) {
         message[length] = '\0';
-        obey(peer, message);
+        handle_message(peer, message);
     }
     close(peer);
 }
 
 /* ---- start ---- */
 
-static void fail(const char *what)
+static void exit_with_error(const char *what)
 {
     fprintf(stderr, "covey-watchdog: %s: %s\n", what, strerror(errno));
     exit(1);
 }
 
-static void listen_here(void)
+static void open_listener(void)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     const int length = snprintf(address.sun_path, sizeof address.sun_path, "%s/watchdog.socket", own->dir);
     if (length >= (int)sizeof address.sun_path) {
         errno = ENAMETOOLONG;
-        fail(own->dir);
+        exit_with_error(own->dir);
     }
     own->listener = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
-    unlink(address.sun_path); /* of one that is gone: the daemon has asked it in vain */
+    unlink(address.sun_path); /* left by a dead watchdog; the daemon has already tried it */
     umask(0177);
     if (own->listener < 0 || bind(own->listener, (const struct sockaddr *)&address, sizeof address) != 0 ||
         listen(own->listener, SOMAXCONN) != 0) {
-        fail(address.sun_path);
+        exit_with_error(address.sun_path);
     }
 }
 
-/* Whoever has started it hears that it listens, and is no relative of it from then on. */
-static void leave(void)
+/* Tells the starting process that the socket is listening, and detaches from it. */
+static void detach_from_starter(void)
 {
     const int null = open("/dev/null", O_RDWR | O_CLOEXEC);
     const pid_t pid = fork();
     if (pid < 0) {
-        fail("fork");
+        exit_with_error("fork");
     }
     if (pid > 0) {
         _exit(0);
@@ -293,8 +294,8 @@ static void leave(void)
     }
 }
 
-/* What the program before this one has left. */
-static void take_kept(int fd)
+/* Restores the state that the previous program passed on. */
+static void restore_state(int fd)
 {
     long long until = 0;
     int after = 0;
@@ -307,16 +308,16 @@ static void take_kept(int fd)
     close(fd);
 }
 
-/* As far as the host allows it: memory that stays, a processor when it is needed, and no end for want of memory. */
-static void take_precedence(void)
+/* As far as the host allows, locks the memory, takes real-time priority and becomes exempt from the OOM killer. */
+static void raise_priority(void)
 {
     const struct sched_param priority = {.sched_priority = 1};
     const int fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
     const bool spared = fd >= 0 && write(fd, "-1000", 5) == 5;
     const bool locked = mlockall(MCL_CURRENT | MCL_FUTURE) == 0;
     const bool first = sched_setscheduler(0, SCHED_RR, &priority) == 0;
-    if (!spared || !locked || !first) {
-        fprintf(stderr, "covey-watchdog: the host does not give it precedence\n"); /* heard at its first start only */
+    if (!spared || !locked || !first) { /* the message is seen only at the first start */
+        fprintf(stderr, "covey-watchdog: failed to lock memory, raise the priority or avoid the OOM killer\n");
     }
     if (fd >= 0) {
         close(fd);
@@ -326,12 +327,12 @@ static void take_precedence(void)
 int main(int argc, char **argv)
 {
     if (argc != 2 && argc != 4) {
-        fprintf(stderr, "usage: covey-watchdog DIR\ncoveyd starts it; DIR is the state folder\n");
+        fprintf(stderr, "usage: covey-watchdog DIR\ncoveyd starts it; DIR is the state directory\n");
         return 2;
     }
     own = stand_in_memory(sizeof *own);
     if (own == NULL) {
-        fail("memory");
+        exit_with_error("memory");
     }
     own->program = argv[0];
     own->dir = argv[1];
@@ -343,34 +344,34 @@ int main(int argc, char **argv)
     sigaction(SIGTERM, &end, NULL);
     own->timer = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC | TFD_NONBLOCK);
     if (own->timer < 0) {
-        fail("timerfd_create");
+        exit_with_error("timerfd_create");
     }
     if (argc == 4) {
         own->listener = atoi(argv[2]);
         fcntl(own->listener, F_SETFD, FD_CLOEXEC);
-        take_kept(atoi(argv[3]));
+        restore_state(atoi(argv[3]));
     } else {
-        listen_here();
-        leave();
+        open_listener();
+        detach_from_starter();
     }
-    take_precedence();
-    look(); /* with all that it needs: later it may get no more */
-    stand_in_begin(execute_again);
+    raise_priority();
+    scan_containers(); /* allocate everything now, because that may fail later */
+    stand_in_begin(reexecute);
     for (;;) {
         stand_in_check();
         struct pollfd events[] = {{.fd = own->listener, .events = POLLIN}, {.fd = own->timer, .events = POLLIN}};
         const bool eager = boot_ms() - own->killed_ms < EAGER_MS;
         const struct timespec gap = {.tv_nsec = (eager ? EAGER_GAP_MS : LATER_GAP_MS) * 1000000L};
-        const int ready = ppoll(events, 2, is_over() ? &gap : NULL, stand_in_signals());
+        const int ready = ppoll(events, 2, lease_has_ended() ? &gap : NULL, stand_in_signals());
         uint64_t times;
         if (ready > 0 && events[1].revents != 0 && read(own->timer, &times, sizeof times) < 0 && errno != EAGAIN) {
-            fail("timer");
+            exit_with_error("timer");
         }
-        if (is_over()) {
-            end_all();
+        if (lease_has_ended()) {
+            kill_watched();
         }
         if (ready > 0 && events[0].revents != 0) {
-            serve();
+            serve_connection();
         }
         if (asked_to_end) {
             const struct kill_order order = {own->path, watched, note_runs, false};

@@ -10,11 +10,11 @@
 #include <unistd.h>
 
 enum {
-    AGAIN = 3,   /* exit code of the one that works */
-    GAP_MS = 20, /* before the next one: it may be killed, too, or die by itself */
+    AGAIN = 3,   /* the worker's exit code */
+    GAP_MS = 20, /* before starting the next worker, which may also be killed or crash */
 };
 
-/* Not the program's name: whoever kills by that leaves this one. */
+/* This differs from the program's name, so that killing by name spares this process. */
 #define NAME "lease-guard"
 
 static volatile sig_atomic_t alone;
@@ -31,7 +31,7 @@ void *stand_in_memory(size_t size)
     return memory != MAP_FAILED ? memory : NULL;
 }
 
-/* In the child. */
+/* Runs in the child. */
 static void begin_work(pid_t parent, const char *name)
 {
     const struct sigaction lost = {.sa_handler = note_alone};
@@ -43,8 +43,7 @@ static void begin_work(pid_t parent, const char *name)
     prctl(PR_SET_NAME, name);
     prctl(PR_SET_PDEATHSIG, SIGUSR1);
     alone = getppid() != parent;
-    mlockall(MCL_CURRENT |
-             MCL_FUTURE); /* which no child has from its parent; the first look has told when it is refused */
+    mlockall(MCL_CURRENT | MCL_FUTURE); /* locks are not inherited; a refusal was already reported at startup */
 }
 
 void stand_in_begin(void (*again)(void))
@@ -56,7 +55,7 @@ void stand_in_begin(void (*again)(void))
     prctl(PR_SET_NAME, NAME);
     for (;;) {
         const pid_t worker = fork();
-        if (worker < 0) { /* no process to be had: alone, until the next look */
+        if (worker < 0) { /* fork failed: work alone until the next check */
             prctl(PR_SET_NAME, name);
             alone = 1;
             return;

@@ -1,4 +1,4 @@
-/* A form with two files, in whatever pieces it comes. */
+/* A multipart body with two files, split into pieces in every way. */
 #include "server/helpers/download/download.h"
 
 #include <setjmp.h>

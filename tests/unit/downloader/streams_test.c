@@ -1,4 +1,4 @@
-/* Which image a name means among the products of a public image server. */
+/* Resolves names among the products of a public image server. */
 #include "server/helpers/download/download.h"
 
 #include <setjmp.h>
@@ -28,7 +28,7 @@ static const char products[] =
                   "\"combined_squashfs_sha256\":\"" B "\",\"combined_rootxz_sha256\":\"" A
                   "\"") "," SQUASHFS "," TAR "}},"
                         "\"20240401_0500\":{\"items\":{" SQUASHFS
-                        "}}}}," /* not complete: the newest one that is counts */
+                        "}}}}," /* incomplete, so the newest complete version counts */
                         "\"two\":{\"aliases\":\"debian/12\",\"arch\":\"arm64\",\"os\":\"Debian\",\"versions\":{"
                         "\"20250101\":{\"items\":{" META(
                             "\"combined_rootxz_sha256\":\"" C
@@ -69,7 +69,7 @@ static void test_names(void **state)
     expect("", "https://images.test", NULL, 0);
 }
 
-/* For people: one line for each product, of the newest version that is complete. */
+/* The list for users has one line for each product, with its newest complete version. */
 static void test_list(void **state)
 {
     static const struct {
@@ -88,7 +88,7 @@ static void test_list(void **state)
     }
     json_decref(images);
 
-    /* By the names under which they are launched, whatever this host is. */
+    /* Images are listed by the names that launch them, for every architecture. */
     static const struct {
         const char *name, *server;
         size_t count;

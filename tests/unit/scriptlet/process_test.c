@@ -1,4 +1,4 @@
-/* covey-scriptlet as people start it. */
+/* covey-scriptlet as users start it. */
 #include <errno.h>
 #include <fcntl.h>
 #include <setjmp.h>
@@ -92,7 +92,7 @@ static void expect(const char *argument, int status, const char *output, const c
     expect_of(NULL, argument, status, output, errors);
 }
 
-/* A placement scriptlet is read and not run: its functions know no cluster. */
+/* A placement scriptlet is checked but not run, because there is no cluster for its functions. */
 static void checks(void **state)
 {
     char wanted[256];
@@ -128,7 +128,7 @@ static void output_and_errors(void **state)
     expect("--help", 2, "", USAGE);
 }
 
-/* The number behind `name` in the status of a process; -1 when it has none. */
+/* Returns the number after `name` in a process's status, or -1. */
 static long status_number(pid_t pid, const char *name)
 {
     char file[64], line[256];
@@ -152,7 +152,7 @@ static void gave_up_rights(void **state)
     skip();
 #endif
     int out, err;
-    /* Each step costs much: it computes for the whole time limit. */
+    /* Each step is expensive, so it computes until the time limit. */
     write_program("def f():\n    x = 'a' * 5000000\n    for i in range(100000):\n        y = x.upper()[:1]\nf()\n");
     pid_t pid = start(NULL, path, &out, &err);
     const struct timespec pause = {.tv_nsec = 5000000};

@@ -20,7 +20,7 @@ struct host {
     unsigned time_ms;
 };
 
-/* 10,000 instances as a cluster has them: most of their settings are alike. */
+/* 10,000 instances with mostly equal settings, as in a real cluster. */
 static void write_fleet(struct buf *value)
 {
     enum { INSTANCES = 10000, SETTINGS = 24, TEXT = 100 };
@@ -173,7 +173,7 @@ static void refusals(void **state)
     expect_refusal("def f():\n  x = 1\n  while x:\n    pass\n",
                    "instance_placement:3:3: this Starlark dialect does not support while loops");
     expect_refusal("set_target('n1')\n" HEAD "    pass\n",
-                   "instance_placement:1:11: set_target: can be called while an instance is placed only");
+                   "instance_placement:1:11: set_target: can be called only while an instance is being placed");
     expect_refusal("x = 1\n", "The function instance_placement(request, candidate_members) is missing");
     expect_refusal("instance_placement = 1\n", "instance_placement must be a function, and is of type int");
     expect_refusal("def instance_placement(a, request):\n    pass\n",
@@ -191,14 +191,14 @@ static void large_answers(void **state)
     struct host host = {0};
     struct error err;
     const char *source = HEAD "    fleet = get_instances()\n"
-                              "    fleet[1].expanded_config.clear()\n" /* texts are shared, dicts are not */
+                              "    fleet[1].expanded_config.clear()\n" /* strings are shared, dicts are not */
                               "    log_info(len(fleet), ' ', len(fleet[0].expanded_config), ' ',"
                               " int(fleet[9999].expanded_config['volatile.something.0']))\n";
     assert_int_equal(run(source, &host, &err), STATUS_OK);
     assert_string_equal(host.lines, "1 10000 24 9999\n");
 }
 
-/* Cut texts end with a whole character. */
+/* Truncated texts end with a whole character. */
 static void long_texts(void **state)
 {
     struct host host = {0};
@@ -225,7 +225,7 @@ static void ends_when_nobody_waits(void **state)
     struct host host = {.gone_ms = time_mono_ms() + 50};
     struct error err;
     int64_t begin = time_mono_ms();
-    /* Long rounds: else the limit of steps or memory comes first on a fast machine. */
+    /* Iterations are slow, so that a fast machine does not reach the step or memory limit first. */
     const char *busy =
         HEAD "    for i in range(9000000):\n        x = (i * 3 + i * 5 + i * 7 + i * 9 + i * 11 + i * 13 + "
              "i * 15 + i * 17 + i * 19 + i * 21) % 1000\n";
@@ -252,7 +252,7 @@ static void write_lines(const char *path)
     assert_int_equal(fclose(file), 0);
 }
 
-/* Shell commands in place of covey-scriptlet: none does the daemon harm. */
+/* Shell commands replace covey-scriptlet. None of them may harm the daemon. */
 static void misbehaving_children(void **state)
 {
     static const struct {
@@ -263,11 +263,11 @@ static void misbehaving_children(void **state)
         {"exit 0", STATUS_INTERNAL, "The process that runs the scriptlet ended unexpectedly"},
         {"kill -9 $$", STATUS_INTERNAL, "The process that runs the scriptlet ended unexpectedly"},
         {"printf 'AAAABBBBCCCC' >&0; exec /bin/sleep 100", STATUS_INTERNAL,
-         "The process that runs the scriptlet sent what it must not send"},
+         "The process that runs the scriptlet sent an invalid message"},
         {"printf '\\003\\0\\0\\0Q\\377\\377' >&0; exec /bin/sleep 100", STATUS_INTERNAL,
-         "The process that runs the scriptlet sent what it must not send"},
+         "The process that runs the scriptlet sent an invalid message"},
         {"exec /bin/sleep 100", STATUS_INVALID_ARGUMENT, "Failed to run: timeout"},
-        /* Lines of the log without end and without a pause. */
+        /* An endless stream of log lines. */
         {"for i in 0 1 2 3 4 5 6 7 8 9; do for j in 0 1 2 3 4 5 6 7 8 9; do all=\"$all $0.lines\"; done; done\n"
          "exec /bin/cat $all >&0",
          STATUS_INVALID_ARGUMENT, "Failed to run: timeout"},
@@ -302,7 +302,8 @@ static int compare_times(const void *a, const void *b)
     return (one > other) - (one < other);
 }
 
-/* Start, compiling, a question and the end; the quickest of many, since others use the machine, too. */
+/* Times the start, compilation, one call and the exit. It takes the best of many runs, because the machine is shared.
+ */
 static void a_new_process_answers_quickly(void **state)
 {
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)

@@ -26,7 +26,7 @@ static int64_t boot_ms(void)
     return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
-/* Its answer; "" when it is not there. */
+/* Returns its answer, or "" if it is not running. */
 static const char *ask(const char *message)
 {
     static char answer[2 * MESSAGE_BYTES_MAX + 64];
@@ -80,7 +80,7 @@ static bool has_ended(pid_t pid, int64_t within_ms)
     return true;
 }
 
-/* The file by which the daemon knows that nobody wants the container to end. */
+/* The file that tells the daemon that no stop of the container was requested. */
 static char *run_record(const char *name)
 {
     struct error err = ERROR_INIT;
@@ -128,16 +128,16 @@ static void kills_what_it_watches_when_the_lease_is_over(void **state)
     tell(until, "c1\np_c2\n");
     assert_true(has_ended(c1, WAIT_MS));
     assert_true(boot_ms() >= until && boot_ms() < until + 200);
-    /* One that comes late is killed, too; what it does not watch lives. */
+    /* A container that starts late is also killed, and one that is not watched survives. */
     assert_true(has_ended(start_container("p_c2"), WAIT_MS));
     assert_false(has_ended(other, 100));
 
-    wait_gone(mine); /* who looks later does not take it for the container's own end */
+    wait_gone(mine); /* so the kill is not mistaken for the container's own shutdown */
     assert_int_equal(access(others, F_OK), 0);
     free(mine);
     free(others);
 
-    /* It tells once what it has killed, and executes itself again without forgetting it. */
+    /* It reports each kill once, and remembers it across a re-execution. */
     ask("again");
     assert_string_equal(ask("look"), "kc1\nkp_c2\n");
     char *message = xasprintf("until %lld\nc1\n", (long long)boot_ms() + 60000);
@@ -149,7 +149,7 @@ static void kills_what_it_watches_when_the_lease_is_over(void **state)
     wait_runs("rc1\n");
     assert_false(has_ended(again, 100)); /* a new lease */
     tell(0, "");
-    assert_string_equal(ask("look"), ""); /* nothing to watch: it is gone */
+    assert_string_equal(ask("look"), ""); /* it has exited, because there is nothing to watch */
     assert_false(has_ended(again, 0));
     const pid_t monitors[] = {again, other};
     for (size_t i = 0; i < 2; i++) {
@@ -160,7 +160,7 @@ static void kills_what_it_watches_when_the_lease_is_over(void **state)
     }
 }
 
-/* Whoever kills it by its name, or the process that stands in for it, does not end the protection. */
+/* Killing the watchdog by name, or killing its stand-in, does not end the protection. */
 static void outlives_a_kill(void **state)
 {
     static const char *const names[] = {"covey-watchdog", "lease-guard", "covey-watchdog"};
@@ -184,7 +184,7 @@ static void outlives_a_kill(void **state)
     assert_string_equal(ask("look"), "");
 }
 
-/* As many as a message holds. */
+/* As many names as fit into a message. */
 static void forgets_no_name(void **state)
 {
     struct buf names = {0};

@@ -1,6 +1,9 @@
 /* Commands on one container by liblxc: start, stop, halt, freeze, unfreeze, list, settle. liblxc forks its monitor from here; the monitor is a session
  * of its own with /dev/null as its standard descriptors, so it neither dies with the daemon nor keeps the daemon's pipes open. */
-#include "server/helpers/common/helper.h"
+#include "commands.h"
+#include "container.h"
+#include "mounts.h"
+#include "server/helpers/instance/syscalls/interception.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -104,7 +107,7 @@ int helper__stop(const json_t *in, json_t *out, struct error *err)
     if (c->is_running(c)) {
         bool stopped = c->stop(c);
         if (!c->wait(c, "STOPPED", STOP_WAIT_S))
-            rc = error_set(err, STATUS_INTERNAL, "Failed to stop the container%s", stopped ? ": it is still there" : "");
+            rc = error_set(err, STATUS_INTERNAL, "Failed to stop the container%s", stopped ? ": it is still running" : "");
     }
     lxc_container_put(c);
     return rc;

@@ -1,6 +1,10 @@
-/* Gives a running container a disk or a device node, or takes it away. Works inside the container's mount namespace with the rights of the
- * host's root, so it follows no link there and runs nothing of the container's. */
-#include "server/helpers/common/helper.h"
+/* `disk`: attaches a disk or device node to a running container, or detaches it. It works in the container's mount
+ * namespace with the privileges of the host's root, so it follows no link there and runs no program of the container.
+ */
+#include "commands.h"
+#include "container.h"
+#include "mounts.h"
+#include "server/helpers/common/confine.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <sched.h>
@@ -11,8 +15,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-/* Made as the owner of the folder around it: the host's root is nobody there. */
-static int make_at(int folder, const char *name, bool is_folder)
+/* Creates the entry as the owner of its directory, because the host's root is not mapped there. */
+static int create_entry(int folder, const char *name, bool is_folder)
 {
     struct stat st;
     if (fstat(folder, &st) < 0) {
@@ -33,7 +37,7 @@ static int make_at(int folder, const char *name, bool is_folder)
     return rc >= 0 || why == EEXIST ? 0 : -1;
 }
 
-/* The folder that holds the last part of `path`, which is cut into its parts; -1 with an errno. */
+/* Opens the parent directory of `path`, which is split in place. Returns -1 with errno. */
 static int open_parent(char *path, bool make, const char **last)
 {
     int at = open("/", O_PATH | O_DIRECTORY | O_CLOEXEC);
@@ -45,17 +49,16 @@ static int open_parent(char *path, bool make, const char **last)
             *last = part;
             return at;
         }
-        if (make && make_at(at, part, true) < 0) {
+        if (make && create_entry(at, part, true) < 0) {
             return -1;
         }
-        at = openat(at, part,
-                    O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC); /* the process ends soon: what stays open, too */
+        at = openat(at, part, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC); /* the exit closes what stays open */
         part = next;
     }
     return at;
 }
 
-/* How mounts in the disk travel, once it is in its place: a tree that may not be bound could not be put there. */
+/* Sets the disk's mount propagation after it is in place, because an unbindable tree could not be attached. */
 static int set_propagation(int tree, const char *name, struct error *err)
 {
     static const struct {
@@ -75,7 +78,7 @@ static int set_propagation(int tree, const char *name, struct error *err)
                : error_errno(err, errno, "Failed to set the propagation of a disk");
 }
 
-static int attach(struct lxc_container *c, const json_t *disk, char *path, struct error *err)
+static int attach_disk(struct lxc_container *c, const json_t *disk, char *path, struct error *err)
 {
     const char *last = "";
     const bool folder = json_is_true(json_object_get(disk, "folder"));
@@ -84,8 +87,8 @@ static int attach(struct lxc_container *c, const json_t *disk, char *path, struc
         return (int)err->code;
     }
     int parent = open_parent(path, true, &last);
-    if (parent < 0 || make_at(parent, last, folder) < 0) {
-        return error_errno(err, errno, "Failed to make the place of a disk in the container");
+    if (parent < 0 || create_entry(parent, last, folder) < 0) {
+        return error_errno(err, errno, "Failed to create the mount point of a disk in the container");
     }
     int target = openat(parent, last, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     if (target < 0 || move_mount(tree, "", target, "", MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH) < 0) {
@@ -97,8 +100,8 @@ static int attach(struct lxc_container *c, const json_t *disk, char *path, struc
     return (int)err->code;
 }
 
-/* The file on which a node was mounted was made for that; one with content is the container's own. */
-static void remove_place(const char *name)
+/* Removes the file that was created as a node's mount point. A file with content belongs to the container. */
+static void remove_mount_point(const char *name)
 {
     struct stat st;
     if (lstat(name, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0) {
@@ -106,9 +109,10 @@ static void remove_place(const char *name)
     }
 }
 
-/* At a reboot from within liblxc binds this place again, and fails if it is no mount of its own. The daemon removes the
- * stand-in then. Until that, the container's root makes the mount points of inner disks in it. */
-static void put_stand_in(const char *path, bool folder)
+/* When the container reboots itself, liblxc binds this path again, and fails unless it is a mount point. So a
+ * placeholder is mounted, which the daemon removes at that time. Until then, the container's root creates the mount
+ * points of nested disks in it. */
+static void mount_placeholder(const char *path, bool folder)
 {
     const int status =
         folder ? mount("covey", path, "tmpfs", MS_NODEV | MS_NOSUID | MS_NOEXEC, "mode=1777,size=64k,nr_inodes=4096")
@@ -118,9 +122,9 @@ static void put_stand_in(const char *path, bool folder)
     }
 }
 
-/* The monitor has disks of the start mounted for itself (mounts.c), which would keep their file systems
- * from going elsewhere. So it has nodes, whose files are deleted next. */
-static void take_from_monitor(int monitor, const char *folder, const struct stat *disk)
+/* The monitor has its own mounts of the disks that the container started with (mounts.c). They would keep the file
+ * systems from moving to another member. The same applies to device nodes, whose files are deleted next. */
+static void unmount_in_monitor(int monitor, const char *folder, const struct stat *disk)
 {
     struct stat st;
     bool more = setns(monitor, CLONE_NEWNS) == 0;
@@ -129,13 +133,13 @@ static void take_from_monitor(int monitor, const char *folder, const struct stat
         more = stat(path, &st) == 0;
         if (more && st.st_dev == disk->st_dev && st.st_ino == disk->st_ino &&
             umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW) == 0) {
-            put_stand_in(path, S_ISDIR(st.st_mode));
+            mount_placeholder(path, S_ISDIR(st.st_mode));
         }
         free(path);
     }
 }
 
-static int detach(struct lxc_container *c, const json_t *disk, char *path, struct error *err)
+static int detach_disk(struct lxc_container *c, const json_t *disk, char *path, struct error *err)
 {
     const char *last = "";
     if (helper__enter_mounts(c, err) != STATUS_OK) {
@@ -143,12 +147,13 @@ static int detach(struct lxc_container *c, const json_t *disk, char *path, struc
     }
     int parent = open_parent(path, false, &last);
     if (parent < 0 || fchdir(parent) < 0 || umount2(last, MNT_DETACH | UMOUNT_NOFOLLOW) < 0) {
-        /* EINVAL, ENOENT: the container has unmounted it by itself */
-        return errno == EINVAL || errno == ENOENT ? STATUS_OK
-                                                  : error_errno(err, errno, "Failed to take a disk from the container");
+        /* EINVAL, ENOENT: the container has already unmounted it */
+        return errno == EINVAL || errno == ENOENT
+                   ? STATUS_OK
+                   : error_errno(err, errno, "Failed to unmount a disk in the container");
     }
     if (str_eq(helper__text(disk, "kind"), "node")) {
-        remove_place(last);
+        remove_mount_point(last);
     }
     return STATUS_OK;
 }
@@ -164,18 +169,18 @@ int helper__disk(const json_t *in, json_t *out, struct error *err)
     const bool comes = json_is_true(json_object_get(in, "attach"));
     const char *rule = helper__text(disk, "allow");
     if (*rule != '\0' && !c->set_cgroup_item(c, comes ? "devices.allow" : "devices.deny", rule)) {
-        error_set(err, STATUS_FAILED_PRECONDITION, "The container's control group refuses the device \"%s\"", rule);
+        error_set(err, STATUS_FAILED_PRECONDITION, "The container's cgroup refuses the device \"%s\"", rule);
     }
     int status = (int)err->code;
     struct stat source;
     const bool bound = !comes && stat(helper__text(disk, "source"), &source) == 0;
     const int monitor = bound ? helper__open_monitor(c->init_pid(c)) : -1;
     if (status == STATUS_OK) {
-        status = comes ? attach(c, disk, path, err) : detach(c, disk, path, err);
+        status = comes ? attach_disk(c, disk, path, err) : detach_disk(c, disk, path, err);
     }
     if (status == STATUS_OK && monitor >= 0) {
         char *folder = xasprintf("%s/%s/binds", helper__text(in, "lxcpath"), helper__text(in, "name"));
-        take_from_monitor(monitor, folder, &source);
+        unmount_in_monitor(monitor, folder, &source);
         free(folder);
     }
     free(path);

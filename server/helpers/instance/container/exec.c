@@ -4,7 +4,9 @@
  *           of a console {"lxcpath","name","console":true,"pty":true,"width","height"}
  *   helper: {"pty":true} with the pty's master as SCM_RIGHTS, {"started":PID}, at last {"return":N} or {"return":N,"error":"text"}
  * The end of the socket (the daemon died or gave up) kills the command. The command dies with this process. */
-#include "server/helpers/common/helper.h"
+#include "commands.h"
+#include "container.h"
+#include "server/helpers/instance/syscalls/interception.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <lxc/attach_options.h>
@@ -169,9 +171,9 @@ static int make_pty(struct session *s, struct lxc_container *c, struct error *er
     uid_t uid = (uid_t)helper__number(s->in, "tty_uid", -1); /* -1: stays as it is */
     gid_t gid = (gid_t)helper__number(s->in, "tty_gid", -1);
     if (!rc && (fchown(s->slave, uid, gid) < 0 || fchmod(s->slave, 0620) < 0))
-        rc = error_errno(err, errno, "Failed to give the terminal to the container");
+        rc = error_errno(err, errno, "Failed to set the owner of the terminal");
     if (!rc && tell(json_pack("{s:b}", "pty", 1), master) < 0)
-        rc = error_set(err, STATUS_UNAVAILABLE, "Failed to hand over the terminal");
+        rc = error_set(err, STATUS_UNAVAILABLE, "Failed to pass the terminal to the daemon");
     close(master);
     return rc;
 }
@@ -217,7 +219,7 @@ static int attach_surely(struct session *s, struct lxc_container *c, const lxc_a
             return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is not running");
         helper__log_errors(log, before, &why);
     }
-    error_set(err, STATUS_INTERNAL, "Failed to attach to the container: %s", why.len ? why.data : "liblxc tells no reason");
+    error_set(err, STATUS_INTERNAL, "Failed to attach to the container: %s", why.len ? why.data : "liblxc gave no reason");
     buf_free(&why);
     return err->code;
 }
@@ -239,7 +241,7 @@ static int attach(struct session *s, struct lxc_container *c, pid_t *pid, struct
         close(s->slave);
     }
     if (pipe2(s->status, O_CLOEXEC) < 0)
-        return error_errno(err, errno, "Failed to make a pipe");
+        return error_errno(err, errno, "Failed to create a pipe");
     if (!has_label(c->init_pid(c)) && !c->set_config_item(c, "lxc.log.level", "ERROR")) /* else each command leaves a warning that there is none in lxc.log */
         return error_set(err, STATUS_INTERNAL, "Failed to set the log level");
     int rc = attach_surely(s, c, &options, pid, err);
@@ -247,7 +249,7 @@ static int attach(struct session *s, struct lxc_container *c, pid_t *pid, struct
     /* The command has its own copies; ours would keep the streams open after its end. */
     int null = open("/dev/null", O_RDWR | O_CLOEXEC);
     if (null < 0 || dup2(null, 0) < 0 || dup2(null, 1) < 0 || dup2(null, 2) < 0)
-        return error_errno(err, errno, "Failed to let go of the streams");
+        return error_errno(err, errno, "Failed to close the streams");
     close(null);
     return rc;
 }

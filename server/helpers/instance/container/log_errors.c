@@ -1,5 +1,5 @@
-/* What liblxc wrote into a container's log when it failed: it tells its callers no more than that it did. */
-#include "server/helpers/common/helper.h"
+/* Reads the reason for a failure from a container's log. liblxc's functions report only that they failed. */
+#include "container.h"
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,8 +11,8 @@ enum {
     LINES_TOLD_MAX = 6,
 };
 
-/* "lxc NAME DATE LEVEL FILE - FILE.c:function:LINE - text" -> text. */
-static const char *text_of(const char *line)
+/* Returns the text of a line "lxc NAME DATE LEVEL FILE - FILE.c:function:LINE - text". */
+static const char *message_of_line(const char *line)
 {
     const char *text = line;
     for (int i = 0; i < 2; i++) {
@@ -47,7 +47,7 @@ void helper__log_errors(const char *path, int64_t from, struct buf *out)
     char *line = len > 0 ? strtok_r(text, "\n", &save) : NULL;
     for (; line != NULL && count < LINES_TOLD_MAX; line = strtok_r(NULL, "\n", &save)) {
         if (strstr(line, " ERROR ") != NULL) { /* the first ones name the cause, later ones follow from it */
-            buf_printf(out, "%s%s", count++ > 0 ? "; " : "", text_of(line));
+            buf_printf(out, "%s%s", count++ > 0 ? "; " : "", message_of_line(line));
         }
     }
     free(text);

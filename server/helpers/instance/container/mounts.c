@@ -1,6 +1,8 @@
-/* A mount namespace of the container's monitor. What is mounted in it is for this container alone and is gone with the monitor, however that ends:
- * nothing is left on the host to be removed. Unmounts of the host still reach it, so that it holds no disk. */
-#include "server/helpers/common/helper.h"
+/* Gives the container's monitor its own mount namespace. Mounts in it serve only this container and disappear with the
+ * monitor, however it exits, so nothing is left on the host. Unmounts on the host still propagate into it, so it keeps
+ * no disk busy. */
+#include "mounts.h"
+#include "server/helpers/common/confine.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/openat2.h>
@@ -14,11 +16,11 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-static int make_place(const char *path, bool folder, struct error *err)
+static int create_mount_point(const char *path, bool folder, struct error *err)
 {
     int fd = folder ? -1 : open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (folder ? mkdir(path, 0700) < 0 : fd < 0)
-        return error_errno(err, errno, "Failed to make %s", path);
+        return error_errno(err, errno, "Failed to create %s", path);
     if (fd >= 0)
         close(fd);
     return STATUS_OK;
@@ -45,17 +47,18 @@ int helper__mount_device(const json_t *disk, const char *path, struct error *err
                            helper__text(disk, "source"), *more ? " with the options " : "", more);
 }
 
-/* In a namespace of this process, where nobody else sees it. */
-static int mount_apart(const json_t *disk, struct error *err)
+/* Mounts it in a private namespace of this process. */
+static int mount_privately(const json_t *disk, struct error *err)
 {
     static const char place[] = "/mnt";
     if (unshare(CLONE_NEWNS) < 0 || mount(NULL, "/", NULL, MS_REC | MS_PRIVATE, NULL) < 0 ||
         mount("covey", place, "tmpfs", 0, "size=1m") < 0)
-        return error_errno(err, errno, "Failed to make a mount namespace");
+        return error_errno(err, errno, "Failed to create a mount namespace");
     return helper__mount_device(disk, place, err);
 }
 
-/* Source of a disk that must lie in the folder "beneath": no link leads out of it. The descriptor stays open as long as this process. */
+/* Opens a disk's source that must be inside the directory "beneath", which no link may leave. The descriptor stays open
+ * until the process exits. */
 static int find_beneath(const json_t *disk, char out[32], struct error *err)
 {
     const char *folder = helper__text(disk, "beneath"), *rest = helper__text(disk, "source") + strlen(folder);
@@ -71,8 +74,8 @@ static int find_beneath(const json_t *disk, char out[32], struct error *err)
     return STATUS_OK;
 }
 
-/* The folder or file `source` as a mount that is nowhere yet, with all that the disk says of it; -1. Mounts of the host come into it later on, too, and what is
- * mounted in it never comes to the host. */
+/* Returns the directory or file `source` as a detached mount with the disk's options, or -1. Later mounts on the host
+ * propagate into it, but mounts in it never propagate to the host. */
 static int open_tree_of(const json_t *disk, const char *source, struct error *err)
 {
     const unsigned deep = json_is_true(json_object_get(disk, "recursive")) ? AT_RECURSIVE : 0;
@@ -98,7 +101,7 @@ static int open_tree_of(const json_t *disk, const char *source, struct error *er
     attributes = (struct mount_attr){.attr_set = MOUNT_ATTR_IDMAP, .userns_fd = (uint64_t)users};
     if (bound && users >= 0 && mount_setattr(tree, "", AT_EMPTY_PATH | deep, &attributes, sizeof(attributes)) < 0) {
         bound = false;
-        error_errno(err, errno, "The file system of %s cannot shift ids", helper__text(disk, "source"));
+        error_errno(err, errno, "The file system of %s does not support idmapped mounts", helper__text(disk, "source"));
     }
     if (users >= 0)
         close(users);
@@ -108,7 +111,7 @@ static int open_tree_of(const json_t *disk, const char *source, struct error *er
 int helper__open_disk(const json_t *disk, struct error *err)
 {
     const bool filesystem = json_is_true(json_object_get(disk, "filesystem"));
-    if (filesystem && mount_apart(disk, err))
+    if (filesystem && mount_privately(disk, err))
         return -1;
     return open_tree_of(disk, filesystem ? "/mnt" : helper__text(disk, "source"), err);
 }
@@ -117,7 +120,7 @@ static int bind_one(const char *folder, const json_t *bind, struct error *err)
 {
     const bool filesystem = json_is_true(json_object_get(bind, "filesystem"));
     char *path = xasprintf("%s/%lld", folder, (long long)helper__number(bind, "number", 0));
-    int status = make_place(path, json_is_true(json_object_get(bind, "folder")), err);
+    int status = create_mount_point(path, json_is_true(json_object_get(bind, "folder")), err);
     if (!status && filesystem)
         status = helper__mount_device(bind, path, err);
     int tree = status ? -1 : open_tree_of(bind, filesystem ? path : helper__text(bind, "source"), err);
@@ -135,7 +138,7 @@ static int bind_all(const json_t *binds, const char *folder, struct error *err)
     const json_t *bind;
     size_t i;
     if (mount("covey", folder, "tmpfs", MS_NODEV | MS_NOSUID | MS_NOEXEC, "mode=0711,size=1m") < 0 ||
-        mount(NULL, folder, NULL, MS_UNBINDABLE, NULL) < 0) /* it is not in what is shared itself */
+        mount(NULL, folder, NULL, MS_UNBINDABLE, NULL) < 0) /* keeps it out of recursive binds of its parents */
         return error_errno(err, errno, "Failed to mount %s", folder);
     json_array_foreach(binds, i, bind)
     {
@@ -172,6 +175,6 @@ int helper__own_mounts(const json_t *in, struct error *err)
     if (json_array_size(binds) == 0)
         return STATUS_OK;
     if (unshare(CLONE_NEWNS) < 0 || mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) < 0)
-        return error_errno(err, errno, "Failed to make a mount namespace");
+        return error_errno(err, errno, "Failed to create a mount namespace");
     return bind_all(binds, folder, err);
 }

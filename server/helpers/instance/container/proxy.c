@@ -1,6 +1,9 @@
-/* The process of a proxy device: listens on one side, the host or the container, and connects on the other. It is started by a running container's attach, says
- * whether it listens, and goes on by itself until the container's init ends or somebody ends it. A file that it has locked tells who it is. */
-#include "server/helpers/common/helper.h"
+/* `proxy`: the process of a proxy device. It listens on one side, the host or the container, and connects on the other.
+ * It starts when the device is attached to a running container, reports whether it is listening, and then runs until
+ * the container's init exits or it is killed. A locked file identifies it. */
+#include "background.h"
+#include "commands.h"
+#include "container.h"
 #include "relay.h"
 #include "server/model/port_lists.h"
 #include "server/model/proxy_rules.h"
@@ -21,20 +24,20 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { QUEUE = 1024 /* of connections that nobody has accepted; the kernel has a limit of its own */ };
+enum { QUEUE = 1024 /* the listen backlog; the kernel may reduce it */ };
 
-struct inside { /* the container's namespaces; user -1: it has the host's users */
+struct container_namespaces { /* the container's namespaces; `user` is -1 if it shares the host's */
     int network, mounts, user;
 };
 struct proxy {
     const json_t *in;
     struct proxy_address listen, connect;
-    struct inside container;
+    struct container_namespaces container;
     struct relay relay;
-    bool inside; /* it listens there */
+    bool inside; /* whether it listens in the container */
 };
 
-/* ---- places ---- */
+/* ---- namespaces ---- */
 
 static int open_namespace(pid_t pid, const char *name)
 {
@@ -47,8 +50,8 @@ static int open_container(pid_t pid, struct proxy *proxy, struct error *err)
 {
     struct stat own, user;
     proxy->relay.end = (int)pidfd_open(pid, 0);
-    proxy->container =
-        (struct inside){open_namespace(pid, "net"), open_namespace(pid, "mnt"), open_namespace(pid, "user")};
+    proxy->container = (struct container_namespaces){open_namespace(pid, "net"), open_namespace(pid, "mnt"),
+                                                     open_namespace(pid, "user")};
     if (proxy->relay.end < 0 || proxy->container.network < 0 || proxy->container.mounts < 0 ||
         fstat(proxy->container.user, &user) < 0 || stat("/proc/self/ns/user", &own) < 0) {
         return error_errno(err, errno, "Failed to enter the container");
@@ -60,8 +63,8 @@ static int open_container(pid_t pid, struct proxy *proxy, struct error *err)
     return STATUS_OK;
 }
 
-/* This process works as the container's own from now on. */
-static int enter(const struct inside *container, bool files, struct error *err)
+/* Makes this process a member of the container's namespaces. */
+static int enter_container(const struct container_namespaces *container, bool files, struct error *err)
 {
     if (setns(container->network, CLONE_NEWNET) < 0 || (files && setns(container->mounts, CLONE_NEWNS) < 0) ||
         (container->user >= 0 && setns(container->user, CLONE_NEWUSER) < 0)) {
@@ -70,11 +73,11 @@ static int enter(const struct inside *container, bool files, struct error *err)
     return STATUS_OK;
 }
 
-static int become(int64_t uid, int64_t gid, struct error *err)
+static int set_user(int64_t uid, int64_t gid, struct error *err)
 {
     if (setgroups(0, NULL) < 0 || setresgid((gid_t)gid, (gid_t)gid, (gid_t)gid) < 0 ||
         setresuid((uid_t)uid, (uid_t)uid, (uid_t)uid) < 0) {
-        return error_errno(err, errno, "Failed to become user %lld of group %lld", (long long)uid, (long long)gid);
+        return error_errno(err, errno, "Failed to become user %lld with group %lld", (long long)uid, (long long)gid);
     }
     return STATUS_OK;
 }
@@ -108,7 +111,7 @@ static socklen_t kernel_address(const struct proxy_address *address, int64_t num
     return sizeof *v4;
 }
 
-/* A file that nobody serves any more is in the way. */
+/* Removes a socket file on which nobody listens any more. */
 static void remove_stale(const struct sockaddr_storage *address, socklen_t size, const char *path)
 {
     struct stat st;
@@ -152,14 +155,14 @@ static int open_socket(const struct proxy *proxy, int64_t port, struct error *er
     return err->code == STATUS_OK ? fd : -1;
 }
 
-/* ---- sockets that are made in the container, by its root: a child does that and hands them over ---- */
+/* ---- sockets in the container: a child creates them as its root, and passes them back ---- */
 
 union control {
     struct cmsghdr align;
     char space[CMSG_SPACE(sizeof(int))];
 };
 
-static bool hand_over(int channel, int fd, const struct error *err)
+static bool send_descriptor(int channel, int fd, const struct error *err)
 {
     struct error copy = *err;
     union control control = {0};
@@ -175,7 +178,7 @@ static bool hand_over(int channel, int fd, const struct error *err)
     return sendmsg(channel, &message, MSG_NOSIGNAL) == (ssize_t)sizeof copy;
 }
 
-static int take_over(int channel, struct error *err)
+static int receive_descriptor(int channel, struct error *err)
 {
     union control control = {0};
     int fd = -1;
@@ -192,21 +195,21 @@ static int take_over(int channel, struct error *err)
     return fd;
 }
 
-static void make_inside(const struct proxy *proxy, int channel)
+static void open_in_container(const struct proxy *proxy, int channel)
 {
     struct error err = ERROR_INIT;
     int fd = -1;
-    if (enter(&proxy->container, true, &err) == STATUS_OK && become(0, 0, &err) == STATUS_OK) {
+    if (enter_container(&proxy->container, true, &err) == STATUS_OK && set_user(0, 0, &err) == STATUS_OK) {
         struct port_walk ports = port_walk_begin(proxy->listen.ports);
         for (size_t i = 0; i < proxy->relay.count; i++) {
             fd = open_socket(proxy, port_walk_next(&ports), &err);
-            if (fd < 0 || !hand_over(channel, fd, &err)) {
+            if (fd < 0 || !send_descriptor(channel, fd, &err)) {
                 break;
             }
         }
     }
     if (fd < 0) {
-        hand_over(channel, -1, &err);
+        send_descriptor(channel, -1, &err);
     }
 }
 
@@ -219,7 +222,7 @@ static int open_all(struct proxy *proxy, struct error *err)
             return error_errno(err, errno, "Failed to listen in the container");
         }
         if (child == 0) {
-            make_inside(proxy, channel[1]);
+            open_in_container(proxy, channel[1]);
             _exit(0);
         }
         close(channel[1]);
@@ -234,7 +237,7 @@ static int open_all(struct proxy *proxy, struct error *err)
         door->datagrams = proxy->listen.protocol == PROXY_UDP;
         door->to_size = kernel_address(&proxy->connect, port_walk_next(&to), &door->to);
         door->to_type = proxy->connect.protocol == PROXY_UDP ? SOCK_DGRAM : SOCK_STREAM;
-        door->fd = proxy->inside ? take_over(channel[0], err) : open_socket(proxy, port_walk_next(&from), err);
+        door->fd = proxy->inside ? receive_descriptor(channel[0], err) : open_socket(proxy, port_walk_next(&from), err);
     }
     if (child > 0) {
         close(channel[0]);
@@ -247,7 +250,7 @@ static int open_all(struct proxy *proxy, struct error *err)
 /* ---- the process ---- */
 
 /* A process that may not raise its hard limit serves fewer clients at a time, and logs that. */
-static int allow_files(struct proxy *proxy, struct error *err)
+static int raise_file_limit(struct proxy *proxy, struct error *err)
 {
     const size_t doors = proxy->relay.count;
     const size_t fixed = doors + RELAY_OWN_FILES_MAX;
@@ -270,27 +273,27 @@ static int allow_files(struct proxy *proxy, struct error *err)
     return STATUS_OK;
 }
 
-static int settle_down(struct proxy *proxy, struct error *err)
+static int detach_process(struct proxy *proxy, struct error *err)
 {
-    if (helper__go_on(proxy->in, err) == STATUS_OK) {
-        allow_files(proxy, err);
+    if (helper__detach(proxy->in, err) == STATUS_OK) {
+        raise_file_limit(proxy, err);
     }
     prctl(PR_SET_NAME, "covey-proxy");
     return (int)err->code;
 }
 
-static int begin(struct proxy *proxy, struct error *err)
+static int prepare_proxy(struct proxy *proxy, struct error *err)
 {
     const json_t *in = proxy->in;
     int64_t uid = helper__number(in, "as_uid", 0), gid = helper__number(in, "as_gid", 0);
-    if (settle_down(proxy, err) != STATUS_OK || open_all(proxy, err) != STATUS_OK) {
+    if (detach_process(proxy, err) != STATUS_OK || open_all(proxy, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!proxy->inside && enter(&proxy->container, proxy->connect.protocol == PROXY_UNIX, err) != STATUS_OK) {
+    if (!proxy->inside && enter_container(&proxy->container, proxy->connect.protocol == PROXY_UNIX, err) != STATUS_OK) {
         return (int)err->code;
     }
     bool confined = !proxy->inside && proxy->container.user >= 0;
-    if ((confined || uid != 0 || gid != 0) && become(uid, gid, err) != STATUS_OK) {
+    if ((confined || uid != 0 || gid != 0) && set_user(uid, gid, err) != STATUS_OK) {
         return (int)err->code;
     }
     prctl(PR_SET_DUMPABLE, 0);
@@ -299,7 +302,7 @@ static int begin(struct proxy *proxy, struct error *err)
     return STATUS_OK;
 }
 
-static int start(struct proxy *proxy, struct error *err)
+static int start_proxy(struct proxy *proxy, struct error *err)
 {
     int told[2];
     if (pipe2(told, O_CLOEXEC) < 0) {
@@ -308,7 +311,7 @@ static int start(struct proxy *proxy, struct error *err)
     pid_t pid = fork();
     if (pid == 0) {
         close(told[0]);
-        begin(proxy, err);
+        prepare_proxy(proxy, err);
         if (err->code != STATUS_OK) {
             unlink(helper__text(proxy->in, "lock"));
         }
@@ -361,5 +364,5 @@ int helper__proxy(const json_t *in, json_t *out, struct error *err)
     proxy.relay.header = json_is_true(json_object_get(in, "header"));
     proxy.relay.count = proxy.listen.port_count;
     proxy.relay.doors = xcalloc(proxy.relay.count + 1, sizeof *proxy.relay.doors);
-    return start(&proxy, err);
+    return start_proxy(&proxy, err);
 }

@@ -1,5 +1,6 @@
-/* See relay.h. One thread, nothing blocks. A connection is a link of two sides and two flows with a buffer each: what one side does not take is not read from the
- * other. Clients of datagram sockets are peers, with a socket of their own behind, and are forgotten when they are silent. */
+/* See relay.h. There is one thread, and nothing blocks. A connection is a link with two sides and two flows, each with
+ * a buffer. While one side accepts no data, none is read from the other. A client of a datagram socket is a peer, which
+ * has its own socket to the target and is dropped after a period of silence. */
 #include "relay.h"
 #include "proto/core/core.h"
 #include <arpa/inet.h>
@@ -15,20 +16,20 @@
 
 enum {
     FLOW_BYTES = 32 << 10,
-    ROUNDS_MAX = 16, /* of reading and writing before others have their turn */
+    ROUNDS_MAX = 16, /* of reading and writing before other links get a turn */
     EVENTS = 64,
     PEER_IDLE_MS = 60 * 1000,
     DATAGRAM_BYTES = 64 << 10,
 };
 
 enum part { DOOR, SIDE, PEER, END };
-struct watched { /* what an event is about; first member of each of them */
+struct watched { /* the subject of an epoll event; the first member of each such struct */
     enum part part;
 };
 
 struct flow {
     size_t at, len;
-    bool ended, told; /* no more comes; the other side knows */
+    bool ended, told; /* the input has ended; the other side has been shut down */
     char data[FLOW_BYTES];
 };
 struct side {
@@ -39,11 +40,11 @@ struct side {
 };
 struct link {
     struct side sides[2];
-    struct flow flows[2]; /* from the side of that number */
+    struct flow flows[2]; /* indexed by the side that they read from */
     bool waits, over;
-    struct link *next; /* of those that wait for their turn, or are over */
+    struct link *next; /* in the list of links that wait for a turn or have ended */
 };
-struct door {
+struct listener {
     struct watched watched;
     const struct relay_door *to;
 };
@@ -59,17 +60,17 @@ struct peer {
     int64_t used_ms;
     UT_hash_handle hh;
 };
-struct work {
+struct relay_state {
     const struct relay *relay;
     int epoll;
-    struct door *doors;
+    struct listener *doors;
     size_t links;
-    bool full; /* nobody is let in */
+    bool full; /* no connection is being accepted */
     struct link *waiting;
-    struct peer *peers; /* the one that was silent for the longest time first */
+    struct peer *peers; /* ordered by last activity, oldest first */
 };
 
-static bool watch(struct work *work, int fd, struct watched *what, uint32_t events)
+static bool watch_descriptor(struct relay_state *work, int fd, struct watched *what, uint32_t events)
 {
     struct epoll_event event = {.events = events, .data.ptr = what};
     return epoll_ctl(work->epoll, EPOLL_CTL_ADD, fd, &event) == 0;
@@ -91,8 +92,8 @@ static int open_target(const struct relay_door *door)
 
 /* ---- connections ---- */
 
-/* False: one of the sides is gone. */
-static bool go_on(struct side *from, struct side *to, struct flow *flow, bool *more)
+/* Returns false if one of the sides has failed. */
+static bool forward_data(struct side *from, struct side *to, struct flow *flow, bool *more)
 {
     for (int i = 0; i < ROUNDS_MAX; i++) {
         if (flow->len == 0 && !flow->ended) {
@@ -120,21 +121,21 @@ static bool go_on(struct side *from, struct side *to, struct flow *flow, bool *m
     return true;
 }
 
-static bool is_over(const struct link *link)
+static bool link_has_ended(const struct link *link)
 {
     bool first = link->flows[0].told, second = link->flows[1].told;
     return link->sides[0].datagrams || link->sides[1].datagrams ? first || second : first && second;
 }
 
-static void serve_link(struct work *work, struct link *link)
+static void serve_link(struct relay_state *work, struct link *link)
 {
     bool more = false;
     if (link->over) {
         return;
     }
-    bool alive = go_on(&link->sides[0], &link->sides[1], &link->flows[0], &more) &&
-                 go_on(&link->sides[1], &link->sides[0], &link->flows[1], &more);
-    if (!alive || is_over(link)) {
+    bool alive = forward_data(&link->sides[0], &link->sides[1], &link->flows[0], &more) &&
+                 forward_data(&link->sides[1], &link->sides[0], &link->flows[1], &more);
+    if (!alive || link_has_ended(link)) {
         link->over = true;
     }
     if ((link->over || more) && !link->waits) {
@@ -144,7 +145,7 @@ static void serve_link(struct work *work, struct link *link)
     }
 }
 
-static void close_link(struct work *work, struct link *link)
+static void close_link(struct relay_state *work, struct link *link)
 {
     close(link->sides[0].fd);
     close(link->sides[1].fd);
@@ -152,8 +153,9 @@ static void close_link(struct work *work, struct link *link)
     work->links--;
 }
 
-/* Links that have more to do, or are over: after all events, which may name them. */
-static void serve_waiting(struct work *work)
+/* Serves links that have more work, and closes those that have ended. This runs after all events, which may refer to
+ * them. */
+static void serve_waiting(struct relay_state *work)
 {
     struct link *list = work->waiting;
     work->waiting = NULL;
@@ -198,7 +200,7 @@ static void write_header(int client, struct flow *flow)
     flow->len = (size_t)length;
 }
 
-static void begin_link(struct work *work, const struct relay_door *door, int client)
+static void begin_link(struct relay_state *work, const struct relay_door *door, int client)
 {
     int target = open_target(door);
     const uint32_t events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET;
@@ -219,8 +221,8 @@ static void begin_link(struct work *work, const struct relay_door *door, int cli
     if (work->relay->header) {
         write_header(client, &link->flows[0]);
     }
-    if (!watch(work, client, &link->sides[0].watched, events) ||
-        !watch(work, target, &link->sides[1].watched, events)) {
+    if (!watch_descriptor(work, client, &link->sides[0].watched, events) ||
+        !watch_descriptor(work, target, &link->sides[1].watched, events)) {
         link->over = true;
     }
     serve_link(work, link);
@@ -231,8 +233,8 @@ static void begin_link(struct work *work, const struct relay_door *door, int cli
     }
 }
 
-/* Whoever comes while all places are taken waits in the kernel's queue. */
-static void open_doors(struct work *work, bool open)
+/* While the limit of connections is reached, new clients wait in the kernel's queue. */
+static void set_accepting(struct relay_state *work, bool open)
 {
     for (size_t i = 0; i < work->relay->count; i++) {
         struct epoll_event event = {.events = open ? EPOLLIN : 0, .data.ptr = &work->doors[i]};
@@ -243,7 +245,7 @@ static void open_doors(struct work *work, bool open)
     work->full = !open;
 }
 
-static void let_in(struct work *work, const struct relay_door *door)
+static void accept_clients(struct relay_state *work, const struct relay_door *door)
 {
     for (int i = 0; i < ROUNDS_MAX && work->links < work->relay->client_files / 2; i++) {
         int client = accept4(door->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
@@ -253,18 +255,18 @@ static void let_in(struct work *work, const struct relay_door *door)
         begin_link(work, door, client);
     }
     if (work->links >= work->relay->client_files / 2) {
-        open_doors(work, false);
+        set_accepting(work, false);
     }
 }
 
 /* ---- datagrams ---- */
 
-static struct peer *find_peer(struct work *work, const struct peer_key *key, socklen_t size)
+static struct peer *find_peer(struct relay_state *work, const struct peer_key *key, socklen_t size)
 {
     struct peer *peer = NULL;
     HASH_FIND(hh, work->peers, key, sizeof *key, peer);
     if (peer != NULL) {
-        HASH_DEL(work->peers, peer); /* to the end of the order */
+        HASH_DEL(work->peers, peer); /* move it to the end of the list */
     } else {
         int fd = HASH_COUNT(work->peers) < work->relay->client_files ? open_target(key->door) : -1;
         if (fd < 0) {
@@ -272,15 +274,15 @@ static struct peer *find_peer(struct work *work, const struct peer_key *key, soc
         }
         peer = xcalloc(1, sizeof *peer);
         *peer = (struct peer){.watched = {PEER}, .key = *key, .size = size, .fd = fd};
-        watch(work, fd, &peer->watched, EPOLLIN);
+        watch_descriptor(work, fd, &peer->watched, EPOLLIN);
     }
     peer->used_ms = time_mono_ms();
     HASH_ADD(hh, work->peers, key, sizeof peer->key, peer);
     return peer;
 }
 
-/* A datagram that nobody takes now is lost, as datagrams are. */
-static void take_datagrams(struct work *work, const struct relay_door *door)
+/* A datagram that cannot be sent immediately is dropped. */
+static void forward_datagrams(struct relay_state *work, const struct relay_door *door)
 {
     static char data[DATAGRAM_BYTES];
     for (int i = 0; i < ROUNDS_MAX; i++) {
@@ -297,13 +299,13 @@ static void take_datagrams(struct work *work, const struct relay_door *door)
     }
 }
 
-static void give_back(struct peer *peer)
+static void return_datagrams(struct peer *peer)
 {
     static char data[DATAGRAM_BYTES];
     for (int i = 0; i < ROUNDS_MAX; i++) {
         ssize_t n = recv(peer->fd, data, sizeof data, MSG_DONTWAIT);
         if (n < 0) {
-            return; /* also "refused": it is told once */
+            return; /* includes ECONNREFUSED, which is reported once */
         }
         peer->used_ms = time_mono_ms();
         if (sendto(peer->key.door->fd, data, (size_t)n, MSG_DONTWAIT | MSG_NOSIGNAL,
@@ -313,8 +315,8 @@ static void give_back(struct peer *peer)
     }
 }
 
-/* When to look again, in ms; -1: when something happens. */
-static int forget_silent(struct work *work)
+/* Returns the timeout for the next wait in ms, or -1 for none. */
+static int drop_idle_peers(struct relay_state *work)
 {
     int64_t now = time_mono_ms();
     struct peer *peer = NULL, *next = NULL;
@@ -330,22 +332,22 @@ static int forget_silent(struct work *work)
     return work->peers != NULL ? PEER_IDLE_MS : -1;
 }
 
-/* ---- all of it ---- */
+/* ---- the event loop ---- */
 
-/* False: it is over. */
-static bool serve(struct work *work, struct watched *what)
+/* Returns false when the relay must stop. */
+static bool handle_event(struct relay_state *work, struct watched *what)
 {
     switch (what->part) {
     case DOOR: {
-        const struct relay_door *door = ((struct door *)what)->to;
-        (door->datagrams ? take_datagrams : let_in)(work, door);
+        const struct relay_door *door = ((struct listener *)what)->to;
+        (door->datagrams ? forward_datagrams : accept_clients)(work, door);
         return true;
     }
     case SIDE:
         serve_link(work, ((struct side *)what)->link);
         return true;
     case PEER:
-        give_back((struct peer *)what);
+        return_datagrams((struct peer *)what);
         return true;
     case END:
         break;
@@ -355,25 +357,25 @@ static bool serve(struct work *work, struct watched *what)
 
 void relay_run(const struct relay *relay)
 {
-    struct work work = {.relay = relay, .epoll = epoll_create1(EPOLL_CLOEXEC)};
+    struct relay_state work = {.relay = relay, .epoll = epoll_create1(EPOLL_CLOEXEC)};
     struct watched end = {END};
     work.doors = xcalloc(relay->count + 1, sizeof *work.doors);
-    bool alive = work.epoll >= 0 && watch(&work, relay->end, &end, EPOLLIN);
+    bool alive = work.epoll >= 0 && watch_descriptor(&work, relay->end, &end, EPOLLIN);
     for (size_t i = 0; i < relay->count && alive; i++) {
-        work.doors[i] = (struct door){{DOOR}, &relay->doors[i]};
-        alive = watch(&work, relay->doors[i].fd, &work.doors[i].watched, EPOLLIN);
+        work.doors[i] = (struct listener){{DOOR}, &relay->doors[i]};
+        alive = watch_descriptor(&work, relay->doors[i].fd, &work.doors[i].watched, EPOLLIN);
     }
     while (alive) {
         struct epoll_event events[EVENTS];
-        int count = epoll_wait(work.epoll, events, EVENTS, work.waiting != NULL ? 0 : forget_silent(&work));
+        int count = epoll_wait(work.epoll, events, EVENTS, work.waiting != NULL ? 0 : drop_idle_peers(&work));
         alive = count >= 0 || errno == EINTR;
         for (int i = 0; i < count && alive; i++) {
-            alive = serve(&work, events[i].data.ptr);
+            alive = handle_event(&work, events[i].data.ptr);
         }
         serve_waiting(&work);
         if (work.full && work.links < relay->client_files / 2) {
-            open_doors(&work, true);
+            set_accepting(&work, true);
         }
     }
-    free(work.doors); /* the process ends: what is open ends with it */
+    free(work.doors); /* the exit closes the descriptors */
 }

@@ -1,6 +1,7 @@
 /* `state`: what a running container uses: counters of its control groups (both layouts of the kernel) and its network interfaces with addresses and
  * counters, read by netlink inside its network namespace. */
-#include "server/helpers/common/helper.h"
+#include "commands.h"
+#include "container.h"
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -133,7 +134,7 @@ static int dump_links(json_t *network, struct error *err)
     } request = {.head = {.nlmsg_len = sizeof(request), .nlmsg_type = RTM_GETLINK, .nlmsg_flags = NLM_F_REQUEST | NLM_F_DUMP, .nlmsg_seq = 1},
                  .info = {.ifi_family = AF_UNSPEC}};
     if (setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &wait, sizeof(wait)) < 0 || send(fd, &request, sizeof(request), 0) < 0) {
-        error_errno(err, errno, "Failed to ask netlink");
+        error_errno(err, errno, "Failed to query netlink");
         close(fd);
         return err->code;
     }

@@ -1,8 +1,9 @@
-/* `tpm`: a software TPM for a container. The program swtpm answers its commands, with the rights of the container's root:
- * what the container sends meets nothing else of the host. A process of ours passes them on from the other end of a device
- * that the kernel makes, once swtpm is ready, as the kernel waits two seconds for its first answers only. That process goes
- * on by itself until it is ended, and takes both with it. */
-#include "server/helpers/common/helper.h"
+/* `tpm`: a software TPM for a container. swtpm answers its commands with the privileges of the container's root, so the
+ * container's input reaches nothing else on the host. A relay process forwards the commands from a device that the
+ * kernel creates. The device is created only when swtpm is ready, because the kernel waits just two seconds for the
+ * first answers. The relay runs until it is killed, which also ends swtpm and removes the device. */
+#include "background.h"
+#include "commands.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
@@ -19,15 +20,15 @@
 #include <unistd.h>
 
 enum {
-    TRIES = 4, /* the kernel may give up on a busy host */
+    TRIES = 4, /* the kernel may time out on a busy host */
     LOOK_MS = 5,
     NUMBERS_BYTES = 32,
     LOG_BYTES = 512,
-    MESSAGE_BYTES = 4096, /* the kernel's longest */
+    MESSAGE_BYTES = 4096, /* the kernel's maximum */
     HEAD_BYTES = 10,
 };
 
-struct told {
+struct relay_report {
     struct error err;
     unsigned number; /* of the device */
 };
@@ -38,7 +39,7 @@ static int open_state(const json_t *in, struct error *err)
 {
     const char *path = helper__text(in, "state");
     if (mkdir(path, 0700) < 0 && errno != EEXIST) {
-        error_errno(err, errno, "Failed to make %s", path);
+        error_errno(err, errno, "Failed to create %s", path);
         return -1;
     }
     int folder = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW);
@@ -49,16 +50,16 @@ static int open_state(const json_t *in, struct error *err)
     return folder;
 }
 
-static bool drop_rights(const json_t *in)
+static bool drop_privileges(const json_t *in)
 {
     const uid_t uid = (uid_t)helper__number(in, "uid", 0);
     const gid_t gid = (gid_t)helper__number(in, "gid", 0);
     return setgroups(0, NULL) == 0 && setresgid(gid, gid, gid) == 0 && setresuid(uid, uid, uid) == 0;
 }
 
-/* Of the process between both. */
+/* The state of the relay process. */
 static struct {
-    int socket; /* to swtpm, which ends when this is closed */
+    int socket; /* to swtpm, which exits when this is closed */
     pid_t pid;
 } tpm;
 
@@ -74,7 +75,7 @@ static int start_tpm(const json_t *in, struct error *err)
     tpm.pid = fork();
     if (tpm.pid == 0) {
         char *end = xasprintf("%d", sockets[1]), *state = xasprintf("dir=/proc/self/fd/%d", folder);
-        if (fcntl(sockets[1], F_SETFD, 0) == 0 && drop_rights(in)) {
+        if (fcntl(sockets[1], F_SETFD, 0) == 0 && drop_privileges(in)) {
             execlp("swtpm", "swtpm", "chardev", "--tpm2", "--fd", end, "--tpmstate", state, "--locality",
                    "allow-set-locality", "--flags", "not-need-init,startup-clear", (char *)NULL);
         }
@@ -86,8 +87,8 @@ static int start_tpm(const json_t *in, struct error *err)
     return STATUS_OK;
 }
 
-/* As a signal handler, too. What the TPM keeps is written when its program has ended. */
-static void end(int signal)
+/* Also used as a signal handler. It waits for swtpm, because the TPM's state is saved only when that has exited. */
+static void stop_tpm(int signal)
 {
     (void)signal;
     close(tpm.socket);
@@ -97,10 +98,10 @@ static void end(int signal)
     _exit(0);
 }
 
-/* ---- the process between both ---- */
+/* ---- the relay process ---- */
 
-/* One answer; its length is in its head. 0: there is none. */
-static size_t ask(const uint8_t *command, size_t length, uint8_t answer[MESSAGE_BYTES])
+/* Sends a command and reads the answer, whose header has its length. Returns the length, or 0 for no answer. */
+static size_t send_command(const uint8_t *command, size_t length, uint8_t answer[MESSAGE_BYTES])
 {
     size_t got = 0, whole = HEAD_BYTES;
     if (send(tpm.socket, command, length, MSG_NOSIGNAL) != (ssize_t)length) {
@@ -122,50 +123,50 @@ static size_t ask(const uint8_t *command, size_t length, uint8_t answer[MESSAGE_
     return got;
 }
 
-/* Whether it has tested itself in time. The kernel has it do so, too, which is quick when it is done. */
+/* Whether the self-test finished in time. The kernel also requests one, which is then quick. */
 static bool is_ready(int64_t ms)
 {
     static const uint8_t command[] = {0x80, 1, 0, 0, 0, 11, 0, 0, 1, 0x43, 1};
     const struct timeval limit = {.tv_sec = ms / 1000, .tv_usec = ms % 1000 * 1000 + 1}, none = {0};
     uint8_t answer[MESSAGE_BYTES];
     return setsockopt(tpm.socket, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit) == 0 &&
-           ask(command, sizeof command, answer) > 0 &&
+           send_command(command, sizeof command, answer) > 0 &&
            setsockopt(tpm.socket, SOL_SOCKET, SO_RCVTIMEO, &none, sizeof none) == 0;
 }
 
-/* The kernel refuses an answer that it does not wait for any more (EIO), and goes on. */
-static void pass_on(int device)
+/* The kernel refuses an answer that it no longer waits for (EIO), and continues. */
+static void relay_commands(int device)
 {
     uint8_t command[MESSAGE_BYTES], answer[MESSAGE_BYTES];
     for (;;) {
         ssize_t length = read(device, command, sizeof command);
-        size_t got = length > 0 ? ask(command, (size_t)length, answer) : 0;
+        size_t got = length > 0 ? send_command(command, (size_t)length, answer) : 0;
         if (got == 0 || (write(device, answer, got) < 0 && errno != EIO)) {
             return;
         }
     }
 }
 
-static void run(const json_t *in, int maker, int told, int64_t until)
+static void run_relay(const json_t *in, int maker, int report, int64_t until)
 {
-    struct told result = {.err = ERROR_INIT};
+    struct relay_report result = {.err = ERROR_INIT};
     struct vtpm_proxy_new_dev device = {.flags = VTPM_PROXY_FLAG_TPM2};
-    if (helper__go_on(in, &result.err) == STATUS_OK && start_tpm(in, &result.err) == STATUS_OK) {
-        signal(SIGTERM, end);
+    if (helper__detach(in, &result.err) == STATUS_OK && start_tpm(in, &result.err) == STATUS_OK) {
+        signal(SIGTERM, stop_tpm);
         if (!is_ready(until - time_mono_ms())) {
             error_set(&result.err, STATUS_FAILED_PRECONDITION, "swtpm does not answer");
-        } else if (ioctl(maker, VTPM_PROXY_IOC_NEW_DEV, &device) < 0 || !drop_rights(in)) {
-            error_errno(&result.err, errno, "Failed to make a TPM by /dev/vtpmx");
+        } else if (ioctl(maker, VTPM_PROXY_IOC_NEW_DEV, &device) < 0 || !drop_privileges(in)) {
+            error_errno(&result.err, errno, "Failed to create a TPM through /dev/vtpmx");
         }
     }
     result.number = device.tpm_num;
-    bool heard = write(told, &result, sizeof result) == (ssize_t)sizeof result;
-    close(told);
+    bool heard = write(report, &result, sizeof result) == (ssize_t)sizeof result;
+    close(report);
     close(maker);
     if (heard && result.err.code == STATUS_OK) {
-        pass_on((int)device.fd);
+        relay_commands((int)device.fd);
     }
-    end(0);
+    stop_tpm(0);
 }
 
 /* ---- the device ---- */
@@ -182,8 +183,8 @@ static bool read_file(const char *path, char *out, size_t size)
     return n > 0;
 }
 
-/* What nodes of it have (server/agent/devices/nodes.c reads that), in the file that the process has locked: major and minor of the
- * TPM itself, and of the one that the kernel shares out. */
+/* Writes the major and minor numbers of the TPM and of its resource manager to the locked file.
+ * server/agent/devices/nodes.c reads them to create the nodes. */
 static int write_numbers(const char *path, char numbers[2][NUMBERS_BYTES], struct error *err)
 {
     int file = open(path, O_WRONLY | O_TRUNC | O_CLOEXEC | O_NOFOLLOW);
@@ -207,24 +208,24 @@ static int wait_for_device(const json_t *in, unsigned number, pid_t pid, int64_t
     return error_set(err, STATUS_FAILED_PRECONDITION, "the kernel got no answer from it");
 }
 
-static int make(const json_t *in, int maker, int64_t until, struct error *err)
+static int create_device(const json_t *in, int maker, int64_t until, struct error *err)
 {
-    struct told result = {.err = ERROR_INIT};
+    struct relay_report result = {.err = ERROR_INIT};
     char log[LOG_BYTES];
-    int told[2];
-    if (pipe2(told, O_CLOEXEC) < 0) {
+    int report[2];
+    if (pipe2(report, O_CLOEXEC) < 0) {
         return error_errno(err, errno, "Failed to start a TPM");
     }
     pid_t pid = fork();
     if (pid == 0) {
-        close(told[0]);
-        run(in, maker, told[1], until);
+        close(report[0]);
+        run_relay(in, maker, report[1], until);
     }
-    close(told[1]);
-    if (pid < 0 || read(told[0], &result, sizeof result) != (ssize_t)sizeof result) {
+    close(report[1]);
+    if (pid < 0 || read(report[0], &result, sizeof result) != (ssize_t)sizeof result) {
         error_set(&result.err, STATUS_INTERNAL, "its process has ended");
     }
-    close(told[0]);
+    close(report[0]);
     if (result.err.code == STATUS_OK && wait_for_device(in, result.number, pid, until, &result.err) == STATUS_OK) {
         return STATUS_OK;
     }
@@ -247,7 +248,7 @@ int helper__tpm(const json_t *in, json_t *out, struct error *err)
     }
     for (int i = 0; i < TRIES; i++) {
         *err = (struct error)ERROR_INIT;
-        if (make(in, maker, until, err) == STATUS_OK || time_mono_ms() >= until) {
+        if (create_device(in, maker, until, err) == STATUS_OK || time_mono_ms() >= until) {
             break;
         }
     }

@@ -1,10 +1,10 @@
-/* `file-write`: one file, link or folder of a container.
+/* `file-write`: writes one file, link or directory of a container.
  *
- * A file appears whole or not at all: its bytes are gathered in a draft beside it, which takes its place when all have
- * come, with the owner, permissions and extended attributes that are there. Two kinds keep their inode:
- * - files with several names, or that something is mounted on: they are filled from the draft, one writer at a time;
- * - devices, pipes and files of the kernel (/proc/sys): these take the bytes as they come. */
-#include "server/helpers/common/file_work.h"
+ * A file is replaced atomically. Its data goes to a draft in the same directory, which then takes its place with the
+ * existing owner, permissions and extended attributes. Two kinds of file keep their inode:
+ * - Files with several hard links, and mount points, are filled from the draft by one writer at a time.
+ * - Devices, pipes and kernel files (/proc/sys) receive the data as it arrives. */
+#include "file_work.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -18,14 +18,14 @@
 #include <unistd.h>
 
 enum {
-    LINKS_MAX = 40, /* as the kernel has it */
+    LINKS_MAX = 40, /* the kernel's limit */
     ATTRIBUTE_NAMES_MAX = 65536,
     ATTRIBUTE_BYTES_MAX = 65536,
-    NOBODY = 65534, /* what an id that the container does not have looks like */
+    NOBODY = 65534, /* how an ID that the container does not map appears */
     MEMORY_DEVICES = 1,
 };
 
-struct place {
+struct file_location {
     int parent;
     char name[NAME_MAX + 1];
 };
@@ -34,23 +34,23 @@ enum kind { ABSENT, REPLACED, FILLED, PASSED_ON };
 
 struct target {
     enum kind kind;
-    int item; /* O_PATH; -1: absent */
+    int item; /* O_PATH; -1 if the file does not exist */
     struct stat st;
 };
 
 struct draft {
     int fd;
-    char name[40]; /* "": it has none yet */
+    char name[40]; /* "" until it has a name */
 };
 
-/* ---- moving bytes ---- */
+/* ---- copying data ---- */
 
-/* From a pipe, or from a file to another, up to the end. */
-static int move_bytes(int from, int to, struct error *err)
+/* Copies from a pipe or a file until the end of the input. */
+static int copy_data(int from, int to, struct error *err)
 {
     for (;;) {
         ssize_t n = splice(from, NULL, to, NULL, FILE_PIECE_BYTES, SPLICE_F_MOVE | SPLICE_F_MORE);
-        if (n < 0 && errno == EINVAL) { /* one of them cannot, or is open for appending */
+        if (n < 0 && errno == EINVAL) { /* splice is not supported, or the target is in append mode */
             char data[65536];
             n = read(from, data, sizeof(data));
             for (ssize_t done = 0; n > 0 && done < n;) {
@@ -70,21 +70,21 @@ static int move_bytes(int from, int to, struct error *err)
     }
 }
 
-/* After the last byte: whether the sender says that it was. A daemon that dies says nothing. */
-static int check_whole(const struct file_work *work, struct error *err)
+/* Checks that the sender has confirmed the end of the data. A daemon that dies sends no confirmation. */
+static int check_complete(const struct file_work *work, struct error *err)
 {
     char word;
     ssize_t n;
     do {
         n = read(work->aside, &word, 1);
     } while (n < 0 && errno == EINTR);
-    return n == 1 ? STATUS_OK : error_set(err, STATUS_CANCELLED, "The transfer broke off");
+    return n == 1 ? STATUS_OK : error_set(err, STATUS_CANCELLED, "The transfer was interrupted");
 }
 
-/* ---- the place ---- */
+/* ---- the target ---- */
 
-/* Follows the links that the path's last part is, so that these stay; what the last one names need not be there. */
-static int find_place(const char *path, struct place *out, struct error *err)
+/* Follows links in the path's last component, so that they are kept. The final target need not exist. */
+static int resolve_location(const char *path, struct file_location *out, struct error *err)
 {
     char *at = xstrdup(path);
     for (int links = 0; links <= LINKS_MAX; links++) {
@@ -93,7 +93,7 @@ static int find_place(const char *path, struct place *out, struct error *err)
         char *folder = xstrdup(at);
         int parent = file__find_parent(folder, &name, err);
         ssize_t n = parent < 0 ? -1 : readlinkat(parent, name, target, sizeof(target) - 1);
-        if (n < 0) { /* no link, or nothing */
+        if (n < 0) { /* it is not a link, or does not exist */
             out->parent = parent;
             bool fits = parent >= 0 && (size_t)snprintf(out->name, sizeof(out->name), "%s", name) < sizeof(out->name);
             free(folder);
@@ -135,18 +135,20 @@ static int refuse_kind(const struct file_work *work, mode_t mode, struct error *
 {
     return S_ISDIR(mode)
                ? error_set(err, STATUS_FAILED_PRECONDITION,
-                           "\"%.200s\" is a folder; with \"/\" behind it a file goes into it", work->path)
-               : error_set(err, STATUS_FAILED_PRECONDITION, "\"%.200s\" is there and no regular file", work->path);
+                           "\"%.200s\" is a directory; add a trailing \"/\" to put a file into it", work->path)
+               : error_set(err, STATUS_FAILED_PRECONDITION, "\"%.200s\" exists and is not a regular file", work->path);
 }
 
-/* What is at the place. Refuses what cannot be written, before anything is sent. */
-static int look(const struct file_work *work, const struct place *place, struct target *out, struct error *err)
+/* Inspects the target, and refuses what cannot be written before any data is sent. */
+static int inspect_target(const struct file_work *work, const struct file_location *place, struct target *out,
+                          struct error *err)
 {
     *out = (struct target){.item = openat(place->parent, place->name, O_PATH | O_NOFOLLOW | O_CLOEXEC)};
     if (out->item < 0 && errno == ENOENT) {
         size_t len = strlen(work->path);
-        return len > 0 && work->path[len - 1] == '/' ? error_errno(err, EISDIR, "Failed to make \"%.200s\"", work->path)
-                                                     : STATUS_OK;
+        return len > 0 && work->path[len - 1] == '/'
+                   ? error_errno(err, EISDIR, "Failed to create \"%.200s\"", work->path)
+                   : STATUS_OK;
     }
     if (out->item < 0 || fstat(out->item, &out->st) < 0) {
         return error_errno(err, errno, "Failed to open \"%.200s\"", work->path);
@@ -159,19 +161,19 @@ static int look(const struct file_work *work, const struct place *place, struct 
         return refuse_kind(work, out->st.st_mode, err);
     }
     int writable = file__open_found(work, out->item, O_WRONLY);
-    if (writable < 0 && errno != ETXTBSY) { /* a program that runs can be replaced, not written */
+    if (writable < 0 && errno != ETXTBSY) { /* a running program can be replaced, though not written */
         return error_errno(err, errno, "Failed to open \"%.200s\"", work->path);
     }
     if (writable >= 0) {
         close(writable);
     }
-    /* The owner is perhaps not known here, and could not be given to another file. */
+    /* The owner may be unmapped here, in which case it could not be given to another file. */
     bool foreign = work->root.uid >= 0 && (out->st.st_uid == NOBODY || out->st.st_gid == NOBODY);
     out->kind = out->st.st_nlink > 1 || foreign || is_mount(out->item) ? FILLED : REPLACED;
     return STATUS_OK;
 }
 
-static void forget(struct target *target)
+static void close_target(struct target *target)
 {
     if (target->item >= 0) {
         close(target->item);
@@ -181,20 +183,20 @@ static void forget(struct target *target)
 
 /* ---- the draft ---- */
 
-static void make_name(char *out, size_t size)
+static void random_draft_name(char *out, size_t size)
 {
     char random[17];
     random_hex(random, 8);
     snprintf(out, size, ".covey-%s.part", random);
 }
 
-/* Without a name where the file system can: then nothing is left of it, whatever happens. errno tells a failure. */
+/* The draft has no name if the file system supports that, so that a crash leaves nothing. Sets errno on failure. */
 static int open_draft(int parent, struct draft *out)
 {
     *out->name = '\0';
     out->fd = openat(parent, ".", O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
     if (out->fd < 0 && (errno == EOPNOTSUPP || errno == EISDIR || errno == EINVAL || errno == ENOENT)) {
-        make_name(out->name, sizeof(out->name));
+        random_draft_name(out->name, sizeof(out->name));
         out->fd = openat(parent, out->name, O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
     }
     return out->fd;
@@ -203,20 +205,21 @@ static int open_draft(int parent, struct draft *out)
 static void close_draft(int parent, struct draft *draft)
 {
     if (*draft->name) {
-        unlinkat(parent, draft->name, 0); /* fails when it has taken its place */
+        unlinkat(parent, draft->name, 0); /* fails if the draft has replaced the target */
     }
     close(draft->fd);
 }
 
-/* Only files of the kernel, single mounted files and the like are in folders where nothing can be made. */
-static bool folder_takes_none(int reason)
+/* Whether the error means that nothing can be created in the directory, as with kernel files or single mounted files.
+ */
+static bool cannot_create_in_directory(int reason)
 {
     return reason == EACCES || reason == EPERM || reason == ENOENT || reason == EROFS || reason == EOPNOTSUPP;
 }
 
 /* ---- owners and attributes ---- */
 
-/* Gives what was made its owner and permissions; users that the container does not have are left out. */
+/* Sets the owner and permissions of a new entry. IDs that the container does not map are skipped. */
 static int set_owner(const struct file_work *work, int folder, const char *name, mode_t otherwise, struct error *err)
 {
     int64_t uid = helper__number(work->in, "uid", -1), gid = helper__number(work->in, "gid", -1);
@@ -252,8 +255,9 @@ static bool copy_attributes(int from, int to)
     return all;
 }
 
-/* Whether the draft has become like the file that it is to replace. A change of the owner takes away what comes after it. */
-static bool become_alike(const struct file_work *work, const struct target *target, int draft)
+/* Gives the draft the owner, mode and attributes of the file that it replaces, and returns whether that worked. The
+ * owner comes first, because changing it clears the others. */
+static bool match_target(const struct file_work *work, const struct target *target, int draft)
 {
     int old = file__open_found(work, target->item, O_RDONLY);
     bool alike = old >= 0 && fchown(draft, target->st.st_uid, target->st.st_gid) == 0 && copy_attributes(old, draft) &&
@@ -266,16 +270,17 @@ static bool become_alike(const struct file_work *work, const struct target *targ
 
 /* ---- the last step ---- */
 
-static int take_place(const struct file_work *work, const struct place *place, struct draft *draft, struct error *err)
+static int rename_draft(const struct file_work *work, const struct file_location *place, struct draft *draft,
+                        struct error *err)
 {
     if (!*draft->name) {
         char number[16];
         snprintf(number, sizeof(number), "%d", draft->fd);
-        make_name(draft->name, sizeof(draft->name));
+        random_draft_name(draft->name, sizeof(draft->name));
         if (linkat(work->own_fds, number, place->parent, draft->name, AT_SYMLINK_FOLLOW) < 0) {
             int failed = errno;
             *draft->name = '\0';
-            return error_errno(err, failed, "Failed to make \"%.200s\"", work->path);
+            return error_errno(err, failed, "Failed to create \"%.200s\"", work->path);
         }
     }
     if (renameat(place->parent, draft->name, place->parent, place->name) < 0) {
@@ -284,8 +289,8 @@ static int take_place(const struct file_work *work, const struct place *place, s
     return STATUS_OK;
 }
 
-/* The file gets the draft's bytes. Who fills it too waits: there is never a part of each. */
-static int fill(const struct file_work *work, const struct target *target, int draft, struct error *err)
+/* Copies the draft's data into the file. Concurrent writers take turns, so their data is never mixed. */
+static int fill_target(const struct file_work *work, const struct target *target, int draft, struct error *err)
 {
     struct stat st = {0};
     int file = file__open_found(work, target->item, O_WRONLY), status = STATUS_OK;
@@ -294,13 +299,13 @@ static int fill(const struct file_work *work, const struct target *target, int d
     }
     if (flock(file, LOCK_EX) < 0 || fstat(draft, &st) < 0 || lseek(draft, 0, SEEK_SET) < 0 ||
         (st.st_size > 0 && fallocate(file, FALLOC_FL_KEEP_SIZE, 0, st.st_size) < 0 &&
-         (errno == ENOSPC || errno == EDQUOT))) { /* before anything is lost */
+         (errno == ENOSPC || errno == EDQUOT))) { /* fail before the old content is lost */
         status = error_errno(err, errno, "Failed to write the file");
     }
     for (off_t left = st.st_size; status == STATUS_OK && left > 0;) {
         ssize_t n = copy_file_range(draft, NULL, file, NULL, (size_t)left, 0);
-        if (n <= 0) { /* these file systems cannot: the rest by hand */
-            status = move_bytes(draft, file, err);
+        if (n <= 0) { /* these file systems do not support it: copy the rest */
+            status = copy_data(draft, file, err);
             break;
         }
         left -= n;
@@ -312,29 +317,31 @@ static int fill(const struct file_work *work, const struct target *target, int d
     return status;
 }
 
-/* Looks again: the place may have changed while the bytes came. */
-static int publish(const struct file_work *work, const struct place *place, struct draft *draft, struct error *err)
+/* Inspects the target again, because it may have changed while the data arrived. */
+static int commit_draft(const struct file_work *work, const struct file_location *place, struct draft *draft,
+                        struct error *err)
 {
     struct target target;
-    int status = look(work, place, &target, err);
+    int status = inspect_target(work, place, &target, err);
     if (status == STATUS_OK && target.kind == ABSENT) {
-        status = set_owner(work, draft->fd, "", FILE_MODE, err);
-        status = status == STATUS_OK ? take_place(work, place, draft, err) : status;
-    } else if (status == STATUS_OK && target.kind == REPLACED && become_alike(work, &target, draft->fd)) {
-        /* On the disk before the old file goes: a host that loses its power has one of them. */
+        if (set_owner(work, draft->fd, "", FILE_MODE, err) || rename_draft(work, place, draft, err)) {
+            status = (int)err->code;
+        }
+    } else if (status == STATUS_OK && target.kind == REPLACED && match_target(work, &target, draft->fd)) {
+        /* Sync before the old file is replaced, so that a power failure leaves one of the two. */
         status = fdatasync(draft->fd) < 0 ? error_errno(err, errno, "Failed to write the file")
-                                          : take_place(work, place, draft, err);
+                                          : rename_draft(work, place, draft, err);
     } else if (status == STATUS_OK) {
-        status = fill(work, &target, draft->fd, err);
+        status = fill_target(work, &target, draft->fd, err);
     }
-    forget(&target);
+    close_target(&target);
     return status;
 }
 
 /* ---- files ---- */
 
-/* What takes the bytes as they come. */
-static int pass_on(const struct file_work *work, const struct target *target, struct error *err)
+/* Writes to a target that receives the data as it arrives. */
+static int write_through(const struct file_work *work, const struct target *target, struct error *err)
 {
     bool pipe = S_ISFIFO(target->st.st_mode);
     int file = file__open_found(work, target->item, O_WRONLY | (pipe ? O_NONBLOCK : O_TRUNC));
@@ -344,12 +351,12 @@ static int pass_on(const struct file_work *work, const struct target *target, st
     if (file < 0 || (pipe && fcntl(file, F_SETFL, 0) < 0)) {
         return error_errno(err, errno, "Failed to open \"%.200s\"", work->path);
     }
-    int status = move_bytes(work->stream, file, err);
+    int status = copy_data(work->stream, file, err);
     close(file);
     return status;
 }
 
-static int append(const struct file_work *work, struct error *err)
+static int append_to_file(const struct file_work *work, struct error *err)
 {
     struct stat st;
     int item = file__find(work->path, 0), file = -1, status = STATUS_OK;
@@ -360,7 +367,7 @@ static int append(const struct file_work *work, struct error *err)
     } else if (lseek(file, 0, SEEK_END) < 0) {
         status = error_errno(err, errno, "Failed to write the file");
     } else {
-        status = move_bytes(work->stream, file, err);
+        status = copy_data(work->stream, file, err);
     }
     if (file >= 0) {
         close(file);
@@ -373,31 +380,32 @@ static int append(const struct file_work *work, struct error *err)
 
 static int write_regular(const struct file_work *work, struct error *err)
 {
-    struct place place;
+    struct file_location place;
     struct target target;
     struct draft draft;
-    if (find_place(work->path, &place, err) != STATUS_OK) {
+    if (resolve_location(work->path, &place, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = look(work, &place, &target, err);
+    int status = inspect_target(work, &place, &target, err);
     const bool drafted = status == STATUS_OK && target.kind != PASSED_ON && open_draft(place.parent, &draft) >= 0;
     if (drafted) {
-        status = move_bytes(work->stream, draft.fd, err);
-        status = status == STATUS_OK ? check_whole(work, err) : status;
-        status = status == STATUS_OK ? publish(work, &place, &draft, err) : status;
+        if (copy_data(work->stream, draft.fd, err) || check_complete(work, err) ||
+            commit_draft(work, &place, &draft, err)) {
+            status = (int)err->code;
+        }
         close_draft(place.parent, &draft);
     } else if (status == STATUS_OK &&
-               (target.kind == PASSED_ON || (target.kind != ABSENT && folder_takes_none(errno)))) {
-        status = pass_on(work, &target, err);
+               (target.kind == PASSED_ON || (target.kind != ABSENT && cannot_create_in_directory(errno)))) {
+        status = write_through(work, &target, err);
     } else if (status == STATUS_OK) {
-        status = error_errno(err, errno, "Failed to make \"%.200s\"", work->path);
+        status = error_errno(err, errno, "Failed to create \"%.200s\"", work->path);
     }
-    forget(&target);
+    close_target(&target);
     close(place.parent);
     return status;
 }
 
-/* ---- links and folders ---- */
+/* ---- links and directories ---- */
 
 static int write_link(const struct file_work *work, struct error *err)
 {
@@ -406,7 +414,7 @@ static int write_link(const struct file_work *work, struct error *err)
     for (ssize_t n = 1; n != 0 && len < sizeof(target);) {
         n = read(work->stream, target + len, sizeof(target) - len);
         if (n < 0 && errno != EINTR) {
-            return error_errno(err, errno, "The transfer broke off");
+            return error_errno(err, errno, "The transfer was interrupted");
         }
         len += n > 0 ? (size_t)n : 0;
     }
@@ -414,7 +422,7 @@ static int write_link(const struct file_work *work, struct error *err)
         return error_set(err, STATUS_INVALID_ARGUMENT, "The target of a link must be a path of 1 to %d bytes",
                          PATH_MAX - 1);
     }
-    if (check_whole(work, err) != STATUS_OK) {
+    if (check_complete(work, err) != STATUS_OK) {
         return (int)err->code;
     }
     target[len] = '\0';
@@ -427,7 +435,7 @@ static int write_link(const struct file_work *work, struct error *err)
         int failed = errno;
         ssize_t n = failed == EEXIST ? readlinkat(parent, name, known, sizeof(known)) : -1;
         bool same = n == (ssize_t)len && memcmp(known, target, len) == 0;
-        status = same ? STATUS_OK : error_errno(err, failed, "Failed to make the link \"%.200s\"", work->path);
+        status = same ? STATUS_OK : error_errno(err, failed, "Failed to create the link \"%.200s\"", work->path);
     }
     if (parent >= 0) {
         close(parent);
@@ -449,7 +457,7 @@ static int write_folder(const struct file_work *work, struct error *err)
     if (status == STATUS_OK) {
         status = mkdirat(parent, name, FILE_FOLDER_MODE) == 0
                      ? set_owner(work, parent, name, FILE_FOLDER_MODE, err)
-                     : error_errno(err, errno, "Failed to make the folder \"%.200s\"", work->path);
+                     : error_errno(err, errno, "Failed to create the directory \"%.200s\"", work->path);
     }
     if (parent >= 0) {
         close(parent);
@@ -469,5 +477,5 @@ int file__write(void *ud, struct confined_result *result, struct error *err)
     if (str_eq(type, "directory")) {
         return write_folder(work, err);
     }
-    return str_eq(helper__text(work->in, "write"), "append") ? append(work, err) : write_regular(work, err);
+    return str_eq(helper__text(work->in, "write"), "append") ? append_to_file(work, err) : write_regular(work, err);
 }

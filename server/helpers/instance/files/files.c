@@ -1,10 +1,12 @@
-/* `file-read`, `file-write` (file_write.c), `file-remove`: one file of a container, running or not, for its users. A child
- * does it as the container's root with the container's root folder as its own (confine.c), so a link that leads out of it
- * leads nowhere, and owners are as the container knows them.
+/* `file-read`, `file-write` (file_write.c) and `file-remove` act on one file of a running or stopped container. A child
+ * does the work as the container's root, inside the container's root directory (../../common/confine.c). So no link
+ * leads out of the container, and owners appear as the container sees them.
  *
- * The bytes pass through the pipe of field "stream". A file's kind is looked at before it is opened, by the same
- * descriptor: devices, sockets and pipes of the container are not opened for reading. */
-#include "server/helpers/common/file_work.h"
+ * The data passes through the pipe in the field "stream". A file's type is checked before it is opened, through the
+ * same descriptor, so the container's devices, sockets and pipes are never opened for reading. */
+#include "commands.h"
+#include "file_work.h"
+#include "server/helpers/common/splice.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -20,19 +22,19 @@
 #include <unistd.h>
 
 enum {
-    NAMES_BYTES_MAX = 8 << 20,    /* of one folder's entries */
-    SMALL_BYTES_MAX = 64 << 10,   /* such a file is read before its size is told */
-    UNSIZED_BYTES_MAX = 64 << 20, /* of a file of the kernel, which says that it is empty */
+    NAMES_BYTES_MAX = 8 << 20,    /* for the entries of one directory */
+    SMALL_BYTES_MAX = 64 << 10,   /* such a file is read before its size is sent */
+    UNSIZED_BYTES_MAX = 64 << 20, /* for a kernel file, which reports the size 0 */
     WATCH_S = 1,
-    ENDED_S_MAX = 60, /* the last bytes are written within this time after the other side has ended */
+    ENDED_S_MAX = 60, /* the time for writing the last data after the other side has closed */
 };
 
 /* ---- the other side ---- */
 
 static int watched = -1;
 
-/* A file system of the container may keep its reader waiting for ever: nobody waits longer than the client does. */
-static void look_at_stream(int signo)
+/* A file system of the container can block forever, so this process exits when the client stops waiting. */
+static void check_client(int signo)
 {
     static int ended_s;
     struct pollfd fd = {watched, 0, 0};
@@ -40,7 +42,7 @@ static void look_at_stream(int signo)
     if (poll(&fd, 1, 0) > 0 && (fd.revents & (POLLERR | POLLHUP))) {
         ended_s += WATCH_S;
         if ((fd.revents & POLLERR) || ended_s > ENDED_S_MAX) {
-            _exit(1); /* the child dies with us */
+            _exit(1); /* the child dies with this process */
         }
     }
 }
@@ -48,7 +50,7 @@ static void look_at_stream(int signo)
 static int watch_stream(int stream, struct error *err)
 {
     const struct itimerval every = {{WATCH_S, 0}, {WATCH_S, 0}};
-    const struct sigaction action = {.sa_handler = look_at_stream, .sa_flags = SA_RESTART};
+    const struct sigaction action = {.sa_handler = check_client, .sa_flags = SA_RESTART};
     watched = stream;
     if (sigaction(SIGALRM, &action, NULL) < 0 || setitimer(ITIMER_REAL, &every, NULL) < 0) {
         return error_errno(err, errno, "Failed to watch the transfer");
@@ -56,9 +58,9 @@ static int watch_stream(int stream, struct error *err)
     return STATUS_OK;
 }
 
-/* ---- inside ---- */
+/* ---- inside the container ---- */
 
-static int enter(struct file_work *work, struct error *err)
+static int enter_container(struct file_work *work, struct error *err)
 {
     work->own_fds = open("/proc/self/fd", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (work->own_fds < 0) {
@@ -79,7 +81,6 @@ int file__open_found(const struct file_work *work, int item, int flags)
     return openat(work->own_fds, name, flags | O_NOCTTY | O_CLOEXEC);
 }
 
-/* The folder that holds the path's last part, which *name becomes; `copy` is changed. */
 int file__find_parent(char *copy, const char **name, struct error *err)
 {
     size_t len = strlen(copy);
@@ -89,7 +90,7 @@ int file__find_parent(char *copy, const char **name, struct error *err)
     char *slash = strrchr(copy, '/');
     *name = slash ? slash + 1 : copy;
     if (!**name) {
-        error_set(err, STATUS_INVALID_ARGUMENT, "\"/\" cannot be made or removed");
+        error_set(err, STATUS_INVALID_ARGUMENT, "\"/\" cannot be created or removed");
         return -1;
     }
     if (slash) {
@@ -97,43 +98,16 @@ int file__find_parent(char *copy, const char **name, struct error *err)
     }
     int parent = file__find(slash && *copy ? copy : "/", O_DIRECTORY);
     if (parent < 0) {
-        error_errno(err, errno, "Failed to open the folder \"%.200s\"", slash ? copy : "/");
+        error_errno(err, errno, "Failed to open the directory \"%.200s\"", slash ? copy : "/");
     }
     return parent;
 }
 
 /* ---- reading ---- */
 
-int file__copy(int from, int to, int64_t size, struct error *err)
-{
-    for (int64_t left = size; left > 0;) {
-        size_t piece = left < FILE_PIECE_BYTES ? (size_t)left : FILE_PIECE_BYTES;
-        ssize_t n = splice(from, NULL, to, NULL, piece, SPLICE_F_MOVE | SPLICE_F_MORE);
-        if (n < 0 && errno == EINVAL) { /* this file system cannot */
-            char data[65536];
-            n = read(from, data, piece < sizeof(data) ? piece : sizeof(data));
-            for (ssize_t done = 0; n > 0 && done < n;) {
-                ssize_t written = write(to, data + done, (size_t)(n - done));
-                if (written < 0 && errno != EINTR) {
-                    return error_errno(err, errno, "The transfer broke off");
-                }
-                done += written > 0 ? written : 0;
-            }
-        }
-        if (n < 0 && errno != EINTR) {
-            return error_errno(err, errno, "Failed to copy the file");
-        }
-        if (n == 0) {
-            return error_set(err, STATUS_DATA_LOSS, "The file is shorter than it was");
-        }
-        left -= n > 0 ? n : 0;
-    }
-    return STATUS_OK;
-}
-
-/* What comes before the bytes: one line of JSON. */
-static int tell_file(const struct file_work *work, const char *type, const struct stat *st, int64_t size,
-                     struct error *err)
+/* Sends the header that precedes the data: one line of JSON. */
+static int send_header(const struct file_work *work, const char *type, const struct stat *st, int64_t size,
+                       struct error *err)
 {
     json_t *head = json_pack("{s:s, s:I, s:I, s:I, s:I, s:I, s:I}", "type", type, "size", (json_int_t)size, "uid",
                              (json_int_t)st->st_uid, "gid", (json_int_t)st->st_gid, "mode",
@@ -141,17 +115,17 @@ static int tell_file(const struct file_work *work, const char *type, const struc
                              "modified_ns", (json_int_t)st->st_mtim.tv_nsec);
     bool told = json_dumpfd(head, work->stream, JSON_COMPACT) == 0 && write(work->stream, "\n", 1) == 1;
     json_decref(head);
-    return told ? STATUS_OK : error_set(err, STATUS_UNAVAILABLE, "The transfer broke off");
+    return told ? STATUS_OK : error_set(err, STATUS_UNAVAILABLE, "The transfer was interrupted");
 }
 
-static int tell_text(const struct file_work *work, const char *type, const struct stat *st, const struct buf *text,
+static int send_text(const struct file_work *work, const char *type, const struct stat *st, const struct buf *text,
                      struct error *err)
 {
-    int status = tell_file(work, type, st, (int64_t)text->len, err);
+    int status = send_header(work, type, st, (int64_t)text->len, err);
     for (size_t done = 0; status == STATUS_OK && done < text->len;) {
         ssize_t n = write(work->stream, text->data + done, text->len - done);
         if (n < 0 && errno != EINTR) {
-            status = error_errno(err, errno, "The transfer broke off");
+            status = error_errno(err, errno, "The transfer was interrupted");
         }
         done += n > 0 ? (size_t)n : 0;
     }
@@ -165,19 +139,19 @@ static int read_folder(const struct file_work *work, int item, const struct stat
     struct buf names = {0};
     int status = STATUS_OK;
     if (!dir) {
-        return error_errno(err, errno, "Failed to read the folder");
+        return error_errno(err, errno, "Failed to read the directory");
     }
     for (const struct dirent *entry; status == STATUS_OK && (entry = readdir(dir));) {
         if (!str_eq(entry->d_name, ".") && !str_eq(entry->d_name, "..")) {
             buf_add(&names, entry->d_name, strlen(entry->d_name) + 1);
         }
         if (names.len > NAMES_BYTES_MAX) {
-            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The names in the folder have more than %d bytes",
-                               NAMES_BYTES_MAX);
+            status = error_set(err, STATUS_RESOURCE_EXHAUSTED,
+                               "The names in the directory are longer in total than %d bytes", NAMES_BYTES_MAX);
         }
     }
     if (status == STATUS_OK) {
-        status = tell_text(work, "directory", st, &names, err);
+        status = send_text(work, "directory", st, &names, err);
     }
     buf_free(&names);
     closedir(dir);
@@ -199,7 +173,7 @@ void file__add_parts(struct buf *out, const char *path)
     }
 }
 
-/* Its target, made absolute: clients make the same link elsewhere. */
+/* Sends the link's target as an absolute path, because clients create the same link elsewhere. */
 static int read_link(const struct file_work *work, int item, const struct stat *st, struct error *err)
 {
     char target[PATH_MAX];
@@ -219,12 +193,12 @@ static int read_link(const struct file_work *work, int item, const struct stat *
     if (whole.len == 0) {
         buf_add(&whole, "/", 1);
     }
-    int status = tell_text(work, "symlink", st, &whole, err);
+    int status = send_text(work, "symlink", st, &whole, err);
     buf_free(&whole);
     return status;
 }
 
-/* Files of the kernel do not know their size before they are read: it is 0, or that of a page. */
+/* Kernel files report 0 or a page as their size, so they must be read first. */
 static int read_small(const struct file_work *work, int file, const struct stat *st, struct error *err)
 {
     struct buf text = {0};
@@ -243,10 +217,12 @@ static int read_small(const struct file_work *work, int file, const struct stat 
         buf_add(&text, data, n > 0 ? (size_t)n : 0);
     }
     if (status == STATUS_OK && text.len == UNSIZED_BYTES_MAX) {
-        status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The file has no size and more than %d bytes",
+        status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The file reports no size and is larger than %d bytes",
                            UNSIZED_BYTES_MAX - 1);
     }
-    status = status == STATUS_OK ? tell_text(work, "file", st, &text, err) : status;
+    if (status == STATUS_OK) {
+        status = send_text(work, "file", st, &text, err);
+    }
     buf_free(&text);
     return status;
 }
@@ -258,9 +234,9 @@ static int read_regular(const struct file_work *work, int item, const struct sta
         return error_errno(err, errno, "Failed to open the file");
     }
     int status = st->st_size <= SMALL_BYTES_MAX ? read_small(work, file, st, err)
-                                                : tell_file(work, "file", st, st->st_size, err);
+                                                : send_header(work, "file", st, st->st_size, err);
     if (status == STATUS_OK && st->st_size > SMALL_BYTES_MAX) {
-        status = file__copy(file, work->stream, st->st_size, err);
+        status = helper__splice(file, work->stream, st->st_size, err);
     }
     close(file);
     return status;
@@ -271,7 +247,7 @@ static int read_item(void *ud, struct confined_result *result, struct error *err
     struct file_work *work = ud;
     struct stat st;
     (void)result;
-    if (enter(work, err) != STATUS_OK) {
+    if (enter_container(work, err) != STATUS_OK) {
         return (int)err->code;
     }
     int item = file__find(work->path, O_NOFOLLOW);
@@ -286,7 +262,8 @@ static int read_item(void *ud, struct confined_result *result, struct error *err
     case S_IFLNK:
         return read_link(work, item, &st, err);
     default:
-        return error_set(err, STATUS_FAILED_PRECONDITION, "\"%.200s\" is no file, folder or link", work->path);
+        return error_set(err, STATUS_FAILED_PRECONDITION, "\"%.200s\" is not a regular file, directory or link",
+                         work->path);
     }
 }
 
@@ -296,7 +273,7 @@ static int remove_item(void *ud, struct confined_result *result, struct error *e
 {
     struct file_work *work = ud;
     (void)result;
-    if (enter(work, err) != STATUS_OK) {
+    if (enter_container(work, err) != STATUS_OK) {
         return (int)err->code;
     }
     char *copy = xstrdup(work->path);
@@ -315,7 +292,8 @@ static int remove_item(void *ud, struct confined_result *result, struct error *e
 
 /* ---- commands ---- */
 
-/* The root folder that a running container has now ("root"), or that of a stopped one's volume, with the container's ids. */
+/* Opens the current root directory of a running container ("root"), or that of a stopped container's volume, with the
+ * container's UID/GID map. */
 static int open_root(const json_t *in, struct confined *out, struct error *err)
 {
     const char *running = helper__text(in, "root");
@@ -326,7 +304,7 @@ static int open_root(const json_t *in, struct confined *out, struct error *err)
     int folder = *running ? open(running, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
                           : openat(out->folder, "rootfs", O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     if (folder < 0) {
-        error_errno(err, errno, "Failed to open the root folder of the instance");
+        error_errno(err, errno, "Failed to open the root directory of the instance");
         helper__close_volume(out);
         return (int)err->code;
     }
@@ -337,25 +315,25 @@ static int open_root(const json_t *in, struct confined *out, struct error *err)
 
 static int write_item(void *ud, struct confined_result *result, struct error *err)
 {
-    return enter(ud, err) != STATUS_OK ? (int)err->code : file__write(ud, result, err);
+    return enter_container(ud, err) != STATUS_OK ? (int)err->code : file__write(ud, result, err);
 }
 
-/* Says at first that it listens: then the daemon's own copies of our ends can go. */
+/* First reports that it is listening, so that the daemon can close its copies of this side's descriptors. */
 static int serve_files(void *ud, struct confined_result *result, struct error *err)
 {
     static const char ready[] = "{\"type\":\"sftp\"}\n";
     struct file_work *work = ud;
     (void)result;
-    if (enter(work, err) != STATUS_OK) {
+    if (enter_container(work, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (write(work->stream, ready, sizeof(ready) - 1) != (ssize_t)sizeof(ready) - 1) {
-        return error_errno(err, errno, "The transfer broke off");
+        return error_errno(err, errno, "The transfer was interrupted");
     }
     return file__serve(work, err);
 }
 
-static int run(const json_t *in, int stream_flags, helper_confined_work work, struct error *err)
+static int run_file_command(const json_t *in, int stream_flags, helper_confined_work work, struct error *err)
 {
     struct file_work mine = {.in = in, .path = helper__text(in, "path"), .stream = -1, .aside = -1, .own_fds = -1};
     struct confined_result result = {0};
@@ -381,29 +359,29 @@ static int run(const json_t *in, int stream_flags, helper_confined_work work, st
     return status;
 }
 
-/* All: "volume", "size" (helper__open_volume), "root" of a running container, "path". */
+/* All commands take "volume", "size" (helper__open_volume), "root" (for a running container) and "path". */
 int helper__file_read(const json_t *in, json_t *out, struct error *err)
 {
     (void)out;
-    return run(in, O_WRONLY, read_item, err);
+    return run_file_command(in, O_WRONLY, read_item, err);
 }
 
-/* "type", "write", "uid", "gid", "mode" (-1: as usual), "aside": struct file_work */
+/* Also takes "type", "write", "uid", "gid", "mode" (-1 for the default) and "aside" (see struct file_work). */
 int helper__file_write(const json_t *in, json_t *out, struct error *err)
 {
     (void)out;
-    return run(in, O_RDONLY, write_item, err);
+    return run_file_command(in, O_RDONLY, write_item, err);
 }
 
 int helper__file_remove(const json_t *in, json_t *out, struct error *err)
 {
     (void)out;
-    return run(in, O_RDONLY, remove_item, err);
+    return run_file_command(in, O_RDONLY, remove_item, err);
 }
 
-/* "aside": the pipe of the client's requests; answers go to "stream" */
+/* The client's requests come from the pipe "aside", and the answers go to "stream". */
 int helper__sftp(const json_t *in, json_t *out, struct error *err)
 {
     (void)out;
-    return run(in, O_WRONLY, serve_files, err);
+    return run_file_command(in, O_WRONLY, serve_files, err);
 }

@@ -1,8 +1,9 @@
-/* `sftp`: all files of a container by the SFTP protocol, version 3, as OpenSSH speaks it (draft-ietf-secsh-filexfer-02 with
- * that program's order of a link's paths and some of its extensions). The child's root is the container's, see files.c.
+/* `sftp`: serves a container's files with SFTP version 3 in OpenSSH's dialect. That is draft-ietf-secsh-filexfer-02
+ * with OpenSSH's order of a link's paths and some of its extensions. The child's root directory is the container's; see
+ * files.c.
  *
- * Requests come by the pipe of field "aside", answers go out by "stream", one after the other: each by its function of
- * sftp_handles.c or sftp_paths.c. */
+ * Requests come from the pipe "aside" and answers go to "stream". They are handled in order, by the functions of
+ * sftp_handles.c and sftp_paths.c. */
 #include "sftp.h"
 
 #include <endian.h>
@@ -13,12 +14,12 @@
 
 enum {
     VERSION = 3,
-    PACKET_BYTES_MAX = 300 << 10, /* of a request; OpenSSH's has 256 KiB */
-    OUT_BYTES_MAX = 512 << 10,    /* answers that wait for each other while requests are there */
+    PACKET_BYTES_MAX = 300 << 10, /* for a request; OpenSSH's limit is 256 KiB */
+    OUT_BYTES_MAX = 512 << 10,    /* answers are buffered while more requests are waiting */
 };
 
 enum request {
-    SERVED = 256, /* no packet has it */
+    SERVED = 256, /* not a valid packet type */
     INIT = 1,
     OPEN = 3,
     CLOSE,
@@ -88,7 +89,7 @@ static const struct {
 
 static void serve_one(struct sftp *s, enum request type)
 {
-    if (type == INIT) { /* its next field is a version, not an id */
+    if (type == INIT) { /* its next field is a version, not an ID */
         do_init(s);
         return;
     }
@@ -107,7 +108,7 @@ static void serve_one(struct sftp *s, enum request type)
     }
 }
 
-static bool flush(struct sftp *s)
+static bool flush_answers(struct sftp *s)
 {
     for (size_t done = 0; done < s->wire.out.len;) {
         ssize_t n = write(s->work->stream, s->wire.out.data + done, s->wire.out.len - done);
@@ -120,7 +121,7 @@ static bool flush(struct sftp *s)
     return true;
 }
 
-/* All requests that are whole. False: what comes is no SFTP, or nobody reads. */
+/* Serves all complete requests. Returns false if the input is not SFTP or the client has stopped reading. */
 static bool serve_all(struct sftp *s)
 {
     size_t done = 0;
@@ -140,13 +141,13 @@ static bool serve_all(struct sftp *s)
         s->wire.bad = false;
         serve_one(s, packet[sizeof(len)]);
         done += sizeof(len) + len;
-        if (s->wire.out.len > OUT_BYTES_MAX && !flush(s)) {
+        if (s->wire.out.len > OUT_BYTES_MAX && !flush_answers(s)) {
             return false;
         }
     }
     memmove(s->in.data, s->in.data + done, s->in.len - done);
     s->in.len -= done;
-    return flush(s);
+    return flush_answers(s);
 }
 
 int file__serve(struct file_work *work, struct error *err)
@@ -171,5 +172,6 @@ int file__serve(struct file_work *work, struct error *err)
     buf_free(&s->in);
     buf_free(&s->wire.out);
     free(s);
-    return serves ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "The client does not speak SFTP, or is gone");
+    return serves ? STATUS_OK
+                  : error_set(err, STATUS_INVALID_ARGUMENT, "The client does not use SFTP, or has disconnected");
 }

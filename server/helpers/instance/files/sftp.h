@@ -1,9 +1,9 @@
-/* Between the files that serve `sftp`. Each function takes the fields of one request from the wire and adds its answer; when
- * the request was too short (`wire.bad`) it changes nothing, and the caller answers. */
+/* The request handlers of `sftp`. Each reads the fields of one request and appends its answer. If the request is too
+ * short (`wire.bad`), it changes nothing and the caller answers. */
 #ifndef COVEY_INSTANCE_SFTP_H
 #define COVEY_INSTANCE_SFTP_H
 
-#include "server/helpers/common/file_work.h"
+#include "file_work.h"
 #include "sftp_wire.h"
 
 #include <dirent.h>
@@ -13,7 +13,7 @@ enum { SFTP_HANDLES_MAX = 512 };
 struct handle {
     bool used;
     int fd;
-    DIR *folder; /* NULL: a file */
+    DIR *folder; /* NULL for a file */
 };
 
 struct sftp {
@@ -23,7 +23,7 @@ struct sftp {
     struct sftp_wire wire;
 };
 
-/* ---- sftp_handles.c: what the client has open ---- */
+/* ---- sftp_handles.c: requests on open handles ---- */
 void sftp__open(struct sftp *s);
 void sftp__opendir(struct sftp *s);
 void sftp__close(struct sftp *s);
@@ -33,9 +33,9 @@ void sftp__readdir(struct sftp *s);
 void sftp__fstat(struct sftp *s);
 void sftp__fsetstat(struct sftp *s);
 void sftp__fsync(struct sftp *s);
-void sftp__close_all(struct sftp *s); /* at the end; answers nothing */
+void sftp__close_all(struct sftp *s); /* at the end of the session; sends no answer */
 
-/* ---- sftp_paths.c: what is named by its path ---- */
+/* ---- sftp_paths.c: requests on paths ---- */
 void sftp__stat(struct sftp *s);
 void sftp__lstat(struct sftp *s);
 void sftp__setstat(struct sftp *s);
@@ -44,12 +44,12 @@ void sftp__realpath(struct sftp *s);
 void sftp__readlink(struct sftp *s);
 void sftp__symlink(struct sftp *s);
 void sftp__hardlink(struct sftp *s);
-void sftp__rename(struct sftp *s);      /* to a name that is free */
-void sftp__rename_over(struct sftp *s); /* replaces what has the name */
+void sftp__rename(struct sftp *s);      /* fails if the new name exists */
+void sftp__rename_over(struct sftp *s); /* replaces an existing name */
 void sftp__mkdir(struct sftp *s);
 void sftp__rmdir(struct sftp *s);
 void sftp__remove(struct sftp *s);
-/* Of what a descriptor stands for, an O_PATH one too. -1: errno says why. */
+/* Works on any descriptor, including O_PATH. Returns -1 with errno. */
 int sftp__set_attributes(const struct sftp *s, int item, const struct attributes *wanted);
 
 #endif

@@ -1,5 +1,5 @@
-/* See sftp.h: files and folders that a client has opened. Devices and pipes of the container are not opened, but for devices
- * that hold nothing. */
+/* Files and directories that a client has opened; see sftp.h. The container's pipes and devices are not opened, except
+ * harmless devices. */
 #include "sftp.h"
 
 #include <endian.h>
@@ -31,7 +31,7 @@ static struct handle *take_handle(struct sftp *s)
     return number < SFTP_HANDLES_MAX && s->handles[number].used ? &s->handles[number] : NULL;
 }
 
-/* Takes the descriptor, or the folder. -1 instead of a descriptor: errno says why. */
+/* Takes the descriptor or the directory. If `fd` is -1, it answers with errno. */
 static void answer_handle(struct sftp *s, int fd, DIR *folder)
 {
     uint32_t number = 0;
@@ -108,7 +108,7 @@ static int open_file(const struct sftp *s, const char *path, uint32_t flags, con
     if (flags & OPEN_CREATE && flags & OPEN_EXCLUSIVE) {
         errno = EEXIST;
     } else if (S_ISDIR(st.st_mode) && !(flags & OPEN_WRITE)) {
-        file = file__open_found(s->work, item, O_RDONLY); /* clients do so before they ask what it is */
+        file = file__open_found(s->work, item, O_RDONLY); /* clients open a path before they ask for its type */
     } else if (!S_ISREG(st.st_mode) && !file__harmless_device(&st)) {
         errno = S_ISDIR(st.st_mode) ? EISDIR : EACCES;
     } else {
@@ -219,7 +219,7 @@ void sftp__fsync(struct sftp *s)
     }
 }
 
-/* ---- folders ---- */
+/* ---- directories ---- */
 
 void sftp__opendir(struct sftp *s)
 {
@@ -250,7 +250,7 @@ void sftp__readdir(struct sftp *s)
     sftp__put_u32(&s->wire, 0);
     for (const struct dirent *entry; count < NAMES_AT_A_TIME && (entry = readdir(handle->folder));) {
         struct stat st;
-        if (fstatat(handle->fd, entry->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0) { /* else it is gone */
+        if (fstatat(handle->fd, entry->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0) { /* otherwise it has been deleted */
             sftp__put_text(&s->wire, entry->d_name);
             sftp__put_long_name(&s->wire, entry->d_name, &st);
             sftp__put_attributes(&s->wire, &st);

@@ -1,4 +1,4 @@
-/* See sftp.h: what requests do with a path, the container's root being theirs. */
+/* Requests on paths, which are relative to the container's root; see sftp.h. */
 #include "sftp.h"
 
 #include <errno.h>
@@ -44,7 +44,7 @@ void sftp__stat(struct sftp *s)
     answer_stat(s, 0);
 }
 
-/* The owner comes before the mode: a change of it takes permissions away. */
+/* The owner is set before the mode, because changing it clears permission bits. */
 int sftp__set_attributes(const struct sftp *s, int item, const struct attributes *wanted)
 {
     char name[16];
@@ -110,21 +110,21 @@ void sftp__statvfs(struct sftp *s)
 
 /* ---- names ---- */
 
-struct place {
+struct path_location {
     char *copy;
     const char *name;
-    int parent; /* -1: errno says why */
+    int parent; /* -1 with errno */
 };
 
-static struct place find_place(const char *path)
+static struct path_location open_location(const char *path)
 {
-    struct place place = {.copy = xstrdup(path)};
+    struct path_location place = {.copy = xstrdup(path)};
     errno = EINVAL; /* "/" has no name */
     place.parent = file__find_parent(place.copy, &place.name, ERROR_IGNORED);
     return place;
 }
 
-static void leave_place(struct place *place)
+static void close_location(struct path_location *place)
 {
     int reason = errno;
     if (place->parent >= 0) {
@@ -138,9 +138,9 @@ static void remove_name(struct sftp *s, int flags)
 {
     char *path = sftp__take_path(&s->wire);
     if (!s->wire.bad) {
-        struct place place = find_place(path);
+        struct path_location place = open_location(path);
         int result = place.parent < 0 ? -1 : unlinkat(place.parent, place.name, flags);
-        leave_place(&place);
+        close_location(&place);
         sftp__answer_result(&s->wire, result);
     }
     free(path);
@@ -161,17 +161,17 @@ void sftp__mkdir(struct sftp *s)
     char *path = sftp__take_path(&s->wire);
     const struct attributes wanted = sftp__take_attributes(&s->wire);
     if (!s->wire.bad) {
-        struct place place = find_place(path);
+        struct path_location place = open_location(path);
         mode_t mode = wanted.has & HAS_MODE ? wanted.mode : MKDIR_MODE;
         int result = place.parent < 0 ? -1 : mkdirat(place.parent, place.name, mode);
-        leave_place(&place);
+        close_location(&place);
         sftp__answer_result(&s->wire, result);
     }
     free(path);
 }
 
-/* A file system that does not look by itself whether the name is taken (ZFS before 2.2) is asked before. */
-static int rename_new(const struct place *old, const struct place *new)
+/* If the file system lacks RENAME_NOREPLACE (ZFS before 2.2), this checks first whether the name exists. */
+static int rename_new(const struct path_location *old, const struct path_location *new)
 {
     struct stat st;
     int result = renameat2(old->parent, old->name, new->parent, new->name, RENAME_NOREPLACE);
@@ -185,17 +185,18 @@ static int rename_new(const struct place *old, const struct place *new)
     return renameat2(old->parent, old->name, new->parent, new->name, 0);
 }
 
-/* From one path to another. */
-static void change_name(struct sftp *s, bool replaces)
+/* Renames one path to another. */
+static void rename_path(struct sftp *s, bool replaces)
 {
     char *from = sftp__take_path(&s->wire), *to = sftp__take_path(&s->wire);
     if (!s->wire.bad) {
-        struct place old = find_place(from), new = old.parent < 0 ? (struct place){.parent = -1} : find_place(to);
+        struct path_location old = open_location(from),
+                             new = old.parent < 0 ? (struct path_location){.parent = -1} : open_location(to);
         int result = new.parent < 0 ? -1
                      : replaces     ? renameat2(old.parent, old.name, new.parent, new.name, 0)
                                     : rename_new(&old, &new);
-        leave_place(&new);
-        leave_place(&old);
+        close_location(&new);
+        close_location(&old);
         sftp__answer_result(&s->wire, result);
     }
     free(from);
@@ -204,22 +205,23 @@ static void change_name(struct sftp *s, bool replaces)
 
 void sftp__rename(struct sftp *s)
 {
-    change_name(s, false);
+    rename_path(s, false);
 }
 
 void sftp__rename_over(struct sftp *s)
 {
-    change_name(s, true);
+    rename_path(s, true);
 }
 
 void sftp__hardlink(struct sftp *s)
 {
     char *from = sftp__take_path(&s->wire), *to = sftp__take_path(&s->wire);
     if (!s->wire.bad) {
-        struct place old = find_place(from), new = old.parent < 0 ? (struct place){.parent = -1} : find_place(to);
+        struct path_location old = open_location(from),
+                             new = old.parent < 0 ? (struct path_location){.parent = -1} : open_location(to);
         int result = new.parent < 0 ? -1 : linkat(old.parent, old.name, new.parent, new.name, 0);
-        leave_place(&new);
-        leave_place(&old);
+        close_location(&new);
+        close_location(&old);
         sftp__answer_result(&s->wire, result);
     }
     free(from);
@@ -230,9 +232,9 @@ void sftp__symlink(struct sftp *s)
 {
     char *target = sftp__take_text(&s->wire), *path = sftp__take_path(&s->wire);
     if (!s->wire.bad) {
-        struct place place = find_place(path);
+        struct path_location place = open_location(path);
         int result = place.parent < 0 ? -1 : symlinkat(target, place.parent, place.name);
-        leave_place(&place);
+        close_location(&place);
         sftp__answer_result(&s->wire, result);
     }
     free(target);

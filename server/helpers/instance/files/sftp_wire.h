@@ -1,5 +1,5 @@
-/* Packets of the SFTP protocol, version 3: numbers, texts and attributes as they travel. What a request lacks reads as 0 or
- * "", and `bad` is set. */
+/* Encodes and decodes the numbers, strings and attributes of SFTP version 3. A field that a request lacks reads as 0 or
+ * "", and sets `bad`. */
 #ifndef COVEY_INSTANCE_SFTP_WIRE_H
 #define COVEY_INSTANCE_SFTP_WIRE_H
 
@@ -26,31 +26,32 @@ struct attributes {
 
 /* One request and the answers that wait to be sent. */
 struct sftp_wire {
-    const uint8_t *at, *end; /* what is left of the request */
-    bool bad;                /* it was shorter than it says */
+    const uint8_t *at, *end; /* the unread part of the request */
+    bool bad;                /* the request was truncated */
     uint32_t id;
     struct buf out;
 };
 
-/* ---- of the request ---- */
+/* ---- reading the request ---- */
 uint32_t sftp__take_u32(struct sftp_wire *s);
 uint64_t sftp__take_u64(struct sftp_wire *s);
 const uint8_t *sftp__take_bytes(struct sftp_wire *s, uint32_t *len);
 char *sftp__take_text(struct sftp_wire *s); /* the caller frees it */
-char *sftp__take_path(struct sftp_wire *s); /* the same; relative ones are meant from the container's root */
+char *sftp__take_path(struct sftp_wire *s); /* the same; relative paths start at the container's root */
 struct attributes sftp__take_attributes(struct sftp_wire *s);
 
-/* ---- for the answer ---- */
+/* ---- writing the answer ---- */
 void sftp__put_u8(struct sftp_wire *s, uint8_t value);
 void sftp__put_u32(struct sftp_wire *s, uint32_t value);
 void sftp__put_u64(struct sftp_wire *s, uint64_t value);
 void sftp__put_text(struct sftp_wire *s, const char *text);
 void sftp__put_attributes(struct sftp_wire *s, const struct stat *st);
-void sftp__put_long_name(struct sftp_wire *s, const char *name, const struct stat *st); /* as `ls -l` has it */
-size_t sftp__begin(struct sftp_wire *s, enum answer type); /* its length is not known yet: returns where it stands */
+void sftp__put_long_name(struct sftp_wire *s, const char *name, const struct stat *st); /* in the format of `ls -l` */
+size_t sftp__begin(struct sftp_wire *s, enum answer type); /* returns the offset of the length, which is set later */
 void sftp__finish(struct sftp_wire *s, size_t at);
 void sftp__answer_status(struct sftp_wire *s, enum code code, const char *text);
-void sftp__answer_result(struct sftp_wire *s, int result); /* of a system call: errno says why it is negative */
+/* for a system call's result, using errno if it is negative */
+void sftp__answer_result(struct sftp_wire *s, int result);
 void sftp__answer_name(struct sftp_wire *s, const char *name);
 
 #endif

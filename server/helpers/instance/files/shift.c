@@ -1,8 +1,10 @@
-/* `shift`: gives a stopped container's files to other ids of the host, with their access lists, capabilities and set-id bits. All files are looked at
- * first: what cannot be done is refused before anything is changed, and the plan (shift_plan.h) lies in the volume until the end. Whoever comes after a
- * shift that was broken off finishes that one first. Runs with root's rights and follows no link. It may take as long as it makes progress, which it
- * tells in the file "progress"; it ends when that is removed. */
-#include "server/helpers/common/helper.h"
+/* `shift`: remaps a stopped container's files to other host IDs, including their ACLs, capabilities and set-ID bits.
+ * All files are scanned first, so that an impossible shift is refused before anything changes. The plan (shift_plan.h)
+ * stays in the volume until the end, and the next shift finishes an interrupted one first. It runs as root and follows
+ * no link. It has no time limit while it makes progress, which it reports in the file "progress". Removing that file
+ * cancels it. */
+#include "commands.h"
+#include "server/helpers/common/writeback.h"
 #include "shift_plan.h"
 #include <dirent.h>
 #include <endian.h>
@@ -18,11 +20,11 @@
 #include <unistd.h>
 
 enum {
-    DEPTH_MAX = 4096,      /* folders below each other; each takes a descriptor */
-    ATTRIBUTE_MAX = 65536, /* the kernel's longest */
+    DEPTH_MAX = 4096,      /* nested directories; each needs a descriptor */
+    ATTRIBUTE_MAX = 65536, /* the kernel's maximum */
     ACL_HEAD_BYTES = 4,
     ACL_ENTRY_BYTES = 8,
-    ACL_NAMED = 0x02 | 0x08, /* entries with an id: of a user, of a group */
+    ACL_NAMED = 0x02 | 0x08, /* the entries that have an ID: named users and groups */
     ACL_USER_TAG = 0x02,
     STALL_S_MAX = 600, /* for one file */
     PROGRESS_MS = 500,
@@ -32,24 +34,24 @@ enum {
 
 struct shift {
     struct shift_plan plan;
-    bool look; /* only who has files */
+    bool scan_only; /* only collect the owners */
     int progress;
-    int64_t files, found; /* done in this pass; all that there are, 0: not known */
+    int64_t files, found; /* files done in this pass, and their total (0 if unknown) */
     int64_t told_at;
 };
 
 /* ---- progress ---- */
 
-/* Nothing has happened for too long: answers instead of the command. */
-static void stalled(int signo)
+/* The signal handler for a stall. It prints the command's answer and exits. */
+static void on_stall(int signo)
 {
     static const char answer[] =
-        "{\"error\":\"Giving the instance's files new owners stands still: its disk does not answer\",\"code\":4}";
+        "{\"error\":\"Remapping the instance's files has stalled: its disk does not respond\",\"code\":4}";
     _exit(write(STDOUT_FILENO, answer, sizeof(answer) - 1) < 0);
 }
 
-/* Tells how far it is; an error when whoever wanted it has removed the file for that. */
-static int tell(struct shift *shift, struct error *err)
+/* Reports progress. Fails if the progress file has been removed. */
+static int report_progress(struct shift *shift, struct error *err)
 {
     char text[128];
     struct stat st;
@@ -57,14 +59,14 @@ static int tell(struct shift *shift, struct error *err)
         return STATUS_OK;
     if (fstat(shift->progress, &st) < 0 || st.st_nlink == 0)
         return error_set(err, STATUS_UNAVAILABLE,
-                         "Giving the instance's files new owners was broken off; its next start goes on");
+                         "Remapping the instance's files was interrupted; it continues at the next start");
     int length =
-        shift->look || !shift->found
+        shift->scan_only || !shift->found
             ? snprintf(text, sizeof(text), "Remapping container filesystem: %lld files seen\n", (long long)shift->files)
             : snprintf(text, sizeof(text), "Remapping container filesystem: %lld of %lld files\n",
                        (long long)shift->files, (long long)shift->found);
     if (pwrite(shift->progress, text, (size_t)length, 0) < 0)
-        log_debug("shift.progress", "errno=%d", errno); /* a full disk: the files come first */
+        log_debug("shift.progress", "errno=%d", errno); /* a full disk must not stop the shift */
     return STATUS_OK;
 }
 
@@ -76,16 +78,16 @@ static int count_file(struct shift *shift, struct error *err)
         return STATUS_OK;
     shift->told_at = now;
     alarm(STALL_S_MAX);
-    return tell(shift, err);
+    return report_progress(shift, err);
 }
 
-/* One of a former daemon may still be ending. */
+/* A shift that an earlier daemon started may still be exiting. */
 static int lock_volume(struct shift *shift, int volume, struct error *err)
 {
     while (flock(volume, LOCK_EX | LOCK_NB) < 0) {
         if (errno != EWOULDBLOCK)
             return error_errno(err, errno, "Failed to lock the instance's volume");
-        if (tell(shift, err))
+        if (report_progress(shift, err))
             return err->code;
         usleep(LOCK_POLL_MS * 1000);
     }
@@ -94,15 +96,14 @@ static int lock_volume(struct shift *shift, int volume, struct error *err)
 
 /* ---- one file ---- */
 
-/* Ids in an access list are those of the host, as this process sees them. */
-static int shift_list(struct shift *shift, const char *path, const char *name, struct error *err)
+/* This process sees the IDs in an ACL as host IDs. */
+static int shift_acl(struct shift *shift, const char *path, const char *name, struct error *err)
 {
     static uint8_t value[ATTRIBUTE_MAX];
     bool changed = false;
     ssize_t size = getxattr(path, name, value, sizeof(value));
     if (size < 0)
-        return errno == ENODATA || errno == EOPNOTSUPP ? STATUS_OK
-                                                       : error_errno(err, errno, "Failed to read an access list");
+        return errno == ENODATA || errno == EOPNOTSUPP ? STATUS_OK : error_errno(err, errno, "Failed to read an ACL");
     for (ssize_t at = ACL_HEAD_BYTES; at + ACL_ENTRY_BYTES <= size; at += ACL_ENTRY_BYTES) {
         uint16_t tag;
         uint32_t id;
@@ -112,27 +113,27 @@ static int shift_list(struct shift *shift, const char *path, const char *name, s
         id = le32toh(id);
         if (!(tag & ACL_NAMED))
             continue;
-        if (shift->look && shift_plan_note(&shift->plan, tag != ACL_USER_TAG, id, "(in an access list)", err))
+        if (shift->scan_only && shift_plan_note(&shift->plan, tag != ACL_USER_TAG, id, "(in an ACL)", err))
             return err->code;
-        uint32_t next = shift->look ? id : shift_plan_next(&shift->plan, tag != ACL_USER_TAG, id);
+        uint32_t next = shift->scan_only ? id : shift_plan_next(&shift->plan, tag != ACL_USER_TAG, id);
         changed = changed || next != id;
         next = htole32(next);
         memcpy(value + at + 4, &next, sizeof(next));
     }
     return changed && setxattr(path, name, value, (size_t)size, 0) < 0
-               ? error_errno(err, errno, "Failed to write an access list")
+               ? error_errno(err, errno, "Failed to write an ACL")
                : STATUS_OK;
 }
 
-static int shift_lists(struct shift *shift, const char *path, mode_t mode, struct error *err)
+static int shift_acls(struct shift *shift, const char *path, mode_t mode, struct error *err)
 {
     if (S_ISLNK(mode))
         return STATUS_OK;
-    int status = shift_list(shift, path, "system.posix_acl_access", err);
-    return status || !S_ISDIR(mode) ? status : shift_list(shift, path, "system.posix_acl_default", err);
+    int status = shift_acl(shift, path, "system.posix_acl_access", err);
+    return status || !S_ISDIR(mode) ? status : shift_acl(shift, path, "system.posix_acl_default", err);
 }
 
-/* Capabilities of a program count in the namespace whose root they name. */
+/* A program's file capabilities apply in the user namespace whose root they name. */
 static int restore_capabilities(const struct shift *shift, const char *path, struct vfs_ns_cap_data *data,
                                 struct error *err)
 {
@@ -156,23 +157,23 @@ static int shift_file(struct shift *shift, int fd, const struct stat *st, struct
     if (uid != st->st_uid || gid != st->st_gid) {
         if (fchownat(fd, "", uid, gid, AT_EMPTY_PATH) < 0)
             return error_errno(err, errno, "Failed to change an owner");
-        if (!S_ISLNK(st->st_mode) && (st->st_mode & (S_ISUID | S_ISGID)) && /* lost with the former owner */
+        if (!S_ISLNK(st->st_mode) && (st->st_mode & (S_ISUID | S_ISGID)) && /* changing the owner cleared these bits */
             chmod(path, st->st_mode & 07777) < 0)
             return error_errno(err, errno, "Failed to change a mode");
     }
-    if (shift_lists(shift, path, st->st_mode, err))
+    if (shift_acls(shift, path, st->st_mode, err))
         return err->code;
     return caps_size > 0 ? restore_capabilities(shift, path, &caps, err) : STATUS_OK;
 }
 
-static int look_at(struct shift *shift, int fd, const char *name, const struct stat *st, struct error *err)
+static int record_owners(struct shift *shift, int fd, const char *name, const struct stat *st, struct error *err)
 {
     char path[32];
     snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
     if (shift_plan_note(&shift->plan, false, st->st_uid, name, err) ||
         shift_plan_note(&shift->plan, true, st->st_gid, name, err))
         return err->code;
-    return shift_lists(shift, path, st->st_mode, err);
+    return shift_acls(shift, path, st->st_mode, err);
 }
 
 /* ---- all files ---- */
@@ -188,7 +189,7 @@ static int shift_entry(struct shift *shift, int parent, const char *name, int de
     else if (S_ISDIR(st.st_mode))
         status = shift_folder(shift, fd, depth + 1, err);
     if (!status)
-        status = shift->look ? look_at(shift, fd, name, &st, err) : shift_file(shift, fd, &st, err);
+        status = shift->scan_only ? record_owners(shift, fd, name, &st, err) : shift_file(shift, fd, &st, err);
     if (!status)
         status = count_file(shift, err);
     if (fd >= 0)
@@ -203,9 +204,9 @@ static int shift_folder(struct shift *shift, int parent, int depth, struct error
     if (!dir) {
         if (fd >= 0)
             close(fd);
-        return depth > DEPTH_MAX
-                   ? error_set(err, STATUS_FAILED_PRECONDITION, "More than %d folders below each other", DEPTH_MAX)
-                   : error_errno(err, errno, "Failed to open a folder");
+        return depth > DEPTH_MAX ? error_set(err, STATUS_FAILED_PRECONDITION,
+                                             "Directories are nested more than %d levels deep", DEPTH_MAX)
+                                 : error_errno(err, errno, "Failed to open a directory");
     }
     for (struct dirent *entry; !status && (entry = readdir(dir));)
         if (!str_eq(entry->d_name, ".") && !str_eq(entry->d_name, "..") &&
@@ -229,7 +230,7 @@ static int write_json(const char *volume, const char *name, json_t *json, struct
     return status;
 }
 
-/* NULL: there is none. */
+/* Returns NULL if there is none. */
 static json_t *read_plan(const char *volume)
 {
     char *path = xasprintf("%s/" VOLUME_SHIFT, volume);
@@ -242,11 +243,11 @@ static json_t *read_plan(const char *volume)
     return json;
 }
 
-/* From its present step on. */
-static int carry_out(struct shift *shift, const char *path, int volume, struct error *err)
+/* Executes the plan from its current step. */
+static int execute_plan(struct shift *shift, const char *path, int volume, struct error *err)
 {
     struct shift_plan *plan = &shift->plan;
-    shift->look = false;
+    shift->scan_only = false;
     for (; plan->step < SHIFT_STEPS; plan->step++) {
         if (!plan->steps[plan->step][false] && !plan->steps[plan->step][true])
             continue;
@@ -265,37 +266,47 @@ static int carry_out(struct shift *shift, const char *path, int volume, struct e
                : STATUS_OK;
 }
 
-static int finish_former(struct shift *shift, const char *path, int volume, struct error *err)
+static int finish_interrupted(struct shift *shift, const char *path, int volume, struct error *err)
 {
     json_t *json = read_plan(path);
     if (!json)
         return STATUS_OK;
     int status = shift_plan_read(json, &shift->plan, err);
     json_decref(json);
-    status = status ? status : carry_out(shift, path, volume, err);
+    if (!status)
+        status = execute_plan(shift, path, volume, err);
     shift_plan_free(&shift->plan);
     return status;
+}
+
+static int plan_and_shift(struct shift *shift, const json_t *in, const char *path, int volume, struct error *err)
+{
+    if (id_ranges_read(json_object_get(in, "to"), &shift->plan.to, err) ||
+        id_ranges_of_volume(path, helper__number(in, "size", 0), &shift->plan.from, err))
+        return (int)err->code;
+    if (id_ranges_equal(&shift->plan.from, &shift->plan.to))
+        return STATUS_OK;
+    if (shift_folder(shift, volume, 0, err) || shift_plan_finish(&shift->plan, err))
+        return (int)err->code;
+    shift->found = shift->files;
+    return execute_plan(shift, path, volume, err);
 }
 
 static int shift_volume(struct shift *shift, const json_t *in, const char *path, int volume, struct error *err)
 {
+    if (lock_volume(shift, volume, err) || finish_interrupted(shift, path, volume, err))
+        return (int)err->code;
+    if (!json_object_get(in, "to"))
+        return STATUS_OK;
     shift->plan = (struct shift_plan){0};
-    shift->look = true;
-    int status = id_ranges_read(json_object_get(in, "to"), &shift->plan.to, err);
-    if (!status)
-        status = id_ranges_of_volume(path, helper__number(in, "size", 0), &shift->plan.from, err);
-    if (!status && !id_ranges_equal(&shift->plan.from, &shift->plan.to)) {
-        status = shift_folder(shift, volume, 0, err);
-        shift->found = shift->files;
-        status = status ? status : shift_plan_finish(&shift->plan, err);
-        status = status ? status : carry_out(shift, path, volume, err);
-    }
+    shift->scan_only = true;
+    const int status = plan_and_shift(shift, in, path, volume, err);
     shift_plan_free(&shift->plan);
     return status;
 }
 
-/* "volume", "to" (id_ranges.h), "size" (of the id map of a volume that does not tell), "progress" (a file).
- * Without "to", only an interrupted shift is completed. */
+/* Input: "volume", "to" (id_ranges.h), "size" (of the UID/GID map, for a volume that does not record it) and "progress"
+ * (a file). Without "to", only an interrupted shift is completed. */
 int helper__shift(const json_t *in, json_t *out, struct error *err)
 {
     const char *path = helper__text(in, "volume"), *progress = helper__text(in, "progress");
@@ -305,13 +316,10 @@ int helper__shift(const json_t *in, json_t *out, struct error *err)
         return error_errno(err, errno, "Failed to open the instance's volume");
     if (*progress)
         shift.progress = open(progress, O_WRONLY | O_CLOEXEC | O_NOFOLLOW);
-    signal(SIGALRM, stalled);
+    signal(SIGALRM, on_stall);
     alarm(STALL_S_MAX);
-    int status = *progress && shift.progress < 0 ? error_set(err, STATUS_UNAVAILABLE, "The start was broken off")
-                                                 : lock_volume(&shift, volume, err);
-    status = status ? status : finish_former(&shift, path, volume, err);
-    if (!status && json_object_get(in, "to"))
-        status = shift_volume(&shift, in, path, volume, err);
+    int status = *progress && shift.progress < 0 ? error_set(err, STATUS_UNAVAILABLE, "The start was cancelled")
+                                                 : shift_volume(&shift, in, path, volume, err);
     alarm(0);
     if (shift.progress >= 0)
         close(shift.progress);

@@ -1,10 +1,12 @@
-/* The process that serves one container's intercepted system calls: liblxc's monitor asks it for each of them by a socket of packets. It lives as long as
- * that monitor, whatever the daemon does. When it is gone, the monitor answers ENOSYS. Thread: the only one. */
+/* The process that serves one container's intercepted system calls. liblxc's monitor sends it each call on a packet
+ * socket. It lives as long as that monitor, independently of the daemon. Without it, the monitor answers ENOSYS. It is
+ * single-threaded. */
 #include "syscalls.h"
-#include "server/helpers/common/helper.h"
+#include "interception.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/close_range.h>
+#include <lxc/lxccontainer.h>
 #include <poll.h>
 #include <seccomp.h>
 #include <signal.h>
@@ -18,21 +20,22 @@
 
 enum {
     LISTEN_FD = 3,
-    CONNECTIONS_MAX = 4,       /* one, and those that it was replaced by after errors */
-    FIRST_WAIT_MS = 60 * 1000, /* for the monitor to come */
+    CONNECTIONS_MAX = 4,       /* the monitor's connection, and its replacements after errors */
+    FIRST_WAIT_MS = 60 * 1000, /* for the monitor to connect */
     CALL_MS_MAX = 10 * 1000,   /* for one call; the monitor waits 30 s */
     FILES = 3,
 };
 
-/* A packet of the monitor, and its answer without the last field: lxc.seccomp.notify.proxy in lxc.container.conf(5). */
-struct head {
+/* The monitor's packet; the answer is the same without the last field. See lxc.seccomp.notify.proxy in
+ * lxc.container.conf(5). */
+struct packet_header {
     uint64_t reserved;
     int32_t monitor, init;
     struct seccomp_notif_sizes sizes;
     uint64_t cookie_bytes;
 };
 struct packet {
-    struct head head;
+    struct packet_header head;
     struct seccomp_notif request;
     struct seccomp_notif_resp answer;
 };
@@ -47,22 +50,22 @@ static bool packet_valid(const struct packet *packet, ssize_t size)
            packet->head.init > 0;
 }
 
-struct outcome {
-    int result; /* as syscall_make() says it */
+struct call_result {
+    int result; /* as syscall_make() returns it */
     int64_t value;
 };
 
-/* In a child: what the guest's file systems hold up is killed. */
-static struct outcome make_in_child(const struct packet *packet, const struct caller_files *files)
+/* Performs the call in a child, which is killed if the guest's file systems block it. */
+static struct call_result perform_in_child(const struct packet *packet, const struct caller_files *files)
 {
-    const struct outcome refused = {.result = -EPERM};
-    struct outcome answer = refused;
+    const struct call_result refused = {.result = -EPERM};
+    struct call_result answer = refused;
     int result[2];
     if (pipe2(result, O_CLOEXEC) < 0)
         return refused;
     pid_t pid = fork();
     if (pid == 0) {
-        setpgid(0, 0); /* with the child that it makes itself */
+        setpgid(0, 0); /* so that its own child is killed with it */
         answer.result = syscall_make(&packet->request, files, packet->head.init, &answer.value);
         _exit(write(result[1], &answer, sizeof(answer)) != sizeof(answer));
     }
@@ -80,7 +83,7 @@ static struct outcome make_in_child(const struct packet *packet, const struct ca
     return answer;
 }
 
-static bool receive(int connection, struct packet *packet, struct caller_files *files)
+static bool receive_packet(int connection, struct packet *packet, struct caller_files *files)
 {
     union {
         struct cmsghdr align;
@@ -105,14 +108,14 @@ static bool receive(int connection, struct packet *packet, struct caller_files *
     return false;
 }
 
-/* False: the connection is of no use any more. */
-static bool serve(int connection)
+/* Returns false if the connection is no longer usable. */
+static bool serve_call(int connection)
 {
     struct packet packet = {0};
     struct caller_files files;
-    if (!receive(connection, &packet, &files))
+    if (!receive_packet(connection, &packet, &files))
         return false;
-    struct outcome outcome = make_in_child(&packet, &files);
+    struct call_result outcome = perform_in_child(&packet, &files);
     bool goes_on = outcome.result == SYSCALL_GO_ON;
     packet.answer = (struct seccomp_notif_resp){
         .id = packet.request.id,
@@ -128,8 +131,8 @@ static bool serve(int connection)
 
 /* ---- connections ---- */
 
-/* The new connection's place in `fds`; the first one tells who the monitor is. */
-static void take(struct pollfd *fds, int *monitor)
+/* Accepts a connection into a slot of `fds`. The first connection identifies the monitor. */
+static void accept_connection(struct pollfd *fds, int *monitor)
 {
     struct ucred peer;
     socklen_t size = sizeof(peer);
@@ -150,7 +153,8 @@ int helper__serve_syscalls(const char *path)
 {
     struct pollfd fds[CONNECTIONS_MAX + 2];
     int monitor = -1;
-    if (fcntl(LISTEN_FD, F_SETFD, FD_CLOEXEC) < 0) /* programs of the container are run, too (syscalls_fuse.c) */
+    /* this process also runs programs of the container (syscalls_fuse.c) */
+    if (fcntl(LISTEN_FD, F_SETFD, FD_CLOEXEC) < 0)
         return 1;
     for (int i = 0; i < CONNECTIONS_MAX; i++)
         fds[i] = (struct pollfd){-1, POLLIN, 0};
@@ -163,17 +167,17 @@ int helper__serve_syscalls(const char *path)
         if (ready <= 0 || fds[CONNECTIONS_MAX + 1].revents)
             break;
         for (int i = 0; i < CONNECTIONS_MAX; i++)
-            if (fds[i].fd >= 0 && fds[i].revents && !serve(fds[i].fd)) {
+            if (fds[i].fd >= 0 && fds[i].revents && !serve_call(fds[i].fd)) {
                 close(fds[i].fd);
                 fds[i].fd = -1;
             }
         if (fds[CONNECTIONS_MAX].revents)
-            take(fds, &monitor);
+            accept_connection(fds, &monitor);
     }
     return unlink(path) < 0;
 }
 
-/* ---- before a start ---- */
+/* ---- starting the server ---- */
 
 static void become_server(int listener, const char *path, const json_t *in)
 {

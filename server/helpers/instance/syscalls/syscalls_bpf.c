@@ -1,8 +1,8 @@
-/* Programs for BPF that say which devices a control group may use (security.syscalls.intercept.bpf.devices): what runs
- * services or containers inside one confines them so. Loaded, attached and taken away here with two rights of the host's
- * root only: without the others the kernel's verifier lets no program see memory of the kernel. A program can only forbid
- * more than those of the groups above. */
-#include "server/helpers/common/helper.h"
+/* BPF programs that control a cgroup's access to devices (security.syscalls.intercept.bpf.devices). Service and
+ * container managers inside a container use them. They are loaded, attached and detached with only two capabilities of
+ * the host's root; without the others, the verifier lets no program read kernel memory. A program can only add
+ * restrictions to those of the parent cgroups. */
+#include "server/helpers/common/command.h"
 #include "syscalls.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -30,7 +30,7 @@ enum {
     STATUS_BYTES = 4 << 10,
 };
 
-static bool keep_rights(void)
+static bool keep_bpf_capabilities(void)
 {
     struct __user_cap_header_struct head = {_LINUX_CAPABILITY_VERSION_3, 0};
     struct __user_cap_data_struct data[2] = {{0}, {0}};
@@ -39,9 +39,9 @@ static bool keep_rights(void)
     return syscall(SYS_capset, &head, data) == 0;
 }
 
-static int call(int command, union bpf_attr *attributes)
+static int call_bpf(int command, union bpf_attr *attributes)
 {
-    return keep_rights() ? (int)syscall(SYS_bpf, command, attributes, sizeof *attributes) : -1;
+    return keep_bpf_capabilities() ? (int)syscall(SYS_bpf, command, attributes, sizeof *attributes) : -1;
 }
 
 static bool read_memory(const struct caller_files *files, uint64_t address, void *out, size_t size)
@@ -49,8 +49,8 @@ static bool read_memory(const struct caller_files *files, uint64_t address, void
     return pread(files->memory, out, size, (off_t)address) == (ssize_t)size;
 }
 
-/* What the verifier says, for the caller. */
-static void tell(int memory, uint64_t address, const char *log)
+/* Copies the verifier's log to the caller. */
+static void copy_log(int memory, uint64_t address, const char *log)
 {
     size_t length = strlen(log) + 1;
     if (pwrite(memory, log, length, (off_t)address) != (ssize_t)length) {
@@ -58,8 +58,8 @@ static void tell(int memory, uint64_t address, const char *log)
     }
 }
 
-static int load(const struct seccomp_notif *request, const struct caller_files *files, const union bpf_attr *asked,
-                int64_t *value)
+static int load_program(const struct seccomp_notif *request, const struct caller_files *files,
+                        const union bpf_attr *asked, int64_t *value)
 {
     char license[LICENSE_BYTES];
     if (asked->prog_type != BPF_PROG_TYPE_CGROUP_DEVICE || asked->insn_cnt == 0 || asked->insn_cnt > INSTRUCTIONS_MAX ||
@@ -82,10 +82,10 @@ static int load(const struct seccomp_notif *request, const struct caller_files *
         attributes.log_buf = (uint64_t)(uintptr_t)log;
     }
     memcpy(attributes.prog_name, asked->prog_name, sizeof attributes.prog_name);
-    int program = read_memory(files, asked->insns, instructions, bytes) ? call(BPF_PROG_LOAD, &attributes) : -1;
+    int program = read_memory(files, asked->insns, instructions, bytes) ? call_bpf(BPF_PROG_LOAD, &attributes) : -1;
     int why = program < 0 ? -errno : 0;
     if (logs) {
-        tell(memory, asked->log_buf, log);
+        copy_log(memory, asked->log_buf, log);
     }
     free(instructions);
     free(log);
@@ -97,7 +97,7 @@ static int load(const struct seccomp_notif *request, const struct caller_files *
     return why;
 }
 
-/* The group's processes and limits are the container's to decide, as its owner shows. */
+/* Whether the container controls this cgroup, judging by its owner. */
 static bool is_own_group(const struct caller_files *files, int group)
 {
     struct stat st;
@@ -112,12 +112,12 @@ static int open_process(const struct caller_files *files)
     int file = openat(files->process, "status", O_RDONLY | O_CLOEXEC), pid = -1;
     ssize_t n = file >= 0 ? read(file, text, sizeof text - 1) : 0;
     text[n > 0 ? n : 0] = '\0';
-    const char *line = strstr(text, "\nTgid:"); /* a thread has the files of its process */
+    const char *line = strstr(text, "\nTgid:"); /* a thread shares the descriptors of its process */
     return line != NULL && sscanf(line, "\nTgid: %d", &pid) == 1 ? pidfd_open(pid, 0) : -1;
 }
 
-static int attach(const struct seccomp_notif *request, const struct caller_files *files, int command,
-                  const union bpf_attr *asked)
+static int attach_program(const struct seccomp_notif *request, const struct caller_files *files, int command,
+                          const union bpf_attr *asked)
 {
     if (asked->attach_type != BPF_CGROUP_DEVICE ||
         (asked->attach_flags & ~(uint32_t)(BPF_F_ALLOW_OVERRIDE | BPF_F_ALLOW_MULTI)) != 0) {
@@ -139,7 +139,7 @@ static int attach(const struct seccomp_notif *request, const struct caller_files
                                  .attach_bpf_fd = (uint32_t)program,
                                  .attach_type = BPF_CGROUP_DEVICE,
                                  .attach_flags = asked->attach_flags};
-    return call(command, &attributes) < 0 ? -errno : 0;
+    return call_bpf(command, &attributes) < 0 ? -errno : 0;
 }
 
 int syscall_bpf(const struct seccomp_notif *request, const struct caller_files *files, const struct caller *caller,
@@ -152,7 +152,7 @@ int syscall_bpf(const struct seccomp_notif *request, const struct caller_files *
         !read_memory(files, address, &asked, bytes)) {
         return SYSCALL_GO_ON;
     }
-    return command == BPF_PROG_LOAD                                   ? load(request, files, &asked, value)
-           : command == BPF_PROG_ATTACH || command == BPF_PROG_DETACH ? attach(request, files, command, &asked)
+    return command == BPF_PROG_LOAD                                   ? load_program(request, files, &asked, value)
+           : command == BPF_PROG_ATTACH || command == BPF_PROG_DETACH ? attach_program(request, files, command, &asked)
                                                                       : SYSCALL_GO_ON;
 }

@@ -1,7 +1,7 @@
-/* File systems that a program of the container mounts, by FUSE (security.syscalls.intercept.mount.fuse): what a disk holds
- * never meets the host's kernel. The program is started where the caller is and with its rights: in its namespaces, so that
- * it ends with the container, in its control groups, and with the container's policy for system calls. */
-#include "server/helpers/common/helper.h"
+/* File systems that a FUSE program of the container mounts (security.syscalls.intercept.mount.fuse), so that the host's
+ * kernel never parses the disk. The program runs with the caller's privileges, in its namespaces (so that it ends with
+ * the container), in its cgroups, and under the container's seccomp policy. */
+#include "server/helpers/common/command.h"
 #include "syscalls.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -15,7 +15,8 @@
 
 enum { GROUPS_BYTES = 8 << 10, NOT_THERE = 127 };
 
-/* Of all hierarchies: lines as "4:memory:/lxc.payload.c1", and "0::/…" for version 2. A group that takes no process more is left out. */
+/* Joins the caller's cgroup in each hierarchy. Lines look like "4:memory:/lxc.payload.c1", or "0::/…" for version 2. A
+ * cgroup that accepts no more processes is skipped. */
 static void join_groups(const struct caller_files *files)
 {
     char text[GROUPS_BYTES], *save = NULL;
@@ -57,11 +58,11 @@ static char *options_of(const struct fuse_mount *mount)
     return buf_take(&options);
 }
 
-/* In a child: returns only when it fails. */
-static void run(const struct caller_files *files, const struct caller *caller, const struct fuse_mount *mount,
-                uint32_t uid, uint32_t gid)
+/* Runs in a child, and returns only on failure. */
+static void run_fuse_program(const struct caller_files *files, const struct caller *caller,
+                             const struct fuse_mount *mount, uint32_t uid, uint32_t gid)
 {
-    const struct place here = {.process = files->process, .folder = AT_FDCWD};
+    const struct caller_path here = {.process = files->process, .folder = AT_FDCWD};
     char *environment[] = {"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", NULL};
     char *options = options_of(mount), *source = xasprintf("%s#%s", mount->program, mount->source);
     char *arguments[] = {"mount.fuse", source, (char *)mount->target, *options != '\0' ? "-o" : NULL, options, NULL};
@@ -83,9 +84,9 @@ int syscall_mount_by_program(const struct caller_files *files, const struct call
         !syscall_is_mapped(files->process, "gid_map", caller->gid, &gid) || setns(numbers, CLONE_NEWPID) < 0) {
         return -EPERM;
     }
-    pid_t child = fork(); /* the first one that has the container's numbers, and ends with it */
+    pid_t child = fork(); /* only a child joins the container's PID namespace */
     if (child == 0) {
-        run(files, caller, mount, uid, gid);
+        run_fuse_program(files, caller, mount, uid, gid);
         _exit(NOT_THERE);
     }
     while (child > 0 && waitpid(child, &status, 0) < 0 && errno == EINTR) {

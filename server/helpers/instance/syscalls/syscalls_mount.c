@@ -1,7 +1,8 @@
-/* File systems of block devices, mounted for a container that may not (security.syscalls.intercept.mount). Both paths are resolved with the caller's rights, and it
- * must be able to read and write the device. What it brings on the disk is its own: no device nodes there count. Its kernel code is the host's, which is why the
- * administrator names the types. */
-#include "server/helpers/common/helper.h"
+/* Mounts block devices on behalf of a container (security.syscalls.intercept.mount). Both paths are resolved with the
+ * caller's privileges, and the caller must be able to read and write the device. The container controls the disk's
+ * content, so device nodes on it are disabled. The host's kernel parses the file system, which is why the administrator
+ * lists the allowed types. */
+#include "server/helpers/common/command.h"
 #include "syscalls.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -17,7 +18,8 @@ enum { TYPE_BYTES = 64, DATA_BYTES = 4096 };
 
 struct syscall_rules syscall_rules = {.mounts = "", .fuse = ""};
 
-/* What a list with commas says of this type: "" for `ext4`, the program for `ext4=fuse2fs`; NULL: it is not there. */
+/* Looks up a type in a comma-separated list. Returns "" for `ext4`, the program for `ext4=fuse2fs`, or NULL if it is
+ * not listed. */
 static const char *find_type(const char *list, const char *type, char value[TYPE_BYTES])
 {
     const size_t length = strlen(type);
@@ -46,7 +48,7 @@ static uint64_t attributes_of(uint64_t flags)
     return attributes;
 }
 
-/* Options of the file system, as mount() has them in its last argument. Cuts `data`. */
+/* Sets the file system's options from the last argument of mount(). Splits `data` in place. */
 static bool set_options(int context, char *data)
 {
     char *save = NULL;
@@ -62,7 +64,7 @@ static bool set_options(int context, char *data)
     return true;
 }
 
-/* The file system as a mount that is nowhere yet; -1 with errno. */
+/* Returns the file system as a detached mount, or -1 with errno. */
 static int open_tree_of(int device, const char *type, uint64_t flags, char *data)
 {
     char source[32];
@@ -95,8 +97,8 @@ int syscall_mount(const struct caller_files *files, const struct caller *caller,
         const struct fuse_mount wanted = {program, source, target, data, args[3]};
         return syscall_mount_by_program(files, caller, &wanted);
     }
-    const struct place from = {files->process, AT_FDCWD, source, false, args[3] & MS_RDONLY ? R_OK : R_OK | W_OK},
-                       to = {files->process, AT_FDCWD, target, false, 0};
+    const struct caller_path from = {files->process, AT_FDCWD, source, false, args[3] & MS_RDONLY ? R_OK : R_OK | W_OK},
+                             to = {files->process, AT_FDCWD, target, false, 0};
     int device = syscall_resolve(&from, caller), place = device < 0 ? device : syscall_resolve(&to, caller);
     if (place < 0) {
         return place;

@@ -1,7 +1,7 @@
-/* The container's policy for system calls, as server/agent/lxc/seccomp.c writes it for liblxc, for a program that begins outside
- * and goes on in the container. Calls that are intercepted are left to the kernel: liblxc's monitor, which would pass them
- * on, is waiting for this one. */
-#include "server/helpers/common/helper.h"
+/* Reads the container's seccomp policy, as server/agent/lxc/seccomp.c writes it for liblxc, for a program that starts
+ * outside the container and continues inside. Intercepted calls are left to the kernel, because liblxc's monitor, which
+ * would forward them, is waiting for the current call. */
+#include "server/helpers/common/command.h"
 #include "syscalls.h"
 #include <errno.h>
 #include <seccomp.h>
@@ -12,7 +12,7 @@
 
 enum { POLICY_BYTES_MAX = 1 << 20, ARGUMENTS = 6, WORD_BYTES = 32 };
 
-/* A section counts if it is for all machines or for this one. */
+/* A section applies if it is for all architectures or for this one. */
 static bool section_counts(const char *line)
 {
     struct utsname host;
@@ -22,7 +22,7 @@ static bool section_counts(const char *line)
            (strcasecmp(name, "arm64") == 0 && str_eq(host.machine, "aarch64"));
 }
 
-/* What a call's line says behind its name: "errno 38 […]"; false: no action that is known. */
+/* Parses the text after a call's name, such as "errno 38 […]". Returns false for an unknown action. */
 static bool read_action(const char *text, uint32_t usual, uint32_t *out)
 {
     char word[WORD_BYTES] = "";
@@ -36,7 +36,7 @@ static bool read_action(const char *text, uint32_t usual, uint32_t *out)
     return words < 1 || str_eq(word, "allow") || str_eq(word, "notify") || *out != SCMP_ACT_ALLOW;
 }
 
-/* "[0,5,SCMP_CMP_EQ][1,8,SCMP_CMP_MASKED_EQ,8]"; -1: something else. */
+/* Parses "[0,5,SCMP_CMP_EQ][1,8,SCMP_CMP_MASKED_EQ,8]". Returns -1 if the text is invalid. */
 static int read_arguments(const char *text, struct scmp_arg_cmp out[ARGUMENTS])
 {
     static const struct {
@@ -87,7 +87,7 @@ static bool add_line(scmp_filter_ctx filter, char *line, uint32_t usual, uint32_
     }
     *rest = '\0';
     const int number = seccomp_syscall_resolve_name(line);
-    return action == otherwise || number == __NR_SCMP_ERROR || /* this kernel's machine has no such call */
+    return action == otherwise || number == __NR_SCMP_ERROR || /* this architecture has no such call */
            seccomp_rule_add_array(filter, action, number, (unsigned)count, arguments) == 0;
 }
 
@@ -116,7 +116,7 @@ void *syscall_policy_read(const char *path)
     const uint32_t otherwise = allows ? SCMP_ACT_KILL : SCMP_ACT_ALLOW, usual = allows ? SCMP_ACT_ALLOW : SCMP_ACT_KILL;
     scmp_filter_ctx filter = allows || str_prefix(text.data, "2\ndenylist\n") ? seccomp_init(otherwise) : NULL;
     char *lines = filter != NULL ? strchr(text.data + 2, '\n') + 1 : NULL;
-    /* Calls of other machines, 32-bit ones on x86_64, are refused: the policy's sections for those are not read. */
+    /* Calls of other architectures, such as 32-bit ones on x86_64, are refused, because their sections are not read. */
     if (filter != NULL && (seccomp_attr_set(filter, SCMP_FLTATR_CTL_NNP, 0) < 0 ||
                            seccomp_attr_set(filter, SCMP_FLTATR_ACT_BADARCH, SCMP_ACT_ERRNO(ENOSYS)) < 0 ||
                            !add_all(filter, lines, usual, otherwise))) {

@@ -1,0 +1,35 @@
+/* The layout of volumes in a backup (backup_entry.c, transfer.c). */
+#ifndef COVEY_HELPERS_ARCHIVE_BACKUP_FORMAT_H
+#define COVEY_HELPERS_ARCHIVE_BACKUP_FORMAT_H
+
+#include "server/helpers/common/confine.h"
+#include "server/helpers/common/portable_files.h"
+#include <archive.h>
+#include <archive_entry.h>
+
+#define BACKUP_INDEX "backup/index.yaml"
+#define BACKUP_CONFIG_DIGEST "config_sha256" /* key of the index: the digest of backup.yaml as covey wrote it */
+#define BACKUP_STREAM ".bin"                 /* suffix of a volume that the pool's driver has packed */
+#define BACKUP_DISK ".img"                   /* suffix of a block volume, which is one file */
+
+struct backup_place {
+    const char *prefix; /* the directory in the archive, without a trailing slash */
+    const char *folder; /* the part of the volume that is stored there: "" for all, or "rootfs" */
+    bool stable;        /* whether equal files must give equal archives */
+};
+/* Gives an entry of the volume ("./x") its name in the archive. Returns false if it is left out. */
+bool helper__place_entry(struct archive_entry *entry, const struct backup_place *place);
+/* The reverse, for an untrusted archive. Sets *taken if the entry belongs to this volume and may be restored. In that
+ * case it converts the name, the link and the IDs (which follow the map `owners`) to those of the volume. */
+int helper__adopt_entry(struct archive_entry *entry, const struct backup_place *place, const struct id_ranges *owners,
+                        bool *taken, struct error *err);
+/* Converts ACLs that are stored as extended attributes, as in LXD's images and backups, to ACL entries. libarchive
+ * would not restore them otherwise. */
+void helper__adopt_lists(struct archive_entry *entry);
+/* Adds a directory of the volume, which is this process's root, to an open archive. */
+int helper__pack_folder(struct archive *out, const char *folder, struct confined_result *result, struct error *err);
+/* Writes a volume to the stream as a part of a backup. `size`: see id_ranges.h. */
+int helper__pack_place(const char *volume, int64_t size, const struct backup_place *place, int stream,
+                       struct confined_result *result, struct error *err);
+
+#endif

@@ -1,0 +1,24 @@
+/* The commands of covey-archive. Each is described where it is defined. */
+#ifndef COVEY_HELPERS_ARCHIVE_COMMANDS_H
+#define COVEY_HELPERS_ARCHIVE_COMMANDS_H
+
+#include "server/helpers/common/command.h"
+
+int helper__unpack(const json_t *in, json_t *out, struct error *err);
+int helper__metadata(const json_t *in, json_t *out, struct error *err);
+int helper__pack(const json_t *in, json_t *out, struct error *err);
+int helper__restore(const json_t *in, json_t *out, struct error *err);
+int helper__publish(const json_t *in, json_t *out, struct error *err);
+int helper__backup(const json_t *in, json_t *out, struct error *err);
+int helper__backup_index(const json_t *in, json_t *out, struct error *err);
+int helper__backup_stream(const json_t *in, json_t *out, struct error *err);
+int helper__receive(const json_t *in, json_t *out, struct error *err);
+int helper__templates(const json_t *in, json_t *out, struct error *err);
+int helper__describe(const json_t *in, json_t *out, struct error *err);
+int helper__update_metadata(const json_t *in, json_t *out, struct error *err);
+int helper__template_list(const json_t *in, json_t *out, struct error *err);
+int helper__template_read(const json_t *in, json_t *out, struct error *err);
+int helper__template_write(const json_t *in, json_t *out, struct error *err);
+int helper__template_remove(const json_t *in, json_t *out, struct error *err);
+
+#endif

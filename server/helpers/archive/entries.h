@@ -1,0 +1,42 @@
+/* Converts between the files of a volume and the entries of an archive. */
+#ifndef COVEY_HELPERS_ARCHIVE_ENTRIES_H
+#define COVEY_HELPERS_ARCHIVE_ENTRIES_H
+
+#include "server/helpers/common/command.h"
+#include "server/helpers/common/portable_files.h"
+#include <archive.h>
+#include <archive_entry.h>
+
+/* ---- unpack.c ---- */
+/* Whether an entry belongs in an instance's volume. Its root and its metadata do; the host's marker files do not. */
+bool helper__belongs(const char *path);
+bool helper__in_rootfs(const char *path);
+
+/* Whether the entry is a device node that only a privileged container can have. */
+static inline bool helper__is_device(struct archive_entry *entry)
+{
+    return !archive_entry_hardlink(entry) &&
+           helper__is_device_node(archive_entry_filetype(entry), archive_entry_rdev(entry));
+}
+
+/* ---- tree_walk.c ---- */
+/* `entry` is named "." or "./PATH". `file` is open for reading if it is a regular file, and -1 otherwise. Both are
+ * borrowed. */
+typedef int (*helper_visitor)(void *ud, struct archive_entry *entry, int file, struct error *err);
+/* Visits the working directory and everything below it, parents first, and skips files that vanish meanwhile. `volume`
+ * means that it is the top directory of a volume, whose marker files and backup.yaml are left out. */
+int helper__walk_tree(bool volume, helper_visitor visit, void *ud, struct error *err);
+
+/* ---- subvolumes.c ---- */
+struct subvolumes {
+    char **paths; /* owned */
+    size_t count;
+};
+/* Marks the entry if it is a btrfs subvolume. Call it before the entry is written. */
+void helper__subvolume_mark(struct archive_entry *entry);
+/* Creates a marked entry as a subvolume if the file system can, and adds read-only ones to `closed`. */
+void helper__subvolume_make(struct archive_entry *entry, const char *path, struct subvolumes *closed);
+/* Call this after the last file. Makes those subvolumes read-only if the volume is `complete`, and frees the list. */
+int helper__subvolumes_close(struct subvolumes *closed, bool complete, struct error *err);
+
+#endif

@@ -1,0 +1,27 @@
+/* covey-archive: the commands that read or write archives and image metadata. */
+#include "commands.h"
+
+static const struct helper_entry commands[] = {
+    {"unpack", helper__unpack, true},
+    {"pack", helper__pack, true},
+    {"restore", helper__restore, true},
+    {"receive", helper__receive, true},
+    {"publish", helper__publish, true},
+    {"backup", helper__backup, true},
+    {"backup-index", helper__backup_index, true},
+    {"backup-stream", helper__backup_stream, true},
+    {"templates", helper__templates, true},
+    {"describe", helper__describe, true},
+    {"describe-anew", helper__update_metadata, true},
+    {"template-list", helper__template_list, true},
+    {"template-read", helper__template_read, true},
+    {"template-write", helper__template_write, true},
+    {"template-remove", helper__template_remove, true},
+    {"metadata", helper__metadata, true},
+};
+
+int main(int argc, char **argv)
+{
+    helper__prepare("covey-archive");
+    return helper__main("covey-archive", argc, argv, commands, sizeof(commands) / sizeof(commands[0]));
+}

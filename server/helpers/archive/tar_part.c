@@ -1,0 +1,185 @@
+/* Parts of one tar archive that several processes write to one pipe in turn. Each part has its own writer, whose
+ * end-of-archive marker is left out. */
+#include "tar_part.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum {
+    PART_BYTES = 256 << 10,
+    STEP_BYTES = 1 << 20, /* the capacity of a pipe */
+};
+
+struct part {
+    int stream;
+    bool over;      /* the next bytes are the end-of-archive marker */
+    int64_t passed; /* how many of the next bytes are already in the stream */
+    size_t len;
+    char data[PART_BYTES];
+};
+
+static int flush_part(struct part *part)
+{
+    for (size_t done = 0; done < part->len;) {
+        ssize_t n = write(part->stream, part->data + done, part->len - done);
+        if (n < 0 && errno != EINTR) {
+            return -1;
+        }
+        done += n > 0 ? (size_t)n : 0;
+    }
+    part->len = 0;
+    return 0;
+}
+
+static la_ssize_t buffer_output(struct archive *archive, void *ud, const void *data, size_t len)
+{
+    struct part *part = ud;
+    if (part->passed > 0) {
+        const int64_t known = (int64_t)len < part->passed ? (int64_t)len : part->passed;
+        part->passed -= known;
+        return (la_ssize_t)known;
+    }
+    for (size_t done = 0; done < len && !part->over;) {
+        size_t more = len - done < PART_BYTES - part->len ? len - done : PART_BYTES - part->len;
+        memcpy(part->data + part->len, (const char *)data + done, more);
+        part->len += more;
+        done += more;
+        if (part->len == PART_BYTES && flush_part(part) < 0) {
+            archive_set_error(archive, errno, "%s", strerror(errno));
+            return -1;
+        }
+    }
+    return (la_ssize_t)len;
+}
+
+int helper__part_open(struct archive *archive, int stream, struct part **out)
+{
+    *out = xcalloc(1, sizeof(**out));
+    (*out)->stream = stream;
+    int rc = archive_write_set_bytes_per_block(archive, 0); /* this file does the buffering */
+    return rc != ARCHIVE_OK ? rc : archive_write_open2(archive, *out, NULL, buffer_output, NULL, NULL);
+}
+
+int helper__part_pass(struct part *part, struct archive *archive, int file, int64_t size, bool *passed,
+                      struct error *err)
+{
+    static const char instead[PART_BYTES]; /* a placeholder that is never read */
+    int64_t sent = 0;
+    ssize_t n = flush_part(part) < 0 ? -1 : 1;
+    while (sent < size && n > 0) {
+        const int64_t step = size - sent < STEP_BYTES ? size - sent : STEP_BYTES;
+        do {
+            n = splice(file, NULL, part->stream, NULL, (size_t)step, SPLICE_F_MOVE | SPLICE_F_MORE);
+        } while (n < 0 && errno == EINTR);
+        sent += n > 0 ? n : 0;
+    }
+    *passed = sent > 0;
+    if (n < 0 && *passed) {
+        return error_set(err, STATUS_UNAVAILABLE, "The transfer was interrupted: %s", strerror(errno));
+    }
+    part->passed = sent;
+    while (part->passed > 0) {
+        const int64_t step = part->passed < PART_BYTES ? part->passed : PART_BYTES;
+        if (archive_write_data(archive, instead, (size_t)step) != step) {
+            return error_set(err, STATUS_INTERNAL, "Failed to send a file: %s", archive_error_string(archive));
+        }
+    }
+    return STATUS_OK;
+}
+
+int helper__part_end(struct archive *archive, struct part *part)
+{
+    const int rc = archive_write_close(archive);
+    if (rc == ARCHIVE_OK && flush_part(part) < 0) {
+        archive_set_error(archive, errno, "%s", strerror(errno));
+        return ARCHIVE_FATAL;
+    }
+    return rc;
+}
+
+int helper__part_close(struct archive *archive, struct part *part)
+{
+    int rc = archive_write_finish_entry(archive);
+    if (rc == ARCHIVE_OK && flush_part(part) < 0) {
+        archive_set_error(archive, errno, "%s", strerror(errno));
+        rc = ARCHIVE_FATAL;
+    }
+    part->over = true;
+    return rc;
+}
+
+/* Writes the entry's data. Returns -1 with the archive's error set. */
+typedef int (*write_content)(struct archive *archive, const void *ud);
+
+static int write_entry(int stream, const char *path, int mode, int64_t size, write_content write, const void *ud,
+                       struct error *err)
+{
+    struct archive *archive = archive_write_new();
+    struct archive_entry *entry = archive_entry_new();
+    struct part *part = NULL;
+    if (!archive || !entry) {
+        core_oom();
+    }
+    archive_entry_set_pathname(entry, path);
+    archive_entry_set_filetype(entry, AE_IFREG);
+    archive_entry_set_perm(entry, (__LA_MODE_T)mode);
+    archive_entry_set_size(entry, size);
+    archive_entry_set_mtime(entry, time_unix_ns() / 1000000000, 0);
+    int status = STATUS_OK;
+    if (archive_write_set_format_pax_restricted(archive) != ARCHIVE_OK ||
+        helper__part_open(archive, stream, &part) != ARCHIVE_OK || archive_write_header(archive, entry) != ARCHIVE_OK ||
+        write(archive, ud) < 0 || helper__part_close(archive, part) != ARCHIVE_OK) {
+        status = error_set(err, STATUS_UNAVAILABLE, "Failed to write %s: %s", path, archive_error_string(archive));
+    }
+    archive_entry_free(entry);
+    archive_write_free(archive);
+    free(part);
+    return status;
+}
+
+static int write_text(struct archive *archive, const void *ud)
+{
+    const struct buf *text = ud;
+    return archive_write_data(archive, text->data, text->len) == (la_ssize_t)text->len ? 0 : -1;
+}
+
+int helper__part_text(int stream, const char *path, int mode, const struct buf *text, struct error *err)
+{
+    return write_entry(stream, path, mode, (int64_t)text->len, write_text, text, err);
+}
+
+struct file_source {
+    int fd;
+    int64_t size;
+};
+
+static int write_file(struct archive *archive, const void *ud)
+{
+    const struct file_source *file = ud;
+    char *block = xmalloc(PART_BYTES);
+    int64_t left = file->size;
+    while (left > 0) {
+        ssize_t n = read(file->fd, block, left < PART_BYTES ? (size_t)left : PART_BYTES);
+        if (n < 0 && errno == EINTR) {
+            continue;
+        }
+        if (n <= 0) {
+            archive_set_error(archive, n < 0 ? errno : EIO, "%s",
+                              n < 0 ? strerror(errno) : "it shrank while it was being read");
+            break;
+        }
+        if (archive_write_data(archive, block, (size_t)n) != n) {
+            break;
+        }
+        left -= n;
+    }
+    free(block);
+    return left == 0 ? 0 : -1;
+}
+
+int helper__part_file(int stream, const char *path, int fd, int64_t size, struct error *err)
+{
+    return write_entry(stream, path, 0600, size, write_file, &(struct file_source){fd, size}, err);
+}

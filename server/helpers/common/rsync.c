@@ -1,0 +1,374 @@
+/* `rsync`: makes a directory equal to another by running rsync, which sends only the differences. The other directory
+ * is local, or at the other end of two pipes, where another helper or an LXD server runs its side. Files keep their
+ * on-disk IDs unless the program runs in a user namespace.
+ *
+ * The other end is untrusted. The program has its own root directory with only the volume and a read-only /usr. It has
+ * only the capabilities needed to write files, no network, and its own PID namespace. */
+#include "rsync.h"
+#include "confine.h"
+#include "portable_files.h"
+#include "writeback.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <grp.h>
+#include <sched.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mount.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum {
+    MEMORY_BYTES_MAX = 2 << 29, /* address space of each process; enough for lists of millions of files */
+    SAID_BYTES_MAX = 400,       /* how much of the program's messages is kept */
+    SOME_VANISHED =
+        24,      /* exit code: files vanished during the transfer, as they do in a volume in use. Both ends report it */
+    PIPE_IN = 3, /* for the shell that replaces the remote shell */
+    PIPE_OUT = 4,
+};
+
+struct folders { /* open directories, or their cloned mount trees; -1 if absent */
+    int volume, other, usr, null;
+};
+
+struct sandbox_job {
+    struct folders open, trees;
+    int from, to;       /* pipes; -1 if the other directory is local */
+    const char *stream; /* if set, `btrfs receive` runs instead of rsync, into this directory of the volume */
+    int users;          /* the program's user namespace; -1 for the host's */
+    bool receives, privileged, all, plain, custom;
+    bool compress, no_delete;
+    bool no_btrfs; /* the volume cannot hold the attributes btrfs.* */
+};
+
+/* ---- the program's root directory ---- */
+
+static int attach_tree(int tree, const char *name, bool only_read, struct error *err)
+{
+    struct mount_attr attributes = {.attr_set = MOUNT_ATTR_NODEV | (only_read ? MOUNT_ATTR_RDONLY : 0)};
+    if (tree < 0 || mkdir(name, 0700) < 0 || move_mount(tree, "", AT_FDCWD, name, MOVE_MOUNT_F_EMPTY_PATH) < 0 ||
+        mount_setattr(AT_FDCWD, name, AT_RECURSIVE, &attributes, sizeof(attributes)) < 0)
+        return error_errno(err, errno, "Failed to mount %s for rsync", name);
+    return STATUS_OK;
+}
+
+/* The shell needs /dev/null. */
+static int attach_null(int tree, struct error *err)
+{
+    int fd =
+        mkdir("dev", 0755) < 0 || chmod("dev", 0755) < 0 ? -1 : open("dev/null", O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    if (fd < 0 || close(fd) < 0 || move_mount(tree, "", AT_FDCWD, "dev/null", MOVE_MOUNT_F_EMPTY_PATH) < 0)
+        return error_errno(err, errno, "Failed to mount /dev/null for rsync");
+    return STATUS_OK;
+}
+
+/* These marker files tell the host a volume's device, owner and UID/GID map. A sender must not create or change them.
+ */
+static const char *const guarded[] = {VOLUME_MARKS "uuid", VOLUME_MARKS "disk", VOLUME_MARKS "image", VOLUME_IDS,
+                                      VOLUME_SHIFT};
+
+static bool guards_marks(const struct sandbox_job *job)
+{
+    return job->receives && job->from >= 0 && !job->stream && !job->custom;
+}
+
+/* Mounts over the marker files, because a mount point cannot be written, replaced or removed here. */
+static int guard_marks(struct error *err)
+{
+    struct mount_attr only_read = {.attr_set = MOUNT_ATTR_RDONLY};
+    for (size_t i = 0; i < sizeof(guarded) / sizeof(guarded[0]); i++) {
+        char path[64];
+        snprintf(path, sizeof(path), "volume/%s", guarded[i]);
+        int fd = open(path, O_RDONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+        if (fd < 0 || close(fd) < 0 || mount(path, path, NULL, MS_BIND, NULL) < 0 ||
+            mount_setattr(AT_FDCWD, path, 0, &only_read, sizeof(only_read)) < 0)
+            return error_errno(err, errno, "Failed to protect %s", guarded[i]);
+    }
+    return STATUS_OK;
+}
+
+/* Removes the marker files that were created only as mount points, and those of the sender's volume. */
+static void remove_foreign_marks(int volume)
+{
+    struct stat st;
+    for (size_t i = 0; i < sizeof(guarded) / sizeof(guarded[0]); i++)
+        if (fstatat(volume, guarded[i], &st, AT_SYMLINK_NOFOLLOW) == 0 && st.st_size == 0)
+            unlinkat(volume, guarded[i], 0);
+    unlinkat(volume, BACKUP_CONFIG, 0);
+}
+
+/* A clone of a shared mount is a peer of the original, so what is mounted on it would appear on the host. Returns a
+ * private clone, or -1. */
+static int clone_tree(int directory, const char *path)
+{
+    struct mount_attr private = {.propagation = MS_PRIVATE};
+    int tree = open_tree(directory, path, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_EMPTY_PATH | AT_RECURSIVE);
+    if (tree >= 0 && mount_setattr(tree, "", AT_EMPTY_PATH | AT_RECURSIVE, &private, sizeof(private)) < 0) {
+        close(tree);
+        return -1;
+    }
+    return tree;
+}
+
+static int clone_folder(int folder)
+{
+    return folder < 0 ? -1 : clone_tree(folder, "");
+}
+
+/* Trees must be cloned in the mount namespace in which the directories were opened. */
+static struct folders clone_folders(const struct folders *open)
+{
+    return (struct folders){clone_folder(open->volume), clone_folder(open->other), clone_tree(AT_FDCWD, "/usr"),
+                            clone_tree(AT_FDCWD, "/dev/null")};
+}
+
+/* Changing the user also clears the parent-death signal. */
+static int enter_users(int users, struct error *err)
+{
+    if (setns(users, CLONE_NEWUSER) < 0 || setgroups(0, NULL) < 0 || setresgid(0, 0, 0) < 0 || setresuid(0, 0, 0) < 0 ||
+        prctl(PR_SET_PDEATHSIG, SIGKILL) < 0)
+        return error_errno(err, errno, "Failed to become the root user of the volume");
+    return STATUS_OK;
+}
+
+static int enter_sandbox(const struct sandbox_job *job, struct error *err)
+{
+    static const char *const links[][2] = {{"usr/bin", "bin"}, {"usr/lib", "lib"}, {"usr/lib64", "lib64"}};
+    const struct folders *trees = &job->trees;
+    if (helper__make_root(MS_NOSUID | MS_NODEV, "size=64k,mode=0755", err))
+        return err->code;
+    if (attach_tree(trees->usr, "usr", true, err) || attach_null(trees->null, err) ||
+        attach_tree(trees->volume, "volume", !job->receives, err) ||
+        (job->open.other >= 0 && attach_tree(trees->other, "other", true, err)) ||
+        (guards_marks(job) && guard_marks(err)))
+        return err->code;
+    for (size_t i = 0; i < sizeof(links) / sizeof(links[0]); i++)
+        if (symlink(links[i][0], links[i][1]) < 0)
+            return error_errno(err, errno, "Failed to create a root directory for rsync");
+    if (helper__pivot_root(err) || (job->users >= 0 && enter_users(job->users, err)))
+        return err->code;
+    /* A receiving rsync cannot be told to skip device nodes. It creates them, and unwanted ones are removed afterwards.
+     */
+    return job->stream ? helper__keep_receive_rights(job->privileged, err)
+                       : helper__keep_file_rights(job->receives, err);
+}
+
+/* ---- the program ---- */
+
+/* The shell exits when the other end has sent everything, and rsync waits for that. */
+#define REMOTE_SHELL "sh -c \"exec 5<&0; cat <&5 >&4 & exec cat <&3\""
+
+#define ARGUMENTS_MAX 32
+struct arguments {
+    const char *list[ARGUMENTS_MAX + 1];
+    size_t count;
+};
+
+static void add_arguments(struct arguments *to, const char *const list[])
+{
+    for (size_t i = 0; list[i]; i++) {
+        covey_assert(to->count < ARGUMENTS_MAX);
+        to->list[to->count++] = list[i];
+    }
+}
+
+/* The options of both ends must agree. These are LXD's, because its receiver gets none from the sender. `all` adds hard
+ * links and ACLs, between covey servers. `plain` omits extended attributes. */
+static void build_arguments(const struct sandbox_job *job, struct arguments *out)
+{
+    /* Only the nanoseconds reveal a file that changed within the same second and kept its size. */
+    static const char
+        *const common[] = {"--numeric-ids", "--devices", "--partial", "--sparse", "--modify-window=-1", NULL},
+               *const delete[] = {"--delete", NULL}, *const compress[] = {"--compress", "--compress-level=2", NULL},
+               *const no_btrfs[] = {"--filter=-x btrfs.*", NULL},
+               *const xattrs[] = {"--xattrs", "--filter=-x security.selinux", "--filter=-x trusted.*", NULL},
+               *const none[] = {NULL};
+    static const char *const marks[] = {"--exclude=/" VOLUME_MARKS "*", "--exclude=/" BACKUP_CONFIG "*", NULL},
+                             *const all[] = {"-HA", NULL};
+    static const char *const receive[] = {"--server", "-vlogDtpre.iLsfx", NULL},
+                             *const receive_all[] = {"--server", "-vlHogDtpAre.iLsfx", NULL},
+                             *const into[] = {".", "/volume", NULL};
+    static const char *const send[] = {"-ar", NULL}, *const from[] = {"-e", REMOTE_SHELL, "/volume/", "there:/x", NULL};
+    static const char *const here[] = {"/other/", "/volume/", NULL};
+    const bool local = job->open.other >= 0;
+    if (job->stream) {
+        add_arguments(out, (const char *const[]){"btrfs", "receive", "-m", "/volume", job->stream, NULL});
+        return;
+    }
+    out->list[out->count++] = "rsync";
+    if (job->receives && !local)
+        add_arguments(out, job->all ? receive_all : receive);
+    else
+        add_arguments(out, send);
+    add_arguments(out, common);
+    add_arguments(out, job->no_delete ? none : delete);
+    add_arguments(out, job->compress ? compress : none);
+    add_arguments(out, job->plain ? none : xattrs);
+    add_arguments(out, job->no_btrfs && !job->plain ? no_btrfs : none);
+    add_arguments(out, job->all && (local || !job->receives) ? all : none);
+    add_arguments(out, job->custom ? none : marks);
+    add_arguments(out, local ? here : job->receives ? into : from);
+}
+
+static void run_program(const struct sandbox_job *job, int said)
+{
+    struct arguments arguments = {0};
+    char *const environment[] = {"PATH=/usr/bin:/bin", "LC_ALL=C", NULL};
+    build_arguments(job, &arguments);
+    signal(SIGPIPE, SIG_DFL);
+    bool ready = dup2(said, STDERR_FILENO) >= 0;
+    if (job->from >= 0 && job->receives)
+        ready = ready && dup2(job->from, STDIN_FILENO) >= 0 && dup2(job->stream ? said : job->to, STDOUT_FILENO) >= 0;
+    else
+        ready = ready && dup2(said, STDOUT_FILENO) >= 0;
+    if (job->from >= 0 && !job->receives) { /* first move both to unused descriptor numbers */
+        int from = fcntl(job->from, F_DUPFD_CLOEXEC, 64), to = fcntl(job->to, F_DUPFD_CLOEXEC, 64);
+        ready = ready && from >= 0 && to >= 0 && dup2(from, PIPE_IN) >= 0 && dup2(to, PIPE_OUT) >= 0;
+    }
+    if (ready)
+        execve(job->stream ? "/usr/bin/btrfs" : "/usr/bin/rsync", (char *const *)(uintptr_t)arguments.list,
+               environment);
+    dprintf(said, "Failed to start %s: %s\n", arguments.list[0], strerror(errno));
+    _exit(127);
+}
+
+/* Reads the program's messages to their end, and drops what does not fit. */
+static void read_messages(int said, char text[SAID_BYTES_MAX + 1])
+{
+    char chunk[4096];
+    size_t len = 0;
+    for (ssize_t n = 1; n != 0;) {
+        n = read(said, chunk, sizeof(chunk));
+        if (n < 0 && errno != EINTR)
+            break;
+        size_t room = SAID_BYTES_MAX - len, take = n > 0 ? (size_t)n : 0;
+        take = take < room ? take : room;
+        memcpy(text + len, chunk, take);
+        len += take;
+    }
+    text[len] = '\0';
+    for (size_t i = 0; i < len; i++)
+        if (text[i] == '\n')
+            text[i] = i + 1 < len ? ' ' : '\0';
+}
+
+static int check_exit_status(int exit_status, const char *program, const char *said, struct error *err)
+{
+    int code = WIFEXITED(exit_status) ? WEXITSTATUS(exit_status) : -1;
+    if (code == 0 || code == SOME_VANISHED)
+        return STATUS_OK;
+    if (code < 0)
+        return error_set(err, STATUS_UNAVAILABLE, "%s was killed by signal %d", program, WTERMSIG(exit_status));
+    return error_set(err, strstr(said, "No space left") ? STATUS_RESOURCE_EXHAUSTED : STATUS_DATA_LOSS,
+                     "%s failed (%d): %s", program, code, said);
+}
+
+/* Runs in a child with its own namespaces. Its child is their first process and executes the program, so everything
+ * that the program starts ends with it. */
+static void run_sandbox(const struct sandbox_job *job, int said)
+{
+    struct error err = ERROR_INIT;
+    if (helper__limit(MEMORY_BYTES_MAX, CLONE_NEWPID, &err)) {
+        dprintf(said, "%s\n", err.text);
+        _exit(127);
+    }
+    pid_t pid = fork();
+    if (pid == 0) {
+        if (prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 || enter_sandbox(job, &err)) {
+            dprintf(said, "%s\n", err.text);
+            _exit(127);
+        }
+        run_program(job, said);
+    }
+    int status = 0;
+    while (pid > 0 && waitpid(pid, &status, 0) < 0 && errno == EINTR)
+        ;
+    if (pid > 0 && WIFSIGNALED(status))
+        kill(getpid(), SIGKILL);
+    _exit(pid > 0 ? WEXITSTATUS(status) : 127);
+}
+
+static int run_job(const struct sandbox_job *job, struct error *err)
+{
+    int said[2], status = 0;
+    char text[SAID_BYTES_MAX + 1];
+    if (pipe2(said, O_CLOEXEC) < 0)
+        return error_errno(err, errno, "Failed to create a pipe");
+    pid_t pid = fork();
+    if (pid < 0)
+        return error_errno(err, errno, "Failed to fork");
+    if (pid == 0)
+        run_sandbox(job, said[1]);
+    close(said[1]);
+    if (job->from >= 0) { /* otherwise the other side would not see the pipe close */
+        close(job->from);
+        if (job->to >= 0)
+            close(job->to);
+    }
+    read_messages(said[0], text);
+    close(said[0]);
+    while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
+        ;
+    return check_exit_status(status, job->stream ? "btrfs receive" : "rsync", text, err);
+}
+
+static int open_folder(const char *path, int *out, struct error *err)
+{
+    *out = *path ? open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW) : -1;
+    return *path && *out < 0 ? error_errno(err, errno, "Failed to open %s", path) : STATUS_OK;
+}
+
+static int open_pipe(const char *path, int flags, int *out, struct error *err)
+{
+    *out = *path ? open(path, flags | O_CLOEXEC) : -1;
+    return *path && *out < 0 ? error_errno(err, errno, "Failed to open the transfer") : STATUS_OK;
+}
+
+int helper__receive_sandboxed(int volume, const char *folder, int pipe, bool devices, struct error *err)
+{
+    char *path = xasprintf("/volume/%s", folder);
+    struct sandbox_job job = {
+        .receives = true, .privileged = devices, .from = pipe, .to = -1, .stream = path, .users = -1};
+    job.open = (struct folders){.volume = volume, .other = -1};
+    job.trees = clone_folders(&job.open);
+    int status = run_job(&job, err);
+    free(path);
+    return status;
+}
+
+/* Input: "volume"; "receives" (the volume is the target instead of the source); "from" and "to" (pipes) or "other" (a
+ * local directory); "ids" (for a custom volume, whose files the other end sees with the inner IDs of these ranges);
+ * "privileged" (keep device nodes); "all", "plain", "compress" and "no_delete" (see build_arguments). */
+int helper__rsync(const json_t *in, json_t *out, struct error *err)
+{
+    const json_t *ids = json_object_get(in, "ids");
+    struct sandbox_job job = {.receives = json_is_true(json_object_get(in, "receives")),
+                              .privileged = json_is_true(json_object_get(in, "privileged")),
+                              .all = json_is_true(json_object_get(in, "all")),
+                              .plain = json_is_true(json_object_get(in, "plain")),
+                              .compress = json_is_true(json_object_get(in, "compress")),
+                              .no_delete = json_is_true(json_object_get(in, "no_delete")),
+                              .custom = json_is_array(ids),
+                              .users = json_array_size(ids) > 0 ? helper__open_users(ids, err) : -1};
+    if (err->code)
+        return err->code;
+    if (open_folder(helper__text(in, "volume"), &job.open.volume, err) ||
+        open_folder(helper__text(in, "other"), &job.open.other, err) ||
+        open_pipe(helper__text(in, "from"), O_RDONLY, &job.from, err) ||
+        open_pipe(helper__text(in, "to"), O_WRONLY, &job.to, err))
+        return err->code;
+    job.trees = clone_folders(&job.open);
+    job.no_btrfs = job.receives && !helper__is_btrfs(job.open.volume);
+    int status = run_job(&job, err);
+    if (guards_marks(&job))
+        remove_foreign_marks(job.open.volume);
+    if (status || !job.receives)
+        return status; /* the exit closes the descriptors */
+    if (!job.privileged && helper__remove_devices(job.open.volume, err))
+        return err->code;
+    return helper__sync_volume(job.open.volume, err);
+}

@@ -1,0 +1,343 @@
+/* HTTPS with libcurl. Every transfer has limits on its size, on the time until the response begins, and on its lowest
+ * speed. If the command has the server's certificate, only its public key identifies the server. Otherwise the host's
+ * certificate authorities do. */
+#include "download.h"
+#include <curl/curl.h>
+#include <openssl/evp.h>
+#include <openssl/pem.h>
+#include <openssl/x509.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <unistd.h>
+
+enum {
+    CONNECT_S_MAX = 30,
+    SILENCE_S_MAX = 60, /* the longest time below SPEED_MIN bytes a second */
+    SPEED_MIN = 1,
+    REDIRECTS_MAX = 5,
+    AUTHORITIES_BYTES_MAX = 4 << 20,
+    PIN_BYTES_MAX = 80,
+};
+
+static struct {
+    char pin[PIN_BYTES_MAX]; /* "sha256//…" of the server's public key; "" accepts any valid certificate */
+    struct buf authorities;  /* used instead of the host's */
+    char *proxy, *direct;    /* NULL means that the environment decides */
+    char *architectures;
+} web;
+
+const char *text_of(const json_t *object, const char *key)
+{
+    const char *text = json_string_value(json_object_get(object, key));
+    return text != NULL ? text : "";
+}
+
+static int pin_certificate(const char *pem, struct error *err)
+{
+    uint8_t hash[EVP_MAX_MD_SIZE], *der = NULL;
+    unsigned hash_len = 0;
+    BIO *text = BIO_new_mem_buf(pem, -1);
+    X509 *certificate = text != NULL ? PEM_read_bio_X509(text, NULL, NULL, NULL) : NULL;
+    const int len = certificate != NULL ? i2d_X509_PUBKEY(X509_get_X509_PUBKEY(certificate), &der) : -1;
+    const bool ok = len > 0 && EVP_Digest(der, (size_t)len, hash, &hash_len, EVP_sha256(), NULL) == 1;
+    if (ok) {
+        char *encoded = base64_encode(hash, hash_len);
+        snprintf(web.pin, sizeof web.pin, "sha256//%s", encoded);
+        free(encoded);
+    }
+    OPENSSL_free(der);
+    X509_free(certificate);
+    BIO_free(text);
+    return ok ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Invalid certificate of the image server");
+}
+
+int web_init(const json_t *in, struct error *err)
+{
+    const json_t *proxies = json_object_get(in, "proxies"), *one = NULL;
+    const char *file = getenv("SSL_CERT_FILE"), *certificate = text_of(in, "certificate");
+    struct buf names = {0};
+    size_t i;
+    if (curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK) {
+        return error_set(err, STATUS_INTERNAL, "Failed to start libcurl");
+    }
+    web.proxy = *text_of(proxies, "https") != '\0' ? xstrdup(text_of(proxies, "https")) : NULL;
+    web.direct = *text_of(proxies, "ignore") != '\0' ? xstrdup(text_of(proxies, "ignore")) : NULL;
+    json_array_foreach(json_object_get(in, "architectures"), i, one)
+    {
+        buf_printf(&names, "%s%s", i > 0 ? ", " : "", json_string_value(one));
+    }
+    web.architectures = buf_take(&names);
+    if (*certificate != '\0') {
+        return pin_certificate(certificate, err);
+    }
+    return str_empty(file) ? STATUS_OK : file_read(file, AUTHORITIES_BYTES_MAX, &web.authorities, err);
+}
+
+/* ---- one transfer ---- */
+
+struct transfer {
+    CURL *curl;
+    web_sink sink;
+    void *ud;
+    int64_t left;
+    bool tolerant;
+    struct web_answer *answer;
+    struct error err;
+};
+
+static void keep_header(const char *line, const char *name, char *out, size_t size)
+{
+    const size_t len = strlen(name);
+    if (strncasecmp(line, name, len) != 0 || line[len] != ':') {
+        return;
+    }
+    line += len + 1;
+    line += strspn(line, " \t");
+    snprintf(out, size, "%.*s", (int)strcspn(line, "\r\n"), line);
+}
+
+static size_t on_header(char *data, size_t size, size_t count, void *ud)
+{
+    const struct transfer *in = ud;
+    char line[DOWNLOAD_URL_BYTES_MAX + 64];
+    snprintf(line, sizeof line, "%.*s", (int)(size * count < sizeof line ? size * count : sizeof line - 1), data);
+    if (strncmp(line, "HTTP/", 5) == 0) { /* a redirection starts a new response */
+        *in->answer = (struct web_answer){0};
+    }
+    keep_header(line, "Content-Type", in->answer->type, sizeof in->answer->type);
+    keep_header(line, "LXD-Image-Hash", in->answer->image_hash, sizeof in->answer->image_hash);
+    keep_header(line, "LXD-Image-URL", in->answer->image_url, sizeof in->answer->image_url);
+    return size * count;
+}
+
+static size_t on_data(char *data, size_t size, size_t count, void *ud)
+{
+    struct transfer *in = ud;
+    const size_t len = size * count;
+    long status = 0;
+    curl_easy_getinfo(in->curl, CURLINFO_RESPONSE_CODE, &status);
+    if (status < 200 || status > 299) {
+        return len; /* discard the body of an error response */
+    }
+    if ((int64_t)len > in->left) {
+        error_set(&in->err, STATUS_RESOURCE_EXHAUSTED, "The image server sent more data than is allowed");
+        return 0;
+    }
+    in->left -= (int64_t)len;
+    return in->sink(in->ud, data, len, &in->err) == STATUS_OK ? len : 0;
+}
+
+static void set_options(struct transfer *in, const char *url)
+{
+    CURL *curl = in->curl;
+    curl_easy_setopt(curl, CURLOPT_URL, url);
+    curl_easy_setopt(curl, CURLOPT_PROTOCOLS_STR, "https");
+    curl_easy_setopt(curl, CURLOPT_REDIR_PROTOCOLS_STR, "https");
+    curl_easy_setopt(curl, CURLOPT_FOLLOWLOCATION, 1L);
+    curl_easy_setopt(curl, CURLOPT_MAXREDIRS, (long)REDIRECTS_MAX);
+    curl_easy_setopt(curl, CURLOPT_CONNECTTIMEOUT, (long)CONNECT_S_MAX);
+    curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, (long)SPEED_MIN);
+    curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, (long)SILENCE_S_MAX);
+    curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
+    curl_easy_setopt(curl, CURLOPT_USERAGENT, "covey");
+    curl_easy_setopt(curl, CURLOPT_HEADERFUNCTION, on_header);
+    curl_easy_setopt(curl, CURLOPT_HEADERDATA, in);
+    curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_data);
+    curl_easy_setopt(curl, CURLOPT_WRITEDATA, in);
+    if (web.proxy != NULL) {
+        curl_easy_setopt(curl, CURLOPT_PROXY, web.proxy);
+        curl_easy_setopt(curl, CURLOPT_NOPROXY, web.direct != NULL ? web.direct : "");
+    }
+    if (web.pin[0] != '\0') {
+        curl_easy_setopt(curl, CURLOPT_SSL_VERIFYPEER, 0L); /* the pinned key is checked instead, which is stricter */
+        curl_easy_setopt(curl, CURLOPT_SSL_VERIFYHOST, 0L);
+        curl_easy_setopt(curl, CURLOPT_PINNEDPUBLICKEY, web.pin);
+    } else if (web.authorities.len > 0) {
+        struct curl_blob blob = {web.authorities.data, web.authorities.len, CURL_BLOB_NOCOPY};
+        curl_easy_setopt(curl, CURLOPT_CAPATH, NULL);
+        curl_easy_setopt(curl, CURLOPT_CAINFO_BLOB, &blob);
+    }
+}
+
+static int perform_transfer(struct transfer *in, const char *url, struct error *err)
+{
+    char why[CURL_ERROR_SIZE] = "";
+    long status = 0;
+    char *host = xasprintf("%.*s", (int)strcspn(url, "?"), url); /* the query may contain secrets */
+    curl_easy_setopt(in->curl, CURLOPT_ERRORBUFFER, why);
+    const CURLcode code = curl_easy_perform(in->curl);
+    curl_easy_getinfo(in->curl, CURLINFO_RESPONSE_CODE, &status);
+    in->answer->status = status;
+    if (in->err.code != STATUS_OK) {
+        *err = in->err;
+    } else if (code != CURLE_OK) {
+        error_set(err, STATUS_UNAVAILABLE, "%s: %s", host, why[0] != '\0' ? why : curl_easy_strerror(code));
+    } else if ((status < 200 || status > 299) && !in->tolerant) {
+        error_set(err, status == 404 ? STATUS_NOT_FOUND : STATUS_UNAVAILABLE, "%s: HTTP status %ld", host, status);
+    }
+    free(host);
+    return (int)err->code;
+}
+
+static int begin_transfer(struct transfer *in, const char *url, struct error *err)
+{
+    if (strncasecmp(url, "https://", 8) != 0 || strlen(url) >= DOWNLOAD_URL_BYTES_MAX) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Only https:// URLs are supported for image servers");
+    }
+    in->err = (struct error)ERROR_INIT;
+    in->curl = curl_easy_init();
+    if (in->curl == NULL) {
+        core_oom();
+    }
+    *in->answer = (struct web_answer){0};
+    set_options(in, url);
+    return STATUS_OK;
+}
+
+int web_get(const char *url, web_sink sink, void *ud, int64_t bytes_max, bool tolerant, struct web_answer *out,
+            struct error *err)
+{
+    struct transfer in = {.sink = sink, .ud = ud, .left = bytes_max, .tolerant = tolerant, .answer = out};
+    if (begin_transfer(&in, url, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = perform_transfer(&in, url, err);
+    curl_easy_cleanup(in.curl);
+    return status;
+}
+
+int web_head(const char *url, struct web_answer *out, struct error *err)
+{
+    struct transfer in = {.answer = out};
+    if (begin_transfer(&in, url, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    char *architectures = xasprintf("LXD-Server-Architectures: %s", web.architectures);
+    struct curl_slist *headers = curl_slist_append(curl_slist_append(NULL, architectures), "LXD-Server-Version: 5.0.2");
+    curl_easy_setopt(in.curl, CURLOPT_NOBODY, 1L);
+    curl_easy_setopt(in.curl, CURLOPT_HTTPHEADER, headers);
+    const int status = perform_transfer(&in, url, err);
+    curl_slist_free_all(headers);
+    curl_easy_cleanup(in.curl);
+    free(architectures);
+    return status;
+}
+
+/* ---- JSON ---- */
+
+static int collect_body(void *ud, const void *data, size_t len, struct error *err)
+{
+    buf_add(ud, data, len);
+    return STATUS_OK;
+}
+
+static int parse_json_object(struct buf *text, json_t **out, struct error *err)
+{
+    json_error_t why;
+    *out = json_loadb(text->data != NULL ? text->data : "", text->len, 0, &why);
+    if (!json_is_object(*out)) {
+        json_decref(*out);
+        *out = NULL;
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The image server's response is not a JSON object: %.100s",
+                         why.text);
+    }
+    return STATUS_OK;
+}
+
+int web_json(const char *url, int64_t bytes_max, json_t **out, struct error *err)
+{
+    struct web_answer answer;
+    struct buf text = {0};
+    *out = NULL;
+    struct transfer in = {.sink = collect_body, .ud = &text, .left = bytes_max, .tolerant = true, .answer = &answer};
+    if (begin_transfer(&in, url, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    curl_easy_setopt(in.curl, CURLOPT_ACCEPT_ENCODING, ""); /* the limit applies to the decompressed size */
+    int status = perform_transfer(&in, url, err);
+    curl_easy_cleanup(in.curl);
+    if (status == STATUS_OK && answer.status >= 200 && answer.status <= 299) {
+        status = parse_json_object(&text, out, err);
+    } else if (status == STATUS_OK && answer.status != 404) {
+        status =
+            error_set(err, STATUS_UNAVAILABLE, "The image server returned HTTP status %lld", (long long)answer.status);
+    }
+    buf_free(&text);
+    return status;
+}
+
+/* ---- uploads ---- */
+
+static size_t read_file(char *out, size_t size, size_t count, void *ud)
+{
+    const struct web_upload *file = ud;
+    const ssize_t n = read(file->fd, out, size * count);
+    return n >= 0 ? (size_t)n : CURL_READFUNC_ABORT;
+}
+
+static int rewind_file(void *ud, curl_off_t offset, int origin)
+{
+    const struct web_upload *file = ud;
+    return lseek(file->fd, offset, origin) >= 0 ? CURL_SEEKFUNC_OK : CURL_SEEKFUNC_FAIL;
+}
+
+static void add_body(CURL *curl, const struct web_upload *files, size_t count, curl_mime *form)
+{
+    static const char *const names[DOWNLOAD_FILES_MAX] = {"metadata", "rootfs"};
+    if (count == 1) {
+        curl_easy_setopt(curl, CURLOPT_POST, 1L);
+        curl_easy_setopt(curl, CURLOPT_READFUNCTION, read_file);
+        curl_easy_setopt(curl, CURLOPT_READDATA, &files[0]);
+        curl_easy_setopt(curl, CURLOPT_SEEKFUNCTION, rewind_file);
+        curl_easy_setopt(curl, CURLOPT_SEEKDATA, &files[0]);
+        curl_easy_setopt(curl, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)files[0].size);
+        return;
+    }
+    for (size_t i = 0; i < count && i < DOWNLOAD_FILES_MAX; i++) {
+        curl_mimepart *part = curl_mime_addpart(form);
+        curl_mime_name(part, names[i]);
+        curl_mime_filename(part, files[i].name);
+        curl_mime_data_cb(part, files[i].size, read_file, rewind_file, NULL, (void *)(uintptr_t)&files[i]);
+    }
+    curl_easy_setopt(curl, CURLOPT_MIMEPOST, form);
+}
+
+int web_post_files(const char *url, const struct web_upload *files, size_t count, const char *const *headers,
+                   json_t **out, struct error *err)
+{
+    struct web_answer answer;
+    struct buf text = {0};
+    struct transfer in = {.sink = collect_body, .ud = &text, .left = DOWNLOAD_ANSWER_BYTES_MAX, .answer = &answer};
+    *out = NULL;
+    if (begin_transfer(&in, url, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct curl_slist *list = count == 1 ? curl_slist_append(NULL, "Content-Type: application/octet-stream") : NULL;
+    for (; *headers != NULL; headers++) {
+        list = curl_slist_append(list, *headers);
+    }
+    curl_mime *form = curl_mime_init(in.curl);
+    add_body(in.curl, files, count, form);
+    curl_easy_setopt(in.curl, CURLOPT_HTTPHEADER, list);
+    curl_easy_setopt(in.curl, CURLOPT_FOLLOWLOCATION, 0L);
+    int status = perform_transfer(&in, url, err);
+    curl_slist_free_all(list);
+    curl_mime_free(form);
+    curl_easy_cleanup(in.curl);
+    if (status == STATUS_OK) {
+        status = parse_json_object(&text, out, err);
+    }
+    buf_free(&text);
+    return status;
+}
+
+void url_add(struct buf *url, const char *text)
+{
+    for (const char *c = text; *c != '\0'; c++) {
+        const bool plain = (*c >= 'a' && *c <= 'z') || (*c >= 'A' && *c <= 'Z') || (*c >= '0' && *c <= '9') ||
+                           strchr("-_.~", *c) != NULL;
+        buf_printf(url, plain ? "%c" : "%%%02X", (unsigned char)*c);
+    }
+}

@@ -1,0 +1,42 @@
+/* Code shared by the commands on single files: files.c, file_write.c and sftp.c. It runs in a child whose root
+ * directory is the container's (../../common/confine.c). */
+#ifndef COVEY_INSTANCE_FILE_WORK_H
+#define COVEY_INSTANCE_FILE_WORK_H
+
+#include "server/helpers/common/confine.h"
+#include <sys/stat.h>
+
+enum {
+    FILE_PIECE_BYTES = 1 << 20,
+    FILE_MODE = 0644, /* for new files, unless a mode is given */
+    FILE_FOLDER_MODE = 0750,
+    FILE_PERMISSIONS = 0777,
+};
+
+struct file_work {
+    const json_t *in;
+    const char *path;
+    struct confined root;
+    int stream; /* -1 if there is none */
+    /* A second pipe. A sender of a file writes one byte to it after the last data; closing it without one aborts the
+     * upload. For SFTP, it carries the requests. */
+    int aside;
+    int own_fds; /* this process's /proc/self/fd, for reopening descriptors */
+};
+
+/* Opens the path with O_PATH, resolving it only inside the container. */
+int file__find(const char *path, int flags);
+/* Reopens the result of file__find for use, so that the file cannot have been replaced in between. */
+int file__open_found(const struct file_work *work, int item, int flags);
+/* Opens the path's parent directory and sets *name to its last component. Changes `copy`. Returns -1 with an error. */
+int file__find_parent(char *copy, const char **name, struct error *err);
+/* Whether it is a device that every container has and anybody may write to. Any other could be a disk of the host. */
+bool file__harmless_device(const struct stat *st);
+/* Appends the path's components, each after a "/", and resolves "." and "..". */
+void file__add_parts(struct buf *out, const char *path);
+/* The command `sftp`: serves requests until the input ends. */
+int file__serve(struct file_work *work, struct error *err);
+/* The command `file-write`. */
+int file__write(void *ud, struct confined_result *result, struct error *err);
+
+#endif
