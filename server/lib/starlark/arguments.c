@@ -1,4 +1,4 @@
-/* What built-in functions ask of their arguments. Errors begin with the function's name: run__fail() puts it there. */
+/* Checks the arguments of built-in functions. run__fail() puts the function's name before each error. */
 #include "core.h"
 
 void arguments__count(struct starlark *run, const struct arguments *arguments, size_t min, size_t max)

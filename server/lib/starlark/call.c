@@ -1,4 +1,4 @@
-/* Calls of any function, and where its arguments go; fields and methods. */
+/* Calls functions and binds their arguments, and looks up fields and methods. */
 #include "tree.h"
 
 static struct text *parameter_name(const struct definition *definition, uint32_t index)
@@ -6,8 +6,8 @@ static struct text *parameter_name(const struct definition *definition, uint32_t
     return definition->parameters[index].name;
 }
 
-static _Noreturn void too_many(struct starlark *run, const struct definition *definition,
-                               const struct arguments *arguments)
+static _Noreturn void fail_too_many_arguments(struct starlark *run, const struct definition *definition,
+                                              const struct arguments *arguments)
 {
     if (definition__parameter_count(definition) == 0) {
         run__fail(run, "function %s accepts no arguments (%zu given)", definition->name,
@@ -18,8 +18,8 @@ static _Noreturn void too_many(struct starlark *run, const struct definition *de
               definition->positional == 1 ? "" : "s", arguments->count);
 }
 
-static _Noreturn void missing(struct starlark *run, const struct definition *definition, const value_t *slots,
-                              uint32_t count)
+static _Noreturn void fail_missing_arguments(struct starlark *run, const struct definition *definition,
+                                             const value_t *slots, uint32_t count)
 {
     struct writer names = {.run = run};
     unsigned number = 0;
@@ -64,16 +64,16 @@ static void bind_named(struct starlark *run, const struct definition *definition
     }
 }
 
-static void bind(struct starlark *run, const struct function *function, const struct arguments *arguments,
-                 value_t *slots)
+static void bind_arguments(struct starlark *run, const struct function *function, const struct arguments *arguments,
+                           value_t *slots)
 {
     const struct definition *definition = function->definition;
     const uint32_t count = definition->positional + definition->by_name;
     if (arguments->count > definition->positional && !definition->has_list) {
-        too_many(run, definition, arguments);
+        fail_too_many_arguments(run, definition, arguments);
     }
     if (definition__parameter_count(definition) == 0 && arguments->named > 0) {
-        too_many(run, definition, arguments);
+        fail_too_many_arguments(run, definition, arguments);
     }
     for (uint32_t i = 0; i < count; i++) {
         slots[i] = i < definition->positional && i < arguments->count ? arguments->values[i] : (value_t){0};
@@ -99,7 +99,7 @@ static void bind(struct starlark *run, const struct function *function, const st
         complete &= slots[i].kind != KIND_UNBOUND;
     }
     if (!complete) {
-        missing(run, definition, slots, count);
+        fail_missing_arguments(run, definition, slots, count);
     }
 }
 
@@ -123,7 +123,7 @@ value_t value__call(struct starlark *run, value_t called, const struct arguments
         slots = run__allocate(run, definition->slot_count * sizeof(value_t));
     }
     run->frame = &frame;
-    bind(run, function, arguments, slots);
+    bind_arguments(run, function, arguments, slots);
     value_t result = evaluate__function(run, function, slots, &frame);
     run->stack = before;
     return result;
@@ -136,7 +136,7 @@ static value_t call_host(struct starlark *run, const struct starlark_function *h
     value_t result = make_none();
     bool done = host->call(run, &given, &result);
     if (run->error.status != STARLARK_OK) {
-        longjmp(*run->out, 1); /* a limit, or starlark_fail() */
+        longjmp(*run->out, 1); /* after a limit or starlark_fail() */
     }
     if (!done) {
         run__fail(run, "failed");
@@ -207,8 +207,8 @@ bool value__field(struct starlark *run, value_t of, const struct text *name, val
     return true;
 }
 
-/* How many letters must be put in, taken out or replaced to make `a` of `b`; both are short. */
-static unsigned distance(const char *a, size_t a_len, const char *b, size_t b_len)
+/* Returns the edit distance between two short strings. */
+static unsigned edit_distance(const char *a, size_t a_len, const char *b, size_t b_len)
 {
     unsigned row[33];
     for (size_t j = 0; j <= b_len; j++) {
@@ -237,7 +237,7 @@ void value__no_field(struct starlark *run, value_t of, const struct text *name)
     unsigned least = (unsigned)(name->len + 1) / 3 + 1;
     for (size_t i = 0; table != NULL && name->len <= 32 && i < table->count; i++) {
         const char *method = table->methods[i].name;
-        unsigned far = distance(name->at, name->len, method, strlen(method));
+        unsigned far = edit_distance(name->at, name->len, method, strlen(method));
         if (far < least) {
             least = far;
             near = method;

@@ -60,7 +60,7 @@ static value_t list_insert(struct starlark *run, value_t self, const struct argu
     return make_none();
 }
 
-static void take_out(struct starlark *run, struct list *list, size_t at)
+static void remove_item(struct starlark *run, struct list *list, size_t at)
 {
     run__spend(run, (list->len - at) / 16);
     memmove(list->items + at, list->items + at + 1, (list->len - at - 1) * sizeof(value_t));
@@ -74,7 +74,7 @@ static value_t list_pop(struct starlark *run, value_t self, const struct argumen
     value_t index = make_int(arguments__int(run, arguments, 0, -1));
     value_t item = value__index(run, self, index);
     guard__check(run, &list->guard, "pop from", "list");
-    take_out(run, list, (size_t)(index.as.number < 0 ? index.as.number + (int64_t)list->len : index.as.number));
+    remove_item(run, list, (size_t)(index.as.number < 0 ? index.as.number + (int64_t)list->len : index.as.number));
     return item;
 }
 
@@ -86,7 +86,7 @@ static value_t list_remove(struct starlark *run, value_t self, const struct argu
     for (size_t i = 0; i < list->len; i++) {
         run__spend(run, 1);
         if (value__equal(run, list->items[i], arguments->values[0])) {
-            take_out(run, list, i);
+            remove_item(run, list, i);
             return make_none();
         }
     }
@@ -160,7 +160,7 @@ static value_t dict_pop(struct starlark *run, value_t self, const struct argumen
     return arguments->values[1];
 }
 
-/* Takes the oldest entry out. */
+/* Removes and returns the oldest entry. */
 static struct entry pop_first(struct starlark *run, value_t self, const struct arguments *arguments, const char *type)
 {
     size_t at = 0;
@@ -257,7 +257,7 @@ const struct method_table dict_methods = {dict_table, COUNT(dict_table)};
 static value_t set_add(struct starlark *run, value_t self, const struct arguments *arguments)
 {
     arguments__count(run, arguments, 1, 1);
-    /* What is there already changes nothing. */
+    /* Adding an existing element changes nothing. */
     if (table__find(run, as_table(self), arguments->values[0]) == NULL) {
         guard__check(run, &as_table(self)->guard, "insert into", "hash table");
         table__set(run, as_table(self), arguments->values[0], make_none());
@@ -290,7 +290,7 @@ static value_t set_pop(struct starlark *run, value_t self, const struct argument
     return pop_first(run, self, arguments, "set").key;
 }
 
-/* An argument as a set: itself, or a new one of its items. */
+/* Returns the argument if it is a set, or else a new set of its items. */
 static struct table *set_of(struct starlark *run, const struct arguments *arguments, size_t index)
 {
     struct iterator iterator;
@@ -308,8 +308,9 @@ static struct table *set_of(struct starlark *run, const struct arguments *argume
     return table;
 }
 
-/* `self` combined with each argument in turn, as a new set. */
-static value_t combine(struct starlark *run, value_t self, const struct arguments *arguments, enum operation operation)
+/* Returns a new set: `self` combined with each argument in turn. */
+static value_t combine_sets(struct starlark *run, value_t self, const struct arguments *arguments,
+                            enum operation operation)
 {
     value_t made = make(KIND_SET, table__copy(run, as_table(self)));
     if (arguments->named > 0) {
@@ -323,23 +324,23 @@ static value_t combine(struct starlark *run, value_t self, const struct argument
 
 static value_t set_union(struct starlark *run, value_t self, const struct arguments *arguments)
 {
-    return combine(run, self, arguments, OPERATOR_OR);
+    return combine_sets(run, self, arguments, OPERATOR_OR);
 }
 
 static value_t set_difference(struct starlark *run, value_t self, const struct arguments *arguments)
 {
-    return combine(run, self, arguments, OPERATOR_SUBTRACT);
+    return combine_sets(run, self, arguments, OPERATOR_SUBTRACT);
 }
 
 static value_t set_intersection(struct starlark *run, value_t self, const struct arguments *arguments)
 {
-    return combine(run, self, arguments, OPERATOR_AND);
+    return combine_sets(run, self, arguments, OPERATOR_AND);
 }
 
 static value_t set_symmetric_difference(struct starlark *run, value_t self, const struct arguments *arguments)
 {
     arguments__count(run, arguments, 1, 1);
-    return combine(run, self, arguments, OPERATOR_XOR);
+    return combine_sets(run, self, arguments, OPERATOR_XOR);
 }
 
 static value_t set_issubset(struct starlark *run, value_t self, const struct arguments *arguments)

@@ -1,4 +1,4 @@
-/* Functions that every program knows: numbers and texts, made of each other and of any value. */
+/* The built-in functions that convert values to numbers and strings. */
 #include "tree.h"
 #include <math.h>
 #include <string.h>
@@ -111,7 +111,7 @@ value_t universe__float(struct starlark *run, value_t self, const struct argumen
     run__fail_plainly(run, "invalid float literal: %.*s", (int)text->len, text->at);
 }
 
-/* The same numbers in every implementation: over the characters of a string, FNV-1a for bytes. */
+/* The result is the same in every implementation: a hash over the characters of a string, or FNV-1a for bytes. */
 value_t universe__hash(struct starlark *run, value_t self, const struct arguments *arguments)
 {
     arguments__count(run, arguments, 1, 1);
@@ -140,7 +140,7 @@ static _Noreturn void bad_literal(struct starlark *run, const struct text *text,
     run__fail(run, "invalid literal with base %lld: %.*s", (long long)base, (int)text->len, text->at);
 }
 
-/* "0x…" and the like give the base, or may stand in front of digits to that base. */
+/* A prefix such as "0x" sets the base, or may precede the digits if it matches the given base. */
 static value_t parse_int(struct starlark *run, const struct text *text, int64_t base)
 {
     const char *at = text->at;
@@ -159,7 +159,7 @@ static value_t parse_int(struct starlark *run, const struct text *text, int64_t 
         used = prefix;
     } else if (base == 0) {
         used = 10;
-        /* A number that begins with 0 could be meant to the base of 8. */
+        /* A number with a leading 0 is ambiguous, because it could be octal. */
         for (size_t i = 0; len > 1 && at[0] == '0' && i < len; i++) {
             if (at[i] != '0') {
                 bad_literal(run, text, base);

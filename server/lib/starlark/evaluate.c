@@ -1,4 +1,5 @@
-/* Walks the tree. What is fast here is done here: small integers, variables; the rest is asked of operate.c and the like. */
+/* Evaluates the syntax tree. The fast paths (small integers, variables) are here, and the rest is in operate.c and
+ * others. */
 #include "tree.h"
 
 /* How a statement ended. */
@@ -29,7 +30,7 @@ static inline struct cell *cell_of(value_t slot)
     return slot.as.at;
 }
 
-static value_t variable(struct activation *act, const struct node *node)
+static value_t load_variable(struct activation *act, const struct node *node)
 {
     value_t value = node->type == NODE_LOCAL    ? act->slots[node->as.name.slot]
                     : node->type == NODE_CELL   ? cell_of(act->slots[node->as.name.slot])->value
@@ -43,7 +44,7 @@ static value_t variable(struct activation *act, const struct node *node)
               (int)node->as.name.text->len, node->as.name.text->at);
 }
 
-static value_t binary(struct activation *act, const struct node *node)
+static value_t evaluate_binary(struct activation *act, const struct node *node)
 {
     value_t a = value_of(act, node->as.part.a), b = value_of(act, node->as.part.b);
     if (a.kind == KIND_INT && b.kind == KIND_INT) {
@@ -149,7 +150,7 @@ static value_t make_function(struct activation *act, const struct definition *de
 
 static void assign(struct activation *act, const struct node *target, value_t value);
 
-static void unpack(struct activation *act, const struct block *targets, value_t value)
+static void unpack_sequence(struct activation *act, const struct block *targets, value_t value)
 {
     struct starlark *run = act->run;
     struct iterator iterator;
@@ -157,7 +158,7 @@ static void unpack(struct activation *act, const struct block *targets, value_t 
     if (!iterator__open(value, &iterator)) {
         run__fail(run, "got %s in sequence assignment", value__type(value));
     }
-    /* A target may change what is read here. */
+    /* Assigning to a target may change the sequence that is being read. */
     struct place place = act->frame->place;
     struct list *items = list__new(run, targets->len);
     while (iterator__next(run, &iterator, &item)) {
@@ -176,7 +177,7 @@ static void unpack(struct activation *act, const struct block *targets, value_t 
     run__release(run, items->items, items->size * sizeof(value_t));
 }
 
-/* The caller has set the place that errors of unpacking name. */
+/* The caller has set the position for unpacking errors. */
 static void assign(struct activation *act, const struct node *target, value_t value)
 {
     struct starlark *run = act->run;
@@ -193,7 +194,7 @@ static void assign(struct activation *act, const struct node *target, value_t va
     case NODE_LIST:
     case NODE_TUPLE:
         run__nest(run);
-        unpack(act, &target->as.list, value);
+        unpack_sequence(act, &target->as.list, value);
         break;
     case NODE_INDEX: {
         value_t of = value_of(act, target->as.part.a), index = value_of(act, target->as.part.b);
@@ -210,7 +211,7 @@ static void assign(struct activation *act, const struct node *target, value_t va
     }
 }
 
-static void collect(struct activation *act, const struct node *node, uint32_t at, value_t into)
+static void collect_items(struct activation *act, const struct node *node, uint32_t at, value_t into)
 {
     struct starlark *run = act->run;
     run__nest(run);
@@ -228,7 +229,7 @@ static void collect(struct activation *act, const struct node *node, uint32_t at
     value_t value = value_of(act, clause->value), item;
     if (clause->target == NULL) {
         if (value__true(value)) {
-            collect(act, node, at + 1, into);
+            collect_items(act, node, at + 1, into);
         }
         return;
     }
@@ -241,20 +242,20 @@ static void collect(struct activation *act, const struct node *node, uint32_t at
         run__spend(run, 1);
         act->frame->place = clause->place;
         assign(act, clause->target, item);
-        collect(act, node, at + 1, into);
+        collect_items(act, node, at + 1, into);
     }
     iterator__close(&iterator);
 }
 
-static value_t comprehension(struct activation *act, const struct node *node)
+static value_t evaluate_comprehension(struct activation *act, const struct node *node)
 {
     value_t made = node->as.comprehension.key == NULL ? make(KIND_LIST, list__new(act->run, 0))
                                                       : make(KIND_DICT, table__new(act->run, 0));
-    collect(act, node, 0, made);
+    collect_items(act, node, 0, made);
     return made;
 }
 
-/* *list and **dict behind the plain arguments: all go to `values` and `names`. */
+/* Appends *list and **dict after the plain arguments in `values` and `names`. */
 static void add_arguments(struct activation *act, const struct node *node, struct list *values, struct list *names)
 {
     struct starlark *run = act->run;
@@ -310,7 +311,7 @@ static value_t call_with_lists(struct activation *act, const struct node *node, 
     return value__call(run, function, &arguments);
 }
 
-/* The method that `node` names of this value, when it is a built-in one. */
+/* Returns the built-in method of this value that `node` names, or NULL. */
 static const struct method *method_of(const struct node *node, value_t of)
 {
     switch ((enum kind)of.kind) {
@@ -329,7 +330,7 @@ static const struct method *method_of(const struct node *node, value_t of)
     }
 }
 
-static value_t field(struct activation *act, const struct node *node, value_t of)
+static value_t evaluate_field(struct activation *act, const struct node *node, value_t of)
 {
     value_t value;
     act->frame->place = node->place;
@@ -339,7 +340,7 @@ static value_t field(struct activation *act, const struct node *node, value_t of
     return value;
 }
 
-static value_t call(struct activation *act, const struct node *node)
+static value_t evaluate_call(struct activation *act, const struct node *node)
 {
     struct starlark *run = act->run;
     const struct node *callee = node->as.call.function;
@@ -347,18 +348,18 @@ static value_t call(struct activation *act, const struct node *node)
     value_t function;
     run__spend(run, 1);
     if (callee->type == NODE_DOT) {
-        /* A method is called without making a value of it first. */
+        /* A method is called without creating a bound method first. */
         function = value_of(act, callee->as.dot.of);
         method = method_of(callee, function);
         if (method == NULL) {
-            function = field(act, callee, function);
+            function = evaluate_field(act, callee, function);
         }
     } else {
         function = value_of(act, callee);
     }
     if (node->as.call.list != NULL || node->as.call.dict != NULL) {
         if (method != NULL) {
-            function = field(act, callee, function);
+            function = evaluate_field(act, callee, function);
         }
         return call_with_lists(act, node, function);
     }
@@ -387,7 +388,7 @@ static value_t call(struct activation *act, const struct node *node)
     act->frame->place = node->place;
     value_t result;
     if (definition != NULL) {
-        /* The arguments already lie where the function wants its variables. */
+        /* The arguments are already in the slots of the function's variables. */
         struct frame frame = {.up = act->frame, .name = definition->name, .place = definition->place};
         result = evaluate__function(run, function.as.at, values, &frame);
     } else {
@@ -406,7 +407,7 @@ static value_t call(struct activation *act, const struct node *node)
     return result;
 }
 
-static value_t slice(struct activation *act, const struct node *node)
+static value_t evaluate_slice(struct activation *act, const struct node *node)
 {
     value_t parts[4] = {0};
     struct node *const nodes[] = {node->as.part.a, node->as.part.b, node->as.part.c, node->as.part.d};
@@ -427,14 +428,14 @@ static value_t evaluate(struct activation *act, const struct node *node)
     case NODE_CELL:
     case NODE_OUTER:
     case NODE_GLOBAL:
-        return variable(act, node);
+        return load_variable(act, node);
     case NODE_LIST:
     case NODE_TUPLE:
         return make_list(act, node);
     case NODE_DICT:
         return make_dict(act, node);
     case NODE_COMPREHENSION:
-        return comprehension(act, node);
+        return evaluate_comprehension(act, node);
     case NODE_LAMBDA:
         return make_function(act, node->as.function.definition);
     case NODE_UNARY: {
@@ -445,7 +446,7 @@ static value_t evaluate(struct activation *act, const struct node *node)
     case NODE_NOT:
         return make_bool(!value__true(value_of(act, node->as.part.a)));
     case NODE_BINARY:
-        return binary(act, node);
+        return evaluate_binary(act, node);
     case NODE_AND:
     case NODE_OR: {
         value_t value = value_of(act, node->as.part.a);
@@ -454,16 +455,16 @@ static value_t evaluate(struct activation *act, const struct node *node)
     case NODE_CONDITIONAL:
         return value_of(act, value__true(value_of(act, node->as.part.a)) ? node->as.part.b : node->as.part.c);
     case NODE_CALL:
-        return call(act, node);
+        return evaluate_call(act, node);
     case NODE_DOT:
-        return field(act, node, value_of(act, node->as.dot.of));
+        return evaluate_field(act, node, value_of(act, node->as.dot.of));
     case NODE_INDEX: {
         value_t of = value_of(act, node->as.part.a), index = value_of(act, node->as.part.b);
         act->frame->place = node->place;
         return value__index(act->run, of, index);
     }
     default:
-        return slice(act, node);
+        return evaluate_slice(act, node);
     }
 }
 
@@ -545,7 +546,7 @@ static enum flow run_statement(struct activation *act, const struct node *node)
     case NODE_FOR:
         return run_for(act, node);
     case NODE_DEF: {
-        /* The function may call itself by its name: the variable is there before the value. */
+        /* The function may refer to itself by name, so the variable exists before the value. */
         value_t function = make_function(act, node->as.function.definition);
         assign(act, node->as.function.target, function);
         return FLOW_NEXT;
@@ -578,7 +579,7 @@ static enum flow run_block(struct activation *act, const struct block *block)
     return FLOW_NEXT;
 }
 
-/* `slots` begins with the parameters; there is room for all variables. `frame` has not been entered yet. */
+/* `slots` begins with the parameters and has space for all variables. `frame` has not been entered yet. */
 value_t evaluate__function(struct starlark *run, const struct function *function, value_t *slots, struct frame *frame)
 {
     const struct definition *definition = function->definition;

@@ -1,11 +1,9 @@
-/*
- * Makes the tree of expressions. An error stands where the token that does not fit ends, or begins when an expression
- * was wanted: these are the positions of the Go implementation.
- */
+/* Parses expressions. An error's position is the end of the unexpected token, or its start if an expression was
+ * expected, as in the Go implementation. */
 #include "parser.h"
 #include <stdio.h>
 
-/* How strongly operators bind, from the weakest on. */
+/* Operator precedence, lowest first. */
 enum binding {
     BINDS_OR,
     BINDS_AND,
@@ -53,7 +51,7 @@ static void parameter_add(struct parser *parser, struct parameters *parameters, 
     parameters->items[parameters->len++] = parameter;
 }
 
-/* Up to `end`, which stays. The order in the frame is: by position, by name only, *list, **dict. */
+/* Parses up to `end`, which is not consumed. The order in the frame is: positional, keyword-only, *list, **dict. */
 void expression__parameters(struct parser *parser, struct definition *definition, const char *end)
 {
     struct parameters parameters = {0};
@@ -196,7 +194,7 @@ struct node *expression__loop_variables(struct parser *parser)
     return tuple;
 }
 
-/* Behind the item: `for …` up to the closing bracket. */
+/* Parses what follows the item, from `for` to the closing bracket. */
 static struct node *parse_comprehension(struct parser *parser, struct place place, struct node *key, struct node *item,
                                         const char *end)
 {
@@ -366,7 +364,7 @@ static void argument_name_add(struct parser *parser, struct node *call, struct t
     call->as.call.names[call->as.call.named++] = name;
 }
 
-/* One of: value, name=value, *list, **dict; they come in this order. */
+/* Parses one of value, name=value, *list and **dict, which must come in this order. */
 static void parse_argument(struct parser *parser, struct node *call)
 {
     struct starlark *run = parser->run;

@@ -2,7 +2,7 @@
 #include "core.h"
 #include <math.h>
 
-/* The next value for `%`: of a tuple in turn, or the only one. */
+/* Returns the next operand of `%`: the next item of a tuple, or the single value. */
 static value_t next_operand(struct starlark *run, value_t with, size_t *used)
 {
     size_t len = with.kind == KIND_TUPLE ? as_tuple(with)->len : 1;
@@ -55,7 +55,7 @@ static void write_one_character(struct writer *writer, value_t value)
     write__character(writer, (uint32_t)value.as.number);
 }
 
-static void convert(struct writer *writer, char conversion, value_t value)
+static void write_conversion(struct writer *writer, char conversion, value_t value)
 {
     switch (conversion) {
     case 's':
@@ -91,7 +91,7 @@ static void convert(struct writer *writer, char conversion, value_t value)
     }
 }
 
-/* The value of "%(name)s"; *at stands behind the bracket and is moved behind the closing one. */
+/* Returns the value for "%(name)s". *at points after the opening parenthesis, and is moved past the closing one. */
 static value_t operand_by_name(struct starlark *run, value_t with, const char **at, const char *end)
 {
     const char *close = memchr(*at, ')', (size_t)(end - *at));
@@ -140,7 +140,7 @@ struct text *text__percent(struct starlark *run, const struct text *format, valu
         if (at == end) {
             run__fail(run, "incomplete format");
         }
-        convert(&writer, *at++, operand);
+        write_conversion(&writer, *at++, operand);
     }
     if (with.kind == KIND_TUPLE ? used < as_tuple(with)->len : used == 0 && with.kind != KIND_DICT) {
         run__fail(run, "too many arguments for format string");
@@ -148,13 +148,13 @@ struct text *text__percent(struct starlark *run, const struct text *format, valu
     return write__done(&writer);
 }
 
-/* Which fields of format() have had a number so far. */
+/* How the fields of format() have been numbered so far. */
 struct numbering {
     bool automatic, manual;
     size_t next;
 };
 
-/* The number that the digits at `at` mean; false when they are none or a number too large for any argument. */
+/* Parses the digits at `at`. Returns false if they are not digits, or are too large for an argument's index. */
 static bool is_index(const char *at, size_t len, size_t *index)
 {
     *index = 0;
@@ -206,7 +206,7 @@ static value_t field_value(struct starlark *run, const struct arguments *argumen
     return arguments->values[index];
 }
 
-/* What stands between { and }: NAME, NAME!s or NAME!r. */
+/* Formats the field between { and }: NAME, NAME!s or NAME!r. */
 static void write_field(struct writer *writer, const struct arguments *arguments, const char *at, const char *end,
                         struct numbering *numbering)
 {
@@ -229,7 +229,7 @@ static void write_field(struct writer *writer, const struct arguments *arguments
         run__fail_plainly(run, "format spec features not supported in replacement fields: %.*s", (int)(end - colon - 1),
                           colon + 1);
     }
-    convert(writer, conversion, value);
+    write_conversion(writer, conversion, value);
 }
 
 value_t method__format(struct starlark *run, value_t self, const struct arguments *arguments)

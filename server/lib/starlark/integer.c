@@ -1,11 +1,9 @@
-/*
- * Whole numbers of any size. What fits 64 bits is a plain machine number; everything else has a sign and limbs of 32
- * bits, the lowest first. Results go back to machine numbers as soon as they fit.
- */
+/* Integers of any size. One that fits 64 bits is a machine integer. Any other has a sign and 32-bit limbs, lowest
+ * first. Results become machine integers again whenever they fit. */
 #include "core.h"
 #include <math.h>
 
-/* Either kind, seen as limbs. */
+/* Either kind of integer, as limbs. */
 struct number {
     bool negative;
     uint32_t len;
@@ -13,7 +11,7 @@ struct number {
     uint32_t own[2];
 };
 
-static void look(value_t value, struct number *out)
+static void view_as_limbs(value_t value, struct number *out)
 {
     if (value.kind == KIND_BIG) {
         const struct big *big = as_big(value);
@@ -39,8 +37,8 @@ static struct big *big_new(struct starlark *run, size_t len)
     return big;
 }
 
-/* Cuts zeros off the top, and makes a machine number of what fits. */
-static value_t settle(struct big *big)
+/* Removes leading zero limbs, and returns a machine integer if the value fits. */
+static value_t normalize(struct big *big)
 {
     while (big->len > 0 && big->limbs[big->len - 1] == 0) {
         big->len--;
@@ -57,7 +55,7 @@ static value_t settle(struct big *big)
     return make(KIND_BIG, big);
 }
 
-static int compare_sizes(const struct number *a, const struct number *b)
+static int compare_magnitudes(const struct number *a, const struct number *b)
 {
     if (a->len != b->len) {
         return a->len > b->len ? 1 : -1;
@@ -70,7 +68,7 @@ static int compare_sizes(const struct number *a, const struct number *b)
     return 0;
 }
 
-static value_t add_sizes(struct starlark *run, const struct number *a, const struct number *b, bool negative)
+static value_t add_magnitudes(struct starlark *run, const struct number *a, const struct number *b, bool negative)
 {
     if (a->len < b->len) {
         const struct number *other = a;
@@ -86,11 +84,11 @@ static value_t add_sizes(struct starlark *run, const struct number *a, const str
     }
     sum->limbs[a->len] = (uint32_t)carry;
     sum->negative = negative;
-    return settle(sum);
+    return normalize(sum);
 }
 
-/* |a| - |b|, where a is not smaller. */
-static value_t subtract_sizes(struct starlark *run, const struct number *a, const struct number *b, bool negative)
+/* Returns |a| - |b|, where |a| >= |b|. */
+static value_t subtract_magnitudes(struct starlark *run, const struct number *a, const struct number *b, bool negative)
 {
     struct big *rest = big_new(run, a->len);
     int64_t carry = 0;
@@ -100,22 +98,22 @@ static value_t subtract_sizes(struct starlark *run, const struct number *a, cons
         carry >>= 32;
     }
     rest->negative = negative;
-    return settle(rest);
+    return normalize(rest);
 }
 
-static value_t add(struct starlark *run, value_t a, value_t b, bool subtract)
+static value_t add_numbers(struct starlark *run, value_t a, value_t b, bool subtract)
 {
     struct number left, right;
-    look(a, &left);
-    look(b, &right);
+    view_as_limbs(a, &left);
+    view_as_limbs(b, &right);
     right.negative ^= subtract;
     if (left.negative == right.negative) {
-        return add_sizes(run, &left, &right, left.negative);
+        return add_magnitudes(run, &left, &right, left.negative);
     }
-    if (compare_sizes(&left, &right) >= 0) {
-        return subtract_sizes(run, &left, &right, left.negative);
+    if (compare_magnitudes(&left, &right) >= 0) {
+        return subtract_magnitudes(run, &left, &right, left.negative);
     }
-    return subtract_sizes(run, &right, &left, right.negative);
+    return subtract_magnitudes(run, &right, &left, right.negative);
 }
 
 value_t integer__add(struct starlark *run, value_t a, value_t b)
@@ -124,7 +122,7 @@ value_t integer__add(struct starlark *run, value_t a, value_t b)
     if (a.kind == KIND_INT && b.kind == KIND_INT && !__builtin_add_overflow(a.as.number, b.as.number, &sum)) {
         return make_int(sum);
     }
-    return add(run, a, b, false);
+    return add_numbers(run, a, b, false);
 }
 
 value_t integer__subtract(struct starlark *run, value_t a, value_t b)
@@ -133,7 +131,7 @@ value_t integer__subtract(struct starlark *run, value_t a, value_t b)
     if (a.kind == KIND_INT && b.kind == KIND_INT && !__builtin_sub_overflow(a.as.number, b.as.number, &rest)) {
         return make_int(rest);
     }
-    return add(run, a, b, true);
+    return add_numbers(run, a, b, true);
 }
 
 value_t integer__negate(struct starlark *run, value_t a)
@@ -148,8 +146,8 @@ value_t integer__multiply(struct starlark *run, value_t a, value_t b)
         return make_int(product);
     }
     struct number left, right;
-    look(a, &left);
-    look(b, &right);
+    view_as_limbs(a, &left);
+    view_as_limbs(b, &right);
     struct big *big = big_new(run, (size_t)left.len + right.len);
     big->negative = left.negative != right.negative;
     memset(big->limbs, 0, big->len * sizeof(uint32_t));
@@ -163,10 +161,10 @@ value_t integer__multiply(struct starlark *run, value_t a, value_t b)
         }
         big->limbs[i + right.len] = (uint32_t)carry;
     }
-    return settle(big);
+    return normalize(big);
 }
 
-/* Divides by one limb in place; returns the rest. */
+/* Divides by one limb in place, and returns the remainder. */
 static uint32_t divide_small(uint32_t *limbs, uint32_t len, uint32_t by)
 {
     uint64_t rest = 0;
@@ -178,12 +176,10 @@ static uint32_t divide_small(uint32_t *limbs, uint32_t len, uint32_t by)
     return (uint32_t)rest;
 }
 
-/*
- * Long division as on paper, with limbs for digits. Both are shifted so that the divisor's top bit is set; the digit that
- * its two highest limbs suggest is then at most one too high after the correction below.
- */
-static void divide_sizes(struct starlark *run, const struct number *a, const struct number *b, struct big *quotient,
-                         struct big *rest)
+/* Long division with limbs as digits. Both numbers are shifted so that the divisor's top bit is set. The digit
+ * estimated from its two highest limbs is then at most one too high after the correction below. */
+static void divide_magnitudes(struct starlark *run, const struct number *a, const struct number *b,
+                              struct big *quotient, struct big *rest)
 {
     const uint32_t n = b->len, m = a->len - n;
     const int shift = __builtin_clz(b->limbs[n - 1]);
@@ -249,10 +245,10 @@ value_t integer__divide(struct starlark *run, value_t a, value_t b, value_t *res
         return make_int(quotient);
     }
     struct number dividend, divisor;
-    look(a, &dividend);
-    look(b, &divisor);
+    view_as_limbs(a, &dividend);
+    view_as_limbs(b, &divisor);
     value_t quotient = make_int(0);
-    if (compare_sizes(&dividend, &divisor) < 0) {
+    if (compare_magnitudes(&dividend, &divisor) < 0) {
         *rest = a;
     } else {
         struct big *down = big_new(run, (size_t)dividend.len - divisor.len + 1);
@@ -262,14 +258,14 @@ value_t integer__divide(struct starlark *run, value_t a, value_t b, value_t *res
             left->limbs[0] = divide_small(down->limbs, dividend.len, divisor.limbs[0]);
             left->len = 1;
         } else {
-            divide_sizes(run, &dividend, &divisor, down, left);
+            divide_magnitudes(run, &dividend, &divisor, down, left);
         }
         down->negative = dividend.negative != divisor.negative;
         left->negative = dividend.negative;
-        quotient = settle(down);
-        *rest = settle(left);
+        quotient = normalize(down);
+        *rest = normalize(left);
     }
-    /* That was rounded towards 0. */
+    /* The quotient was rounded towards 0, but must be rounded down. */
     if (integer__sign(*rest) != 0 && dividend.negative != divisor.negative) {
         *rest = integer__add(run, *rest, b);
         return integer__subtract(run, quotient, make_int(1));
@@ -277,7 +273,7 @@ value_t integer__divide(struct starlark *run, value_t a, value_t b, value_t *res
     return quotient;
 }
 
-/* Limb `i` of the two's complement, which goes on for ever; *carry begins with 1. */
+/* Returns limb `i` of the infinite two's complement. *carry starts at 1. */
 static uint32_t complement_limb(const struct number *a, uint32_t i, uint32_t *carry)
 {
     uint32_t limb = i < a->len ? a->limbs[i] : 0;
@@ -296,8 +292,8 @@ value_t integer__bits(struct starlark *run, char operation, value_t a, value_t b
         return make_int(operation == '&' ? x & y : operation == '|' ? x | y : x ^ y);
     }
     struct number left, right;
-    look(a, &left);
-    look(b, &right);
+    view_as_limbs(a, &left);
+    view_as_limbs(b, &right);
     uint32_t len = (left.len > right.len ? left.len : right.len) + 1, carry_left = 1, carry_right = 1;
     struct big *made = big_new(run, len);
     for (uint32_t i = 0; i < len; i++) {
@@ -312,13 +308,13 @@ value_t integer__bits(struct starlark *run, char operation, value_t a, value_t b
         }
         made->negative = true;
     }
-    return settle(made);
+    return normalize(made);
 }
 
 value_t integer__shift(struct starlark *run, value_t a, int64_t left)
 {
     struct number number;
-    look(a, &number);
+    view_as_limbs(a, &number);
     if (left >= 0) {
         uint32_t limbs = (uint32_t)(left / 32), bits = (uint32_t)(left % 32);
         struct big *made = big_new(run, (size_t)number.len + limbs + 1);
@@ -329,7 +325,7 @@ value_t integer__shift(struct starlark *run, value_t a, int64_t left)
             made->limbs[i + limbs] |= (uint32_t)moved;
             made->limbs[i + limbs + 1] = (uint32_t)(moved >> 32);
         }
-        return settle(made);
+        return normalize(made);
     }
     uint64_t right = 0 - (uint64_t)left;
     if (right / 32 >= number.len) {
@@ -346,7 +342,7 @@ value_t integer__shift(struct starlark *run, value_t a, int64_t left)
         made->limbs[i - limbs] = (uint32_t)((high << 32 | number.limbs[i]) >> bits);
     }
     made->negative = number.negative;
-    value_t moved = settle(made);
+    value_t moved = normalize(made);
     return lost && number.negative ? integer__subtract(run, moved, make_int(1)) : moved;
 }
 
@@ -364,18 +360,18 @@ int integer__compare(value_t a, value_t b)
         return (a.as.number > b.as.number) - (a.as.number < b.as.number);
     }
     struct number left, right;
-    look(a, &left);
-    look(b, &right);
+    view_as_limbs(a, &left);
+    view_as_limbs(b, &right);
     if (left.negative != right.negative) {
         return left.negative ? -1 : 1;
     }
-    return left.negative ? compare_sizes(&right, &left) : compare_sizes(&left, &right);
+    return left.negative ? compare_magnitudes(&right, &left) : compare_magnitudes(&left, &right);
 }
 
 uint32_t integer__hash(value_t a)
 {
     struct number number;
-    look(a, &number);
+    view_as_limbs(a, &number);
     uint64_t hash = number.negative;
     for (uint32_t i = 0; i < number.len; i++) {
         hash = (hash ^ number.limbs[i]) * 0xff51afd7ed558ccdu;
@@ -384,7 +380,7 @@ uint32_t integer__hash(value_t a)
     return (uint32_t)hash;
 }
 
-/* Rounds to the nearest, to even when two are as near: the highest 64 bits decide, and whether anything is below. */
+/* Rounds to nearest, ties to even. The result depends on the highest 64 bits and on whether any lower bit is set. */
 double integer__to_float(value_t a)
 {
     if (a.kind == KIND_INT) {
@@ -424,7 +420,7 @@ value_t integer__from_unsigned(struct starlark *run, uint64_t number)
     struct big *big = big_new(run, 2);
     big->limbs[0] = (uint32_t)number;
     big->limbs[1] = (uint32_t)(number >> 32);
-    return settle(big);
+    return normalize(big);
 }
 
 static unsigned digit_of(char letter)
@@ -474,7 +470,7 @@ bool integer__parse(struct starlark *run, const char *at, size_t len, unsigned b
             big->limbs[big->len++] = (uint32_t)carry;
         }
     }
-    *out = settle(big);
+    *out = normalize(big);
     return true;
 }
 
@@ -483,9 +479,9 @@ void integer__write(struct writer *writer, value_t a, unsigned base, bool upper)
     const char *digits = upper ? "0123456789ABCDEF" : "0123456789abcdef";
     struct starlark *run = writer->run;
     struct number number;
-    look(a, &number);
+    view_as_limbs(a, &number);
     uint32_t len = number.len;
-    /* Each limb gives at most 11 digits to the base of 8. */
+    /* Each limb gives at most 11 octal digits. */
     size_t size = (size_t)len * 11 + 2, at = size;
     uint32_t *limbs = run__block(run, len * sizeof(uint32_t) + 1);
     char *text = run__block(run, size);

@@ -1,5 +1,4 @@
-/* Functions that every program knows: containers and ranges, made of anything that can be iterated, and what is asked of
- * all their items. */
+/* The built-in functions that create containers and ranges, or that work on all items of an iterable. */
 #include "tree.h"
 #include <string.h>
 
@@ -19,7 +18,7 @@ static value_t call_key(struct starlark *run, value_t key, value_t item)
     return value__call(run, key, &arguments);
 }
 
-/* Whether the first item that is as true as `wanted` exists. */
+/* Whether any item has the truth value `wanted`. */
 static bool has_item(struct starlark *run, const struct arguments *arguments, bool wanted)
 {
     struct iterator iterator;
@@ -79,7 +78,7 @@ value_t universe__len(struct starlark *run, value_t self, const struct arguments
     return make_int(len);
 }
 
-/* A new list of an iterable's items; empty without an argument. */
+/* Returns a new list of an iterable's items, or an empty one without an argument. */
 static struct list *list_of(struct starlark *run, const struct arguments *arguments, size_t min)
 {
     struct iterator iterator;
@@ -119,7 +118,7 @@ value_t universe__reversed(struct starlark *run, value_t self, const struct argu
     return make(KIND_LIST, list);
 }
 
-static value_t extreme(struct starlark *run, const struct arguments *arguments, const char *operation)
+static value_t find_extreme(struct starlark *run, const struct arguments *arguments, const char *operation)
 {
     static const char *const names[] = {"key"};
     value_t key = {0}, over, item, best = {0}, best_key = {0};
@@ -161,12 +160,12 @@ static value_t extreme(struct starlark *run, const struct arguments *arguments, 
 
 value_t universe__max(struct starlark *run, value_t self, const struct arguments *arguments)
 {
-    return extreme(run, arguments, ">");
+    return find_extreme(run, arguments, ">");
 }
 
 value_t universe__min(struct starlark *run, value_t self, const struct arguments *arguments)
 {
-    return extreme(run, arguments, "<");
+    return find_extreme(run, arguments, "<");
 }
 
 value_t universe__range(struct starlark *run, value_t self, const struct arguments *arguments)
@@ -218,9 +217,9 @@ static inline bool is_before(struct starlark *run, const struct sortable *a, con
     return value__compare(run, a->key, b->key, "<") < 0;
 }
 
-/* Merges runs of growing length, so that equal items keep their order. With `down` the greatest comes first. */
-static struct sortable *sort(struct starlark *run, struct sortable *items, struct sortable *other, size_t len,
-                             bool down)
+/* A stable bottom-up merge sort. With `down`, the greatest item comes first. */
+static struct sortable *merge_sort(struct starlark *run, struct sortable *items, struct sortable *other, size_t len,
+                                   bool down)
 {
     for (size_t width = 1; width < len; width *= 2) {
         run__spend(run, len);
@@ -269,7 +268,7 @@ value_t universe__sorted(struct starlark *run, value_t self, const struct argume
         item = list->items[i];
         items[i] = (struct sortable){.key = call_key(run, options[0], item), .item = item};
     }
-    const struct sortable *sorted = sort(run, items, other, len, options[1].as.number != 0);
+    const struct sortable *sorted = merge_sort(run, items, other, len, options[1].as.number != 0);
     for (size_t i = 0; i < len; i++) {
         list->items[i] = sorted[i].item;
     }

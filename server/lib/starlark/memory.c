@@ -1,9 +1,7 @@
-/*
- * The arena of an evaluation, its limits, and how failures end it.
+/* The arena of an evaluation, its limits, and the handling of failures.
  *
- * Nothing is released one by one: a failure jumps out from wherever it happens, and starlark_close() frees the chunks.
- * Only blocks that outgrew their list or dict are used again, by size.
- */
+ * Nothing is freed individually. A failure jumps out from wherever it happens, and starlark_close() frees the chunks.
+ * Only the blocks that a list or dict has outgrown are reused, by size. */
 #include "core.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,7 +10,7 @@
 enum {
     CHUNK_BYTES = 32 << 10,
     CHUNK_BYTES_MAX = 1 << 20,
-    TICK_STEPS = 4096 /* between two looks at the clock */
+    TICK_STEPS = 4096 /* between checks of the clock */
 };
 
 static void chunk_add(struct starlark *run, size_t bytes)
@@ -56,14 +54,14 @@ void *run__allocate(struct starlark *run, size_t bytes)
     return made;
 }
 
-static unsigned room_class(size_t bytes)
+static unsigned size_class(size_t bytes)
 {
     return bytes <= 16 ? 4 : 64 - (unsigned)__builtin_clzll(bytes - 1);
 }
 
 void *run__block(struct starlark *run, size_t bytes)
 {
-    unsigned class = room_class(bytes);
+    unsigned class = size_class(bytes);
     if (class >= ROOM_CLASSES) {
         run__limit(run, STARLARK_OUT_OF_MEMORY);
     }
@@ -80,7 +78,7 @@ void run__release(struct starlark *run, void *block, size_t bytes)
     if (block == NULL) {
         return;
     }
-    unsigned class = room_class(bytes);
+    unsigned class = size_class(bytes);
     memcpy(block, &run->spare[class], sizeof(void *));
     run->spare[class] = block;
 }
@@ -101,7 +99,7 @@ uint64_t run__now_ms(void)
     return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
 }
 
-/* `left` went below 0 by the steps that are counted here. */
+/* Called when `steps` have made `left` negative. */
 void run__tick(struct starlark *run, int64_t steps)
 {
     int64_t counted = TICK_STEPS - run->left;
@@ -118,7 +116,7 @@ void run__tick(struct starlark *run, int64_t steps)
     }
 }
 
-/* The calls that were going on, the outermost first. */
+/* Lists the active calls, outermost first. */
 static void write_traceback(struct starlark *run)
 {
     struct starlark_error *error = &run->error;
@@ -132,7 +130,7 @@ static void write_traceback(struct starlark *run)
         frame = up;
     }
     size_t len = (size_t)snprintf(error->traceback, sizeof(error->traceback), "Traceback (most recent call last):\n");
-    /* Room for the last line is kept. */
+    /* Reserve space for the last line. */
     const size_t max = sizeof(error->traceback) - sizeof(error->text) - 128;
     for (frame = reversed; frame != NULL && len < max; frame = frame->up) {
         if (frame->builtin) {
@@ -150,7 +148,7 @@ static void write_traceback(struct starlark *run)
              last != NULL ? last : "", error->text);
 }
 
-/* A text that was cut must not end within a character. */
+/* A truncated text must not end within a character. */
 static void trim_text(char *text, size_t size)
 {
     size_t len = strlen(text);
@@ -166,7 +164,7 @@ static void trim_text(char *text, size_t size)
     text[len] = '\0';
 }
 
-static _Noreturn void leave(struct starlark *run, enum starlark_status status)
+static _Noreturn void abort_evaluation(struct starlark *run, enum starlark_status status)
 {
     struct starlark_error *error = &run->error;
     error->status = status;
@@ -192,7 +190,7 @@ void run__limit(struct starlark *run, enum starlark_status status)
         [STARLARK_TIMEOUT] = "timeout",
     };
     snprintf(run->error.text, sizeof(run->error.text), "%s", texts[status]);
-    leave(run, status);
+    abort_evaluation(run, status);
 }
 
 void run__refuse(struct starlark *run, struct place place, const char *format, ...)
@@ -221,7 +219,7 @@ void run__fail(struct starlark *run, const char *format, ...)
     va_start(arguments, format);
     vsnprintf(run->error.text + len, sizeof(run->error.text) - len, format, arguments);
     va_end(arguments);
-    leave(run, STARLARK_FAILED);
+    abort_evaluation(run, STARLARK_FAILED);
 }
 
 void run__fail_plainly(struct starlark *run, const char *format, ...)
@@ -230,5 +228,5 @@ void run__fail_plainly(struct starlark *run, const char *format, ...)
     va_start(arguments, format);
     vsnprintf(run->error.text, sizeof(run->error.text), format, arguments);
     va_end(arguments);
-    leave(run, STARLARK_FAILED);
+    abort_evaluation(run, STARLARK_FAILED);
 }

@@ -2,7 +2,7 @@
 #include "core.h"
 #include <math.h>
 
-/* A shift to the left by more would be a large number in one step. */
+/* A larger left shift would create a huge number in one step. */
 enum { SHIFT_MAX = 512 };
 
 static const char *const operator_names[] = {
@@ -27,7 +27,7 @@ static const char *const operator_names[] = {
     [OPERATOR_NOT_IN] = "not in",
 };
 
-static _Noreturn void unknown(struct starlark *run, enum operation operation, value_t a, value_t b)
+static _Noreturn void fail_unknown_operation(struct starlark *run, enum operation operation, value_t a, value_t b)
 {
     run__fail(run, "unknown binary op: %s %s %s", value__type(a), operator_names[operation], value__type(b));
 }
@@ -70,11 +70,11 @@ static value_t calculate_floats(struct starlark *run, enum operation operation, 
         }
         return make_float(real__modulo(x, y));
     default:
-        unknown(run, operation, a, b);
+        fail_unknown_operation(run, operation, a, b);
     }
 }
 
-static value_t shift(struct starlark *run, enum operation operation, value_t a, value_t b)
+static value_t shift_integer(struct starlark *run, enum operation operation, value_t a, value_t b)
 {
     if (!value__is_integer(b)) {
         run__fail(run, "got %s, want int", value__type(b));
@@ -151,8 +151,8 @@ static value_t join_tuples(struct starlark *run, value_t a, value_t b)
     return make(KIND_TUPLE, tuple);
 }
 
-/* `len` pieces of `size` bytes, written `times` times behind each other. */
-static void repeat(struct starlark *run, char *to, const void *from, size_t bytes, size_t times)
+/* Writes `times` consecutive copies of `len` items of `size` bytes. */
+static void repeat_items(struct starlark *run, char *to, const void *from, size_t bytes, size_t times)
 {
     run__spend(run, bytes * times / 64);
     if (bytes == 1) {
@@ -181,7 +181,7 @@ static value_t multiply_sequence(struct starlark *run, value_t of, value_t by)
     if (of.kind == KIND_LIST) {
         struct list *list = list__new(run, count);
         if (count > 0) {
-            repeat(run, (char *)list->items, as_list(of)->items, (size_t)len * sizeof(value_t), (size_t)times);
+            repeat_items(run, (char *)list->items, as_list(of)->items, (size_t)len * sizeof(value_t), (size_t)times);
         }
         list->len = count;
         return make(KIND_LIST, list);
@@ -189,13 +189,13 @@ static value_t multiply_sequence(struct starlark *run, value_t of, value_t by)
     if (of.kind == KIND_TUPLE) {
         struct tuple *tuple = tuple__new(run, count);
         if (count > 0) {
-            repeat(run, (char *)tuple->items, as_tuple(of)->items, (size_t)len * sizeof(value_t), (size_t)times);
+            repeat_items(run, (char *)tuple->items, as_tuple(of)->items, (size_t)len * sizeof(value_t), (size_t)times);
         }
         return make(KIND_TUPLE, tuple);
     }
     char *bytes = run__allocate(run, count);
     if (count > 0) {
-        repeat(run, bytes, as_text(of)->at, (size_t)len, (size_t)times);
+        repeat_items(run, bytes, as_text(of)->at, (size_t)len, (size_t)times);
     }
     const struct text text = {.at = bytes, .len = count};
     return make(of.kind, text__part(run, &text, 0, count));
@@ -206,7 +206,7 @@ static bool is_repeatable(value_t value)
     return value.kind == KIND_LIST || value.kind == KIND_TUPLE || value.kind == KIND_STRING || value.kind == KIND_BYTES;
 }
 
-/* Those entries of `a` that `b` has, or has not. */
+/* Returns the entries of `a` that are, or are not, in `b`. */
 static struct table *select_keys(struct starlark *run, struct table *out, const struct table *a, const struct table *b,
                                  bool has)
 {
@@ -239,7 +239,7 @@ static value_t calculate_sets(struct starlark *run, enum operation operation, va
         select_keys(run, made, right, left, false);
         break;
     default:
-        unknown(run, operation, a, b);
+        fail_unknown_operation(run, operation, a, b);
     }
     return make(KIND_SET, made);
 }
@@ -296,11 +296,11 @@ static bool contains(struct starlark *run, enum operation operation, value_t ite
         iterator__close(&iterator);
         return false;
     default:
-        unknown(run, operation == OPERATOR_NOT_IN ? OPERATOR_IN : operation, item, in);
+        fail_unknown_operation(run, operation == OPERATOR_NOT_IN ? OPERATOR_IN : operation, item, in);
     }
 }
 
-/* a <= b and the like for sets: whether one holds the other. */
+/* For sets, a <= b and the like test for subsets. */
 static bool compare_sets(struct starlark *run, enum operation operation, const struct table *a, const struct table *b)
 {
     if (operation == OPERATOR_GREATER || operation == OPERATOR_GREATER_EQUAL) {
@@ -321,7 +321,7 @@ static bool compare_sets(struct starlark *run, enum operation operation, const s
     return true;
 }
 
-static bool compare(struct starlark *run, enum operation operation, value_t a, value_t b)
+static bool compare_ordered(struct starlark *run, enum operation operation, value_t a, value_t b)
 {
     if (a.kind == KIND_SET && b.kind == KIND_SET) {
         return compare_sets(run, operation, as_table(a), as_table(b));
@@ -344,7 +344,7 @@ value_t value__binary(struct starlark *run, enum operation operation, value_t a,
     case OPERATOR_LESS_EQUAL:
     case OPERATOR_GREATER:
     case OPERATOR_GREATER_EQUAL:
-        return make_bool(compare(run, operation, a, b));
+        return make_bool(compare_ordered(run, operation, a, b));
     case OPERATOR_IN:
     case OPERATOR_NOT_IN:
         return make_bool(contains(run, operation, a, b) == (operation == OPERATOR_IN));
@@ -352,7 +352,7 @@ value_t value__binary(struct starlark *run, enum operation operation, value_t a,
         break;
     }
     if (value__is_integer(a) && (operation == OPERATOR_LEFT || operation == OPERATOR_RIGHT)) {
-        return shift(run, operation, a, b);
+        return shift_integer(run, operation, a, b);
     }
     if (value__is_integer(a) && value__is_integer(b)) {
         return calculate_integers(run, operation, a, b);
@@ -370,7 +370,7 @@ value_t value__binary(struct starlark *run, enum operation operation, value_t a,
         return multiply_sequence(run, b, a);
     }
     if (a.kind != b.kind) {
-        unknown(run, operation, a, b);
+        fail_unknown_operation(run, operation, a, b);
     }
     if (a.kind == KIND_SET) {
         return calculate_sets(run, operation, a, b);
@@ -389,7 +389,7 @@ value_t value__binary(struct starlark *run, enum operation operation, value_t a,
         table__update(run, made, as_table(b));
         return make(KIND_DICT, made);
     }
-    unknown(run, operation, a, b);
+    fail_unknown_operation(run, operation, a, b);
 }
 
 value_t value__assign_binary(struct starlark *run, enum operation operation, value_t a, value_t b)
@@ -418,7 +418,7 @@ value_t value__unary(struct starlark *run, char operation, value_t a)
         if (operation == '-') {
             return integer__negate(run, a);
         }
-        /* The complement is one less than the negative. */
+        /* ~x is -x - 1. */
         return operation == '~' ? integer__subtract(run, integer__negate(run, a), make_int(1)) : a;
     }
     if (a.kind == KIND_FLOAT && operation != '~') {

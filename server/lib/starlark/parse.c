@@ -1,7 +1,5 @@
-/*
- * Makes the tree of statements. An error stands where the token that does not fit ends, or begins when an expression
- * was wanted: these are the positions of the Go implementation.
- */
+/* Parses statements. An error's position is the end of the unexpected token, or its start if an expression was
+ * expected, as in the Go implementation. */
 #include "parser.h"
 #include <stdio.h>
 
@@ -37,7 +35,6 @@ static bool is_word(const char *symbol)
     return symbol[0] >= 'a' && symbol[0] <= 'z';
 }
 
-/* The present token as errors call it. */
 const char *parser__describe(const struct parser *parser, char text[16])
 {
     static const char *const names[] = {

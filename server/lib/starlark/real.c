@@ -24,7 +24,7 @@ bool real__parse(const char *at, size_t len, double *out)
     return end == text + len && (digits == 0 || isfinite(*out));
 }
 
-/* Adds one to the last digit of "d.ddde…"; false when that would change more than one digit. */
+/* Increments the last digit of "d.ddde…". Returns false if that would carry. */
 static bool next_digit(char *text)
 {
     char *last = strchr(text, 'e') - 1;
@@ -35,8 +35,8 @@ static bool next_digit(char *text)
     return true;
 }
 
-/* The fewest digits that mean this number and no other. */
-static void shortest(double number, char text[40])
+/* Writes the fewest digits that identify this number. */
+static void write_shortest(double number, char text[40])
 {
     int exponent;
     bool edge = fabs(frexp(number, &exponent)) == 0.5;
@@ -45,7 +45,8 @@ static void shortest(double number, char text[40])
         if (strtod(text, NULL) == number) {
             return;
         }
-        /* Below a power of 2 numbers lie closer together: there a text that is not the nearest may do as well. */
+        /* Numbers are closer together just below a power of 2, so a text that is not the nearest may also identify it.
+         */
         if (edge && next_digit(text) && strtod(text, NULL) == number) {
             return;
         }
@@ -63,10 +64,10 @@ void real__write(struct writer *writer, double number)
         write__format(writer, "%s", signbit(number) ? "-0.0" : "0.0");
         return;
     }
-    shortest(number, digits);
+    write_shortest(number, digits);
     char *mark = strchr(digits, 'e');
     int exponent = atoi(mark + 1), count = (int)(mark - digits) - (digits[0] == '-');
-    int places = count > 1 ? count - 2 : 0; /* behind the point */
+    int places = count > 1 ? count - 2 : 0; /* after the decimal point */
     if (exponent < -4 || exponent >= 6) {
         write__format(writer, "%s", digits);
         return;

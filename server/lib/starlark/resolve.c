@@ -1,7 +1,5 @@
-/*
- * Finds what each name means before anything runs: a variable of the function, of an outer function, of the top level, or
- * a built-in function. Refuses unknown names and what this dialect leaves out.
- */
+/* Resolves each name before anything runs, to a local, enclosing or global variable or to a built-in function. Refuses
+ * unknown names and the features that this dialect omits. */
 #include "tree.h"
 
 struct level;
@@ -16,10 +14,10 @@ struct binding {
     struct binding *next;
 };
 
-/* Names that are known in a part of a text. */
+/* The names that are visible in a part of the source. */
 struct scope {
     struct scope *up;
-    struct table *names; /* to KIND_CELL with a binding */
+    struct table *names; /* maps a name to a KIND_CELL that holds its binding */
 };
 
 /* A function that is being resolved. */
@@ -27,7 +25,7 @@ struct level {
     struct level *up;
     struct definition *definition;
     struct binding *bindings;
-    struct table *captures; /* from a binding to its number in `outer` */
+    struct table *captures; /* maps a binding to its index in `outer` */
     uint32_t outer_size;
     unsigned loops;
 };
@@ -37,14 +35,14 @@ struct resolver {
     struct starlark_program *program;
     struct scope *scope;
     struct level *level;
-    struct table *functions; /* built-in ones, by name */
+    struct table *functions; /* the built-ins, by name */
     uint32_t global_size;
 };
 
-static void resolve(struct resolver *resolver, struct node *node);
+static void resolve_node(struct resolver *resolver, struct node *node);
 static void resolve_block(struct resolver *resolver, const struct block *block);
 
-static struct binding *find_in(struct resolver *resolver, const struct scope *scope, struct text *name)
+static struct binding *find_binding(struct resolver *resolver, const struct scope *scope, struct text *name)
 {
     const struct entry *entry = table__find(resolver->run, scope->names, make(KIND_STRING, name));
     return entry != NULL ? entry->item.as.at : NULL;
@@ -67,10 +65,10 @@ static void add_global(struct resolver *resolver, struct binding *binding)
     program->global_names[program->global_count++] = binding->name;
 }
 
-/* Makes `name` known in the present scope; a variable of the top level may be bound once only. */
-static void bind(struct resolver *resolver, struct text *name, struct place place, bool global)
+/* Declares `name` in the current scope. A global may be bound only once. */
+static void bind_name(struct resolver *resolver, struct text *name, struct place place, bool global)
 {
-    struct binding *known = find_in(resolver, resolver->scope, name);
+    struct binding *known = find_binding(resolver, resolver->scope, name);
     if (known != NULL && global) {
         run__refuse(resolver->run, place, "cannot reassign global %.*s declared at %s:%u:%u", (int)name->len, name->at,
                     resolver->program->file, known->place.line, known->place.column);
@@ -107,7 +105,7 @@ static void bind_target(struct resolver *resolver, const struct node *target, bo
 {
     run__nest(resolver->run);
     if (target->type == NODE_NAME) {
-        bind(resolver, target->as.name.text, target->place, global);
+        bind_name(resolver, target->as.name.text, target->place, global);
     } else if (target->type == NODE_LIST || target->type == NODE_TUPLE) {
         for (uint32_t i = 0; i < target->as.list.len; i++) {
             bind_target(resolver, target->as.list.items[i], global);
@@ -126,7 +124,8 @@ static void refuse_outside(struct resolver *resolver, const struct node *node, b
     }
 }
 
-/* Binds all that the statements of a function, or of the top level, assign: a name means the same in all of it. */
+/* Binds every name that the statements of a function or of the top level assign, because a name has one meaning
+ * throughout. */
 static void bind_block(struct resolver *resolver, const struct block *block, bool top)
 {
     for (uint32_t i = 0; i < block->len; i++) {
@@ -174,8 +173,8 @@ static void bind_block(struct resolver *resolver, const struct block *block, boo
     }
 }
 
-/* The number of the cell that brings an outer variable into the function. */
-static uint32_t capture(struct resolver *resolver, struct level *level, struct binding *binding)
+/* Returns the index of the cell through which the function accesses an outer variable. */
+static uint32_t capture_variable(struct resolver *resolver, struct level *level, struct binding *binding)
 {
     struct starlark *run = resolver->run;
     struct definition *definition = level->definition;
@@ -188,7 +187,7 @@ static uint32_t capture(struct resolver *resolver, struct level *level, struct b
     struct capture made = {.slot = binding->slot};
     if (binding->level != level->up) {
         made.from_outer = true;
-        made.slot = capture(resolver, level->up, binding);
+        made.slot = capture_variable(resolver, level->up, binding);
     }
     if (definition->outer_count == level->outer_size) {
         uint32_t size = level->outer_size == 0 ? 4 : level->outer_size * 2;
@@ -208,7 +207,7 @@ static void resolve_name(struct resolver *resolver, struct node *node)
 {
     struct text *name = node->as.name.text;
     for (const struct scope *scope = resolver->scope; scope != NULL; scope = scope->up) {
-        struct binding *binding = find_in(resolver, scope, name);
+        struct binding *binding = find_binding(resolver, scope, name);
         if (binding == NULL) {
             continue;
         }
@@ -222,7 +221,7 @@ static void resolve_name(struct resolver *resolver, struct node *node)
         } else {
             binding->captured = true;
             node->type = NODE_OUTER;
-            node->as.name.slot = capture(resolver, resolver->level, binding);
+            node->as.name.slot = capture_variable(resolver, resolver->level, binding);
         }
         return;
     }
@@ -253,7 +252,7 @@ static void finish_level(struct resolver *resolver, struct level *level)
     }
 }
 
-/* What the first instruction of a body would name, if it can fail; errors of arguments stand there. */
+/* Returns the position of the first operation of a body, if that can fail. Errors in arguments are reported there. */
 static struct place first_place(const struct node *node, struct place otherwise)
 {
     while (node != NULL) {
@@ -306,7 +305,7 @@ static void resolve_function(struct resolver *resolver, struct definition *defin
     uint32_t count = definition__parameter_count(definition);
     for (uint32_t i = 0; i < count; i++) {
         if (definition->parameters[i].standard != NULL) {
-            resolve(resolver, definition->parameters[i].standard);
+            resolve_node(resolver, definition->parameters[i].standard);
         }
     }
     struct scope scope = {.up = resolver->scope, .names = table__new(run, 0)};
@@ -315,11 +314,11 @@ static void resolve_function(struct resolver *resolver, struct definition *defin
     resolver->level = &level;
     for (uint32_t i = 0; i < count; i++) {
         struct parameter *parameter = &definition->parameters[i];
-        if (find_in(resolver, &scope, parameter->name) != NULL) {
+        if (find_binding(resolver, &scope, parameter->name) != NULL) {
             run__refuse(run, parameter->place, "duplicate parameter: %.*s", (int)parameter->name->len,
                         parameter->name->at);
         }
-        bind(resolver, parameter->name, parameter->place, false);
+        bind_name(resolver, parameter->name, parameter->place, false);
     }
     bind_block(resolver, &definition->body, false);
     resolve_block(resolver, &definition->body);
@@ -332,48 +331,48 @@ static void resolve_function(struct resolver *resolver, struct definition *defin
     }
 }
 
-/* The variables of a comprehension are known in it only; its first operand stands outside. */
+/* The variables of a comprehension are visible only inside it. Its first operand is resolved outside. */
 static void resolve_comprehension(struct resolver *resolver, struct node *node)
 {
     struct scope scope = {.up = resolver->scope, .names = table__new(resolver->run, 0)};
     for (uint32_t i = 0; i < node->as.comprehension.clause_count; i++) {
         const struct clause *clause = &node->as.comprehension.clauses[i];
-        resolve(resolver, clause->value);
+        resolve_node(resolver, clause->value);
         resolver->scope = &scope;
         if (clause->target != NULL) {
             bind_target(resolver, clause->target, false);
-            resolve(resolver, clause->target);
+            resolve_node(resolver, clause->target);
         }
     }
     if (node->as.comprehension.key != NULL) {
-        resolve(resolver, node->as.comprehension.key);
+        resolve_node(resolver, node->as.comprehension.key);
     }
-    resolve(resolver, node->as.comprehension.item);
+    resolve_node(resolver, node->as.comprehension.item);
     resolver->scope = scope.up;
 }
 
 static void resolve_call(struct resolver *resolver, const struct node *node)
 {
-    resolve(resolver, node->as.call.function);
+    resolve_node(resolver, node->as.call.function);
     resolve_block(resolver, &node->as.call.arguments);
     if (node->as.call.list != NULL) {
-        resolve(resolver, node->as.call.list);
+        resolve_node(resolver, node->as.call.list);
     }
     if (node->as.call.dict != NULL) {
-        resolve(resolver, node->as.call.dict);
+        resolve_node(resolver, node->as.call.dict);
     }
 }
 
 static void resolve_loop(struct resolver *resolver, const struct node *node)
 {
-    resolve(resolver, node->as.compound.value);
-    resolve(resolver, node->as.compound.target);
+    resolve_node(resolver, node->as.compound.value);
+    resolve_node(resolver, node->as.compound.target);
     resolver->level->loops++;
     resolve_block(resolver, &node->as.compound.body);
     resolver->level->loops--;
 }
 
-static void resolve(struct resolver *resolver, struct node *node)
+static void resolve_node(struct resolver *resolver, struct node *node)
 {
     run__nest(resolver->run);
     run__spend(resolver->run, 1);
@@ -392,7 +391,7 @@ static void resolve(struct resolver *resolver, struct node *node)
         resolve_comprehension(resolver, node);
         break;
     case NODE_DEF:
-        resolve(resolver, node->as.function.target);
+        resolve_node(resolver, node->as.function.target);
         resolve_function(resolver, node->as.function.definition);
         break;
     case NODE_LAMBDA:
@@ -402,10 +401,10 @@ static void resolve(struct resolver *resolver, struct node *node)
         resolve_call(resolver, node);
         break;
     case NODE_DOT:
-        resolve(resolver, node->as.dot.of);
+        resolve_node(resolver, node->as.dot.of);
         break;
     case NODE_IF:
-        resolve(resolver, node->as.compound.value);
+        resolve_node(resolver, node->as.compound.value);
         resolve_block(resolver, &node->as.compound.body);
         resolve_block(resolver, &node->as.compound.otherwise);
         break;
@@ -434,7 +433,7 @@ static void resolve(struct resolver *resolver, struct node *node)
         struct node *const parts[] = {node->as.part.a, node->as.part.b, node->as.part.c, node->as.part.d};
         for (size_t i = 0; i < 4; i++) {
             if (parts[i] != NULL) {
-                resolve(resolver, parts[i]);
+                resolve_node(resolver, parts[i]);
             }
         }
         break;
@@ -447,7 +446,7 @@ static void resolve(struct resolver *resolver, struct node *node)
 static void resolve_block(struct resolver *resolver, const struct block *block)
 {
     for (uint32_t i = 0; i < block->len; i++) {
-        resolve(resolver, block->items[i]);
+        resolve_node(resolver, block->items[i]);
     }
 }
 

@@ -1,4 +1,4 @@
-/* Cuts a text into tokens. Indentation becomes tokens of its own, except within brackets. */
+/* Splits the source into tokens. Indentation produces tokens too, except within brackets. */
 #include "tree.h"
 #include <stdio.h>
 
@@ -35,8 +35,8 @@ static char peek(const struct scanner *scanner, size_t ahead)
     return (size_t)(scanner->end - scanner->at) > ahead ? scanner->at[ahead] : '\0';
 }
 
-/* One byte on. Columns count characters: the later bytes of one do not. */
-static void step(struct scanner *scanner)
+/* Advances by one byte. Columns count characters, so continuation bytes do not count. */
+static void advance(struct scanner *scanner)
 {
     char byte = *scanner->at++;
     if (byte == '\n') {
@@ -47,10 +47,10 @@ static void step(struct scanner *scanner)
     }
 }
 
-static void steps(struct scanner *scanner, size_t count)
+static void advance_by(struct scanner *scanner, size_t count)
 {
     while (count-- > 0) {
-        step(scanner);
+        advance(scanner);
     }
 }
 
@@ -78,7 +78,7 @@ static bool at_line_end(const struct scanner *scanner)
 static void skip_comment(struct scanner *scanner)
 {
     while (scanner->at < scanner->end && *scanner->at != '\n') {
-        step(scanner);
+        advance(scanner);
     }
 }
 
@@ -96,12 +96,12 @@ static void indent_push(struct scanner *scanner, uint32_t width)
     scanner->indents[scanner->indent_count++] = width;
 }
 
-/* At the start of a line: skips empty ones, measures the indentation. Returns true when it made a token. */
+/* At the start of a line, skips empty lines and measures the indentation. Returns true if it produced a token. */
 static bool scan_indentation(struct scanner *scanner)
 {
     uint32_t width;
     for (;;) {
-        for (width = 0; peek(scanner, 0) == ' ' || peek(scanner, 0) == '\t'; step(scanner)) {
+        for (width = 0; peek(scanner, 0) == ' ' || peek(scanner, 0) == '\t'; advance(scanner)) {
             width += peek(scanner, 0) == ' ' ? 1 : TAB_WIDTH - width % TAB_WIDTH;
         }
         if (peek(scanner, 0) == '#') {
@@ -110,7 +110,7 @@ static bool scan_indentation(struct scanner *scanner)
         if (!at_line_end(scanner)) {
             break;
         }
-        steps(scanner, peek(scanner, 0) == '\r' ? 2 : 1);
+        advance_by(scanner, peek(scanner, 0) == '\r' ? 2 : 1);
     }
     scanner->line_start = false;
     if (scanner->at == scanner->end) {
@@ -169,7 +169,7 @@ static void scan_name(struct scanner *scanner)
         if ((unsigned char)*scanner->at >= 0x80) {
             refuse_lookalike(scanner);
         }
-        step(scanner);
+        advance(scanner);
     }
     size_t len = (size_t)(scanner->at - from);
     token->type = TOKEN_NAME;
@@ -189,13 +189,13 @@ static void scan_name(struct scanner *scanner)
     text__hash(token->name);
 }
 
-/* 0x…, 0o…, 0b…: `scanner->at` stands behind the letter. */
+/* Scans 0x…, 0o… or 0b…, with `scanner->at` after the letter. */
 static void scan_based(struct scanner *scanner, unsigned base, const char *name)
 {
     struct token *token = &scanner->token;
     const char *from = scanner->at;
     while (base == 16 ? is_hex(peek(scanner, 0)) : peek(scanner, 0) >= '0' && peek(scanner, 0) < (char)('0' + base)) {
-        step(scanner);
+        advance(scanner);
     }
     if (!integer__parse(scanner->run, from, (size_t)(scanner->at - from), base, &token->value)) {
         run__refuse(scanner->run, base == 16 ? token->start : scanner->place, "invalid %s literal", name);
@@ -209,7 +209,7 @@ static void scan_number(struct scanner *scanner)
     token->type = TOKEN_INT;
     char letter = (char)(peek(scanner, 1) | 0x20);
     if (*from == '0' && (letter == 'x' || letter == 'o' || letter == 'b')) {
-        steps(scanner, 2);
+        advance_by(scanner, 2);
         scan_based(scanner,
                    letter == 'x'   ? 16
                    : letter == 'o' ? 8
@@ -220,25 +220,25 @@ static void scan_number(struct scanner *scanner)
         return;
     }
     while (is_digit(peek(scanner, 0))) {
-        step(scanner);
+        advance(scanner);
     }
     if (peek(scanner, 0) == '.') {
         token->type = TOKEN_FLOAT;
         do {
-            step(scanner);
+            advance(scanner);
         } while (is_digit(peek(scanner, 0)));
     }
     if ((peek(scanner, 0) | 0x20) == 'e') {
         token->type = TOKEN_FLOAT;
-        step(scanner);
+        advance(scanner);
         if (peek(scanner, 0) == '+' || peek(scanner, 0) == '-') {
-            step(scanner);
+            advance(scanner);
         }
         if (!is_digit(peek(scanner, 0))) {
             run__refuse(scanner->run, scanner->place, "invalid float literal");
         }
         while (is_digit(peek(scanner, 0))) {
-            step(scanner);
+            advance(scanner);
         }
     }
     size_t len = (size_t)(scanner->at - from);
@@ -266,7 +266,7 @@ static void scan_number(struct scanner *scanner)
     integer__parse(scanner->run, from, len, 10, &token->value);
 }
 
-/* An escape with digits: \x41, \101, \u00e9, \U0001F600. `at` stands on the backslash; returns how long it is. */
+/* Scans a numeric escape (\x41, \101, \u00e9, \U0001F600) at the backslash `at`, and returns its length. */
 static size_t scan_coded(struct scanner *scanner, struct writer *out, const char *at, const char *end, bool bytes)
 {
     struct starlark *run = scanner->run;
@@ -306,10 +306,10 @@ static size_t scan_coded(struct scanner *scanner, struct writer *out, const char
     return (size_t)shown;
 }
 
-/* What stands between the quotation marks. */
+/* Decodes the text between the quotation marks. */
 static struct text *unquote(struct scanner *scanner, const char *at, const char *end, bool raw, bool bytes)
 {
-    static const char letters[] = "abtnvfr"; /* from 7 on */
+    static const char letters[] = "abtnvfr"; /* for the codes from 7 */
     struct writer out = {.run = scanner->run};
     while (at < end) {
         const char *from = at;
@@ -321,12 +321,12 @@ static struct text *unquote(struct scanner *scanner, const char *at, const char 
             break;
         }
         if (*at == '\r') {
-            /* Lines end with "\n", whatever the text has. */
+            /* Line ends become "\n", whatever the source uses. */
             write__bytes(&out, at + 1 < end && at[1] == '\n' ? "" : "\r", at + 1 < end && at[1] == '\n' ? 0 : 1);
             at++;
             continue;
         }
-        char letter = at[1]; /* there is one: a last backslash would have kept the string open */
+        char letter = at[1]; /* it exists, because a final backslash would have escaped the quotation mark */
         const char *known = letter != '\0' ? strchr(letters, letter) : NULL;
         if (known != NULL) {
             char byte = (char)(7 + (known - letters));
@@ -352,7 +352,7 @@ static struct text *unquote(struct scanner *scanner, const char *at, const char 
     return text;
 }
 
-/* `prefix`: how many of the letters r and b stand in front. */
+/* `prefix` is the number of prefix letters (r and b). */
 static void scan_string(struct scanner *scanner, size_t prefix)
 {
     struct token *token = &scanner->token;
@@ -360,12 +360,12 @@ static void scan_string(struct scanner *scanner, size_t prefix)
     for (; prefix > 0; prefix--) {
         raw |= (*scanner->at | 0x20) == 'r';
         bytes |= *scanner->at == 'b';
-        step(scanner);
+        advance(scanner);
     }
-    token->start = scanner->place; /* errors name the quotation mark */
+    token->start = scanner->place; /* errors point at the quotation mark */
     char quote = *scanner->at;
     bool triple = peek(scanner, 1) == quote && peek(scanner, 2) == quote;
-    steps(scanner, triple ? 3 : 1);
+    advance_by(scanner, triple ? 3 : 1);
     const char *from = scanner->at;
     for (;;) {
         if (scanner->at == scanner->end) {
@@ -378,14 +378,14 @@ static void scan_string(struct scanner *scanner, size_t prefix)
         if (c == '\n' && !triple) {
             run__refuse(scanner->run, token->start, "unexpected newline in string");
         }
-        step(scanner);
+        advance(scanner);
         if (c == '\\' && scanner->at < scanner->end) {
-            step(scanner);
+            advance(scanner);
         }
     }
     token->type = bytes ? TOKEN_BYTES : TOKEN_STRING;
     token->value = make(bytes ? KIND_BYTES : KIND_STRING, unquote(scanner, from, scanner->at, raw, bytes));
-    steps(scanner, triple ? 3 : 1);
+    advance_by(scanner, triple ? 3 : 1);
 }
 
 static void scan_symbol(struct scanner *scanner)
@@ -420,25 +420,25 @@ static void scan_symbol(struct scanner *scanner)
     token->type = TOKEN_SYMBOL;
     memcpy(token->symbol, scanner->at, len);
     token->symbol[len] = '\0';
-    steps(scanner, len);
+    advance_by(scanner, len);
 }
 
-/* Blanks, comments, and line ends that do not count. */
+/* Skips spaces, comments and insignificant line ends. */
 static void skip_blanks(struct scanner *scanner)
 {
     while (scanner->at < scanner->end) {
         char c = *scanner->at;
         if (c == ' ' || c == '\t' || (c == '\r' && at_line_end(scanner)) || (c == '\n' && scanner->brackets > 0)) {
-            step(scanner);
+            advance(scanner);
         } else if (c == '#') {
             skip_comment(scanner);
         } else if (c == '\\') {
             struct place place = scanner->place;
-            step(scanner);
+            advance(scanner);
             if (!at_line_end(scanner)) {
                 run__refuse(scanner->run, (struct place){place.line, place.column + 1}, "stray backslash in program");
             }
-            steps(scanner, *scanner->at == '\r' ? 2 : 1);
+            advance_by(scanner, *scanner->at == '\r' ? 2 : 1);
         } else {
             return;
         }
@@ -484,7 +484,7 @@ void scan__next(struct scanner *scanner)
             token->type = TOKEN_OUTDENT;
         }
     } else if (c == '\n') {
-        step(scanner);
+        advance(scanner);
         scanner->line_start = true;
         token->type = TOKEN_NEWLINE;
     } else if (prefix > 0) {

@@ -1,4 +1,4 @@
-/* Lists, tuples, ranges; what is common to everything with a length, an index or an order. */
+/* Lists, tuples and ranges, and the operations on any value that has a length, an index or an order. */
 #include "core.h"
 
 struct list *list__new(struct starlark *run, size_t size)
@@ -35,7 +35,7 @@ void list__extend(struct starlark *run, struct list *list, value_t with)
     struct iterator iterator;
     value_t item;
     if (with.kind == KIND_LIST) {
-        /* It may be the list itself: takes what was there at first. */
+        /* It may be the list itself, so take its length first. */
         size_t len = as_list(with)->len;
         run__spend(run, len);
         for (size_t i = 0; i < len; i++) {
@@ -120,7 +120,7 @@ int64_t value__int64(struct starlark *run, value_t value, const char *where)
     run__fail(run, "%s: %.*s out of range (want value in signed 64-bit range)", where, (int)text->len, text->at);
 }
 
-/* The place of an index that may count from the end. */
+/* Converts an index that may count from the end to a position. */
 static size_t index_of(struct starlark *run, value_t of, value_t index, int64_t len)
 {
     const char *type = value__type(of);
@@ -205,12 +205,12 @@ int64_t index__limit(struct starlark *run, value_t given, int64_t otherwise, int
     return at < 0 ? 0 : at > len ? len : at;
 }
 
-/* A range that begins at `from` and has `len` numbers. */
+/* Returns a range that begins at `from` and has `len` numbers. */
 static value_t range_of(struct starlark *run, const struct range *range, int64_t from, int64_t step, int64_t len,
                         int64_t to)
 {
     struct range *made = run__allocate(run, sizeof(*made));
-    /* Where a number does not fit, the range is empty or has one number, and nobody looks at it. */
+    /* If a number overflows, the range has at most one item, and that number is never used. */
     *made = (struct range){.start = (int64_t)((uint64_t)range->start + (uint64_t)from * (uint64_t)range->step),
                            .stop = (int64_t)((uint64_t)range->start + (uint64_t)to * (uint64_t)range->step),
                            .step = (int64_t)((uint64_t)range->step * (uint64_t)step),
@@ -240,7 +240,7 @@ value_t value__slice(struct starlark *run, value_t of, value_t from, value_t to,
         end = index__limit(run, to, len, len, "end index");
         count = end > start ? (end - start - 1) / by + 1 : 0;
     } else {
-        /* Backwards an index in front of everything is -1. */
+        /* With a negative step, the index before the first item is -1. */
         start = index__limit(run, from, len - 1, len, "start index");
         if (start >= len) {
             start = len - 1;
@@ -327,7 +327,7 @@ static bool next_of_view(struct starlark *run, struct iterator *iterator, value_
     if (view->type != VIEW_ELEMS && view->type != VIEW_CODEPOINTS) {
         *item = make_int(character);
     } else {
-        /* A byte that is no UTF-8 counts as the replacement character. */
+        /* An invalid UTF-8 byte counts as the replacement character. */
         const bool broken = view->type == VIEW_CODEPOINTS && character == 0xfffd && len == 1;
         *item = make(KIND_STRING, broken ? text__new(run, "\xef\xbf\xbd", 3) : text__part(run, text, from, from + len));
     }

@@ -1,4 +1,4 @@
-/* The public face: opens and closes evaluations, catches failures at the border, makes and reads values for the host. */
+/* The public interface: opens and closes evaluations, catches failures, and creates and reads values for the host. */
 #include "tree.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,13 +8,11 @@ enum {
     MEMORY_DEFAULT = 64 << 20,
     STACK_DEFAULT = 512 << 10,
     TIME_DEFAULT_MS = 5000,
-    VARIABLES_MAX = 4096 /* of nested calls, before they go to the arena */
+    VARIABLES_MAX = 4096 /* of nested calls; further ones are allocated in the arena */
 };
 
-/*
- * Between the two a failure ends here: `otherwise` is returned, and the evaluation has failed. An evaluation that failed
- * before does nothing more.
- */
+/* Between ENTER and LEAVE, a failure jumps here, marks the evaluation as failed and returns `otherwise`. An evaluation
+ * that has already failed does nothing more. */
 #define ENTER(run, otherwise)                                                                                          \
     jmp_buf here, *const outside = (run)->out;                                                                         \
     if ((run)->error.status != STARLARK_OK)                                                                            \

@@ -1,12 +1,11 @@
-/*
- * Starlark: small programs that users write, run inside of limits and without any input or output of their own.
+/* Starlark: small programs that users write, and that run within limits and without input or output of their own.
  *
- * Compile a text, open an evaluation (this runs its top level), call its functions with values that the host made. All
- * memory of an evaluation is one arena: every value lives until starlark_close() and needs no release.
+ * Compile a text, open an evaluation (which runs its top level), and call its functions with values that the host has
+ * created. All memory of an evaluation is one arena, so every value lives until starlark_close() and need not be
+ * released.
  *
- * A program may be shared by evaluations in several threads; an evaluation belongs to one thread at a time. After a
- * failure an evaluation is over: whatever is asked of it next fails in the same way.
- */
+ * Evaluations in several threads may share a program, but an evaluation belongs to one thread at a time. A failure ends
+ * an evaluation: every later request fails in the same way. */
 #ifndef COVEY_SERVER_STARLARK_STARLARK_H
 #define COVEY_SERVER_STARLARK_STARLARK_H
 
@@ -16,9 +15,9 @@
 
 enum starlark_status {
     STARLARK_OK,
-    STARLARK_REFUSED,        /* the text is no program */
-    STARLARK_FAILED,         /* an error of the program while it ran, or its own fail() */
-    STARLARK_TOO_MANY_STEPS, /* this and the following: a limit */
+    STARLARK_REFUSED,        /* the text is not a valid program */
+    STARLARK_FAILED,         /* a run-time error, or the program's own fail() */
+    STARLARK_TOO_MANY_STEPS, /* this and the following ones mean that a limit was reached */
     STARLARK_OUT_OF_MEMORY,
     STARLARK_TOO_DEEP,
     STARLARK_TIMEOUT
@@ -26,21 +25,21 @@ enum starlark_status {
 
 struct starlark_error {
     enum starlark_status status;
-    char text[1024]; /* without position: "undefined: foo" */
+    char text[1024]; /* without the position: "undefined: foo" */
     char file[64];
-    unsigned line, column; /* from 1; column counts characters, not bytes. 0 when there is no position. */
-    char traceback[4096];  /* several lines, the outermost call first; for a refused text "FILE:LINE:COLUMN: TEXT" */
+    unsigned line, column; /* from 1, or 0 without a position; columns count characters, not bytes */
+    char traceback[4096];  /* several lines, outermost call first; "FILE:LINE:COLUMN: TEXT" for a refused text */
 };
 
-/* 0 stands for the default. */
+/* 0 selects the default. */
 struct starlark_limits {
-    uint64_t steps;      /* statements, rounds of loops, calls, and long work of built-ins by its length; 10 million */
+    uint64_t steps;      /* statements, loop iterations, calls, and the work of built-ins by its size; 10 million */
     size_t memory_bytes; /* 64 MiB */
     size_t stack_bytes;  /* of the thread's stack, for nested calls, expressions and values; 512 KiB */
-    unsigned time_ms;    /* from starlark_open() on, by the wall clock; 5 s */
+    unsigned time_ms;    /* wall time from starlark_open(); 5 s */
 };
 
-/* Only the functions below look inside. */
+/* Opaque: use only the functions below. */
 struct starlark_value {
     uint32_t kind;
     union {
@@ -53,55 +52,53 @@ struct starlark_value {
 struct starlark;         /* an evaluation */
 struct starlark_program; /* a compiled text */
 
-/* What a call brings: `count` values by position, then `named` ones, whose names are read with starlark_argument_name(). */
+/* The arguments of a call: `count` positional values, then `named` ones. starlark_argument_name() returns their names.
+ */
 struct starlark_arguments {
     const struct starlark_value *values;
     size_t count, named;
     const void *names;
 };
 
-/* A function of the host. Returns false after starlark_fail(); `result` is None at first. */
+/* A function of the host. It returns false after starlark_fail(). `result` is initially None. */
 struct starlark_function {
     const char *name;
     bool (*call)(struct starlark *run, const struct starlark_arguments *arguments, struct starlark_value *result);
 };
 
-/* What an evaluation gets from its host; all may be 0. */
+/* What the host provides to an evaluation. All fields may be 0. */
 struct starlark_host {
     struct starlark_limits limits;
     void *payload;
-    /* A line of print(), without line break. */
+    /* Receives a line of print(), without the line break. */
     void (*print)(void *payload, const char *line, size_t len);
 };
 
-/*
- * Compiles `text`; positions name `file`. `functions` (they must outlive the program) are known to it besides the
- * language's own. After a failure *out is NULL and `error` tells why.
- */
+/* Compiles `text`, with `file` as its name in positions. The program can call `functions`, which must outlive it, in
+ * addition to the built-ins. On failure *out is NULL and `error` has the reason. */
 enum starlark_status starlark_compile(struct starlark_program **out, const char *file, const char *text, size_t len,
                                       const struct starlark_function *functions, size_t function_count,
                                       struct starlark_error *error);
 void starlark_program_free(struct starlark_program *program);
 
-/* Opens an evaluation and runs the top level; what it defined cannot be changed afterwards. `program` must outlive it. */
+/* Opens an evaluation and runs the top level, whose definitions are then frozen. `program` must outlive it. */
 enum starlark_status starlark_open(struct starlark **out, const struct starlark_program *program,
                                    const struct starlark_host *host, struct starlark_error *error);
 void starlark_close(struct starlark *run);
 void *starlark_payload(const struct starlark *run);
 
-/* What the top level defined under this name; false when it did not. */
+/* Gets the global with this name. Returns false if there is none. */
 bool starlark_global(struct starlark *run, const char *name, struct starlark_value *value);
-/* The name of a function's parameter, from 0 on; NULL behind the last one, and for what is no function of the program. */
+/* Returns the name of a function's parameter, counting from 0. Returns NULL after the last one, or if the value is not
+ * a function of the program. */
 const char *starlark_parameter_name(struct starlark_value function, size_t index);
-/* Calls a function: `count` values by position, then one for each of the `named` names. */
+/* Calls a function with `count` positional values, followed by one value for each of the `named` names. */
 enum starlark_status starlark_call(struct starlark *run, struct starlark_value function,
                                    const struct starlark_value *values, size_t count, const char *const *names,
                                    size_t named, struct starlark_value *result, struct starlark_error *error);
 
-/*
- * Makes values. When a limit is reached on the way they return None, and the evaluation has failed: nobody needs to check
- * each of them. Strings are copied; bytes that are no UTF-8 stay as they are.
- */
+/* These create values. If a limit is reached, they return None and the evaluation fails, so the caller need not check
+ * each result. Strings are copied, including invalid UTF-8. */
 struct starlark_value starlark_none(void);
 struct starlark_value starlark_bool(bool truth);
 struct starlark_value starlark_int(int64_t number);
@@ -113,24 +110,24 @@ void starlark_list_append(struct starlark *run, struct starlark_value list, stru
 struct starlark_value starlark_dict(struct starlark *run);
 void starlark_dict_set(struct starlark *run, struct starlark_value dict, struct starlark_value key,
                        struct starlark_value item);
-/* A record that programs cannot change: object.name; type(object) is `type`, which must outlive the evaluation. */
+/* An immutable record with fields (object.name). type(object) is `type`, which must outlive the evaluation. */
 struct starlark_value starlark_object(struct starlark *run, const char *type);
 void starlark_object_set(struct starlark *run, struct starlark_value object, const char *name,
                          struct starlark_value item);
 
-/* Reads values. */
+/* These read values. */
 const char *starlark_type(struct starlark_value value); /* "int", "string", "list", "NoneType", … */
 bool starlark_get_bool(struct starlark_value value, bool *truth);
-bool starlark_get_int(struct starlark_value value, int64_t *number); /* false too when it has more than 64 bits */
+bool starlark_get_int(struct starlark_value value, int64_t *number); /* also false if it needs more than 64 bits */
 bool starlark_get_float(struct starlark_value value, double *number);
-bool starlark_get_string(struct starlark_value value, const char **at, size_t *len); /* not closed by a 0 */
-size_t starlark_length(struct starlark_value value); /* of a list, tuple or dict; else 0 */
+bool starlark_get_string(struct starlark_value value, const char **at, size_t *len); /* not null-terminated */
+size_t starlark_length(struct starlark_value value); /* of a list, tuple or dict; otherwise 0 */
 struct starlark_value starlark_item(struct starlark_value sequence, size_t index); /* of a list or tuple */
-/* The next entry of a dict; *at is 0 at first. False at the end. */
+/* Gets the next entry of a dict. *at starts at 0. Returns false at the end. */
 bool starlark_entry(struct starlark_value dict, size_t *at, struct starlark_value *key, struct starlark_value *item);
 bool starlark_truth(struct starlark_value value);
 bool starlark_equal(struct starlark *run, struct starlark_value a, struct starlark_value b);
-/* As str() and repr() write it. */
+/* These format a value like str() and repr(). */
 struct starlark_value starlark_str(struct starlark *run, struct starlark_value value);
 struct starlark_value starlark_repr(struct starlark *run, struct starlark_value value);
 
@@ -143,10 +140,10 @@ bool starlark_fail_plainly(struct starlark *run, const char *format, ...) __attr
 
 struct starlark_parameter {
     const char *name;
-    const char *type; /* as starlark_type() calls it; NULL: any */
-    bool optional;    /* None counts as not given; its value stays what it was */
+    const char *type; /* as starlark_type() returns it; NULL accepts any */
+    bool optional;    /* None counts as omitted, and leaves the value unchanged */
 };
-/* Puts the arguments, by position or name, where their parameters are in `values`; fails when they do not fit. */
+/* Stores the positional and named arguments in `values`, in the order of the parameters. Fails if they do not match. */
 bool starlark_unpack(struct starlark *run, const struct starlark_arguments *arguments,
                      const struct starlark_parameter *parameters, size_t count, struct starlark_value *values);
 

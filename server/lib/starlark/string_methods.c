@@ -1,5 +1,4 @@
-/*
- * Methods of strings and bytes. Letters outside of ASCII are letters without case: upper() and the like leave them alone.
+/* Methods of strings and bytes. Letters outside ASCII have no case here, so upper() and the like leave them unchanged.
  */
 #include "core.h"
 
@@ -20,7 +19,8 @@ static bool is_letter(char c)
     return is_upper(c) || is_lower(c) || (unsigned char)c >= 0x80;
 }
 
-/* Characters that are no letters, in whole blocks: punctuation, currencies, arrows, mathematics, pictures, private use. */
+/* The Unicode blocks that count as non-letters: punctuation, currencies, arrows, mathematics, pictographs and private
+ * use. */
 static bool is_symbol(uint32_t c)
 {
     return (c >= 0x80 && c < 0xc0 && c != 0xaa && c != 0xb5 && c != 0xba) || c == 0xd7 || c == 0xf7 ||
@@ -39,7 +39,7 @@ static bool is_space(char c)
     return c == ' ' || (c >= '\t' && c <= '\r');
 }
 
-static value_t part(struct starlark *run, const struct text *text, size_t from, size_t to)
+static value_t substring(struct starlark *run, const struct text *text, size_t from, size_t to)
 {
     return make(KIND_STRING, text__part(run, text, from, to));
 }
@@ -81,7 +81,7 @@ static value_t bytes_elems(struct starlark *run, value_t self, const struct argu
 
 enum shape { SHAPE_LOWER, SHAPE_UPPER, SHAPE_TITLE, SHAPE_CAPITAL };
 
-static value_t reshape(struct starlark *run, value_t self, const struct arguments *arguments, enum shape shape)
+static value_t change_case(struct starlark *run, value_t self, const struct arguments *arguments, enum shape shape)
 {
     arguments__count(run, arguments, 0, 0);
     const struct text *text = as_text(self);
@@ -95,30 +95,30 @@ static value_t reshape(struct starlark *run, value_t self, const struct argument
         made[i] = upper && is_lower(c) ? (char)(c - 32) : !upper && is_upper(c) ? (char)(c + 32) : c;
     }
     const struct text whole = {.at = made, .len = text->len};
-    return part(run, &whole, 0, whole.len);
+    return substring(run, &whole, 0, whole.len);
 }
 
 static value_t string_lower(struct starlark *run, value_t self, const struct arguments *arguments)
 {
-    return reshape(run, self, arguments, SHAPE_LOWER);
+    return change_case(run, self, arguments, SHAPE_LOWER);
 }
 
 static value_t string_upper(struct starlark *run, value_t self, const struct arguments *arguments)
 {
-    return reshape(run, self, arguments, SHAPE_UPPER);
+    return change_case(run, self, arguments, SHAPE_UPPER);
 }
 
 static value_t string_title(struct starlark *run, value_t self, const struct arguments *arguments)
 {
-    return reshape(run, self, arguments, SHAPE_TITLE);
+    return change_case(run, self, arguments, SHAPE_TITLE);
 }
 
 static value_t string_capitalize(struct starlark *run, value_t self, const struct arguments *arguments)
 {
-    return reshape(run, self, arguments, SHAPE_CAPITAL);
+    return change_case(run, self, arguments, SHAPE_CAPITAL);
 }
 
-/* What a string consists of. */
+/* Character classes. */
 
 enum letters { ONLY_LETTERS = 1, ONLY_DIGITS = 2, ONLY_SPACES = 4 };
 
@@ -158,7 +158,7 @@ static value_t string_isspace(struct starlark *run, value_t self, const struct a
     return has_only(run, self, arguments, ONLY_SPACES);
 }
 
-/* Whether all letters that have a case have this one, and there is one. */
+/* Whether there is at least one cased letter, and all of them have this case. */
 static value_t has_case(struct starlark *run, value_t self, const struct arguments *arguments, bool upper)
 {
     bool found = false;
@@ -203,7 +203,7 @@ static value_t string_istitle(struct starlark *run, value_t self, const struct a
 
 /* Searching. */
 
-/* The arguments (…, start, end) as places in the text. */
+/* Converts the arguments (…, start, end) to positions in the string. */
 static void read_limits(struct starlark *run, const struct text *text, const struct arguments *arguments, size_t *from,
                         size_t *to)
 {
@@ -213,7 +213,7 @@ static void read_limits(struct starlark *run, const struct text *text, const str
     *to = (size_t)index__limit(run, arguments->count > 2 ? arguments->values[2] : none, len, len, "end index");
 }
 
-static int64_t find(struct starlark *run, value_t self, const struct arguments *arguments, bool last)
+static int64_t find_substring(struct starlark *run, value_t self, const struct arguments *arguments, bool last)
 {
     size_t from, to;
     arguments__count(run, arguments, 1, 3);
@@ -224,12 +224,12 @@ static int64_t find(struct starlark *run, value_t self, const struct arguments *
 
 static value_t string_find(struct starlark *run, value_t self, const struct arguments *arguments)
 {
-    return make_int(find(run, self, arguments, false));
+    return make_int(find_substring(run, self, arguments, false));
 }
 
 static value_t string_rfind(struct starlark *run, value_t self, const struct arguments *arguments)
 {
-    return make_int(find(run, self, arguments, true));
+    return make_int(find_substring(run, self, arguments, true));
 }
 
 static value_t must_find(struct starlark *run, int64_t at)
@@ -242,12 +242,12 @@ static value_t must_find(struct starlark *run, int64_t at)
 
 static value_t string_index(struct starlark *run, value_t self, const struct arguments *arguments)
 {
-    return must_find(run, find(run, self, arguments, false));
+    return must_find(run, find_substring(run, self, arguments, false));
 }
 
 static value_t string_rindex(struct starlark *run, value_t self, const struct arguments *arguments)
 {
-    return must_find(run, find(run, self, arguments, true));
+    return must_find(run, find_substring(run, self, arguments, true));
 }
 
 static size_t character_count(const struct text *text, size_t from, size_t to)
@@ -316,23 +316,23 @@ static value_t string_endswith(struct starlark *run, value_t self, const struct 
     return begins_or_ends(run, self, arguments, true);
 }
 
-/* Cutting. */
+/* Stripping and splitting. */
 
 static value_t string_removeprefix(struct starlark *run, value_t self, const struct arguments *arguments)
 {
     arguments__count(run, arguments, 1, 1);
     const struct text *text = as_text(self), *what = arguments__string(run, arguments, 0);
-    return is_at_end(text, 0, text->len, what, false) ? part(run, text, what->len, text->len) : self;
+    return is_at_end(text, 0, text->len, what, false) ? substring(run, text, what->len, text->len) : self;
 }
 
 static value_t string_removesuffix(struct starlark *run, value_t self, const struct arguments *arguments)
 {
     arguments__count(run, arguments, 1, 1);
     const struct text *text = as_text(self), *what = arguments__string(run, arguments, 0);
-    return is_at_end(text, 0, text->len, what, true) ? part(run, text, 0, text->len - what->len) : self;
+    return is_at_end(text, 0, text->len, what, true) ? substring(run, text, 0, text->len - what->len) : self;
 }
 
-/* Whether the character at `at` is one of `set`; white space without a set. */
+/* Whether the character at `at` is in `set`, or is white space if there is no set. */
 static bool is_one_of(const struct text *set, const char *at, size_t len)
 {
     if (set == NULL) {
@@ -347,7 +347,7 @@ static bool is_one_of(const struct text *set, const char *at, size_t len)
     return false;
 }
 
-/* Where the character begins that ends in front of `to`. */
+/* Returns the start of the character that ends just before `to`. */
 static size_t character_start(const struct text *text, size_t from, size_t to)
 {
     for (size_t len = 2; len <= 4 && len <= to - from; len++) {
@@ -386,7 +386,7 @@ static value_t strip(struct starlark *run, value_t self, const struct arguments 
         run__spend(run, cost);
         to = start;
     }
-    return part(run, text, from, to);
+    return substring(run, text, from, to);
 }
 
 static value_t string_strip(struct starlark *run, value_t self, const struct arguments *arguments)
@@ -414,9 +414,9 @@ static value_t partition(struct starlark *run, value_t self, const struct argume
     int64_t found = (last ? text__find_last : text__find)(run, text, what, 0, text->len);
     size_t at = found >= 0 ? (size_t)found : last ? 0 : text->len, end = found >= 0 ? at + what->len : at;
     struct tuple *tuple = tuple__new(run, 3);
-    tuple->items[0] = part(run, text, 0, at);
-    tuple->items[1] = part(run, text, at, end);
-    tuple->items[2] = part(run, text, end, text->len);
+    tuple->items[0] = substring(run, text, 0, at);
+    tuple->items[1] = substring(run, text, at, end);
+    tuple->items[2] = substring(run, text, end, text->len);
     return make(KIND_TUPLE, tuple);
 }
 
@@ -439,7 +439,7 @@ static void reverse(struct list *list)
     }
 }
 
-/* Words between white space, `max` cuts at most. From the right the list is made backwards. */
+/* Splits at white space, at most `max` times. From the right, the list is built in reverse. */
 static void split_words(struct starlark *run, const struct text *text, int64_t max, bool right, struct list *list)
 {
     size_t from = 0, to = text->len;
@@ -452,13 +452,13 @@ static void split_words(struct starlark *run, const struct text *text, int64_t m
         }
         size_t start = from, end = to;
         if (max-- == 0) {
-            list__append(run, list, part(run, text, start, end));
+            list__append(run, list, substring(run, text, start, end));
             return;
         }
         while (from < to && !is_space(text->at[right ? to - 1 : from])) {
             right ? to-- : from++;
         }
-        list__append(run, list, right ? part(run, text, to, end) : part(run, text, start, from));
+        list__append(run, list, right ? substring(run, text, to, end) : substring(run, text, start, from));
         run__spend(run, 1);
     }
 }
@@ -475,14 +475,14 @@ static void split_at(struct starlark *run, const struct text *text, const struct
         }
         run__spend(run, 1);
         if (right) {
-            list__append(run, list, part(run, text, (size_t)at + separator->len, to));
+            list__append(run, list, substring(run, text, (size_t)at + separator->len, to));
             to = (size_t)at;
         } else {
-            list__append(run, list, part(run, text, from, (size_t)at));
+            list__append(run, list, substring(run, text, from, (size_t)at));
             from = (size_t)at + separator->len;
         }
     }
-    list__append(run, list, part(run, text, from, to));
+    list__append(run, list, substring(run, text, from, to));
 }
 
 static value_t split(struct starlark *run, value_t self, const struct arguments *arguments, bool right)
@@ -533,14 +533,14 @@ static value_t string_splitlines(struct starlark *run, value_t self, const struc
     for (size_t from = 0; from < text->len;) {
         const char *end = memchr(text->at + from, '\n', text->len - from);
         size_t to = end != NULL ? (size_t)(end - text->at) : text->len;
-        list__append(run, list, part(run, text, from, keep && end != NULL ? to + 1 : to));
+        list__append(run, list, substring(run, text, from, keep && end != NULL ? to + 1 : to));
         run__spend(run, 1);
         from = to + 1;
     }
     return make(KIND_LIST, list);
 }
 
-/* Putting together. */
+/* Joining and replacing. */
 
 static value_t string_join(struct starlark *run, value_t self, const struct arguments *arguments)
 {
@@ -580,7 +580,7 @@ static value_t string_replace(struct starlark *run, value_t self, const struct a
         copied = (size_t)at + old->len;
         from = copied;
         if (old->len == 0) {
-            /* Nothing stands in front of each character, and behind the last one. */
+            /* The empty string matches before each character and after the last. */
             size_t len;
             if (from == text->len) {
                 break;

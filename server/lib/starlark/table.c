@@ -1,7 +1,5 @@
-/*
- * Dicts and sets. The entries lie in the order of insertion; an index by hash tells their numbers. What is removed leaves
- * a gap, and gaps go when the table is full.
- */
+/* Dicts and sets. The entries are in insertion order, and a hash index holds their numbers. A removal leaves a gap, and
+ * the gaps are closed when the table is full. */
 #include "core.h"
 
 enum { TABLE_SIZE_MIN = 8, TABLE_SIZE_MAX = 1 << 28 };
@@ -40,8 +38,8 @@ static void slot_put(struct table *table, uint32_t hash, uint32_t number)
     table->slots[slot] = number + 1;
 }
 
-/* Makes room for one more: closes the gaps when there are many, else doubles. */
-static void make_room(struct starlark *run, struct table *table)
+/* Makes space for one more entry: closes the gaps if there are many, and otherwise doubles the table. */
+static void grow_table(struct starlark *run, struct table *table)
 {
     if (table->used < table->size) {
         return;
@@ -72,7 +70,7 @@ static void make_room(struct starlark *run, struct table *table)
     run__release(run, old, old_size * sizeof(struct entry));
 }
 
-/* Keys that are the same number, text or thing need no deeper look; NaN is equal to itself here. */
+/* Identical numbers, strings and objects need no deep comparison. NaN equals itself here. */
 static bool same_key(struct starlark *run, value_t a, value_t b)
 {
     if (a.kind == b.kind) {
@@ -92,7 +90,7 @@ static bool same_key(struct starlark *run, value_t a, value_t b)
     return value__equal(run, a, b);
 }
 
-static struct entry *find(struct starlark *run, const struct table *table, value_t key, uint32_t hash)
+static struct entry *find_entry(struct starlark *run, const struct table *table, value_t key, uint32_t hash)
 {
     if (table->len == 0) {
         return NULL;
@@ -103,7 +101,7 @@ static struct entry *find(struct starlark *run, const struct table *table, value
         if (entry->hash == hash && entry->key.kind != KIND_UNBOUND && same_key(run, entry->key, key)) {
             return entry;
         }
-        /* Whoever makes keys collide pays for it. */
+        /* Collisions count as steps, so that crafted keys cannot evade the limit. */
         if (++tries % 16 == 0) {
             run__spend(run, 1);
         }
@@ -113,18 +111,18 @@ static struct entry *find(struct starlark *run, const struct table *table, value
 
 struct entry *table__find(struct starlark *run, const struct table *table, value_t key)
 {
-    return find(run, table, key, value__hash(run, key));
+    return find_entry(run, table, key, value__hash(run, key));
 }
 
 void table__set(struct starlark *run, struct table *table, value_t key, value_t item)
 {
     uint32_t hash = value__hash(run, key);
-    struct entry *entry = find(run, table, key, hash);
+    struct entry *entry = find_entry(run, table, key, hash);
     if (entry != NULL) {
         entry->item = item;
         return;
     }
-    make_room(run, table);
+    grow_table(run, table);
     table->entries[table->used] = (struct entry){.key = key, .item = item, .hash = hash};
     slot_put(table, hash, table->used++);
     table->len++;

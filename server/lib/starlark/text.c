@@ -1,10 +1,11 @@
-/* Strings and bytes: any bytes, usually UTF-8. Parts share the bytes of their whole; nothing is closed by a 0. */
+/* Strings and bytes, which may hold any bytes but are usually UTF-8. Substrings share the bytes of their source, so
+ * strings are not null-terminated. */
 #include "core.h"
 #include <stdio.h>
 
 struct text *text__new(struct starlark *run, const char *at, size_t len)
 {
-    /* Closed by a 0 for starlark_parameter_name(); nothing else relies on it. */
+    /* Null-terminated for starlark_parameter_name(); nothing else relies on that. */
     struct text *text = run__allocate(run, sizeof(*text) + len + 1);
     if (len > 0) {
         memcpy(text + 1, at, len);
@@ -21,10 +22,8 @@ struct text *text__part(struct starlark *run, const struct text *of, size_t from
     return text;
 }
 
-/*
- * `a` that was joined before has room behind it: a text that grows in a loop is copied only when that room is used up,
- * not in every round.
- */
+/* The result of an earlier join has spare capacity, so a string that grows in a loop is copied only when that is used
+ * up. */
 struct text *text__join(struct starlark *run, const struct text *a, const struct text *b)
 {
     size_t len = a->len + b->len;
@@ -190,7 +189,7 @@ void write__format(struct writer *writer, const char *format, ...)
     write__bytes(writer, line, len < (int)sizeof(line) ? (size_t)len : sizeof(line) - 1);
 }
 
-/* The text owns its bytes from now on. */
+/* The string takes over the writer's bytes. */
 struct text *write__done(struct writer *writer)
 {
     struct text *text = run__allocate(writer->run, sizeof(*text));
@@ -198,8 +197,8 @@ struct text *write__done(struct writer *writer)
     return text;
 }
 
-/* Characters without a shape of their own: controls, separators, formats, private use. */
-static bool is_shown(uint32_t c)
+/* False for characters without a glyph: controls, separators, format characters and private use. */
+static bool is_printable(uint32_t c)
 {
     static const struct {
         uint32_t from, to;
@@ -218,7 +217,7 @@ static bool is_shown(uint32_t c)
 
 void write__quoted(struct writer *writer, const struct text *text, bool bytes)
 {
-    static const char letters[] = "abtnvfr"; /* from 7 on */
+    static const char letters[] = "abtnvfr"; /* for the codes from 7 */
     write__bytes(writer, bytes ? "b\"" : "\"", bytes ? 2 : 1);
     const char *end = text->at + text->len;
     for (const char *at = text->at; at < end;) {
@@ -230,7 +229,7 @@ void write__quoted(struct writer *writer, const struct text *text, bool bytes)
             write__format(writer, "\\%c", letters[character - 7]);
         } else if (character == 0xfffd && len == 1) {
             write__format(writer, "\\x%02x", (unsigned char)*at);
-        } else if (is_shown(character)) {
+        } else if (is_printable(character)) {
             write__bytes(writer, at, len);
         } else if (character < 0x80) {
             write__format(writer, "\\x%02x", character);

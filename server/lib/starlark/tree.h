@@ -1,4 +1,5 @@
-/* The tree that parse.c and expression.c make of a text, resolve.c completes and evaluate.c walks. It never changes after that. */
+/* The syntax tree. parse.c and expression.c build it, resolve.c completes it, and evaluate.c walks it without changing
+ * it. */
 #ifndef COVEY_SERVER_STARLARK_TREE_H
 #define COVEY_SERVER_STARLARK_TREE_H
 
@@ -14,7 +15,7 @@ enum token_type {
     TOKEN_FLOAT,
     TOKEN_STRING,
     TOKEN_BYTES,
-    TOKEN_RESERVED, /* a word that the language keeps for itself */
+    TOKEN_RESERVED, /* a reserved word */
     TOKEN_SYMBOL    /* an operator, a bracket or a keyword */
 };
 
@@ -30,11 +31,11 @@ struct scanner {
     struct starlark *run;
     const char *at, *end;
     struct place place; /* of `at` */
-    unsigned brackets;  /* open ones: lines and indentation do not count within */
+    unsigned brackets;  /* open brackets; line ends and indentation are ignored inside them */
     bool line_start;
     uint32_t *indents;
     size_t indent_count, indent_size;
-    size_t outdents; /* that are still to be told */
+    size_t outdents; /* pending outdent tokens */
     struct token token;
 };
 void scan__begin(struct scanner *scanner, struct starlark *run, const char *text, size_t len);
@@ -42,9 +43,9 @@ void scan__next(struct scanner *scanner);
 
 enum node_type {
     NODE_CONSTANT,
-    NODE_NAME,  /* until resolve.c makes one of the next four, or a constant, of it */
+    NODE_NAME,  /* resolve.c turns it into one of the next four, or into a constant */
     NODE_LOCAL, /* a variable in the frame */
-    NODE_CELL,  /* the same, but inner functions use it, too */
+    NODE_CELL,  /* the same, but inner functions also use it */
     NODE_OUTER, /* a cell of an outer function */
     NODE_GLOBAL,
     NODE_LIST,
@@ -92,26 +93,26 @@ struct node {
     uint8_t type;       /* enum node_type */
     uint8_t operation;  /* enum operator, or the character of a unary one */
     bool in_brackets;   /* (x) */
-    struct place place; /* what errors name: an operator, a bracket, a dot */
+    struct place place; /* the position for errors: an operator, a bracket or a dot */
     struct place start;
     union {
         value_t constant;
         struct {
             struct text *text;
-            struct node *next; /* that means the same variable */
+            struct node *next; /* the next use of the same variable */
             uint32_t slot;
         } name;
         struct {
-            struct node *a, *b, *c, *d; /* in the order of the text; of a slice b, c and d may be NULL */
+            struct node *a, *b, *c, *d; /* in source order; in a slice, b, c and d may be NULL */
         } part;
-        struct block list; /* of a dict: key, value, key, …; `place` of the value's node is not used, see `colons` */
+        struct block list; /* for a dict: key, value, key, …; errors use `colons` instead of the value's `place` */
         struct {
             struct block items;
             struct place *colons;
         } dict;
         struct {
             struct node *function;
-            struct block arguments; /* by position, then by name */
+            struct block arguments; /* positional, then named */
             struct text **names;
             uint32_t named;
             struct node *list, *dict; /* *list, **dict */
@@ -119,7 +120,7 @@ struct node {
         struct {
             struct node *of;
             struct text *name;
-            const struct method *methods[5]; /* what it means for a string, bytes, list, dict, set */
+            const struct method *methods[5]; /* the method of that name for a string, bytes, list, dict and set */
         } dot;
         struct {
             struct node *key, *item; /* `key` only for a dict */
@@ -140,25 +141,25 @@ struct node {
 
 struct parameter {
     struct text *name;
-    struct node *standard; /* its default; NULL: required */
+    struct node *standard; /* its default, or NULL if it is required */
     struct place place;
 };
 
-/* Where an inner function finds a variable of an outer one when it is made. */
+/* Where an inner function finds a variable of an outer one at the time that it is created. */
 struct capture {
-    bool from_outer; /* a cell that the outer function itself was given; else in its frame */
+    bool from_outer; /* a cell that the outer function itself captured; otherwise it is in its frame */
     uint32_t slot;
 };
 
-/* A function of the text; the top level is one, too. */
+/* A function in the source. The top level is also one. */
 struct definition {
     const char *name;
     uint32_t number;
-    struct place place;           /* of what is evaluated first; errors of arguments name it */
-    struct parameter *parameters; /* by position, by name only, *list, **dict: as their variables in the frame */
-    uint32_t positional, by_name, required; /* `required` of the positional ones */
+    struct place place;           /* of the first operation; errors in arguments are reported there */
+    struct parameter *parameters; /* positional, keyword-only, *list, **dict: the order of their slots in the frame */
+    uint32_t positional, by_name, required; /* `required` counts only positional ones */
     bool has_list, has_dict;
-    uint32_t default_count; /* of all that are not `required` by position */
+    uint32_t default_count; /* for all except the `required` positional ones */
     uint32_t slot_count;
     uint32_t *cells; /* variables that inner functions use */
     uint32_t cell_count;
@@ -175,7 +176,7 @@ static inline uint32_t definition__parameter_count(const struct definition *defi
 void block__add(struct starlark *run, struct block *block, struct node *node);
 /* parse.c */
 struct definition *parse__text(struct starlark *run, const char *text, size_t len);
-/* resolve.c: finds what every name means, and refuses what the dialect does not have. */
+/* resolve.c: resolves every name, and refuses what the dialect omits. */
 void resolve__program(struct starlark *run, struct starlark_program *program, struct definition *top,
                       const struct starlark_function *functions, size_t function_count);
 /* evaluate.c */

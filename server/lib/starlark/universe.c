@@ -1,4 +1,4 @@
-/* The list of functions that every program knows, and those that print, fail and look at attributes. */
+/* The table of built-in functions, and those that print, fail and inspect attributes. */
 #include "tree.h"
 #include <stdlib.h>
 #include <string.h>
@@ -30,7 +30,7 @@ static value_t call_dir(struct starlark *run, value_t self, const struct argumen
     return make(KIND_LIST, list);
 }
 
-/* The arguments of print() and fail(), joined. */
+/* Joins the arguments of print() and fail(). */
 static struct text *join_arguments(struct starlark *run, const struct arguments *arguments)
 {
     static const char *const names[] = {"sep"};

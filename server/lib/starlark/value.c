@@ -1,9 +1,9 @@
-/* What every value can be asked: its type, truth, hash, order and text. */
+/* Operations on any value: its type, truth, hash, order and text. */
 #include "core.h"
 #include "tree.h"
 #include <math.h>
 
-/* Comparisons look no deeper into lists in lists. */
+/* The limit on nesting in comparisons. */
 enum { COMPARE_DEPTH_MAX = 10 };
 
 const char *value__type(value_t value)
@@ -52,7 +52,7 @@ bool value__true(value_t value)
     }
 }
 
-static uint32_t mix(uint64_t hash)
+static uint32_t mix_hash(uint64_t hash)
 {
     hash *= 0xff51afd7ed558ccdu;
     return (uint32_t)(hash >> 32);
@@ -65,13 +65,13 @@ uint32_t value__hash(struct starlark *run, value_t value)
     case KIND_BYTES:
         return text__hash(as_text(value));
     case KIND_INT:
-        return mix((uint64_t)value.as.number);
+        return mix_hash((uint64_t)value.as.number);
     case KIND_BIG:
         return integer__hash(value);
     case KIND_FLOAT:
-        /* As the whole number that is equal to it. */
+        /* A float hashes like the integer that equals it. */
         if (!isfinite(value.as.real) || value.as.real != floor(value.as.real)) {
-            return isnan(value.as.real) ? 1 : mix((uint64_t)value.as.number);
+            return isnan(value.as.real) ? 1 : mix_hash((uint64_t)value.as.number);
         }
         return value__hash(run, integer__from_float(run, value.as.real));
     case KIND_TUPLE: {
@@ -80,7 +80,7 @@ uint32_t value__hash(struct starlark *run, value_t value)
         uint64_t hash = tuple->len + 77;
         run__spend(run, tuple->len);
         for (size_t i = 0; i < tuple->len; i++) {
-            hash = mix(hash ^ value__hash(run, tuple->items[i])) + i;
+            hash = mix_hash(hash ^ value__hash(run, tuple->items[i])) + i;
         }
         return (uint32_t)hash;
     }
@@ -92,7 +92,7 @@ uint32_t value__hash(struct starlark *run, value_t value)
     case KIND_RANGE:
         run__fail(run, "unhashable type: %s", value__type(value));
     default:
-        return mix((uint64_t)value.as.number);
+        return mix_hash((uint64_t)value.as.number);
     }
 }
 
@@ -114,7 +114,7 @@ static int compare_numbers(value_t a, value_t b)
     if (isnan(a.as.real) || isinf(a.as.real)) {
         return isnan(a.as.real) || a.as.real > 0 ? 1 : -1;
     }
-    /* Exactly, without rounding the whole number: by its float, and when that is equal, by what rounding took. */
+    /* Compare exactly: first with the integer's float and, if that is equal, with the bits that rounding lost. */
     double other = integer__to_float(b);
     if (a.as.real != other) {
         return a.as.real > other ? 1 : -1;
@@ -261,7 +261,7 @@ int value__compare(struct starlark *run, value_t a, value_t b, const char *opera
     return compare(run, a, b, operation, COMPARE_DEPTH_MAX);
 }
 
-/* The lists and dicts that are being written, to notice one that contains itself. */
+/* The lists and dicts that are being formatted, to detect one that contains itself. */
 struct trail {
     const struct trail *up;
     const void *at;
@@ -424,8 +424,8 @@ struct text *value__repr(struct starlark *run, value_t value)
     return write__done(&writer);
 }
 
-/* Bytes become text: what is no UTF-8 is replaced. */
-static struct text *decode(struct starlark *run, const struct text *bytes)
+/* Converts bytes to a string, replacing invalid UTF-8. */
+static struct text *decode_utf8(struct starlark *run, const struct text *bytes)
 {
     struct writer writer = {.run = run};
     const char *end = bytes->at + bytes->len;
@@ -442,7 +442,7 @@ struct text *value__string(struct starlark *run, value_t value)
     if (value.kind == KIND_STRING) {
         return as_text(value);
     }
-    return value.kind == KIND_BYTES ? decode(run, as_text(value)) : value__repr(run, value);
+    return value.kind == KIND_BYTES ? decode_utf8(run, as_text(value)) : value__repr(run, value);
 }
 
 static void freeze_items(struct starlark *run, const value_t *items, size_t len)

@@ -1,4 +1,4 @@
-/* Tokens and expressions: evaluated while they are read. */
+/* Tokens and expressions, which are evaluated as they are parsed. */
 #include "render_private.h"
 #include <ctype.h>
 #include <string.h>
@@ -12,7 +12,7 @@ static bool read_text(struct render *r, char quote)
         r->at += *r->at == '\\' && r->end - r->at > 1 ? 2 : 1;
     }
     if (r->at >= r->end) {
-        return render__fail(r, "a text has no closing %c", quote);
+        return render__fail(r, "a string has no closing %c", quote);
     }
     r->token = (struct token){TOKEN_TEXT, begin, (size_t)(r->at - begin)};
     r->at++;
@@ -47,7 +47,7 @@ bool render__next(struct render *r)
     }
     size_t left = (size_t)(r->end - r->at);
     if (left == 0) {
-        return render__fail(r, "a tag or variable has no end");
+        return render__fail(r, "a tag or variable is not closed");
     }
     if (!render__spend(r, 0)) {
         return false;
@@ -103,7 +103,7 @@ bool value__is_true(const json_t *value)
     }
 }
 
-/* A text that is no number counts as 0. */
+/* A string that is not a number counts as 0. */
 int64_t value__integer(const json_t *value)
 {
     int64_t number = 0;
@@ -148,7 +148,7 @@ static bool contains(const json_t *all, const json_t *one)
                                : json_is_string(all) && strstr(json_string_value(all), json_string_value(one)) != NULL;
 }
 
-/* ---- what stands between operators ---- */
+/* ---- operands ---- */
 
 static json_t *text_value(const struct render *r)
 {
@@ -164,7 +164,7 @@ static json_t *text_value(const struct render *r)
     return value;
 }
 
-/* config_get(KEY, DEFAULT), behind its name. */
+/* Evaluates config_get(KEY, DEFAULT), after its name. */
 static json_t *config_get(struct render *r)
 {
     json_t *key = render__take(r, "(") ? render__expression(r) : NULL;
@@ -180,15 +180,15 @@ static json_t *config_get(struct render *r)
                 : found                ? json_stringn(json_string_value(found), len)
                                        : json_incref(fallback);
     } else {
-        render__fail(r, "config_get takes two values: config_get(\"KEY\", \"DEFAULT\")");
+        render__fail(r, "config_get takes two arguments: config_get(\"KEY\", \"DEFAULT\")");
     }
     json_decref(key);
     json_decref(fallback);
     return value;
 }
 
-/* .NAME, .NUMBER and ["KEY"] of `value`, which is released. */
-static json_t *member(struct render *r, json_t *value)
+/* Applies .NAME, .NUMBER and ["KEY"] to `value`, which is released. */
+static json_t *apply_members(struct render *r, json_t *value)
 {
     while (value && (render__is(r, ".") || render__is(r, "["))) {
         bool bracket = render__is(r, "[");
@@ -198,7 +198,7 @@ static json_t *member(struct render *r, json_t *value)
         }
         bool named = r->token.type == TOKEN_NAME || r->token.type == TOKEN_NUMBER;
         if (key && !(bracket ? render__take(r, "]") : named && render__next(r))) {
-            render__fail(r, bracket ? "\"]\" expected" : "a name expected behind \".\"");
+            render__fail(r, bracket ? "\"]\" expected" : "expected a name after \".\"");
         }
         json_t *found = NULL;
         if (key && json_is_array(value)) {
@@ -229,13 +229,13 @@ static json_t *named_value(struct render *r)
     } else if (str_eq(name, "config_get")) {
         value = config_get(r);
     } else if (render__is(r, "(")) {
-        render__fail(r, "the function \"%.50s\" is not known here", name);
+        render__fail(r, "the function \"%.50s\" is not supported", name);
     } else {
         value = json_object_get(r->variables, name);
         value = value ? json_incref(value) : json_null();
     }
     free(name);
-    return member(r, value);
+    return apply_members(r, value);
 }
 
 static json_t *number_value(struct render *r)
@@ -247,7 +247,7 @@ static json_t *number_value(struct render *r)
     return ok && render__next(r) ? json_integer(number) : NULL;
 }
 
-static json_t *operand(struct render *r)
+static json_t *parse_operand(struct render *r)
 {
     json_t *value = NULL;
     if (render__is(r, "(")) {
@@ -263,7 +263,7 @@ static json_t *operand(struct render *r)
     } else if (r->token.type == TOKEN_NAME) {
         value = named_value(r);
     } else {
-        render__fail(r, "a value expected");
+        render__fail(r, "expected a value");
     }
     if (value && r->err->code != STATUS_OK) {
         json_decref(value);
@@ -272,8 +272,8 @@ static json_t *operand(struct render *r)
     return value;
 }
 
-/* |NAME and |NAME:ARGUMENT of `value`, which is released. */
-static json_t *filtered(struct render *r, json_t *value)
+/* Applies |NAME and |NAME:ARGUMENT to `value`, which is released. */
+static json_t *apply_filters(struct render *r, json_t *value)
 {
     while (value && render__is(r, "|")) {
         json_t *argument = NULL, *result = NULL;
@@ -282,11 +282,11 @@ static json_t *filtered(struct render *r, json_t *value)
             name = xasprintf("%.*s", (int)r->token.len, r->token.at);
             bool ok = render__next(r);
             if (ok && render__take(r, ":")) {
-                argument = operand(r);
+                argument = parse_operand(r);
             }
             result = r->err->code == STATUS_OK ? filter__apply(r, name, value, argument) : NULL;
         } else {
-            render__fail(r, "the name of a filter expected");
+            render__fail(r, "expected the name of a filter");
         }
         free(name);
         json_decref(argument);
@@ -298,7 +298,7 @@ static json_t *filtered(struct render *r, json_t *value)
 
 /* ---- operators ---- */
 
-/* Both are released. */
+/* Releases both operands. */
 static json_t *calculate(struct render *r, char op, json_t *a, json_t *b)
 {
     int64_t x = value__integer(a), y = value__integer(b), result = 0;
@@ -314,11 +314,11 @@ static json_t *calculate(struct render *r, char op, json_t *a, json_t *b)
     return json_integer(result);
 }
 
-static json_t *product(struct render *r)
+static json_t *parse_product(struct render *r)
 {
-    json_t *value = filtered(r, operand(r));
+    json_t *value = apply_filters(r, parse_operand(r));
     while (value && render__take(r, "*")) {
-        json_t *other = filtered(r, operand(r));
+        json_t *other = apply_filters(r, parse_operand(r));
         if (!other) {
             json_decref(value);
             return NULL;
@@ -328,14 +328,14 @@ static json_t *product(struct render *r)
     return value;
 }
 
-static json_t *sum(struct render *r)
+static json_t *parse_sum(struct render *r)
 {
     bool minus = render__is(r, "-");
     if (minus || render__is(r, "+")) {
         render__next(r);
     }
     bool negate = render__take(r, "not") || render__take(r, "!");
-    json_t *value = product(r);
+    json_t *value = parse_product(r);
     if (value && negate) {
         bool is_true = value__is_true(value);
         json_decref(value);
@@ -346,7 +346,7 @@ static json_t *sum(struct render *r)
     }
     while (value && (render__is(r, "+") || render__is(r, "-"))) {
         char op = *r->token.at;
-        json_t *other = render__next(r) ? product(r) : NULL;
+        json_t *other = render__next(r) ? parse_product(r) : NULL;
         if (!other) {
             json_decref(value);
             return NULL;
@@ -371,7 +371,7 @@ static bool compare(const char *op, const json_t *a, const json_t *b)
     return *op == '<' ? x < y || (op[1] && x == y) : x > y || (op[1] && x == y);
 }
 
-/* The operator that comes next, read; NULL when it is none. */
+/* Consumes and returns the next token if it is a comparison operator. Otherwise returns NULL. */
 static const char *comparison_operator(struct render *r)
 {
     static const char *const operators[] = {"==", "!=", "<>", "<=", ">=", "<", ">", "in"};
@@ -383,12 +383,12 @@ static const char *comparison_operator(struct render *r)
     return NULL;
 }
 
-static json_t *comparison(struct render *r)
+static json_t *parse_comparison(struct render *r)
 {
     const char *op;
-    json_t *value = sum(r);
+    json_t *value = parse_sum(r);
     while (value && (op = comparison_operator(r))) {
-        json_t *other = sum(r);
+        json_t *other = parse_sum(r);
         bool is_true = other && compare(op, value, other);
         json_decref(value);
         value = other ? json_boolean(is_true) : NULL;
@@ -403,7 +403,7 @@ json_t *render__expression(struct render *r)
         render__fail(r, "an expression is nested deeper than %d levels", RENDER_DEPTH_MAX);
         return NULL;
     }
-    json_t *value = comparison(r);
+    json_t *value = parse_comparison(r);
     bool both = render__is(r, "and") || render__is(r, "&&");
     if (value && (both || render__is(r, "or") || render__is(r, "||"))) {
         json_t *other = render__next(r) ? render__expression(r) : NULL;
@@ -413,7 +413,7 @@ json_t *render__expression(struct render *r)
         json_decref(other);
     }
     r->depth--;
-    if (value && r->err->code != STATUS_OK) { /* a token behind it */
+    if (value && r->err->code != STATUS_OK) { /* reading the next token failed */
         json_decref(value);
         value = NULL;
     }

@@ -3,7 +3,7 @@
 #include <ctype.h>
 #include <string.h>
 
-/* The text of a value as a new one; what it costs was checked before. */
+/* Returns the buffer as a new string value. Its cost has already been checked. */
 static json_t *text_from(struct buf *text)
 {
     json_t *value = json_stringn(text->data ? text->data : "", text->len);
@@ -14,7 +14,7 @@ static json_t *text_from(struct buf *text)
 static bool add_limited(struct render *r, struct buf *out, const char *text, size_t len)
 {
     if (len > RENDER_OUTPUT_BYTES_MAX - out->len) {
-        return render__fail(r, "a text is larger than %d bytes", RENDER_OUTPUT_BYTES_MAX);
+        return render__fail(r, "a string is larger than %d bytes", RENDER_OUTPUT_BYTES_MAX);
     }
     buf_add(out, text, len);
     return render__spend(r, len);
@@ -25,14 +25,14 @@ static json_t *change_case(const json_t *value, bool upper, bool all)
     struct buf text = {0};
     value__print(value, &text);
     for (size_t i = 0; i < (all ? text.len : text.len > 0); i++) {
-        unsigned char c = (unsigned char)text.data[i]; /* other letters than ASCII's stay as they are */
+        unsigned char c = (unsigned char)text.data[i]; /* non-ASCII letters are unchanged */
         text.data[i] = (char)(c >= 128 ? c : upper ? toupper(c) : tolower(c));
     }
     return text_from(&text);
 }
 
-/* Without `cut` in it, or in parts at it. */
-static json_t *take_apart(const json_t *value, const char *cut, bool list)
+/* Removes the separator `cut`, or splits at it. */
+static json_t *remove_or_split(const json_t *value, const char *cut, bool list)
 {
     struct buf text = {0}, kept = {0};
     json_t *parts = json_array();
@@ -56,7 +56,7 @@ static json_t *take_apart(const json_t *value, const char *cut, bool list)
     return parts;
 }
 
-static json_t *join(struct render *r, const json_t *list, const char *between)
+static json_t *join_items(struct render *r, const json_t *list, const char *between)
 {
     struct buf out = {0};
     size_t i;
@@ -79,8 +79,8 @@ static json_t *join(struct render *r, const json_t *list, const char *between)
     return text_from(&out);
 }
 
-/* Numbers are added, all else is put together. */
-static json_t *add(struct render *r, const json_t *value, const json_t *argument)
+/* Adds numbers, and concatenates anything else. */
+static json_t *add_values(struct render *r, const json_t *value, const json_t *argument)
 {
     struct buf out = {0}, more = {0};
     if (json_is_integer(value) && json_is_integer(argument)) {
@@ -102,7 +102,7 @@ static json_t *add(struct render *r, const json_t *value, const json_t *argument
     return text_from(&out);
 }
 
-static json_t *edge(const json_t *value, bool last)
+static json_t *first_or_last(const json_t *value, bool last)
 {
     size_t count = json_array_size(value), len = json_string_length(value);
     if (json_is_string(value) && len > 0) {
@@ -120,11 +120,11 @@ static json_t *edge(const json_t *value, bool last)
     return item ? json_incref(item) : json_string("");
 }
 
-static json_t *length(const json_t *value)
+static json_t *value_length(const json_t *value)
 {
     size_t count = json_is_object(value) ? json_object_size(value) : json_array_size(value);
     for (const char *p = json_string_value(value); p && *p; p++) {
-        count += ((unsigned char)*p & 0xc0) != 0x80; /* characters */
+        count += ((unsigned char)*p & 0xc0) != 0x80; /* counts characters */
     }
     return json_integer((json_int_t)count);
 }
@@ -137,7 +137,7 @@ json_t *filter__apply(struct render *r, const char *name, const json_t *value, c
         wants = wants || str_eq(name, with_argument[i]);
     }
     if (wants && !argument) {
-        render__fail(r, "the filter \"%s\" takes a value: |%s:\"VALUE\"", name, name);
+        render__fail(r, "the filter \"%s\" takes an argument: |%s:\"VALUE\"", name, name);
         return NULL;
     }
     const char *text = json_string_value(argument) ? json_string_value(argument) : "";
@@ -155,23 +155,23 @@ json_t *filter__apply(struct render *r, const char *name, const json_t *value, c
         return change_case(value, !str_eq(name, "lower"), !str_eq(name, "capfirst"));
     }
     if (str_eq(name, "length")) {
-        return length(value);
+        return value_length(value);
     }
     if (str_eq(name, "integer")) {
         return json_integer(value__integer(value));
     }
     if (str_eq(name, "first") || str_eq(name, "last")) {
-        return edge(value, str_eq(name, "last"));
+        return first_or_last(value, str_eq(name, "last"));
     }
     if (str_eq(name, "split") || str_eq(name, "cut")) {
-        return take_apart(value, text, str_eq(name, "split"));
+        return remove_or_split(value, text, str_eq(name, "split"));
     }
     if (str_eq(name, "join")) {
-        return join(r, value, text);
+        return join_items(r, value, text);
     }
     if (str_eq(name, "add")) {
-        return add(r, value, argument);
+        return add_values(r, value, argument);
     }
-    render__fail(r, "the filter \"%.50s\" is not known here", name);
+    render__fail(r, "the filter \"%.50s\" is not supported", name);
     return NULL;
 }

@@ -1,15 +1,15 @@
-/* Picks what is known of a text that yaml_text.h reads. Numbers and truth values are taken as they are written, since YAML's makers of
- * images quote them or not. */
+/* Extracts the known keys from a document that yaml_text.h has read. Numbers and booleans are parsed from their text,
+ * because authors of images may or may not quote them. */
 #include "metadata.h"
 #include "yaml_text.h"
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
-/* ---- what is known of it ---- */
+/* ---- the known keys ---- */
 
-/* Nothing counts as an empty map, and so does an empty list: some languages do not tell the two apart. */
-static int want_map(const json_t *value, const char *what, size_t max, struct error *err)
+/* A missing value counts as an empty map. So does an empty list, because some languages do not distinguish the two. */
+static int check_map(const json_t *value, const char *what, size_t max, struct error *err)
 {
     const bool empty_list = json_is_array(value) && json_array_size(value) == 0;
     if (value && !json_is_null(value) && !json_is_object(value) && !empty_list) {
@@ -21,12 +21,12 @@ static int want_map(const json_t *value, const char *what, size_t max, struct er
     return STATUS_OK;
 }
 
-static int take_texts(json_t *out, const json_t *map, const char *what, struct error *err)
+static int read_strings(json_t *out, const json_t *map, const char *what, struct error *err)
 {
     const char *key;
     json_t *value, *texts = json_object();
     json_object_set_new(out, "properties", texts);
-    int status = want_map(map, what, METADATA_PROPERTIES_MAX, err);
+    int status = check_map(map, what, METADATA_PROPERTIES_MAX, err);
     if (status != STATUS_OK) {
         return status;
     }
@@ -35,7 +35,7 @@ static int take_texts(json_t *out, const json_t *map, const char *what, struct e
         json_t *text = yaml_text(value);
         if (!text) {
             return error_set(err, STATUS_INVALID_ARGUMENT,
-                             "Could not parse metadata.yaml: \"%.64s\" of %.200s is not a text", key, what);
+                             "Could not parse metadata.yaml: \"%.64s\" of %.200s is not a string", key, what);
         }
         json_object_set_new(texts, key, text);
     }
@@ -44,8 +44,8 @@ static int take_texts(json_t *out, const json_t *map, const char *what, struct e
 
 #define DATE_MAX INT64_C(253402300799) /* the end of year 9999 */
 
-/* Any way in which YAML writes a number: 1700000000, 1700000000.25, 1.7e+09, 1_700_000_000, 0x6553F100. Fractions are
- * dropped. Dates before 1970 mean "none": Go writes an unset time as -62135596800. */
+/* Accepts every YAML form of a number: 1700000000, 1700000000.25, 1.7e+09, 1_700_000_000, 0x6553F100. Fractions are
+ * dropped. Dates before 1970 mean "none", because Go writes an unset time as -62135596800. */
 static bool parse_seconds(const char *text, int64_t *seconds)
 {
     char number[64];
@@ -65,7 +65,7 @@ static bool parse_seconds(const char *text, int64_t *seconds)
     return true;
 }
 
-static int take_date(json_t *out, const json_t *in, const char *key, struct error *err)
+static int read_date(json_t *out, const json_t *in, const char *key, struct error *err)
 {
     const json_t *given = json_object_get(in, key);
     json_t *text = json_is_real(given) ? json_sprintf("%.17g", json_real_value(given)) : yaml_text(given);
@@ -85,7 +85,7 @@ static int take_date(json_t *out, const json_t *in, const char *key, struct erro
     return STATUS_OK;
 }
 
-static int take_when(json_t *out, const json_t *when, const char *path, struct error *err)
+static int read_triggers(json_t *out, const json_t *when, const char *path, struct error *err)
 {
     size_t i;
     json_t *value, *list = json_array();
@@ -97,12 +97,12 @@ static int take_when(json_t *out, const json_t *when, const char *path, struct e
         json_array_append(list, value);
     }
     return wrong ? error_set(err, STATUS_INVALID_ARGUMENT,
-                             "Could not parse metadata.yaml: \"when\" of template \"%.200s\" is not a list of texts",
+                             "Could not parse metadata.yaml: \"when\" of template \"%.200s\" is not a list of strings",
                              path)
                  : STATUS_OK;
 }
 
-/* Whether the file may lie in the folder of the templates, or one below it. */
+/* Whether the path stays within the templates directory. */
 static bool is_inside(const char *name)
 {
     bool inside = *name != '/';
@@ -121,12 +121,12 @@ static bool parse_flag(const char *text, bool *flag)
     return *flag || *text == '\0' || strcasecmp(text, "n") == 0 || parse_bool(text, flag) == 0;
 }
 
-static int take_template(json_t *out, const json_t *in, const char *path, struct error *err)
+static int read_template(json_t *out, const json_t *in, const char *path, struct error *err)
 {
     char *what = xasprintf("template \"%.150s\"", path);
     bool create_only = false;
     json_t *name = yaml_text(json_object_get(in, "template")), *flag = yaml_text(json_object_get(in, "create_only"));
-    int status = want_map(in, what, SIZE_MAX, err);
+    int status = check_map(in, what, SIZE_MAX, err);
     if (status == STATUS_OK && (!name || !*json_string_value(name))) {
         status =
             error_set(err, STATUS_INVALID_ARGUMENT, "Could not parse metadata.yaml: %s names no template file", what);
@@ -134,7 +134,7 @@ static int take_template(json_t *out, const json_t *in, const char *path, struct
     if (status == STATUS_OK && !is_inside(json_string_value(name))) {
         status =
             error_set(err, STATUS_INVALID_ARGUMENT,
-                      "Could not parse metadata.yaml: the file of %s is outside of the templates' folder: \"%.100s\"",
+                      "Could not parse metadata.yaml: the file of %s is outside the templates directory: \"%.100s\"",
                       what, json_string_value(name));
     }
     if (status == STATUS_OK && (!flag || !parse_flag(json_string_value(flag), &create_only))) {
@@ -142,12 +142,12 @@ static int take_template(json_t *out, const json_t *in, const char *path, struct
                            "Could not parse metadata.yaml: \"create_only\" of %s is neither true nor false", what);
     }
     if (status == STATUS_OK) {
-        status = take_when(out, json_object_get(in, "when"), path, err);
+        status = read_triggers(out, json_object_get(in, "when"), path, err);
     }
     if (status == STATUS_OK) {
         json_object_set_new(out, "create_only", json_boolean(create_only));
         json_object_set(out, "template", name);
-        status = take_texts(out, json_object_get(in, "properties"), what, err);
+        status = read_strings(out, json_object_get(in, "properties"), what, err);
     }
     json_decref(name);
     json_decref(flag);
@@ -155,12 +155,12 @@ static int take_template(json_t *out, const json_t *in, const char *path, struct
     return status;
 }
 
-static int take_templates(json_t *out, const json_t *in, struct error *err)
+static int read_templates(json_t *out, const json_t *in, struct error *err)
 {
     const char *path;
     json_t *value, *templates = json_object();
     json_object_set_new(out, "templates", templates);
-    int status = want_map(in, "templates", METADATA_TEMPLATES_MAX, err);
+    int status = check_map(in, "templates", METADATA_TEMPLATES_MAX, err);
     if (status != STATUS_OK) {
         return status;
     }
@@ -168,18 +168,18 @@ static int take_templates(json_t *out, const json_t *in, struct error *err)
     {
         json_t *template = json_object();
         json_object_set_new(templates, path, template);
-        if ((status = take_template(template, value, path, err)) != STATUS_OK) {
+        if ((status = read_template(template, value, path, err)) != STATUS_OK) {
             return status;
         }
     }
     return STATUS_OK;
 }
 
-static int take_architecture(json_t *out, const json_t *in, struct error *err)
+static int read_architecture(json_t *out, const json_t *in, struct error *err)
 {
     json_t *text = yaml_text(json_object_get(in, "architecture"));
     if (!text) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Could not parse metadata.yaml: architecture is not a text");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Could not parse metadata.yaml: architecture is not a string");
     }
     json_object_set_new(out, "architecture", text);
     return STATUS_OK;
@@ -189,21 +189,21 @@ int metadata_check(const json_t *given, json_t **out, struct error *err)
 {
     json_t *made = json_object();
     *out = NULL;
-    int status = want_map(given, "it", SIZE_MAX, err);
+    int status = check_map(given, "it", SIZE_MAX, err);
     if (status == STATUS_OK) {
-        status = take_architecture(made, given, err);
+        status = read_architecture(made, given, err);
     }
     if (status == STATUS_OK) {
-        status = take_date(made, given, "creation_date", err);
+        status = read_date(made, given, "creation_date", err);
     }
     if (status == STATUS_OK) {
-        status = take_date(made, given, "expiry_date", err);
+        status = read_date(made, given, "expiry_date", err);
     }
     if (status == STATUS_OK) {
-        status = take_texts(made, json_object_get(given, "properties"), "properties", err);
+        status = read_strings(made, json_object_get(given, "properties"), "properties", err);
     }
     if (status == STATUS_OK) {
-        status = take_templates(made, json_object_get(given, "templates"), err);
+        status = read_templates(made, json_object_get(given, "templates"), err);
     }
     if (status != STATUS_OK) {
         json_decref(made);
@@ -219,7 +219,9 @@ int metadata_read(const char *yaml, size_t len, json_t **out, struct error *err)
     json_t *document = NULL;
     *out = NULL;
     int status = yaml_read(yaml, len, &limits, &document, err);
-    status = status == STATUS_OK ? metadata_check(document, out, err) : status;
+    if (status == STATUS_OK) {
+        status = metadata_check(document, out, err);
+    }
     json_decref(document);
     return status;
 }

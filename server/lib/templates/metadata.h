@@ -7,18 +7,18 @@
 
 enum {
     METADATA_BYTES_MAX = 1 << 20,
-    METADATA_EVENTS_MAX = 200000, /* texts, lists and maps */
+    METADATA_EVENTS_MAX = 200000, /* scalars, lists and maps */
     METADATA_PROPERTIES_MAX = 1000,
     METADATA_TEMPLATES_MAX = 1000,
 };
 
-/* The text as the API shows it: "architecture", "creation_date", "expiry_date", "properties" and "templates" (path ->
- * "when", "create_only", "template", "properties"). All keys are always there; unknown ones are left out, of a key that
- * occurs twice the last one counts. The caller releases *out. */
+/* Parses the text into the API's form: "architecture", "creation_date", "expiry_date", "properties" and "templates"
+ * (path -> "when", "create_only", "template", "properties"). All these keys are always present, and unknown ones are
+ * dropped. If a key occurs twice, the last one counts. The caller releases *out. */
 int metadata_read(const char *yaml, size_t len, json_t **out, struct error *err);
-/* The same object from a client, checked and completed alike. */
+/* Checks and completes the same object from a client. */
 int metadata_check(const json_t *given, json_t **out, struct error *err);
-/* Back to YAML, added to `yaml`. */
+/* Appends it to `yaml` as YAML. */
 int metadata_write(const json_t *metadata, struct buf *yaml, struct error *err);
 
 #endif

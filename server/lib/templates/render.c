@@ -1,4 +1,5 @@
-/* The tags. The text is not translated first but read where it stands: a loop goes back to its body, what is not wanted is read without effect. */
+/* The tags. A template is interpreted in place, without compiling it: a loop jumps back to its body, and a branch that
+ * is not taken is parsed without effect. */
 #include "render_private.h"
 #include <ctype.h>
 #include <stdarg.h>
@@ -13,7 +14,7 @@ bool render__fail(struct render *r, const char *fmt, ...)
     unsigned line = 1;
     va_list args;
     if (r->err->code != STATUS_OK) {
-        return false; /* what failed first tells why */
+        return false; /* keep the first error */
     }
     for (const char *p = r->text; p < r->at; p++) {
         line += *p == '\n';
@@ -42,12 +43,12 @@ static bool add_text(struct render *r, const char *text, size_t len)
 
 /* ---- blocks ---- */
 
-static bool starts(const struct render *r, const char *mark)
+static bool starts_with_mark(const struct render *r, const char *mark)
 {
     return (size_t)(r->end - r->at) >= 2 && memcmp(r->at, mark, 2) == 0;
 }
 
-/* Behind the present token, which must be the end of a tag or variable; "-" before it takes white space away. */
+/* Moves past the current token, which must end a tag or variable. A "-" before it strips the following white space. */
 static bool close_mark(struct render *r, const char *mark)
 {
     if (!render__is(r, mark)) {
@@ -62,11 +63,11 @@ static bool close_mark(struct render *r, const char *mark)
     return true;
 }
 
-/* Text up to the next mark. */
-static bool plain_text(struct render *r, bool active)
+/* Copies the text up to the next tag, variable or comment. */
+static bool render_text(struct render *r, bool active)
 {
     const char *begin = r->at;
-    while (r->at < r->end && !starts(r, "{{") && !starts(r, "{%") && !starts(r, "{#")) {
+    while (r->at < r->end && !starts_with_mark(r, "{{") && !starts_with_mark(r, "{%") && !starts_with_mark(r, "{#")) {
         r->at++;
     }
     const char *end = r->at;
@@ -96,7 +97,7 @@ static bool skip_tokens(struct render *r, const char *mark)
     return close_mark(r, mark);
 }
 
-static bool variable(struct render *r, bool active)
+static bool render_variable(struct render *r, bool active)
 {
     if (!open_mark(r)) {
         return false;
@@ -115,11 +116,11 @@ static bool variable(struct render *r, bool active)
     return ok;
 }
 
-static bool comment(struct render *r)
+static bool skip_comment(struct render *r)
 {
     const char *end = memmem(r->at, (size_t)(r->end - r->at), "#}", 2);
     if (!end) {
-        return render__fail(r, "a comment has no end");
+        return render__fail(r, "a comment is not closed");
     }
     r->at = end + 2;
     return true;
@@ -127,29 +128,30 @@ static bool comment(struct render *r)
 
 static bool run_tag(struct render *r, const char *name, bool active);
 
-/* The name of the tag that begins here; the token behind it is the present one. */
+/* Reads the name of the tag that begins here. The token after it becomes the current one. */
 static bool tag_name(struct render *r, char name[TAG_NAME_MAX])
 {
     if (!open_mark(r)) {
         return false;
     }
     if (r->token.type != TOKEN_NAME || r->token.len >= TAG_NAME_MAX) {
-        return render__fail(r, "the name of a tag expected");
+        return render__fail(r, "expected the name of a tag");
     }
     snprintf(name, TAG_NAME_MAX, "%.*s", (int)r->token.len, r->token.at);
     return render__next(r);
 }
 
-/* Up to a tag whose name is in `ends` ("|else|endif|"), which is then in `found` and its other tokens still to be read; ends NULL: up to the end. */
-static bool block(struct render *r, bool active, const char *ends, char found[TAG_NAME_MAX])
+/* Renders up to a tag whose name is in `ends` ("|else|endif|"), or to the end if that is NULL. The name is stored in
+ * `found`, and the tag's other tokens are left unread. */
+static bool render_block(struct render *r, bool active, const char *ends, char found[TAG_NAME_MAX])
 {
     if (++r->depth > RENDER_DEPTH_MAX) {
         return render__fail(r, "blocks are nested deeper than %d levels", RENDER_DEPTH_MAX);
     }
-    while (plain_text(r, active) && r->at < r->end) {
+    while (render_text(r, active) && r->at < r->end) {
         char name[TAG_NAME_MAX], wanted[TAG_NAME_MAX + 2];
-        if (!starts(r, "{%")) {
-            if (starts(r, "{{") ? !variable(r, active) : !comment(r)) {
+        if (!starts_with_mark(r, "{%")) {
+            if (starts_with_mark(r, "{{") ? !render_variable(r, active) : !skip_comment(r)) {
                 return false;
             }
             continue;
@@ -168,15 +170,15 @@ static bool block(struct render *r, bool active, const char *ends, char found[TA
         }
     }
     r->depth--;
-    return r->err->code == STATUS_OK && (!ends || render__fail(r, "a block has no end: one of %s expected", ends));
+    return r->err->code == STATUS_OK && (!ends || render__fail(r, "a block is not closed: expected one of %s", ends));
 }
 
-/* ---- tags: behind their names ---- */
+/* ---- tags; each function starts after the tag's name ---- */
 
 static bool tag_if(struct render *r, bool active)
 {
     char found[TAG_NAME_MAX] = "if";
-    bool done = !active; /* a branch was taken, or none shall be */
+    bool done = !active; /* a branch was taken, or none may be */
     while (!str_eq(found, "endif")) {
         bool is_else = str_eq(found, "else"), take = !done && is_else;
         if (done || is_else) {
@@ -192,7 +194,7 @@ static bool tag_if(struct render *r, bool active)
             }
         }
         done = done || take;
-        if (!block(r, take, is_else ? "|endif|" : "|elif|else|endif|", found)) {
+        if (!render_block(r, take, is_else ? "|endif|" : "|elif|else|endif|", found)) {
             return false;
         }
     }
@@ -202,7 +204,7 @@ static bool tag_if(struct render *r, bool active)
 static bool take_name(struct render *r, char name[TAG_NAME_MAX])
 {
     if (r->token.type != TOKEN_NAME || r->token.len >= TAG_NAME_MAX) {
-        return render__fail(r, "the name of a variable expected");
+        return render__fail(r, "expected the name of a variable");
     }
     snprintf(name, TAG_NAME_MAX, "%.*s", (int)r->token.len, r->token.at);
     return render__next(r);
@@ -225,7 +227,7 @@ static bool tag_set(struct render *r)
 }
 
 struct loop {
-    char first[TAG_NAME_MAX], second[TAG_NAME_MAX]; /* names of its variables; second "": one */
+    char first[TAG_NAME_MAX], second[TAG_NAME_MAX]; /* the loop's variables; `second` is "" if there is only one */
     const char *body;
     size_t count, index;
 };
@@ -242,7 +244,7 @@ static bool loop_body(struct render *r, struct loop *loop, const json_t *first, 
     json_object_set_new(r->variables, "forloop", state);
     loop->index++;
     r->at = loop->body;
-    return block(r, true, "|empty|endfor|", found);
+    return render_block(r, true, "|empty|endfor|", found);
 }
 
 static int by_text(const void *a, const void *b)
@@ -250,7 +252,7 @@ static int by_text(const void *a, const void *b)
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
-/* Keys in their order, so that each start writes the same. */
+/* Keys are sorted, so that every start produces the same output. */
 static bool loop_map(struct render *r, struct loop *loop, json_t *map, char *found)
 {
     const char **keys = xcalloc(loop->count + 1, sizeof(*keys)), *key;
@@ -291,10 +293,10 @@ static bool run_loop(struct render *r, struct loop *loop, json_t *over)
     json_decref(r->variables);
     r->variables = outer;
     if (ok && loop->count == 0) {
-        ok = block(r, false, "|empty|endfor|", found);
+        ok = render_block(r, false, "|empty|endfor|", found);
     }
     if (ok && str_eq(found, "empty")) {
-        ok = close_mark(r, "%}") && block(r, loop->count == 0, "|endfor|", found);
+        ok = close_mark(r, "%}") && render_block(r, loop->count == 0, "|endfor|", found);
     }
     return ok && close_mark(r, "%}");
 }
@@ -316,21 +318,21 @@ static bool tag_for(struct render *r)
     return ok;
 }
 
-/* A block that is read without effect, or with none of its own. */
+/* A block whose tag has no effect of its own, or that is parsed without effect. */
 static bool tag_block(struct render *r, bool active, const char *end)
 {
     char found[TAG_NAME_MAX];
-    return skip_tokens(r, "%}") && block(r, active, end, found) && close_mark(r, "%}");
+    return skip_tokens(r, "%}") && render_block(r, active, end, found) && close_mark(r, "%}");
 }
 
-/* What stands in it need not make sense. */
+/* Its content need not be valid. */
 static bool tag_comment(struct render *r)
 {
     char name[TAG_NAME_MAX] = "";
     while (skip_tokens(r, "%}") && !str_eq(name, "endcomment")) {
         const char *tag = memmem(r->at, (size_t)(r->end - r->at), "{%", 2);
         if (!tag) {
-            return render__fail(r, "a comment has no end");
+            return render__fail(r, "a comment is not closed");
         }
         r->at = tag;
         if (!tag_name(r, name)) {
@@ -358,9 +360,9 @@ static bool run_tag(struct render *r, const char *name, bool active)
         return active ? tag_set(r) : skip_tokens(r, "%}");
     }
     if (str_eq(name, "empty") && !active) {
-        return skip_tokens(r, "%}"); /* of a loop that is not run */
+        return skip_tokens(r, "%}"); /* the loop is not executed */
     }
-    return render__fail(r, "the tag \"%s\" is not known here", name);
+    return render__fail(r, "the tag \"%s\" is not supported", name);
 }
 
 int template_render(const char *text, size_t len, const json_t *variables, struct buf *out, struct error *err)
@@ -375,7 +377,7 @@ int template_render(const char *text, size_t len, const json_t *variables, struc
     struct buf mine = {0};
     struct render r = {.text = text, .at = text, .end = text + len, .out = &mine, .err = &why};
     r.variables = json_copy((json_t *)(uintptr_t)variables); /* "set" and "for" add to it */
-    if (block(&r, true, NULL, NULL)) {
+    if (render_block(&r, true, NULL, NULL)) {
         buf_add(out, mine.data ? mine.data : "", mine.len);
     }
     json_decref(r.variables);

@@ -1,4 +1,4 @@
-/* By libyaml's events, within limits, so that a hostile text costs little. */
+/* See yaml_text.h. It uses libyaml's events and enforces limits, so that a hostile text costs little. */
 #include "yaml_text.h"
 #include <string.h>
 #include <strings.h>
@@ -8,7 +8,7 @@ struct reader {
     yaml_parser_t parser;
     const struct yaml_limits *limits;
     unsigned events, depth;
-    size_t bytes;    /* of all scalars, those that aliases repeat included */
+    size_t bytes;    /* of all scalars, including those that aliases repeat */
     json_t *anchors; /* by name: [value, its events, its bytes] */
 };
 
@@ -25,12 +25,13 @@ static int next_event(struct reader *r, yaml_event_t *event, struct error *err)
     return STATUS_OK;
 }
 
-static json_t *scalar(const struct reader *r, const yaml_event_t *event, struct error *err)
+static json_t *read_scalar(const struct reader *r, const yaml_event_t *event, struct error *err)
 {
     const char *text = (const char *)event->data.scalar.value;
     size_t len = event->data.scalar.length;
     if (len > YAML_SCALAR_BYTES_MAX || !utf8_valid(text, len)) {
-        error_set(err, STATUS_INVALID_ARGUMENT, "Could not parse %s: a text is too long or not UTF-8", r->limits->what);
+        error_set(err, STATUS_INVALID_ARGUMENT, "Could not parse %s: a string is too long or not UTF-8",
+                  r->limits->what);
         return NULL;
     }
     bool plain = event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE;
@@ -41,7 +42,7 @@ static json_t *scalar(const struct reader *r, const yaml_event_t *event, struct 
 
 static json_t *read_value(struct reader *r, const yaml_event_t *event, struct error *err);
 
-/* The value that comes next; *end when the list or map ends instead. */
+/* Reads the next value, or sets *end if the list or map ends instead. */
 static json_t *read_next(struct reader *r, yaml_event_type_t closing, bool *end, struct error *err)
 {
     yaml_event_t event = {0};
@@ -81,7 +82,7 @@ static json_t *read_map(struct reader *r, struct error *err)
         }
         const char *name = json_is_null(key) ? "" : json_string_value(key);
         if (key && !name) {
-            error_set(err, STATUS_INVALID_ARGUMENT, "Could not parse %s: a key is not a text", r->limits->what);
+            error_set(err, STATUS_INVALID_ARGUMENT, "Could not parse %s: a key is not a string", r->limits->what);
         }
         json_t *value = name ? read_next(r, YAML_NO_EVENT, &end, err) : NULL;
         if (r->limits->aliases && str_eq(name, "<<") && json_is_object(value)) {
@@ -119,7 +120,7 @@ static json_t *read_node(struct reader *r, const yaml_event_t *event, struct err
 {
     if (event->type == YAML_SCALAR_EVENT) {
         r->bytes += event->data.scalar.length;
-        return scalar(r, event, err);
+        return read_scalar(r, event, err);
     }
     if (event->type != YAML_SEQUENCE_START_EVENT && event->type != YAML_MAPPING_START_EVENT) {
         error_set(err, STATUS_INVALID_ARGUMENT, "Could not parse %s: aliases are not allowed", r->limits->what);
@@ -157,7 +158,7 @@ static json_t *read_value(struct reader *r, const yaml_event_t *event, struct er
     return value;
 }
 
-/* The first document; NULL without an error when there is none. */
+/* Returns the first document, or NULL without an error if there is none. */
 static json_t *read_document(struct reader *r, struct error *err)
 {
     for (;;) {
@@ -223,12 +224,12 @@ static int write_bytes(void *ud, unsigned char *bytes, size_t size)
     return 1;
 }
 
-static bool emit(yaml_emitter_t *emitter, yaml_event_t *event, int made)
+static bool emit_event(yaml_emitter_t *emitter, yaml_event_t *event, int made)
 {
     return made && yaml_emitter_emit(emitter, event);
 }
 
-/* Whether a plain text is read back as a text, whoever reads it: no number, date, truth value or nothing. */
+/* Whether every YAML parser reads the unquoted text as a string, and not as a number, date, boolean or null. */
 static bool is_plain(const char *text)
 {
     static const char *const others[] = {"true", "false", "yes", "no", "on", "off", "null", "y", "n"};
@@ -242,16 +243,16 @@ static bool is_plain(const char *text)
     return plain;
 }
 
-/* `text`: a string, which must not be read back as something else. */
+/* `text` is a string, and must not be read back as another type. */
 static bool emit_scalar(yaml_emitter_t *emitter, const char *text, bool is_text)
 {
     yaml_event_t event;
     yaml_scalar_style_t style = !is_text || is_plain(text) ? YAML_PLAIN_SCALAR_STYLE
                                 : strchr(text, '\n')       ? YAML_LITERAL_SCALAR_STYLE
                                                            : YAML_DOUBLE_QUOTED_SCALAR_STYLE;
-    return emit(emitter, &event,
-                yaml_scalar_event_initialize(&event, NULL, NULL, (const yaml_char_t *)text, (int)strlen(text),
-                                             style == YAML_PLAIN_SCALAR_STYLE, is_text, style));
+    return emit_event(emitter, &event,
+                      yaml_scalar_event_initialize(&event, NULL, NULL, (const yaml_char_t *)text, (int)strlen(text),
+                                                   style == YAML_PLAIN_SCALAR_STYLE, is_text, style));
 }
 
 static bool emit_value(yaml_emitter_t *emitter, const json_t *value)
@@ -261,22 +262,22 @@ static bool emit_value(yaml_emitter_t *emitter, const json_t *value)
     json_t *item;
     size_t i;
     if (json_is_object(value)) {
-        bool ok =
-            emit(emitter, &event, yaml_mapping_start_event_initialize(&event, NULL, NULL, 1, YAML_BLOCK_MAPPING_STYLE));
+        bool ok = emit_event(emitter, &event,
+                             yaml_mapping_start_event_initialize(&event, NULL, NULL, 1, YAML_BLOCK_MAPPING_STYLE));
         json_object_foreach((json_t *)(uintptr_t)value, key, item)
         {
             ok = ok && emit_scalar(emitter, key, true) && emit_value(emitter, item);
         }
-        return ok && emit(emitter, &event, yaml_mapping_end_event_initialize(&event));
+        return ok && emit_event(emitter, &event, yaml_mapping_end_event_initialize(&event));
     }
     if (json_is_array(value)) {
-        bool ok = emit(emitter, &event,
-                       yaml_sequence_start_event_initialize(&event, NULL, NULL, 1, YAML_BLOCK_SEQUENCE_STYLE));
+        bool ok = emit_event(emitter, &event,
+                             yaml_sequence_start_event_initialize(&event, NULL, NULL, 1, YAML_BLOCK_SEQUENCE_STYLE));
         json_array_foreach(value, i, item)
         {
             ok = ok && emit_value(emitter, item);
         }
-        return ok && emit(emitter, &event, yaml_sequence_end_event_initialize(&event));
+        return ok && emit_event(emitter, &event, yaml_sequence_end_event_initialize(&event));
     }
     json_t *text = yaml_text(value);
     bool ok = text && emit_scalar(emitter, json_string_value(text), json_is_string(value));
@@ -294,10 +295,11 @@ int yaml_write(const json_t *value, const char *what, size_t bytes_max, struct b
     yaml_emitter_set_output(&emitter, write_bytes, yaml);
     yaml_emitter_set_unicode(&emitter, 1);
     yaml_emitter_set_width(&emitter, -1);
-    bool ok = emit(&emitter, &event, yaml_stream_start_event_initialize(&event, YAML_UTF8_ENCODING)) &&
-              emit(&emitter, &event, yaml_document_start_event_initialize(&event, NULL, NULL, NULL, 1)) &&
-              emit_value(&emitter, value) && emit(&emitter, &event, yaml_document_end_event_initialize(&event, 1)) &&
-              emit(&emitter, &event, yaml_stream_end_event_initialize(&event));
+    bool ok = emit_event(&emitter, &event, yaml_stream_start_event_initialize(&event, YAML_UTF8_ENCODING)) &&
+              emit_event(&emitter, &event, yaml_document_start_event_initialize(&event, NULL, NULL, NULL, 1)) &&
+              emit_value(&emitter, value) &&
+              emit_event(&emitter, &event, yaml_document_end_event_initialize(&event, 1)) &&
+              emit_event(&emitter, &event, yaml_stream_end_event_initialize(&event));
     yaml_emitter_delete(&emitter);
     if (!ok) {
         return error_set(err, STATUS_INTERNAL, "Failed to write %s", what);

@@ -1,4 +1,4 @@
-/* What a host does: gives functions and values, calls, reads results and errors. */
+/* The host's interface: providing functions and values, calling, and reading results and errors. */
 #include "run.h"
 
 static struct starlark_error error;
@@ -114,7 +114,7 @@ static void a_placement(void **state)
     starlark_program_free(program);
 }
 
-/* Calls f() of a text; it must fail. */
+/* Calls the text's f(), which must fail. */
 static void expect_failure(const char *text, const char *expected, unsigned line, unsigned column)
 {
     struct starlark_program *program = compile(text);
@@ -128,7 +128,7 @@ static void expect_failure(const char *text, const char *expected, unsigned line
     assert_string_equal(error.text, expected);
     assert_int_equal(error.line, line);
     assert_int_equal(error.column, column);
-    /* It stays so. */
+    /* Later calls fail in the same way. */
     assert_int_equal(starlark_call(run, function, NULL, 0, NULL, 0, &result, &error), STARLARK_FAILED);
     assert_string_equal(error.text, expected);
     assert_string_equal(starlark_type(starlark_list(run)), "NoneType");
@@ -147,7 +147,7 @@ static void arguments_of_host_functions(void **state)
     expect_failure("def f(): set_target('x')", "set_target: Invalid member name: x", 1, 20);
 }
 
-/* Between evaluations nothing survives; within one the top level is over and cannot be changed any more. */
+/* Nothing survives between evaluations, and globals are frozen once the top level has run. */
 static void frozen_top_level(void **state)
 {
     expect_failure("x = []\ndef f(): x.append(1)", "append: cannot append to frozen list", 2, 18);

@@ -20,7 +20,7 @@ static void expect_limit(const char *text, enum starlark_status wanted)
     }
 }
 
-/* `times` times `open`, then `middle`, then as often `close`. */
+/* Returns `open` repeated `times` times, then `middle`, then `close` as often. */
 static char *nested(const char *open, const char *middle, const char *close, size_t times)
 {
     size_t open_len = strlen(open), close_len = strlen(close), len = 0;
@@ -80,13 +80,13 @@ static void deep(void **state)
         expect_limit(text, STARLARK_TOO_DEEP);
         free(text);
     }
-    /* Values that were made in a loop. */
+    /* Values that were nested in a loop. */
     expect_limit("def f():\n  x = []\n  for i in range(100000): x = [x]\n  return str(x)\nf()", STARLARK_TOO_DEEP);
     expect_limit("def f():\n  x = ()\n  for i in range(100000): x = (x,)\n  return {x: 1}\nf()", STARLARK_TOO_DEEP);
     expect_limit("def f():\n  x = []\n  for i in range(100000): x = [x]\n  return x\ny = f()", STARLARK_TOO_DEEP);
 }
 
-/* Values in values that share their parts are small in memory and endless to look at. */
+/* Nested values that share their parts need little memory, but take exponential time to traverse. */
 static void shared_parts(void **state)
 {
     expect_limit("def f():\n  x = ()\n  for i in range(60): x = (x, x)\n  return hash(str({x: 1}))\nf()",

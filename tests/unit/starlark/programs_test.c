@@ -1,10 +1,8 @@
-/*
- * Programs from files: those of `programs/`, and with STARLARK_PROGRAMS=FOLDER all *.star of that folder, too.
+/* Programs from files: those of `programs/`, and with STARLARK_PROGRAMS=DIRECTORY all *.star of that directory, too.
  *
- * A file is cut at lines "---". A piece without "### TEXT" must run to its end; one with it must fail with an error that
- * contains TEXT, or matches it as a regular expression in any case. The error reads "LINE:COLUMN: TEXT". Where a line
- * "### go: TEXT" is among several, it is the one that counts.
- */
+ * A file is split at lines "---". A piece without "### TEXT" must run to its end; one with it must fail with an error
+ * that contains TEXT, or matches it as a regular expression in any case. The error reads "LINE:COLUMN: TEXT". Where a
+ * line "### go: TEXT" is among several, it is the one that counts. */
 #include "run.h"
 #include <glob.h>
 #define PCRE2_CODE_UNIT_WIDTH 8
@@ -41,7 +39,7 @@ static bool matches(const char *error, const char *wanted)
     return found;
 }
 
-/* What a piece wants of its error; NULL: none. */
+/* Returns the error that a piece expects, or NULL. */
 static const char *wanted_error(const char *piece, char *wanted, size_t size)
 {
     const char *found = NULL;

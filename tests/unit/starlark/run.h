@@ -1,4 +1,4 @@
-/* Runs programs that check themselves: assert_eq(x, y), assert_ne(x, y) and assert_(condition, message) are theirs. */
+/* Runs programs that check themselves with assert_eq(x, y), assert_ne(x, y) and assert_(condition, message). */
 #ifndef COVEY_TESTS_UNIT_STARLARK_RUN_H
 #define COVEY_TESTS_UNIT_STARLARK_RUN_H
 
