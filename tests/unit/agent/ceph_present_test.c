@@ -1,5 +1,6 @@
-/* Whether a Ceph cluster answers, which a program in the place of `rbd` tells here. No root needed. */
+/* The check that a Ceph cluster answers, with a script in place of `rbd`. It does not need root. */
 #include "server/agent/storage/drivers/ceph.h"
+#include "server/agent/system/host_context.h"
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,12 +8,13 @@
 #include <cmocka.h>
 /* clang-format on */
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 
 static struct arena arena;
 static char folder[] = "/tmp/covey-ceph-XXXXXX";
 
-/* How often `rbd` ran. */
+/* Returns how often `rbd` has run. */
 static size_t runs(void)
 {
     struct buf text = {0};
@@ -23,7 +25,7 @@ static size_t runs(void)
     return count;
 }
 
-/* It may take half a minute to hear that nobody answers: all who ask meanwhile hear that one answer. */
+/* A timeout may take half a minute, so all callers that wait meanwhile share its result. */
 static void silence_is_waited_for_once(void **state)
 {
     (void)state;

@@ -1,6 +1,11 @@
-/* What volumes do, over every storage driver that this host has: the same tests for each. `btrfs` is on a loop file, as `lxc storage create P btrfs` makes it. */
+/* Runs the same volume tests on every storage driver that this host has. The btrfs pool is on a loop file, as `lxc
+ * storage create P btrfs` creates it. */
+#include "server/agent/host.h"
+#include "server/agent/storage/drivers/available.h"
 #include "server/agent/storage/drivers/ceph.h"
-#include "server/agent/storage/volumes.h"
+#include "server/agent/storage/storage.h"
+#include "server/agent/storage/volume_access.h"
+#include "server/agent/transfer/volume_copies.h"
 #include "world.h"
 #include <sys/mount.h>
 #include <sys/statvfs.h>
@@ -15,7 +20,7 @@ enum {
 };
 
 static char drivers[DRIVERS_MAX][16];
-static const char *only; /* the pattern of tests that are wanted; NULL: all */
+static const char *only; /* the pattern of tests to run; NULL for all */
 
 static bool can(const char *driver)
 {
@@ -49,7 +54,7 @@ static void pool_key(Pool *pool, const char *key, const char *value)
 static Pool *pool_of(const char *driver)
 {
     Pool *pool = pool_spec(arena_printf(&w.arena, "on-%s", driver), driver, NULL);
-    if (str_eq(driver, "ceph")) /* removing an image takes time for its size */
+    if (str_eq(driver, "ceph")) /* the time to remove an image grows with its size */
         pool_key(pool, "volume.size", "200MiB");
     else if (!str_eq(driver, "dir"))
         pool_key(pool, "size", str_eq(driver, "btrfs") ? "300MiB" : "1GiB");
@@ -175,7 +180,7 @@ static void test_custom(void **state)
     Pool *pool = pool_of(driver);
     Volume *one = volume(pool, CUSTOM, "v1"), *saved = volume(pool, SNAPSHOT, "s1"),
            *other = volume(pool, CUSTOM, "v2");
-    for (int i = 0; i < 2; i++) /* a new leader asks again */
+    for (int i = 0; i < 2; i++) /* a new leader repeats the request */
         OK(world_call("CreateVolume", &one->base, NULL));
     write_text(one, "a", "first");
     for (int i = 0; i < 2; i++)
@@ -193,13 +198,13 @@ static void test_custom(void **state)
 
     FAILS(STATUS_NOT_FOUND, "has no volume \"nope\"", copy(volume(pool, CUSTOM, "nope"), volume(pool, CUSTOM, "v4")));
     FAILS(STATUS_NOT_FOUND, "has no volume \"nope\"", restore(one, volume(pool, SNAPSHOT, "nope")));
-    FAILS(STATUS_INVALID_ARGUMENT, "no snapshot", restore(one, other));
-    FAILS(STATUS_INVALID_ARGUMENT, "no snapshot", snapshot(one, volume(pool, CUSTOM, "v4")));
+    FAILS(STATUS_INVALID_ARGUMENT, "must be a snapshot", restore(one, other));
+    FAILS(STATUS_INVALID_ARGUMENT, "must be a snapshot", snapshot(one, volume(pool, CUSTOM, "v4")));
     FAILS(STATUS_INVALID_ARGUMENT, "Invalid id", world_call("CreateVolume", &volume(pool, CUSTOM, "../x")->base, NULL));
     FAILS(STATUS_FAILED_PRECONDITION, "still has volumes", world_call("DeletePool", &pool->base, NULL));
     assert_int_equal(count_in(pool), 4);
 
-    if (str_eq(driver, "dir")) { /* a volume whose removal fails is of use as before */
+    if (str_eq(driver, "dir")) { /* a volume stays usable if its removal fails */
         const char *busy = arena_printf(&w.arena, "%s/storage-pools/%s/custom/v2", w.dir, pool->name);
         shell(arena_printf(&w.arena, "mount --bind %s %s", busy, busy));
         assert_int_not_equal(world_call("DeleteVolume", &other->base, NULL), STATUS_OK);
@@ -232,7 +237,7 @@ static int read_undisturbed(void *ud, const char *path, struct error *err)
     return STATUS_OK;
 }
 
-/* What a backup or a copy reads stays until it has been read, whoever wants to remove or restore it meanwhile. */
+/* A volume that a backup or a copy is reading cannot be removed or restored until the read has ended. */
 static void test_read(void **state)
 {
     const char *driver = *state;
@@ -255,7 +260,7 @@ static void test_read(void **state)
     wait_for_rbd_images(pool, 0); /* the refused restore leaves nothing */
 }
 
-/* From one pool into another, whatever their drivers are. */
+/* Copies between pools with different drivers. */
 static void test_other_pool(void **state)
 {
     const char *driver = *state;
@@ -273,7 +278,7 @@ static void test_other_pool(void **state)
     has_text(back, "b", "travels");
     shell(arena_printf(&w.arena, "test %s -ef %s && test -p %s && getfattr -n user.k %s", file_of(back, "a"),
                        file_of(back, "b"), file_of(back, "p"), file_of(back, "b")));
-    FAILS(STATUS_INVALID_ARGUMENT, "in the pool of its volume", snapshot(one, volume(other, SNAPSHOT, "s")));
+    FAILS(STATUS_INVALID_ARGUMENT, "in the same pool as its volume", snapshot(one, volume(other, SNAPSHOT, "s")));
     OK(world_call("DeleteVolume", &one->base, NULL));
     OK(world_call("DeleteVolume", &there->base, NULL));
     OK(world_call("DeleteVolume", &back->base, NULL));
@@ -312,12 +317,13 @@ static void test_instance(void **state)
         OK(world_call("DeleteInstance", &one->base, NULL));
         OK(world_call("DeleteInstance", &second->base, NULL));
     }
-    has_text(saved, "note", "before"); /* it outlives what it was taken of */
+    has_text(saved, "note", "before"); /* a snapshot outlives its volume */
     OK(world_call("DeleteVolume", &saved->base, NULL));
     WAIT_FOR(nothing_left(pool, "containers"));
 }
 
-/* An instance of an image is a clone where the driver can do that: the image is unpacked once, and goes with its files. */
+/* An instance is a clone of its image if the driver can clone. The image is unpacked once, and that copy is removed
+ * with the image. */
 static void test_clone_of_image(void **state)
 {
     const char *driver = *state;
@@ -352,7 +358,7 @@ static void has_images(Pool *pool, const char *fingerprint, int unpacked, int vo
     wait_for_rbd_images(pool, volumes);
 }
 
-/* On ceph all members clone one unpacked image. It goes when it is deleted for all, and what was cloned from it stays. */
+/* On ceph, all members clone one unpacked image. It is removed when the image is deleted, and its clones stay. */
 static void test_image_of_all(void **state)
 {
     const char *driver = *state;
@@ -403,7 +409,7 @@ static void test_size(void **state)
     ProtobufCMessage *response = NULL;
     OK(world_call("GetVolumeUsage", &one->base, &response));
     if (((const Covey__Internal__V1__VolumeUsage *)(const void *)response)->used < 0) {
-        one->size = 30 << 20; /* `dir` on a file system without project quotas: as at its creation */
+        one->size = 30 << 20; /* `dir` without project quotas ignores the size, as at creation */
         OK(world_call("ResizeVolume", &one->base, NULL));
         OK(world_call("DeleteVolume", &one->base, NULL));
         return;
@@ -413,7 +419,7 @@ static void test_size(void **state)
     shell(arena_printf(&w.arena, "! %s && sync -f %s", fill, file_of(one, "big")));
     OK(world_call("GetVolumeUsage", &one->base, &response));
     const Covey__Internal__V1__VolumeUsage *usage = (const void *)response;
-    assert_in_range(usage->used, 10 << 20, 21 << 20); /* ZFS goes up to a block beyond it */
+    assert_in_range(usage->used, 10 << 20, 21 << 20); /* ZFS may exceed it by one block */
     assert_int_equal(usage->total, 20 << 20);
     one->size = 1 << 20;
     FAILS(STATUS_FAILED_PRECONDITION, "more than a size of", world_call("ResizeVolume", &one->base, NULL));
@@ -432,7 +438,7 @@ static void test_size(void **state)
 
 /* ---- pools that are mounted ---- */
 
-/* The host goes down, and is there again. */
+/* Simulates a reboot of the host. */
 static void start_again(const char *driver, const Pool *pool)
 {
     host_pools_down(w.host);
@@ -460,9 +466,9 @@ static void test_mounts(void **state)
     OK(world_call("CreateVolume", &one->base, NULL));
     write_text(one, "a", "stays");
     OK(copy(one, late));
-    const size_t all = count_in(pool); /* with images that tests before left */
+    const size_t all = count_in(pool); /* including images that earlier tests left */
 
-    /* Half-made volumes of the last run go; a whole one that had not taken its place yet takes it. */
+    /* Unfinished volumes are removed at startup, and a finished one that was not yet renamed takes its place. */
     shell(arena_printf(&w.arena, "mkdir %s/custom/.tmp-1234 && mv %s/custom/m2 %s/custom/.next-m2", folder, folder,
                        folder));
     start_again(driver, pool);
@@ -483,14 +489,14 @@ static void test_mounts(void **state)
     if (is_btrfs) {
         assert_int_equal(before, 300 << 20);
         assert_int_equal(after, 400 << 20);
-    } else /* less what the driver needs itself */
+    } else /* minus the driver's overhead */
         assert_in_range(after - before, 200 << 20, 400 << 20);
     FAILS(STATUS_INVALID_ARGUMENT, "can only grow", world_call("UpdatePool", &pool->base, NULL));
     OK(world_call("DeleteVolume", &one->base, NULL));
     OK(world_call("DeleteVolume", &late->base, NULL));
 }
 
-/* After a start of the host nothing is mounted, and its lock is still there: another member can have the volume all the same. */
+/* After a reboot, the volume is unmounted but still locked. It can be released to another member anyway. */
 static void test_release(void **state)
 {
     const char *driver = *state;
@@ -506,12 +512,12 @@ static void test_release(void **state)
     OK(world_call("ReleaseVolume", &one->base, NULL));
     shell(arena_printf(&w.arena, "! %s | grep covey-", lock));
     assert_int_equal(access(file_of(one, ""), F_OK), -1);
-    OK(world_call("GetVolumeUsage", &one->base, NULL)); /* who needs it has it */
+    OK(world_call("GetVolumeUsage", &one->base, NULL)); /* any use attaches it again */
     has_text(one, "a", "stays");
     OK(world_call("DeleteVolume", &one->base, NULL));
 }
 
-/* What a pool without room cannot do leaves nothing behind. */
+/* An operation that fails in a full pool leaves nothing behind. */
 static void finds_no_room(int status, Volume *made)
 {
     if (status) {
@@ -521,13 +527,13 @@ static void finds_no_room(int status, Volume *made)
         OK(world_call("DeleteVolume", &made->base, NULL));
 }
 
-/* A pool without room says so, loses nothing, and has room again when a file or a volume goes. */
+/* A full pool reports that it is full, loses nothing, and has space again after a file or a volume is deleted. */
 static void test_full(void **state)
 {
     const char *driver = *state;
     NEEDS(driver);
     Pool *pool = pool_spec("full", driver, NULL);
-    pool_key(pool, "size", "120MiB"); /* half of it is what ZFS keeps for itself */
+    pool_key(pool, "size", "120MiB"); /* ZFS reserves half of it */
     OK(world_call("CreatePool", &pool->base, NULL));
     Volume *one = volume(pool, CUSTOM, "v1"), *other = volume(pool, CUSTOM, "v2"), *new = volume(pool, CUSTOM, "v3"),
            *copied = volume(pool, CUSTOM, "v4"), *saved = volume(pool, SNAPSHOT, "s1");
@@ -535,7 +541,7 @@ static void test_full(void **state)
     const char *fill = arena_printf(&w.arena, "dd if=/dev/urandom of=%s bs=64k 2>/dev/null; sync -f %s",
                                     file_of(one, "big"), file_of(one, "")),
                *settle = arena_printf(&w.arena, str_eq(driver, "btrfs") ? "btrfs filesystem sync %s" : "sync -f %s",
-                                      file_of(one, "")); /* else a btrfs frees a volume's bytes half a minute later */
+                                      file_of(one, "")); /* otherwise btrfs frees a volume's data half a minute later */
     OK(world_call("CreateVolume", &one->base, NULL));
     OK(world_call("CreateVolume", &other->base, NULL));
     write_text(one, "a", "stays");
@@ -558,7 +564,7 @@ static void test_full(void **state)
     OK(world_call("DeletePool", &pool->base, NULL));
 }
 
-/* Where btrfs pools can be: a device, a folder that is not there yet, a subvolume; with subvolumes in volumes. */
+/* The sources of btrfs pools (a device, a new directory, a subvolume), and subvolumes nested in volumes. */
 static void test_places(void **state)
 {
     const char *driver = "btrfs";
@@ -576,7 +582,7 @@ static void test_places(void **state)
     for (int i = 0; i < 2; i++)
         OK(world_call("CreatePool", &pool->base, &response));
     const Covey__Internal__V1__PoolResponse *made = (const void *)response;
-    assert_int_equal(strlen(made->config[0]->value), 36); /* its UUID: the device may have another name tomorrow */
+    assert_int_equal(strlen(made->config[0]->value), 36); /* its UUID, because device names can change */
     Pool *kept = pool_spec("disk", driver, made->config[0]->value), *wrong = pool_spec("wrong", driver, device);
     FAILS(STATUS_FAILED_PRECONDITION, "existing filesystem", world_call("CreatePool", &wrong->base, NULL));
     Volume *one = volume(kept, CUSTOM, "v1"), *saved = volume(kept, SNAPSHOT, "s1");
@@ -589,11 +595,12 @@ static void test_places(void **state)
     OK(snapshot(one, saved));
     has_text(saved, "sub/f", "deep\n");
     assert_int_equal(access(file_of(saved, "sub/f"), W_OK), -1);
-    Volume *elsewhere = volume(pool_spec("default", "dir", NULL), CUSTOM, "subs"); /* file by file: nothing is lost */
+    /* copied file by file, without loss */
+    Volume *elsewhere = volume(pool_spec("default", "dir", NULL), CUSTOM, "subs");
     OK(copy(one, elsewhere));
     has_text(elsewhere, "sub/f", "deep\n");
     OK(world_call("DeleteVolume", &elsewhere->base, NULL));
-    elsewhere = volume(pool_of(driver), CUSTOM, "subs"); /* and on btrfs it is as it was */
+    elsewhere = volume(pool_of(driver), CUSTOM, "subs"); /* on btrfs the subvolumes are preserved */
     OK(copy(saved, elsewhere));
     has_text(elsewhere, "sub/f", "deep\n");
     assert_int_equal(access(file_of(elsewhere, "sub/f"), W_OK), -1);
@@ -620,7 +627,7 @@ static void test_places(void **state)
     FAILS(STATUS_INVALID_ARGUMENT, "isn't on a btrfs", world_call("CreatePool", &plain->base, NULL));
     shell(arena_printf(&w.arena, "umount %s && losetup -d %s && rmdir %s && rm %s", mounted, device, mounted, image));
 
-    /* A disk that is gone does not keep its pool from being deleted. What was on it may come back: it is not "not found". */
+    /* A pool whose disk is missing can still be deleted. Its volumes may come back, so the error is not "not found". */
     FAILS(STATUS_FAILED_PRECONDITION, "is missing", world_call("CreateVolume", &one->base, NULL));
     FAILS(STATUS_FAILED_PRECONDITION, "is missing", world_call("GetVolumeUsage", &one->base, NULL));
     OK(world_call("DeletePool", &kept->base, NULL));
@@ -641,7 +648,7 @@ static const char *loop_device(const char *image)
 
 static void use_and_delete(Pool *pool)
 {
-    char id[37], snapshot_id[37]; /* a pool of this name may have been here before: ids are used once */
+    char id[37], snapshot_id[37]; /* IDs are used once, and a pool of this name may have existed */
     uuid_new(id);
     uuid_new(snapshot_id);
     Volume *one = volume(pool, CUSTOM, id), *saved = volume(pool, SNAPSHOT, snapshot_id);
@@ -654,7 +661,7 @@ static void use_and_delete(Pool *pool)
     OK(world_call("DeletePool", &pool->base, NULL));
 }
 
-/* The host starts again, and the pool has its volume. */
+/* The pool still has its volume after a reboot. */
 static void start_with_volume(Pool *pool)
 {
     Volume *one = volume(pool, CUSTOM, "stays");
@@ -666,7 +673,8 @@ static void start_with_volume(Pool *pool)
     OK(world_call("DeleteVolume", &one->base, NULL));
 }
 
-/* Where zfs pools can be: a device, a dataset that is there or not, a pool of the administrator's; those stay. */
+/* The sources of zfs pools: a device, a new or existing dataset, or the administrator's pool. Existing ones are kept.
+ */
 static void test_zfs_places(void **state)
 {
     const char *driver = "zfs", *image = arena_printf(&w.arena, "%s-disk.img", w.dir);
@@ -677,7 +685,7 @@ static void test_zfs_places(void **state)
     OK(world_call("CreatePool", &pool->base, &response));
     assert_string_equal(((const Covey__Internal__V1__PoolResponse *)response)->config[0]->value, "disk");
     FAILS(STATUS_FAILED_PRECONDITION, "", world_call("CreatePool", &wrong->base, NULL));
-    pool = pool_spec("disk", driver, "disk"); /* as the answer says */
+    pool = pool_spec("disk", driver, "disk"); /* the source that the answer gave */
     start_with_volume(pool);
     use_and_delete(pool);
     shell("! zpool list disk 2>/dev/null");
@@ -698,7 +706,8 @@ static void test_zfs_places(void **state)
     shell(arena_printf(&w.arena, "losetup -d %s && rm %s", device, image));
 }
 
-/* What this member still has on ceph when it leaves its cluster, others can have at once. It clears the host: the last test. */
+/* When a member leaves its cluster, its ceph volumes are immediately available to others. This clears the host, so it
+ * must be the last test. */
 static void test_leave(void **state)
 {
     const char *driver = *state;
@@ -737,7 +746,7 @@ static int teardown(void **state)
     for (size_t i = 0; i < DRIVERS_MAX && drivers[i][0] && w.channel; i++)
         if (can(drivers[i]) && world_call("DeletePool", &pool_of(drivers[i])->base, NULL))
             print_error("pool of %s: %s\n", drivers[i], w.err.text);
-    if (geteuid() == 0) /* of tests that failed */
+    if (geteuid() == 0) /* clean up after failed tests */
         shell(arena_printf(&w.arena,
                            "for m in $(awk '$2 ~ \"^%s\" {print $2}' /proc/mounts | sort -r); do umount -l $m; done;"
                            " for d in $(losetup -n -O NAME,BACK-FILE | awk '$2 ~ \"^%s\" {print $1}'); do losetup -d "

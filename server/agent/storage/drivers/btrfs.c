@@ -1,7 +1,10 @@
 /* The `btrfs` driver: each volume is a subvolume. Snapshots and clones include nested subvolumes, share their data and
  * take constant time. Limits use quota groups, which are enabled when a pool gets its first limit. Any thread. */
 #include "btrfs.h"
+
 #include "server/agent/system/kernel_modules.h"
+#include "server/agent/system/limits.h"
+#include "server/agent/system/tools.h"
 #include <btrfsutil.h>
 #include <errno.h>
 #include <fcntl.h>

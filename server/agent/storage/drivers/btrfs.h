@@ -3,6 +3,7 @@
 #define COVEY_STORAGE_BTRFS_H
 
 #include "drivers.h"
+#include "server/agent/system/specs.h"
 
 char *btrfs__folder(const struct host *host, const PoolSpec *spec);
 int btrfs__create(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err);

@@ -16,7 +16,6 @@
 #include <unistd.h>
 
 enum { UUID_LENGTH = 36 };
-#define MOUNT_OPTIONS "user_subvol_rm_allowed" /* lets containers remove the subvolumes that they create */
 
 enum source_kind { LOOP_FILE, DEVICE, DIRECTORY };
 
@@ -112,7 +111,7 @@ static bool device_is_missing(const char *source)
 int btrfs__mount(const struct pool *pool, struct error *err)
 {
     enum source_kind kind = source_kind_of(pool->host, pool->spec);
-    const char *source = pools__key(pool->spec, "source"), *wanted = pools__key(pool->spec, "btrfs.mount_options");
+    const char *source = pools__key(pool->spec, "source"), *wanted = pools__value(pool->spec, "btrfs.mount_options");
     if (kind == DIRECTORY)
         return error_set(err, STATUS_NOT_FOUND,
                          "Storage pool \"%s\" is not available on this member: %s does not contain it",
@@ -123,7 +122,7 @@ int btrfs__mount(const struct pool *pool, struct error *err)
         return err->code;
     char *loop = loop__path(pool->host, pool->spec->name);
     char *what = kind == LOOP_FILE ? xstrdup(loop) : source[0] == '/' ? xstrdup(source) : xasprintf("UUID=%s", source);
-    char *options = xasprintf("%s%s", kind == LOOP_FILE ? "loop," : "", wanted ? wanted : MOUNT_OPTIONS);
+    char *options = xasprintf("%s%s", kind == LOOP_FILE ? "loop," : "", wanted);
     int status = STATUS_OK;
     if (kind == LOOP_FILE && access(loop, F_OK) < 0)
         status = disks__missing(pool, "file", loop, err);
@@ -154,8 +153,8 @@ int btrfs__remove(const struct pool *pool, struct error *err)
 int btrfs__update(const struct pool *pool, struct error *err)
 {
     enum source_kind kind = source_kind_of(pool->host, pool->spec);
-    const char *options = pools__key(pool->spec, "btrfs.mount_options");
-    char *device = NULL, *remount = xasprintf("remount,%s", options ? options : MOUNT_OPTIONS);
+    const char *options = pools__value(pool->spec, "btrfs.mount_options");
+    char *device = NULL, *remount = xasprintf("remount,%s", options);
     int status = kind == LOOP_FILE ? loop__grow(pool, &device, err) : STATUS_OK;
     if (!status && device) /* even if the size is unchanged, to finish an interrupted resize */
         status = RUN(NULL, err, "btrfs", "filesystem", "resize", "max", pool->folder);

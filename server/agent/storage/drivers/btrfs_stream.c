@@ -1,6 +1,8 @@
 /* Sends a read-only snapshot as a btrfs stream, optionally as the difference from a snapshot that both pools have. The
  * kernel writes the stream and the program `btrfs` reads it. Any thread; both ends block on their pipe. */
 #include "btrfs.h"
+#include "server/agent/system/limits.h"
+#include "server/agent/system/tools.h"
 #include <btrfsutil.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -2,7 +2,8 @@
  * holds `rootfs`, which users see, and `rest`, a copy of the volume's metadata (the files beside `rootfs`), so that
  * another member can take over the whole volume. Snapshots and copies are clones. Any thread. */
 #include "ceph.h"
-#include "server/agent/storage/volumes.h"
+
+#include "layout.h"
 #include <dirent.h>
 #include <errno.h>
 #include <pthread.h>
@@ -88,9 +89,9 @@ static bool is_unpacked(const char *path)
 /* The caller frees out.mount. */
 static struct ceph_disk new_disk(const PoolSpec *spec)
 {
-    const char *options = pools__key(spec, "volume.block.mount_options");
+    const char *options = pools__value(spec, "volume.block.mount_options");
     struct ceph_disk disk = {.image = ceph__locate(spec)};
-    disk.mount = (struct own_mount){NULL, xstrdup(ceph__file_system(spec)), xstrdup(options ? options : "discard")};
+    disk.mount = (struct own_mount){NULL, xstrdup(ceph__file_system(spec)), xstrdup(options)};
     ceph__name_new(&disk);
     return disk;
 }

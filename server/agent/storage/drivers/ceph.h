@@ -15,6 +15,8 @@
 #define COVEY_STORAGE_CEPH_H
 
 #include "disks.h"
+#include "server/agent/system/specs.h"
+#include <jansson.h>
 
 #define CEPH_DIRECTORY "covey-volumes"
 #define CEPH_GONE "gone."     /* prefix of a fenced lock name in the directory */

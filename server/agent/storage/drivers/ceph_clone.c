@@ -117,11 +117,9 @@ static int clone_snapshot(const struct pool *pool, const char *snapshot, const s
 int ceph__clone(const struct pool *pool, const struct ceph_image *from, enum ceph_origin kind,
                 const struct ceph_image *to, struct error *err)
 {
-    const char *clone_copy = pools__key(pool->spec, "ceph.rbd.clone_copy");
     const char *name = kind == CEPH_ORIGIN_UNPACKED ? SHARED_SNAPSHOT : to->name;
     const int ancestors_max = kind == CEPH_ORIGIN_SNAPSHOT ? RESTORED_ANCESTORS_MAX : ANCESTORS_MAX;
-    bool shares = true;
-    bool flatten = clone_copy && parse_bool(clone_copy, &shares) == 0 && !shares;
+    bool flatten = !pools__flag(pool->spec, "ceph.rbd.clone_copy");
     char *snapshot = xasprintf("%s@%s", from->path, name);
     int status = kind == CEPH_ORIGIN_UNPACKED ? prepare_shared_snapshot(from, snapshot, err)
                                               : prepare_own_snapshot(from, snapshot, ancestors_max, &flatten, err);

@@ -1,6 +1,9 @@
 /* RBD images: their directory, locks, devices and removal; see ceph.h. Any thread; blocks on the network. */
 #include "ceph.h"
+#include "disks.h"
+#include "server/agent/system/host_context.h"
 #include "server/agent/system/kernel_modules.h"
+#include "server/agent/system/tools.h"
 #include <stdlib.h>
 #include <string.h>
 

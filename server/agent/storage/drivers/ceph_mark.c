@@ -1,6 +1,7 @@
 /* The marker file that names a volume's RBD image; see ceph.h. Any thread. */
 #include "ceph.h"
-#include "server/agent/storage/volumes.h"
+#include "disks.h"
+#include "layout.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -76,9 +77,9 @@ int ceph__remove_later(const struct pool *pool, const struct ceph_image *image, 
         xasprintf("%s/%s/" VOLUME_UNFINISHED "%s", pool->folder, volumes__folder(VOLUME_FOLDERS - 1), disk.image.name);
     int status = move_to_temporary(pool, image, &disk, folder, err);
     if (status)
-        volumes__drop(pool->host, folder, ERROR_IGNORED);
+        pool->drop_volume(pool->host, folder, ERROR_IGNORED);
     else
-        status = volumes__drop(pool->host, folder, err);
+        status = pool->drop_volume(pool->host, folder, err);
     free(folder);
     return status;
 }

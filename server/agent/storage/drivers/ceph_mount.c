@@ -1,6 +1,7 @@
 /* Mounts and unmounts the file systems of ceph volumes, and saves each volume's metadata inside it; see ceph.c for the
  * layout. Any thread. */
 #include "ceph.h"
+#include "disks.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>

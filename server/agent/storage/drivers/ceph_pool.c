@@ -3,7 +3,9 @@
  * storage pool and the members that use it. The last member to leave removes it, and also the OSD pool if covey created
  * that. Any thread; blocks on the network. */
 #include "ceph.h"
+#include "disks.h"
 #include "server/agent/system/kernel_modules.h"
+#include "server/agent/system/tools.h"
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -15,7 +17,6 @@
 #define ENTRY_OWNER "pool.owner" /* volatile.ceph.id of the covey pool */
 #define ENTRY_MADE "pool.made"
 #define ENTRY_MEMBER "member."
-#define PG_NUM "32"
 /* Keys in a request: this member's ID, the ID of a member that is known to be dead, and the fingerprint of a deleted
  * image. */
 #define KEY_MEMBER "volatile.ceph.member"
@@ -36,15 +37,15 @@ static const char *key_or(const PoolSpec *spec, const char *key, const char *usu
 struct ceph_image ceph__locate(const PoolSpec *spec)
 {
     struct ceph_image at = {0};
-    snprintf(at.cluster, sizeof(at.cluster), "%s", key_or(spec, "ceph.cluster_name", "ceph"));
-    snprintf(at.user, sizeof(at.user), "%s", key_or(spec, "ceph.user.name", "admin"));
+    snprintf(at.cluster, sizeof(at.cluster), "%s", pools__value(spec, "ceph.cluster_name"));
+    snprintf(at.user, sizeof(at.user), "%s", pools__value(spec, "ceph.user.name"));
     snprintf(at.pool, sizeof(at.pool), "%s", key_or(spec, "ceph.osd.pool_name", key_or(spec, "source", spec->name)));
     return at;
 }
 
 char *ceph__file_system(const PoolSpec *spec)
 {
-    return (char *)(uintptr_t)key_or(spec, "volume.block.filesystem", "ext4");
+    return (char *)(uintptr_t)pools__value(spec, "volume.block.filesystem");
 }
 
 int ceph__usable(char **version, struct error *err)
@@ -102,7 +103,7 @@ static int ensure_osd_pool(const struct pool *pool, const struct ceph_image *at,
     *created = !exists;
     if (exists)
         return STATUS_OK;
-    if (CEPH(at, NULL, err, "osd", "pool", "create", at->pool, key_or(pool->spec, "ceph.osd.pg_num", PG_NUM)))
+    if (CEPH(at, NULL, err, "osd", "pool", "create", at->pool, pools__value(pool->spec, "ceph.osd.pg_num")))
         return (int)err->code;
     return RBD(at, NULL, err, "pool", "init", at->pool);
 }

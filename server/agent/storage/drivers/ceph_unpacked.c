@@ -1,6 +1,7 @@
 /* Images that no member holds: unpacked images, and images that fenced members left behind; see ceph.h. Any thread;
  * blocks on the network. */
 #include "ceph.h"
+#include "layout.h"
 #include <stdlib.h>
 #include <string.h>
 

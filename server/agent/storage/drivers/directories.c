@@ -1,5 +1,7 @@
 /* Directories of pools and volumes, and the rules for a directory that an administrator supplies. Any thread. */
 #include "drivers.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/host_context.h"
 #include <errno.h>
 #include <limits.h>
 #include <stdlib.h>

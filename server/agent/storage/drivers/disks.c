@@ -1,5 +1,10 @@
 /* Tools, loop files and mounts for drivers whose pools are separate file systems or disks; see disks.h. */
 #include "disks.h"
+
+#include "proto/core/size.h"
+#include "server/agent/system/files.h"
+#include "server/agent/system/host_context.h"
+#include "server/agent/system/tools.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>

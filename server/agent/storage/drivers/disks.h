@@ -4,6 +4,8 @@
 #define COVEY_STORAGE_DRIVER_DISKS_H
 
 #include "drivers.h"
+#include "server/agent/system/specs.h"
+#include "server/model/id_ranges.h"
 
 /* The time limit of disks__run. Creating a file system may discard a whole disk. */
 enum { DISK_TOOL_MS_MAX = 5 * 60 * 1000 };

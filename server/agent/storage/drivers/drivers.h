@@ -4,7 +4,7 @@
 #ifndef COVEY_STORAGE_DRIVERS_H
 #define COVEY_STORAGE_DRIVERS_H
 
-#include "server/agent/host_private.h"
+#include "server/agent/system/specs.h"
 
 enum { POOL_ANSWER_KEYS = 4 };
 
@@ -109,12 +109,9 @@ int driver__remove_volume(struct host *host, const char *path, struct error *err
 int driver__forget_volume(const char *path, struct error *err);
 int driver__keep_volume(const char *path, struct error *err);
 
-/* ---- pools.c ---- */
-/* A pool that is there: mounted, and marked as this one. pool__close frees, whatever is returned. */
-int pool__open(struct host *host, const PoolSpec *spec, struct pool *out, struct error *err);
-void pool__close(struct pool *pool);
-int pool__there(const struct pool *pool, struct error *err); /* again, before something is made in it */
-bool pool__clones(const struct pool *pool);                  /* whether copies within it are clones */
+/* A key of the pool, or its default from the key table. */
+const char *pools__value(const PoolSpec *spec, const char *key);
+bool pools__flag(const PoolSpec *spec, const char *key);
 
 /* ---- directories.c ---- */
 /* Returns the pool's path in the state directory. The caller frees it. */

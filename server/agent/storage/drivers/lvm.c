@@ -2,15 +2,15 @@
  * snapshots and clones share their data and take constant time. Without one, they are copied file by file. Any thread.
  */
 #include "lvm.h"
+
 #include "server/agent/system/kernel_modules.h"
+#include "server/agent/system/limits.h"
+#include "server/agent/system/tools.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-
-#define FILESYSTEM "ext4"
-#define MOUNT_OPTIONS "discard" /* returns deleted blocks to the pool */
 
 static int check_usable(char **version, struct error *err)
 {
@@ -72,11 +72,11 @@ static int mount_volume(const char *path, const struct own_mount *mount, struct 
 
 static int create_volume(const struct pool *pool, const char *path, int64_t bytes, struct error *err)
 {
-    const char *type = pools__key(pool->spec, "volume.block.filesystem"),
-               *options = pools__key(pool->spec, "volume.block.mount_options");
+    const char *type = pools__value(pool->spec, "volume.block.filesystem"),
+               *options = pools__value(pool->spec, "volume.block.mount_options");
     if (lvm__check_space(pool, err) || folder__create_volume(path, err))
         return (int)err->code;
-    struct own_mount mount = {NULL, xstrdup(type ? type : FILESYSTEM), xstrdup(options ? options : MOUNT_OPTIONS)};
+    struct own_mount mount = {NULL, xstrdup(type), xstrdup(options)};
     char name[32];
     name_volume(pool, &mount, name);
     const bool failed = own_mount__write(path, &mount, err) ||

@@ -2,14 +2,15 @@
  * created by the administrator. It holds a thin pool (unless `lvm.use_thinpool` is false), a small volume for the
  * pool's directory, and the volumes. Groups and thin pools that covey created have a tag, and are deleted with the
  * pool. Any thread. */
+#include "disks.h"
 #include "lvm.h"
+#include "proto/core/size.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-#define THIN_POOL "LXDThinPool" /* LXD's name, so that the same administration tools work for both */
-#define OWNER_TAG "covey"       /* marks what covey created and may remove */
+#define OWNER_TAG "covey" /* marks what covey created and may remove */
 #define EXTENT_BYTES (INT64_C(4) << 20)
 #define FOLDER_BYTES (INT64_C(1) << 30)
 #define FOLDER_BYTES_PLAIN (INT64_C(128) << 20) /* without a thin pool, the space is allocated immediately */
@@ -31,11 +32,7 @@ const char *lvm__group(const struct host *host, const PoolSpec *spec)
 
 const char *lvm__thin_pool(const PoolSpec *spec)
 {
-    const char *use = pools__key(spec, "lvm.use_thinpool"), *name = pools__key(spec, "lvm.thinpool_name");
-    bool thin = true;
-    if (use && parse_bool(use, &thin) == 0 && !thin)
-        return NULL;
-    return name ? name : THIN_POOL;
+    return pools__flag(spec, "lvm.use_thinpool") ? pools__value(spec, "lvm.thinpool_name") : NULL;
 }
 
 char *lvm__report(const char *program, const char *column, const char *what)
@@ -118,8 +115,6 @@ static bool is_empty_group(const struct pool *pool, const char *group)
 static int ensure_group(const struct pool *pool, const char *group, enum source_kind kind, const char *device,
                         struct error *err)
 {
-    const char *reuse = pools__key(pool->spec, "lvm.vg.force_reuse");
-    bool shared = false;
     char *name = lvm__report("vgs", "vg_name", group), *tags = lvm__report("vgs", "vg_tags", group),
          *folder = directory_volume_name(pool);
     int status = STATUS_OK;
@@ -128,7 +123,7 @@ static int ensure_group(const struct pool *pool, const char *group, enum source_
     else if (kind != GROUP && !str_eq(tags, OWNER_TAG))
         status = error_set(err, STATUS_ALREADY_EXISTS, "Volume group \"%s\" already exists", group);
     else if (kind == GROUP && !volume_exists(group, folder) && !is_empty_group(pool, group) &&
-             (!reuse || parse_bool(reuse, &shared) || !shared))
+             !pools__flag(pool->spec, "lvm.vg.force_reuse"))
         status = error_set(err, STATUS_FAILED_PRECONDITION, "Volume group \"%s\" is not empty", group);
     free(name);
     free(tags);

@@ -1,6 +1,6 @@
 /* Volumes that each have their own file system, mounted at `rootfs` in the volume's directory; see disks.h. */
 #include "disks.h"
-#include "server/agent/storage/volumes.h"
+#include "layout.h"
 #include <dirent.h>
 #include <errno.h>
 #include <stdlib.h>

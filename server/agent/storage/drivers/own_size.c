@@ -1,5 +1,8 @@
 /* Creates and resizes the file systems of volumes that each have their own. Any thread; blocks on the disk. */
 #include "disks.h"
+#include "proto/core/size.h"
+#include "server/agent/system/limits.h"
+#include "server/agent/system/tools.h"
 #include <fcntl.h>
 #include <linux/fs.h>
 #include <stdlib.h>

@@ -1,7 +1,10 @@
 /* The table of storage drivers. `dir` comes after the drivers that recognize their own volumes, because it removes any
  * directory. Any thread. */
+#include "available.h"
 #include "drivers.h"
+#include "server/model/storage_keys.h"
 #include <pthread.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 enum { PROBE_INTERVAL_MS = 30 * 1000 }; /* tools may be installed while the daemon runs */
@@ -26,6 +29,16 @@ const struct storage_driver *driver__find(const char *name, struct error *err)
     }
     error_set(err, STATUS_INVALID_ARGUMENT, "Unknown driver");
     return NULL;
+}
+
+const char *pools__value(const PoolSpec *spec, const char *key)
+{
+    return key_value(&pool_keys, key, pools__key(spec, key));
+}
+
+bool pools__flag(const PoolSpec *spec, const char *key)
+{
+    return key_bool(&pool_keys, key, pools__key(spec, key));
 }
 
 void inner_volumes_free(struct inner_volumes *inner)

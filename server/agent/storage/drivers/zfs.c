@@ -2,8 +2,12 @@
  * snapshot is also a ZFS clone, so volumes can be deleted in any order: a deleted volume passes the shared data to its
  * clones. Any thread. */
 #include "zfs.h"
-#include "server/agent/storage/volumes.h"
+
+#include "layout.h"
+#include "proto/core/size.h"
 #include "server/agent/system/kernel_modules.h"
+#include "server/agent/system/limits.h"
+#include "server/agent/system/tools.h"
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -37,13 +41,6 @@ static int check_usable(char **version, struct error *err)
 
 /* ---- creation ---- */
 
-static bool key_is_true(const struct pool *pool, const char *key)
-{
-    const char *text = pools__key(pool->spec, key);
-    bool value = false;
-    return text && parse_bool(text, &value) == 0 && value;
-}
-
 /* Chooses a unique name. */
 static void name_volume(const struct pool *pool, struct own_mount *mount)
 {
@@ -69,7 +66,7 @@ static int create_dataset(const struct pool *pool, const char *const command[], 
         argv[count++] = "-o";
         argv[count++] = record;
     }
-    if (key_is_true(pool, "volume.zfs.reserve_space")) {
+    if (pools__flag(pool->spec, "volume.zfs.reserve_space")) {
         argv[count++] = "-o";
         argv[count++] = RESERVES "=on";
     }
@@ -97,10 +94,9 @@ static int create_volume(const struct pool *pool, const char *path, int64_t byte
  * clones. */
 static bool is_whole_copy(const struct pool *pool, const char *from, const char *to)
 {
-    const char *text = pools__key(pool->spec, "zfs.clone_copy");
-    bool clones = true;
-    if (!text || parse_bool(text, &clones) || clones)
+    if (pools__flag(pool->spec, "zfs.clone_copy"))
         return false;
+    bool clones = false;
     for (size_t kind = COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT; kind < VOLUME_FOLDERS; kind++) {
         char *folder = xasprintf("%s/%s/", pool->folder, volumes__folder(kind));
         clones = clones || str_prefix(from, folder) || str_prefix(to, folder);

@@ -2,6 +2,9 @@
  * pool or dataset that the administrator created. The child dataset `covey` holds the pool's directory and is the
  * parent of the volumes' datasets. What covey created has a marker property, and is deleted with the storage pool. Any
  * thread. */
+#include "disks.h"
+#include "server/agent/system/limits.h"
+#include "server/agent/system/tools.h"
 #include "zfs.h"
 #include <errno.h>
 #include <stdlib.h>
@@ -156,9 +159,7 @@ static int ensure_given_root(const struct pool *pool, const char *root, struct e
 /* `zfs.export` is stored as a property, because no request supplies the pool's configuration at shutdown. */
 static const char *export_property(const PoolSpec *spec)
 {
-    const char *text = pools__key(spec, "zfs.export");
-    bool wanted = true;
-    return text && parse_bool(text, &wanted) == 0 && !wanted ? EXPORT_PROPERTY "=off" : EXPORT_PROPERTY "=on";
+    return pools__flag(spec, "zfs.export") ? EXPORT_PROPERTY "=on" : EXPORT_PROPERTY "=off";
 }
 
 /* Volumes inherit this dataset's properties. */
