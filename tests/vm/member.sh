@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Read by scripts for tests/vm/run: how they start a member of their own. COVEY_PREFIX is the installed tree.
+# Functions that the scripts for tests/vm/run source, to start and check a member. COVEY_PREFIX is the installed tree.
 source=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 scratch=${TMPDIR:-/tmp}
 export PATH=$COVEY_PREFIX/bin:$PATH LD_LIBRARY_PATH=$COVEY_PREFIX/lib COVEY_DIR=$scratch/covey
@@ -27,7 +27,7 @@ add_basics() {
   covey image import "$scratch/busybox.tar.gz" --alias busybox
 }
 
-# CONTAINER: its first process, as the host has it.
+# CONTAINER: prints the host's PID of its init.
 pid_of() { covey query "/1.0/instances/$1/state" | grep -o '"pid": *[0-9]*' | grep -o '[0-9]*$'; }
 
 # ACTUAL EXPECTED
@@ -61,7 +61,7 @@ is_confined() {
   [[ $label == *"$1"*"(enforce)" ]]
 }
 
-# WHAT COMMAND…: counts whether it is so. The command stops at its first error, as the script would.
+# WHAT COMMAND…: runs one check and counts its result. The command stops at its first error, as the script would.
 check() {
   local what=$1 code
   shift
