@@ -264,7 +264,7 @@ def check_running(member, holder):
     assert code == 0, (out, err)
     push(member, "/mnt/file", b"in memory", uid="5")
     assert execute(member.rest, "c1", ["sh", "-c", "cat /mnt/file; stat -c %u /mnt/file"])[1] == b"in memory5\n"
-    refused(400, "no file, folder or link", member.rest.get, f"{FILES}/mnt/pipe")
+    refused(400, "not a regular file, directory or link", member.rest.get, f"{FILES}/mnt/pipe")
     assert "Nobody reads the pipe" in push(member, "/mnt/pipe", b"x", code=400).json["error"]
 
 

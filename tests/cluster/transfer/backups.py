@@ -70,7 +70,7 @@ def strangers(member):
     refused(400, "missing index.yaml", restore, member, b"\0" * 2048)
     refused(400, "not a readable archive", restore, member, b"no archive at all" * 100)
     refused(400, "..", restore, member, archive(("rootfs/../../../outside", tarfile.REGTYPE, "x")))
-    refused(400, "outside of its volume", restore, member, archive(
+    refused(400, "outside its volume", restore, member, archive(
         ("metadata.yaml", tarfile.REGTYPE, "x"), ("rootfs/link", tarfile.LNKTYPE, "backup/container/metadata.yaml")))
     refused(400, "Unknown configuration key", restore, member, archive(config="no.key: x"))
     refused(400, "Invalid devices", restore, member, archive(devices="d: {type: nonsense}"))

@@ -117,7 +117,7 @@ static void test_changes(void **state)
     spec_config(one, "security.idmap.isolated", "true");
     one->config[1]->value = arena_strdup(&w.arena, "true");
     one->operation = arena_strdup(&w.arena, "third");
-    FAILS(STATUS_FAILED_PRECONDITION, "\"program\" belongs to user 70000, which the new id map does not have",
+    FAILS(STATUS_FAILED_PRECONDITION, "\"program\" belongs to user 70000, which is outside the new UID/GID map",
           start(one, NULL));
     assert_int_equal(owner_of("c1", "rootfs").st_uid, all);
     OK(world_call("DeleteInstance", &one->base, NULL));

@@ -221,10 +221,10 @@ static void test_hostile(void **state)
         {"path with \"..\"", "../evil", AE_IFREG, NULL, NULL},
         {"Failed to unpack", "rootfs/out", AE_IFLNK, "/tmp", "rootfs/out/evil"},
         {"Failed to unpack", "rootfs/out", AE_IFLNK, "../../../../../..", "rootfs/out/tmp/evil"},
-        {"outside of it", "rootfs/hard", AE_IFREG, "/etc/passwd", NULL},
-        {"outside of it", "rootfs/hard", AE_IFREG, "metadata.yaml", NULL},
+        {"outside the image", "rootfs/hard", AE_IFREG, "/etc/passwd", NULL},
+        {"outside the image", "rootfs/hard", AE_IFREG, "metadata.yaml", NULL},
         {"path with \"..\"", "rootfs/hard", AE_IFREG, "rootfs/../../../../etc/passwd", NULL},
-        {"outside of it", "rootfs/hard", AE_IFREG, "etc/passwd", NULL},
+        {"outside the image", "rootfs/hard", AE_IFREG, "etc/passwd", NULL},
         {"", "rootfs/dev-sda", AE_IFBLK, NULL, NULL},
         {"", "rootfs/dev-null", AE_IFCHR, NULL, NULL},
         {"", "evil-beside", AE_IFREG, NULL, NULL},
@@ -308,7 +308,7 @@ static void test_forms(void **state)
     struct archive *a = tar_begin(tar_path());
     tar_add(a, "metadata.yaml", AE_IFREG, NULL, good_yaml, sizeof(good_yaml) - 1);
     tar_end(a);
-    FAILS(STATUS_INVALID_ARGUMENT, "Image has no rootfs folder", upload(tar_path(), NULL, NULL, &info));
+    FAILS(STATUS_INVALID_ARGUMENT, "Image has no rootfs directory", upload(tar_path(), NULL, NULL, &info));
 }
 
 /* Symbolic links: a later one of the same name counts, folders come into being, and none is made behind another one. */
@@ -374,7 +374,7 @@ static void test_refused_map(void **state)
     OK(dir_make(target, 0700, &w.err));
     char *in = arena_printf(&w.arena, "{\"image\":\"%s\",\"target\":\"%s\",\"ids\":[" RANGE("false") "," RANGE("false") "," RANGE("true") "]}", w.image_file, target);
     OK(process_run(argv, NULL, in, 1 << 20, 10000, &result, &w.err));
-    assert_non_null(strstr(result.out.data, "This host refuses the id map of containers (65536 ids from 1000000 on); root's lines in /etc/subuid"));
+    assert_non_null(strstr(result.out.data, "This host refuses the UID/GID map for containers (65536 IDs from 1000000); to change it, edit root"));
     process_result_free(&result);
 }
 

@@ -91,9 +91,9 @@ static void templates(void **state)
     json_decref(metadata);
     bad("templates: {/a: {when: start, template: x}}", "\"when\" of template \"/a\" is not a list");
     bad("templates: {/a: {when: [start]}}", "template \"/a\" names no template file");
-    bad("templates: {/a: {template: ../metadata.yaml}}", "outside of the templates' folder: \"../metadata.yaml\"");
-    bad("templates: {/a: {template: b/..}}", "outside of the templates' folder: \"b/..\"");
-    bad("templates: {/a: {template: /etc/passwd}}", "outside of the templates' folder: \"/etc/passwd\"");
+    bad("templates: {/a: {template: ../metadata.yaml}}", "outside the templates directory: \"../metadata.yaml\"");
+    bad("templates: {/a: {template: b/..}}", "outside the templates directory: \"b/..\"");
+    bad("templates: {/a: {template: /etc/passwd}}", "outside the templates directory: \"/etc/passwd\"");
     bad("templates: {/a: {template: x, create_only: maybe}}", "\"create_only\" of template \"/a\"");
     bad("templates: [1]", "templates is not a map");
 }

@@ -90,18 +90,18 @@ static void expressions(void **state)
 
 static void refused(void **state)
 {
-    bad("a\n{{ container.name", "line 2: a tag or variable has no end");
+    bad("a\n{{ container.name", "line 2: a tag or variable is not closed");
     bad("{{ \"x }}", "no closing \"");
-    bad("{% if 1 %}x", "a block has no end");
-    bad("{% endif %}", "the tag \"endif\" is not known");
-    bad("{% include \"/etc/shadow\" %}", "the tag \"include\" is not known");
+    bad("{% if 1 %}x", "a block is not closed");
+    bad("{% endif %}", "the tag \"endif\" is not supported");
+    bad("{% include \"/etc/shadow\" %}", "the tag \"include\" is not supported");
     bad("{{ a b }}", "\"}}\" expected, not \"b\"");
-    bad("{{ system(\"x\") }}", "the function \"system\" is not known");
-    bad("{{ config_get(\"a\") }}", "config_get takes two values");
-    bad("{{ 1|nonsense }}", "the filter \"nonsense\" is not known");
-    bad("{{ 1|default }}", "takes a value");
+    bad("{{ system(\"x\") }}", "the function \"system\" is not supported");
+    bad("{{ config_get(\"a\") }}", "config_get takes two arguments");
+    bad("{{ 1|nonsense }}", "the filter \"nonsense\" is not supported");
+    bad("{{ 1|default }}", "takes an argument");
     bad("{{ 99999999999999999999 }}", "too large");
-    bad("{# x", "a comment has no end");
+    bad("{# x", "a comment is not closed");
     bad("\xff", "not valid UTF-8");
 }
 
@@ -124,7 +124,7 @@ static void limits(void **state)
     bad_repeated("{{ 1", " or 1", 100000, " }}", "nested deeper");
     bad_repeated("", "{% if 1 %}", 50000, "", "nested deeper");
     bad_repeated("{% set a = \"0123456789\" %}", "{% set a = a|add:a %}", 64, "{{ a }}", "is larger than");
-    bad_repeated("{% set l = \"a,a,a,a,a,a,a,a,a,a\"|split:\",\" %}", "{% for x in l %}", 10, "", "a block has no end");
+    bad_repeated("{% set l = \"a,a,a,a,a,a,a,a,a,a\"|split:\",\" %}", "{% for x in l %}", 10, "", "a block is not closed");
     struct buf text = {0};
     buf_puts(&text, "{% set l = \"a,a,a,a,a,a,a,a,a,a\"|split:\",\" %}");
     for (int i = 0; i < 20; i++) {

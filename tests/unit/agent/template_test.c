@@ -129,11 +129,11 @@ static void test_refused(void **state)
     } cases[] = {
         {"/b: {when: [start], template: none}", "x",
          "Failed to apply the template of \"/b\": Failed to open the template file \"none\""},
-        {"/b: {when: [start], template: ../metadata.yaml}", "x", "outside of the templates' folder"},
+        {"/b: {when: [start], template: ../metadata.yaml}", "x", "outside the templates directory"},
         {"/etc: {when: [start], template: t}", "x",
-         "Failed to apply the template of \"/etc\": it is there and no regular file"},
-        {"/pipe: {when: [start], template: t}", "x", "it is there and no regular file"},
-        {"/b: {when: [start], template: t}", "a\n{% if 1 %}", "t: line 2: a block has no end"},
+         "Failed to apply the template of \"/etc\": it exists and is not a regular file"},
+        {"/pipe: {when: [start], template: t}", "x", "it exists and is not a regular file"},
+        {"/b: {when: [start], template: t}", "a\n{% if 1 %}", "t: line 2: a block is not closed"},
         {"/b: 7", "x", "template \"/b\" is not a map"},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
