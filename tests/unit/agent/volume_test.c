@@ -200,7 +200,8 @@ static void test_custom(void **state)
     FAILS(STATUS_NOT_FOUND, "has no volume \"nope\"", restore(one, volume(pool, SNAPSHOT, "nope")));
     FAILS(STATUS_INVALID_ARGUMENT, "must be a snapshot", restore(one, other));
     FAILS(STATUS_INVALID_ARGUMENT, "must be a snapshot", snapshot(one, volume(pool, CUSTOM, "v4")));
-    FAILS(STATUS_INVALID_ARGUMENT, "Invalid id", world_call("CreateVolume", &volume(pool, CUSTOM, "../x")->base, NULL));
+    FAILS(STATUS_INVALID_ARGUMENT, "Invalid volume ID",
+          world_call("CreateVolume", &volume(pool, CUSTOM, "../x")->base, NULL));
     FAILS(STATUS_FAILED_PRECONDITION, "still has volumes", world_call("DeletePool", &pool->base, NULL));
     assert_int_equal(count_in(pool), 4);
 
