@@ -9,6 +9,7 @@
  *
  * Thread: the handler's worker. */
 #include "remove.h"
+#include "server/model/storage_keys.h"
 #include "covey/v1/cluster.rpc.h"
 
 #include "server/core/base/identity.h"
@@ -106,7 +107,7 @@ static int check(struct sql *sql, const struct removal *in, struct error *err)
     if (status == STATUS_OK && images == 0) {
         status = refuse_rows(sql,
             in->spare_images ? "SELECT v.name FROM storage_volumes v JOIN storage_pools p ON p.id = v.storage_pool_id"
-                               " WHERE v.node_id = ?1 AND v.type = 2 AND p.driver <> 'ceph' ORDER BY v.name"
+                               " WHERE v.node_id = ?1 AND v.type = 2 AND NOT (p." POOL_REMOTE ") ORDER BY v.name"
                              : "SELECT name FROM storage_volumes WHERE node_id = ?1 AND type = 2 ORDER BY name", in->id,
             "Node still has the following custom volumes", err);
     }
@@ -331,7 +332,7 @@ static int read_left(struct sql *sql, const struct removal *in, Covey__Internal_
     enum { STEP = 13 }; /* storage/schema/013_replicas.sql */
     static const char query[] = "SELECT p.name, l.kind, l.volume FROM (SELECT storage_pool_id, kind, volume FROM volume_copies WHERE node_id = ?1 AND kind <= 2"
                                 " UNION ALL SELECT storage_pool_id, CASE snapshot_id WHEN 0 THEN 0 ELSE 2 END, volume FROM instances_replicas WHERE node_id = ?1) l"
-                                " JOIN storage_pools p ON p.id = l.storage_pool_id WHERE p.driver <> 'ceph'";
+                                " JOIN storage_pools p ON p.id = l.storage_pool_id WHERE NOT (p." POOL_REMOTE ")";
     bool known = false;
     if (db_schema_has(sql, STEP, &known, err) != STATUS_OK || !known) {
         return (int)err->code;
@@ -402,7 +403,7 @@ static int hand_on_copies(struct sql *sql, int64_t id, struct error *err)
     return status == STATUS_OK && known
                ? sql_exec(sql, err,
                           "UPDATE volume_copies SET node_id = ?2 WHERE node_id = ?1 AND storage_pool_id IN"
-                          " (SELECT id FROM storage_pools WHERE driver = 'ceph')",
+                          " (SELECT id FROM storage_pools WHERE " POOL_REMOTE ")",
                           "ii", id, (int64_t)daemon_id(the_daemon))
                : status;
 }

@@ -1,5 +1,6 @@
 /* UpdateMember: the user's part of a member's record (spec/cluster.md 9.2). One transaction on the leader. PATCH is a true merge: absent fields stay. */
 #include "cluster.h"
+#include "server/model/server_keys.h"
 
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
@@ -184,12 +185,8 @@ static int check(const struct update *in, struct error *err)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Cluster members need to belong to at least one group");
     }
     for (size_t i = 0; i < request->n_config; i++) {
-        const char *key = request->config[i]->key, *value = request->config[i]->value;
-        if (strcmp(key, "scheduler.instance") != 0 && (!str_prefix(key, "user.") || key[5] == '\0')) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid cluster configuration key \"%s\"", key);
-        }
-        if (strcmp(key, "scheduler.instance") == 0 && !str_empty(value) && strcmp(value, "all") != 0 && strcmp(value, "group") != 0 && strcmp(value, "manual") != 0) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid cluster configuration key \"scheduler.instance\" value");
+        if (member_key_check(request->config[i]->key, request->config[i]->value, err) != STATUS_OK) {
+            return err->code;
         }
     }
     for (size_t i = 0; mask_has(request->update_mask, "roles") && i < request->n_roles; i++) {
