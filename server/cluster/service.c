@@ -268,7 +268,8 @@ static int insert_token(struct sql *sql, void *ud, const char *uuid, struct erro
 {
     struct issue *issue = ud;
     int64_t taken = 0;
-    int status = sql_get_int(sql, &taken, err, "SELECT count(*) FROM nodes WHERE name = ?1", "s", issue->name);
+    int status = sql_get_int(sql, &taken, err, "SELECT count(*) FROM nodes WHERE name = ?1 AND state <> ?2", "si", issue->name,
+                             (int64_t)MEMBER_PENDING);
     if (status == STATUS_OK && taken > 0) {
         status = error_set(err, STATUS_INVALID_ARGUMENT, "The cluster already has a member with name: %s", issue->name);
     }

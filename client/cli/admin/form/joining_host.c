@@ -1,0 +1,354 @@
+/* A joining host's run: find the first host, authenticate it, answer its checks, and join with the token that it sends.
+ * Before the first host's proof, this host reveals only its name, and prints nothing that the peer wrote. Main
+ * thread. */
+#include "form.h"
+
+#include "client/cli/admin/preseed.h"
+#include "client/cli/core/questions.h"
+#include "discovery.h"
+#include "inspect.h"
+#include "passphrase.h"
+#include "probe.h"
+#include "session.h"
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { RETRY_MS_MIN = 125, RETRY_MS_MAX = 1000 };
+
+struct joiner {
+    struct form *form;
+    struct identity identity;
+    /* These belong to the current attempt. */
+    struct rpc_channel *channel;
+    struct session *session;
+    union ip_address first_ip;
+    const char *first_name;
+};
+
+/* The fingerprint of the first certificate that the current channel saw. gRPC's threads may use it after the channel
+ * has been released, so it is static. */
+static struct {
+    pthread_mutex_t lock;
+    char fingerprint[FINGERPRINT_SIZE];
+} pin = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+/* ---- connecting ---- */
+
+/* Accepts any certificate at first and only that one afterwards, so that the proofs cover the session's connection. */
+static bool accept_certificate(void *ud, const char *fingerprint)
+{
+    pthread_mutex_lock(&pin.lock);
+    if (!*pin.fingerprint)
+        snprintf(pin.fingerprint, sizeof pin.fingerprint, "%s", fingerprint);
+    const bool accepted = str_eq(pin.fingerprint, fingerprint);
+    pthread_mutex_unlock(&pin.lock);
+    return accepted;
+}
+
+static void disconnect(struct joiner *joiner)
+{
+    if (joiner->session) {
+        rpc_cancel(session_call(joiner->session));
+        session_release(joiner->session);
+    }
+    rpc_channel_unref(joiner->channel);
+    joiner->session = NULL;
+    joiner->channel = NULL;
+    pthread_mutex_lock(&pin.lock);
+    pin.fingerprint[0] = '\0';
+    pthread_mutex_unlock(&pin.lock);
+}
+
+/* Returns the status with which the peer ended the stream, or STATUS_OK if the stream is still open. */
+static int final_status(struct joiner *joiner, struct error *err)
+{
+    if (!session_ended(joiner->session))
+        return STATUS_OK;
+    return rpc_status(session_call(joiner->session), err);
+}
+
+static int exchange_proofs(struct joiner *joiner, const struct handshake *handshake, const char *run_id,
+                           struct error *err)
+{
+    uint8_t key[PASSPHRASE_KEY_BYTES];
+    char mac[PASSPHRASE_PROOF_SIZE];
+    if (passphrase_key(joiner->form->passphrase, run_id, handshake->first_fingerprint, key, err))
+        return (int)err->code;
+    Covey__Internal__V1__FormationProof proof = COVEY__INTERNAL__V1__FORMATION_PROOF__INIT;
+    passphrase_prove(key, PROVER_JOINER, handshake, mac);
+    proof.mac = mac;
+    session_send(joiner->session, &proof.base);
+    const Covey__Internal__V1__FormationProof *theirs = SESSION_RECEIVE(joiner->session, proof, FORM_ANSWER_MS, err);
+    if (theirs && passphrase_verify(key, PROVER_FIRST, handshake, theirs->mac))
+        return STATUS_OK;
+    if (theirs)
+        return error_set(err, STATUS_PERMISSION_DENIED, "it does not know the passphrase, and may be an impostor");
+    switch (final_status(joiner, ERROR_IGNORED)) {
+    case STATUS_PERMISSION_DENIED:
+        return error_set(err, STATUS_PERMISSION_DENIED,
+                         "it rejected the passphrase. Either the passphrase is wrong, or another host is intercepting "
+                         "the connection");
+    case STATUS_OUT_OF_RANGE:
+        return error_set(err, STATUS_OUT_OF_RANGE, "it no longer accepts hosts in this run");
+    default:
+        return (int)err->code;
+    }
+}
+
+static int open_session(struct joiner *joiner, const char *address, struct error *err)
+{
+    const struct rpc_options options = {.timeout_ms = -1};
+    char nonce[FORM_NONCE_SIZE], fingerprint[FINGERPRINT_SIZE];
+    joiner->channel = rpc_channel_peer(address, "the first host", accept_certificate, NULL, &joiner->identity);
+    struct rpc_call *call = rpc_open(joiner->channel, "covey.internal.v1.Formation", "Session", NULL, &options, err);
+    if (!call)
+        return (int)err->code;
+    joiner->session = session_create(call);
+    rpc_call_unref(call);
+
+    random_hex(nonce, FORM_NONCE_SIZE / 2);
+    Covey__Internal__V1__FormationHello hello = COVEY__INTERNAL__V1__FORMATION_HELLO__INIT;
+    hello.protocol = FORM_PROTOCOL;
+    hello.name = (char *)joiner->form->name;
+    hello.nonce = nonce;
+    session_send(joiner->session, &hello.base);
+    const Covey__Internal__V1__FormationHello *theirs = SESSION_RECEIVE(joiner->session, hello, FORM_ANSWER_MS, err);
+    if (!theirs)
+        return error_set(err, STATUS_UNAVAILABLE, "\"covey cluster form\" does not answer there");
+    if (session_check_hello(theirs, err))
+        return (int)err->code;
+    joiner->first_name = theirs->name;
+    pthread_mutex_lock(&pin.lock);
+    memcpy(fingerprint, pin.fingerprint, sizeof fingerprint);
+    pthread_mutex_unlock(&pin.lock);
+    const struct handshake handshake = {hello.name,   nonce,         joiner->identity.fingerprint,
+                                        theirs->name, theirs->nonce, fingerprint};
+    return exchange_proofs(joiner, &handshake, theirs->run_id, err);
+}
+
+static int try_address(struct joiner *joiner, const union ip_address *ip, struct error *err)
+{
+    const char *address = ip_text(ip, ip_port(ip), &joiner->form->arena);
+    joiner->first_ip = *ip;
+    if (open_session(joiner, address, err) == STATUS_OK)
+        return STATUS_OK;
+    disconnect(joiner);
+    return error_prefix(err, "Cannot join the host at %s", address);
+}
+
+/* Tries the given address, or every host that answers one query. NOT_FOUND: none answered. */
+static int try_candidates(struct joiner *joiner, int64_t wait_ms, struct error *err)
+{
+    const struct form *form = joiner->form;
+    struct discovery_answer answers[DISCOVERY_ANSWERS_MAX];
+    if (form->first_address) {
+        ip_parse(form->first_address, FORM_PORT, &answers[0].address);
+        return try_address(joiner, &answers[0].address, err);
+    }
+    const size_t count = discovery_query(wait_ms, answers);
+    error_set(err, STATUS_NOT_FOUND,
+              "No first host answered on the local network. Start \"covey cluster form\" there, or give its address");
+    for (size_t i = 0; i < count; i++) {
+        struct error why = ERROR_INIT;
+        if (form->first_name && !str_eq(form->first_name, answers[i].name))
+            continue;
+        if (try_address(joiner, &answers[i].address, &why) == STATUS_OK)
+            return STATUS_OK;
+        if (err->code != STATUS_UNAVAILABLE) /* an unreachable host may be the right one, so it takes precedence */
+            *err = why;
+    }
+    return (int)err->code;
+}
+
+/* The hosts may be started in any order, so this waits for a first host that is not running yet. */
+static int connect_to_first_host(struct joiner *joiner, struct error *err)
+{
+    const struct form *form = joiner->form;
+    const int64_t end = time_mono_ms() + form->wait_s * 1000;
+    bool explained = false;
+    cli_say(form->cli, "Looking for the first host%s%s.\n", form->first_address ? " at " : " on the local network",
+            form->first_address ? form->first_address : "");
+    for (int64_t pause_ms = RETRY_MS_MIN;; pause_ms = pause_ms < RETRY_MS_MAX ? 2 * pause_ms : pause_ms) {
+        int status = try_candidates(joiner, pause_ms, err);
+        if ((status != STATUS_NOT_FOUND && status != STATUS_UNAVAILABLE) || time_mono_ms() >= end)
+            return status;
+        if (pause_ms == RETRY_MS_MAX && !explained) {
+            cli_say(form->cli, "%s. Still trying.\n", err->text);
+            explained = true;
+        }
+        if (status == STATUS_UNAVAILABLE)
+            usleep((useconds_t)pause_ms * 1000);
+    }
+}
+
+/* ---- the authenticated session ---- */
+
+/* Explains why an expected message did not arrive. */
+static int explain_end(struct joiner *joiner, struct error *err)
+{
+    struct error reason = ERROR_INIT;
+    const int status = final_status(joiner, &reason);
+    if (status == STATUS_ABORTED || status == STATUS_OUT_OF_RANGE)
+        return error_set(err, status, "%s stopped the set-up: %s", joiner->first_name, reason.text);
+    return error_set(err, STATUS_UNAVAILABLE,
+                     "Lost contact with %s, and this host is unchanged. Run the same commands again to finish.",
+                     joiner->first_name);
+}
+
+/* A failure of this host's daemon becomes one of its problems, so that the first host can report it. */
+static FormFacts *inspect_self(struct joiner *joiner)
+{
+    struct form *form = joiner->form;
+    struct error why = ERROR_INIT;
+    FormFacts *facts;
+    if (inspect_host(form, true, &facts, &why)) {
+        facts = arena_alloc(&form->arena, sizeof *facts);
+        covey__internal__v1__formation_facts__init(facts);
+        facts->name = (char *)form->name;
+        facts->address = (char *)form->member_address;
+        facts->problems = arena_alloc(&form->arena, sizeof *facts->problems);
+        facts->problems[facts->n_problems++] = arena_printf(&form->arena, "its daemon failed: %s", why.text);
+    }
+    facts->first_address = ip_text(&joiner->first_ip, 0, &form->arena);
+    return facts;
+}
+
+static void send_result(struct joiner *joiner, int status, struct error *err)
+{
+    Covey__Internal__V1__FormationResult result = COVEY__INTERNAL__V1__FORMATION_RESULT__INIT;
+    if (status)
+        result.error = err->text;
+    session_send(joiner->session, &result.base);
+}
+
+static int answer_checks(struct joiner *joiner, struct error *err)
+{
+    const Covey__Internal__V1__FormationCheck *check = SESSION_RECEIVE(joiner->session, check, FORM_DECISION_MS, err);
+    if (!check)
+        return explain_end(joiner, err);
+    crash_point("form:asked");
+    struct probe probe;
+    probe_open(&probe, joiner->form->member_address, check->tunnel_port);
+    session_send(joiner->session, &inspect_self(joiner)->base);
+    const Covey__Internal__V1__FormationProbe *request =
+        SESSION_RECEIVE(joiner->session, probe, (int64_t)2 * FORM_ANSWER_MS, err);
+    if (!request) {
+        probe_close(&probe);
+        return explain_end(joiner, err);
+    }
+    struct error why = ERROR_INIT;
+    send_result(joiner, probe_run(&probe, request, &why), &why);
+    return STATUS_OK;
+}
+
+static json_t *member_config(const struct form *form, const FormFacts *facts, const char *pool)
+{
+    json_t *list = json_array(), *config = own_pool_config(form, facts), *value;
+    const char *key;
+    json_object_foreach(config, key, value)
+    {
+        json_array_append_new(
+            list, json_pack("{s:s,s:s,s:s,s:O}", "entity", "storage-pool", "name", pool, "key", key, "value", value));
+    }
+    json_decref(config);
+    return list;
+}
+
+static int join_cluster(struct joiner *joiner, const Covey__Internal__V1__FormationOrder *order, struct error *err)
+{
+    struct form *form = joiner->form;
+    const FormFacts *facts = inspect_self(joiner); /* an instance may have been created since the checks */
+    if (facts->n_problems > 0)
+        return error_set(err, STATUS_FAILED_PRECONDITION, "This host cannot join: %s", facts->problems[0]);
+    const bool new_pool = !facts_pool_driver(facts, order->pool);
+    if (new_pool && wipe_named_disk(form, err))
+        return (int)err->code;
+    json_t *preseed = json_pack("{s:{s:b,s:s,s:s,s:o}}", "cluster", "enabled", 1, "server_address",
+                                form->member_address, "cluster_token", order->token, "member_config",
+                                new_pool ? member_config(form, facts, order->pool) : json_array());
+    int status = preseed_apply(form->cli, form->daemon, preseed, err);
+    json_decref(preseed);
+    return status;
+}
+
+static int take_part(struct joiner *joiner, struct error *err)
+{
+    struct form *form = joiner->form;
+    union ip_address source;
+    crash_point("form:authenticated");
+    if (inspect_choose_address(form, own_address_towards(&joiner->first_ip, &source) ? &source : NULL, err))
+        return (int)err->code;
+    session_send(joiner->session, &inspect_self(joiner)->base);
+    cli_say(form->cli, "Connected to %s. Waiting for it to continue.\n", joiner->first_name);
+    if (answer_checks(joiner, err))
+        return (int)err->code;
+    const Covey__Internal__V1__FormationOrder *order = SESSION_RECEIVE(joiner->session, order, FORM_DECISION_MS, err);
+    if (!order)
+        return explain_end(joiner, err);
+    crash_point("form:ordered");
+    int status = join_cluster(joiner, order, err);
+    crash_point("form:joined");
+    send_result(joiner, status, err);
+    /* The first host ends the stream when it has all results. This host's outcome no longer depends on that. */
+    (void)SESSION_RECEIVE(joiner->session, result, FORM_JOIN_MS, ERROR_IGNORED);
+    if (status == STATUS_OK)
+        cli_say(form->cli, "%s has joined the cluster.\n", form->name);
+    return status;
+}
+
+/* ---- the run ---- */
+
+/* Repeating the command on a host that has joined succeeds, unless its cluster is evidently another one. */
+static int check_membership(struct form *form, json_t *members, struct error *err)
+{
+    const char *name;
+    json_t *address;
+    union ip_address first, member;
+    const bool by_address = !form->first_name && form->first_address && ip_parse(form->first_address, 0, &first);
+    json_object_foreach(members, name, address)
+    {
+        const bool may_be_first = by_address
+                                      ? ip_parse(json_string_value(address), 0, &member) && ip_equal(&member, &first)
+                                      : !form->first_name || str_eq(name, form->first_name);
+        if (may_be_first && !str_eq(name, form->name)) {
+            cli_say(form->cli, "%s is already in a cluster with %s; there is nothing to do.\n", form->name, name);
+            return STATUS_OK;
+        }
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION,
+                     "This host is already the member %s of another cluster, and must leave that cluster first",
+                     form->name);
+}
+
+static int ask_passphrase(struct form *form, struct error *err)
+{
+    char *typed;
+    if (cli_ask_password(form->cli, cli_stdin_is_terminal(form->cli) ? "Passphrase: " : "", &typed, err))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "No passphrase on standard input; see --passphrase-file");
+    form->passphrase = passphrase_normalize(typed, &form->arena, err);
+    free(typed);
+    return form->passphrase ? STATUS_OK : (int)err->code;
+}
+
+int form_run_joining_host(struct form *form, struct error *err)
+{
+    json_t *members = inspect_members(form, err);
+    if (!members)
+        return (int)err->code;
+    const bool clustered = json_object_size(members) > 0;
+    int status = clustered ? check_membership(form, members, err) : STATUS_OK;
+    json_decref(members);
+    if (clustered)
+        return status;
+
+    struct joiner joiner = {.form = form};
+    if ((!form->passphrase && ask_passphrase(form, err)) || identity_create(form->name, &joiner.identity, err))
+        return (int)err->code;
+    status = connect_to_first_host(&joiner, err);
+    if (status == STATUS_OK)
+        status = take_part(&joiner, err);
+    disconnect(&joiner);
+    identity_free(&joiner.identity);
+    return status;
+}

@@ -1,0 +1,226 @@
+/* Checks and describes the plan; see plan.h. */
+#include "plan.h"
+
+#include "addresses.h"
+#include "client/cli/core/output.h"
+#include "inspect.h"
+#include <stdlib.h>
+#include <string.h>
+
+enum { NS_PER_S = 1000000000, MTU_DEFAULT = 1500, MTU_MAX = 65535 };
+
+void plan_add_problem(struct plan *plan, const char *host, const char *format, ...)
+{
+    struct error problem = ERROR_INIT;
+    va_list arguments;
+    va_start(arguments, format);
+    error_vset(&problem, STATUS_FAILED_PRECONDITION, format, arguments);
+    va_end(arguments);
+    buf_printf(&plan->problems, "  %s: %s\n", host, problem.text);
+}
+
+/* ---- storage ---- */
+
+static bool supports_driver(const FormFacts *facts, const char *driver)
+{
+    for (size_t i = 0; i < facts->n_drivers; i++) {
+        if (str_eq(facts->drivers[i], driver))
+            return true;
+    }
+    return false;
+}
+
+/* Prefers btrfs. A named disk needs it, and a host that already has the pool fixes the choice. */
+static const char *choose_driver(const struct plan *plan)
+{
+    bool any_disk = false, all_btrfs = true;
+    for (size_t i = 0; i < plan->host_count; i++) {
+        const FormFacts *facts = plan->hosts[i].facts;
+        if (facts_pool_driver(facts, plan->pool))
+            return facts_pool_driver(facts, plan->pool);
+        any_disk |= *facts->disk != '\0';
+        all_btrfs &= supports_driver(facts, "btrfs") && facts->loop_btrfs;
+    }
+    return any_disk || all_btrfs ? "btrfs" : "dir";
+}
+
+static bool driver_takes_disks(const char *driver)
+{
+    return str_eq(driver, "btrfs") || str_eq(driver, "lvm") || str_eq(driver, "zfs");
+}
+
+static void check_disk(struct plan *plan, const FormFacts *facts)
+{
+    const char *name = facts->name, *disk = facts->disk;
+    if (!driver_takes_disks(plan->driver)) {
+        plan_add_problem(plan, name, "cannot use %s, because the %s driver takes no disk", disk, plan->driver);
+    } else if (facts_pool_driver(facts, plan->pool)) {
+        /* After an interrupted run, the pool itself is using the disk. */
+        if (!facts->disk_busy)
+            plan_add_problem(plan, name, "cannot use %s, because the pool \"%s\" already exists", disk, plan->pool);
+    } else if (facts->disk_busy) {
+        plan_add_problem(plan, name, "%s is in use", disk);
+    } else if (*facts->disk_content && !facts->wipe) {
+        plan_add_problem(plan, name, "%s contains data (%s); to erase it, use --wipe on that host", disk,
+                         facts->disk_content);
+    }
+}
+
+static void check_storage(struct plan *plan, const FormFacts *facts)
+{
+    const char *existing = facts_pool_driver(facts, plan->pool);
+    if (existing && !str_eq(existing, plan->driver))
+        plan_add_problem(plan, facts->name, "its pool \"%s\" uses the %s driver instead of %s", plan->pool, existing,
+                         plan->driver);
+    else if (!supports_driver(facts, plan->driver))
+        plan_add_problem(plan, facts->name, "the %s storage driver is not available; install its tools", plan->driver);
+    else if (*facts->disk)
+        check_disk(plan, facts);
+}
+
+/* ---- the other checks ---- */
+
+static void check_identity(struct plan *plan, size_t index)
+{
+    const FormFacts *facts = plan->hosts[index].facts;
+    const char *member;
+    json_t *address;
+    for (size_t i = 0; i < index; i++) {
+        const FormFacts *other = plan->hosts[i].facts;
+        if (i == 0 && json_object_size(plan->members) > 0)
+            continue; /* it is among the members below */
+        if (str_eq(other->name, facts->name))
+            plan_add_problem(plan, facts->name, "the hosts %s and %s have the same name; give one another with --name",
+                             other->address, facts->address);
+        if (str_eq(other->address, facts->address))
+            plan_add_problem(plan, facts->name, "%s has the same address, %s", other->name, facts->address);
+    }
+    json_object_foreach(plan->members, member, address)
+    {
+        if (str_eq(member, facts->name))
+            plan_add_problem(plan, facts->name, "the cluster already has a member with this name");
+        else if (str_eq(json_string_value(address), facts->address))
+            plan_add_problem(plan, facts->name, "the member %s has the same address, %s", member, facts->address);
+    }
+}
+
+static void check_overlay(struct plan *plan, const FormFacts *facts)
+{
+    union ip_address own, first;
+    for (size_t i = 0; i < facts->n_missing_programs; i++)
+        plan_add_problem(plan, facts->name, "the overlay network needs the program %s, which is not installed",
+                         facts->missing_programs[i]);
+    if (!ip_parse(facts->address, 0, &own))
+        return; /* a member with a host name has its own overlay.address */
+    if (ip_is_loopback(&own))
+        plan_add_problem(plan, facts->name, "the overlay network cannot use the loopback address %s", facts->address);
+    else if (ip_parse(plan->hosts[0].facts->address, 0, &first) && first.any.sa_family != own.any.sa_family)
+        plan_add_problem(plan, facts->name,
+                         "the overlay network needs one address family, but %s and %s differ; use --member-address",
+                         facts->address, plan->hosts[0].facts->address);
+}
+
+void plan_check(struct plan *plan)
+{
+    const FormFacts *first = plan->hosts[0].facts;
+    if (!plan->driver)
+        plan->driver = choose_driver(plan);
+    for (size_t i = 0; i < plan->host_count; i++) {
+        const FormFacts *facts = plan->hosts[i].facts;
+        const int64_t skew_ns = plan->hosts[i].skew_ns;
+        for (size_t k = 0; k < facts->n_problems; k++)
+            plan_add_problem(plan, facts->name, "%s", facts->problems[k]);
+        if (!*facts->version)
+            continue; /* its daemon did not answer, which is among its problems */
+        if (!str_eq(facts->version, first->version))
+            plan_add_problem(plan, facts->name, "it runs covey %s, but %s runs %s", facts->version, first->name,
+                             first->version);
+        if (llabs(skew_ns) > (int64_t)PLAN_CLOCK_SKEW_MAX_S * NS_PER_S)
+            plan_add_problem(plan, facts->name, "its clock is %lld s %s that of %s; synchronize the clocks",
+                             llabs(skew_ns) / NS_PER_S, skew_ns > 0 ? "ahead of" : "behind", first->name);
+        if (i > 0)
+            check_identity(plan, i);
+        check_storage(plan, facts);
+        if (plan->overlay)
+            check_overlay(plan, facts);
+    }
+}
+
+unsigned plan_mtu(const struct plan *plan)
+{
+    unsigned smallest = 0;
+    for (size_t i = 0; i < plan->host_count; i++) {
+        const unsigned mtu = plan->hosts[i].facts->mtu;
+        if (mtu > 0 && (smallest == 0 || mtu < smallest))
+            smallest = mtu;
+    }
+    return smallest == 0 ? MTU_DEFAULT : smallest < MTU_MAX ? smallest : MTU_MAX;
+}
+
+/* ---- descriptions ---- */
+
+static char *describe_storage(const struct plan *plan, const FormFacts *facts)
+{
+    if (facts_pool_driver(facts, plan->pool))
+        return xstrdup("existing pool");
+    if (*facts->disk)
+        return xasprintf("%s%s", facts->disk, facts->wipe ? " (WILL BE ERASED)" : "");
+    return xstrdup(driver_takes_disks(plan->driver) ? "loop file"
+                   : str_eq(plan->driver, "dir")    ? "directory"
+                                                    : plan->driver);
+}
+
+static void describe_hosts(const struct plan *plan, struct buf *out)
+{
+    static const char *const headers[] = {"NAME", "ADDRESS", "STORAGE", "ACTION"};
+    const bool new_cluster = json_object_size(plan->members) == 0;
+    struct table table;
+    const char *member;
+    json_t *address;
+    table_init(&table, headers, sizeof headers / sizeof *headers);
+    json_object_foreach(plan->members, member, address)
+    {
+        table_add(&table, member, json_string_value(address), plan->create_pool ? "new pool" : "existing pool",
+                  "already a member");
+    }
+    for (size_t i = new_cluster ? 0 : 1; i < plan->host_count; i++) {
+        const FormFacts *facts = plan->hosts[i].facts;
+        char *storage = describe_storage(plan, facts);
+        table_add(&table, facts->name, facts->address, storage, i == 0 ? "create the cluster" : "join");
+        free(storage);
+    }
+    table_sort(&table);
+    table_render(&table, out);
+    table_free(&table);
+}
+
+void plan_describe(const struct plan *plan, struct buf *out)
+{
+    describe_hosts(plan, out);
+    buf_printf(out, "Storage pool:    %s (%s, %s)\n", plan->pool, plan->driver, plan->create_pool ? "new" : "existing");
+    if (plan->network)
+        buf_printf(out, "Network:         %s (%s%s)\n", plan->network, plan->overlay ? "overlay, " : "",
+                   plan->create_network ? "new" : "existing");
+    if (plan->add_root_disk || plan->add_nic)
+        buf_printf(out, "Default profile: gets %s%s%s\n", plan->add_root_disk ? "a root disk on this pool" : "",
+                   plan->add_root_disk && plan->add_nic ? " and " : "", plan->add_nic ? "a NIC on this network" : "");
+    if (plan->host_count > 1)
+        buf_puts(out, "Joining hosts replace their own settings, profiles and images with those of the cluster.\n");
+}
+
+json_t *plan_preseed(const struct plan *plan, const char *passphrase)
+{
+    json_t *hosts = json_array();
+    for (size_t i = 0; i < plan->host_count; i++) {
+        const FormFacts *facts = plan->hosts[i].facts;
+        json_t *host = json_pack("{s:s,s:s}", "name", facts->name, "address", facts->address);
+        if (*facts->disk) {
+            json_object_set_new(host, "disk", json_string(facts->disk));
+            json_object_set_new(host, "wipe", json_boolean(facts->wipe));
+        }
+        json_array_append_new(hosts, host);
+    }
+    json_t *network = plan->overlay ? json_pack("{s:s}", "name", plan->network) : json_pack("{s:b}", "enabled", 0);
+    return json_pack("{s:s,s:o,s:{s:s,s:s},s:o}", "passphrase", passphrase, "hosts", hosts, "storage", "name",
+                     plan->pool, "driver", plan->driver, "network", network);
+}

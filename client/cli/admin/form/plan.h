@@ -1,0 +1,43 @@
+/* The plan: which hosts join, which pool and network they get, and what stands in the way. The functions here only
+ * compute; first_host.c gathers their input and setup.c applies the result. */
+#ifndef COVEY_CLI_FORM_PLAN_H
+#define COVEY_CLI_FORM_PLAN_H
+
+#include "form.h"
+
+enum { PLAN_CLOCK_SKEW_MAX_S = 5 }; /* the cluster raises a warning beyond this */
+
+struct plan_host {
+    const FormFacts *facts;
+    int64_t skew_ns; /* how far its clock is certainly ahead of the first host's; negative if it is behind */
+};
+
+struct plan {
+    struct plan_host hosts[FORM_HOSTS_MAX]; /* the first host, then those that join */
+    size_t host_count;
+    json_t *members; /* the addresses of the existing members, by name; empty for a new cluster */
+
+    const char *pool;
+    const char *driver; /* NULL lets plan_check() choose */
+    bool create_pool, add_root_disk;
+
+    const char *network; /* NULL if the default profile gets no NIC */
+    bool overlay;        /* the network is an overlay, or will be one */
+    bool create_network, add_nic;
+    unsigned tunnel_port; /* 0 without an overlay */
+
+    struct buf problems; /* one line for each */
+};
+
+void plan_add_problem(struct plan *plan, const char *host, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+/* Chooses the driver if necessary, and adds every problem that the hosts' facts show. */
+void plan_check(struct plan *plan);
+/* Returns the smallest MTU of the hosts. */
+unsigned plan_mtu(const struct plan *plan);
+/* Appends the table of hosts and a summary of the changes. */
+void plan_describe(const struct plan *plan, struct buf *out);
+/* Returns a new preseed document that repeats the plan. */
+json_t *plan_preseed(const struct plan *plan, const char *passphrase);
+
+#endif

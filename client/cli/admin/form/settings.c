@@ -1,0 +1,321 @@
+/* Reads the flags and the preseed file of `covey cluster form` into one set of settings. */
+#include "addresses.h"
+#include "form.h"
+#include "passphrase.h"
+
+#include "client/cli/core/command.h"
+#include "client/cli/core/yaml_json.h"
+#include <limits.h>
+#include <string.h>
+#include <unistd.h>
+
+/* ---- single values ---- */
+
+int form_check_name(const char *name, struct error *err)
+{
+    static const char allowed[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.";
+    const size_t length = strlen(name);
+    if (length == 0 || length > FORM_NAME_MAX || strspn(name, allowed) != length || strspn(name, ".") == length ||
+        str_eq(name, "none"))
+        return error_set(
+            err, STATUS_INVALID_ARGUMENT,
+            "A member name must have 1 to %d letters, digits, \"-\", \"_\" or \".\", and cannot be \"none\"",
+            FORM_NAME_MAX);
+    return STATUS_OK;
+}
+
+static int parse_member_address(const char *text, union ip_address *ip, struct error *err)
+{
+    if (!ip_parse(text, FORM_MEMBER_PORT, ip) || ip_is_wildcard(ip))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "\"%s\" is not a specific IP address with an optional port",
+                         text);
+    return STATUS_OK;
+}
+
+static int set_member_address(struct form *form, const char *text, struct error *err)
+{
+    union ip_address ip;
+    if (parse_member_address(text, &ip, err))
+        return (int)err->code;
+    if (!own_address_find(&ip, NULL))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "%s is not an address of this host", text);
+    form->member_address = ip_text(&ip, ip_port(&ip), &form->arena);
+    return STATUS_OK;
+}
+
+/* Returns the host name up to its first dot. */
+static const char *short_host_name(struct form *form)
+{
+    char name[HOST_NAME_MAX + 1] = "";
+    (void)gethostname(name, sizeof name - 1); /* an empty name is refused later */
+    return arena_strndup(&form->arena, name, strcspn(name, "."));
+}
+
+static int read_passphrase_file(struct form *form, const char *path, struct error *err)
+{
+    struct buf text = {0};
+    if (file_read(path, (size_t)PASSPHRASE_LENGTH_MAX * 2, &text, err) == STATUS_OK)
+        form->passphrase = passphrase_normalize(text.data ? text.data : "", &form->arena, err);
+    buf_free(&text);
+    return form->passphrase ? STATUS_OK : error_prefix(err, "--passphrase-file");
+}
+
+/* ---- the preseed's format ---- */
+
+enum field_type { FIELD_STRING, FIELD_BOOLEAN, FIELD_INTEGER, FIELD_STRING_MAP, FIELD_LIST, FIELD_MAP };
+
+struct field {
+    const char *name;
+    enum field_type type;
+};
+
+static const struct field top_fields[] = {
+    {"passphrase", FIELD_STRING}, {"timeout", FIELD_INTEGER}, {"hosts", FIELD_LIST}, {"config", FIELD_STRING_MAP},
+    {"storage", FIELD_MAP},       {"network", FIELD_MAP},     {NULL, FIELD_STRING},
+};
+static const struct field host_fields[] = {
+    {"name", FIELD_STRING},
+    {"address", FIELD_STRING},
+    {"disk", FIELD_STRING},
+    {"wipe", FIELD_BOOLEAN},
+    {"storage_config", FIELD_STRING_MAP},
+    {NULL, FIELD_STRING},
+};
+static const struct field storage_fields[] = {
+    {"name", FIELD_STRING}, {"driver", FIELD_STRING}, {"config", FIELD_STRING_MAP}, {NULL, FIELD_STRING}};
+static const struct field network_fields[] = {
+    {"enabled", FIELD_BOOLEAN}, {"name", FIELD_STRING}, {"config", FIELD_STRING_MAP}, {NULL, FIELD_STRING}};
+
+/* Converts the map's numbers and booleans to strings. Returns false if it has other values or is not a map. */
+static bool convert_to_strings(json_t *map)
+{
+    for (void *at = json_object_iter(map); at; at = json_object_iter_next(map, at)) {
+        const json_t *value = json_object_iter_value(at);
+        if (json_is_integer(value))
+            json_object_iter_set_new(map, at, json_sprintf("%lld", (long long)json_integer_value(value)));
+        else if (json_is_boolean(value))
+            json_object_iter_set_new(map, at, json_string(json_is_true(value) ? "true" : "false"));
+        else if (!json_is_string(value))
+            return false;
+    }
+    return json_is_object(map);
+}
+
+/* Returns what the value should have been, or NULL if it has the type. */
+static const char *type_mismatch(json_t *value, enum field_type type)
+{
+    switch (type) {
+    case FIELD_STRING:
+        return json_is_string(value) ? NULL : "a string";
+    case FIELD_BOOLEAN:
+        return json_is_boolean(value) ? NULL : "true or false";
+    case FIELD_INTEGER:
+        return json_is_integer(value) ? NULL : "a whole number";
+    case FIELD_STRING_MAP:
+        return convert_to_strings(value) ? NULL : "a map of strings";
+    case FIELD_LIST:
+        return json_is_array(value) ? NULL : "a list";
+    default:
+        return json_is_object(value) ? NULL : "a map";
+    }
+}
+
+/* `prefix` is the path of the object, such as "storage.". */
+static int check_fields(json_t *object, const struct field *fields, const char *prefix, struct error *err)
+{
+    const char *name;
+    json_t *value;
+    json_object_foreach(object, name, value)
+    {
+        const struct field *field = fields;
+        while (field->name && !str_eq(field->name, name))
+            field++;
+        if (!field->name)
+            return error_set(err, STATUS_INVALID_ARGUMENT, "%s%s: unknown field", prefix, name);
+        const char *expected = type_mismatch(value, field->type);
+        if (expected)
+            return error_set(err, STATUS_INVALID_ARGUMENT, "%s%s: must be %s", prefix, name, expected);
+    }
+    return STATUS_OK;
+}
+
+static int check_host(struct form *form, size_t index, json_t *host, struct error *err)
+{
+    union ip_address ip;
+    const char *prefix = arena_printf(&form->arena, "hosts[%zu].", index), *name = json_text(host, "name");
+    if (!json_is_object(host))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "hosts[%zu]: must be a map", index);
+    if (check_fields(host, host_fields, prefix, err))
+        return (int)err->code;
+    if (form_check_name(name, err))
+        return error_prefix(err, "%sname", prefix);
+    if (form_preseed_host(form, name) != host)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "%sname: \"%s\" is listed twice", prefix, name);
+    if (json_object_get(host, "address") && parse_member_address(json_text(host, "address"), &ip, err))
+        return error_prefix(err, "%saddress", prefix);
+    if (json_is_true(json_object_get(host, "wipe")) && !*json_text(host, "disk"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "%swipe: requires a disk", prefix);
+    return STATUS_OK;
+}
+
+static int check_preseed(struct form *form, struct error *err)
+{
+    json_t *preseed = form->preseed, *hosts = json_object_get(preseed, "hosts"), *host;
+    const json_t *timeout = json_object_get(preseed, "timeout");
+    size_t index;
+    if (!json_is_object(preseed))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "the document must be a map");
+    if (check_fields(preseed, top_fields, "", err) ||
+        check_fields(json_object_get(preseed, "storage"), storage_fields, "storage.", err) ||
+        check_fields(json_object_get(preseed, "network"), network_fields, "network.", err))
+        return (int)err->code;
+    if (timeout && (json_integer_value(timeout) < 1 || json_integer_value(timeout) > FORM_WAIT_S_MAX))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "timeout: must be 1 to %d seconds", FORM_WAIT_S_MAX);
+    if (json_array_size(hosts) == 0)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "hosts: must list at least one host");
+    json_array_foreach(hosts, index, host)
+    {
+        if (check_host(form, index, host, err))
+            return (int)err->code;
+    }
+    return STATUS_OK;
+}
+
+/* ---- this host's part of the preseed ---- */
+
+const json_t *form_preseed_host(const struct form *form, const char *name)
+{
+    const json_t *host;
+    size_t index;
+    json_array_foreach(json_object_get(form->preseed, "hosts"), index, host)
+    {
+        if (str_eq(json_text(host, "name"), name))
+            return host;
+    }
+    return NULL;
+}
+
+/* Selects by --name, else by host name, else by the only listed address that this host has. */
+static const json_t *find_own_entry(struct form *form, struct error *err)
+{
+    const json_t *found = form_preseed_host(form, form->name), *host;
+    size_t index, matches = 0;
+    if (found)
+        return found;
+    json_array_foreach(json_object_get(form->preseed, "hosts"), index, host)
+    {
+        union ip_address ip;
+        if (ip_parse(json_text(host, "address"), FORM_MEMBER_PORT, &ip) && own_address_find(&ip, NULL)) {
+            found = host;
+            matches++;
+        }
+    }
+    if (matches == 1 && !cli_flag(form->cli, "form-name"))
+        return found;
+    error_set(err, STATUS_INVALID_ARGUMENT, "hosts: no entry is named \"%s\"; select this host's entry with --name",
+              form->name);
+    return NULL;
+}
+
+static int adopt_own_entry(struct form *form, struct error *err)
+{
+    const json_t *hosts = json_object_get(form->preseed, "hosts"), *first = json_array_get(hosts, 0);
+    const json_t *own = find_own_entry(form, err);
+    union ip_address ip;
+    if (!own)
+        return (int)err->code;
+    form->name = json_text(own, "name");
+    form->joining = own != first;
+    form->first_name = json_text(first, "name");
+    if (ip_parse(json_text(first, "address"), FORM_MEMBER_PORT, &ip))
+        form->first_address = ip_text(&ip, FORM_PORT, &form->arena);
+    form->disk = *json_text(own, "disk") ? json_text(own, "disk") : NULL;
+    form->wipe = json_is_true(json_object_get(own, "wipe"));
+    form->storage_config = json_object_get(own, "storage_config");
+    form->expected = json_array_size(hosts);
+    form->confirmed = true;
+    if (json_object_get(own, "address") && set_member_address(form, json_text(own, "address"), err))
+        return error_prefix(err, "address of \"%s\"", form->name);
+    return STATUS_OK;
+}
+
+static int read_preseed(struct form *form, const char *path, struct error *err)
+{
+    struct buf text = {0};
+    if (file_read(path, CLI_INPUT_BYTES_MAX, &text, err) == STATUS_OK)
+        form->preseed = yaml_parse(text.data ? text.data : "", text.len, true, err);
+    buf_free(&text);
+    if (!form->preseed || check_preseed(form, err))
+        return (int)err->code;
+    if (json_object_get(form->preseed, "timeout"))
+        form->wait_s = json_integer_value(json_object_get(form->preseed, "timeout"));
+    const char *passphrase = json_string_value(json_object_get(form->preseed, "passphrase"));
+    if (!passphrase == !form->passphrase)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "passphrase: give it either here or with --passphrase-file");
+    if (passphrase)
+        form->passphrase = passphrase_normalize(passphrase, &form->arena, err);
+    if (!form->passphrase)
+        return error_prefix(err, "passphrase");
+    return adopt_own_entry(form, err);
+}
+
+/* ---- flags ---- */
+
+/* Refuses the flags in the NULL-terminated list of IDs. */
+static int refuse_flags(const struct cli *cli, const char *const *ids, const char *other, struct error *err)
+{
+    for (; *ids; ids++) {
+        if (cli_flag(cli, *ids))
+            return error_set(err, STATUS_INVALID_ARGUMENT, "--%s cannot be used with --%s", flag_find(*ids)->name,
+                             other);
+    }
+    return STATUS_OK;
+}
+
+static int read_flags(struct form *form, struct error *err)
+{
+    static const char *const first_host_only[] = {"expect", "print-preseed", NULL};
+    const struct cli *cli = form->cli;
+    const char *address = cli_flag(cli, "form-address"), *own = cli_flag(cli, "member-address");
+    int64_t expected = 0;
+    union ip_address ip;
+    form->joining = cli_switch(cli, "form-join");
+    form->confirmed = cli_switch(cli, "yes");
+    form->disk = cli_flag(cli, "form-disk");
+    form->wipe = cli_switch(cli, "wipe");
+    if (form->joining && refuse_flags(cli, first_host_only, "join", err))
+        return (int)err->code;
+    if (form->wipe && !form->disk)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--wipe requires --disk");
+    if (cli_flag(cli, "expect") && parse_i64(cli_flag(cli, "expect"), 1, INT32_MAX, &expected))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--expect must be a positive number of hosts");
+    form->expected = (size_t)expected;
+    if (form_check_name(form->name, err))
+        return error_prefix(err, "Cannot use \"%s\" as this host's name; choose another with --name", form->name);
+    if (own && set_member_address(form, own, err))
+        return error_prefix(err, "--member-address");
+    if (address && ip_resolve(address, FORM_PORT, &ip, err))
+        return error_prefix(err, "--address");
+    if (address && !form->joining && !own_address_find(&ip, NULL))
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "--address: %s is not an address of this host; to join that host, add --join", address);
+    if (address)
+        form->first_address = ip_text(&ip, ip_port(&ip), &form->arena);
+    return STATUS_OK;
+}
+
+int form_read_settings(struct form *form, struct error *err)
+{
+    static const char *const in_preseed[] = {"form-join", "form-address", "member-address", "expect",
+                                             "form-disk", "wipe",         "print-preseed",  NULL};
+    const struct cli *cli = form->cli;
+    const char *preseed = cli_flag(cli, "form-preseed"), *passphrase_file = cli_flag(cli, "passphrase-file");
+    form->name = cli_flag(cli, "form-name") ? cli_flag(cli, "form-name") : short_host_name(form);
+    if (passphrase_file && read_passphrase_file(form, passphrase_file, err))
+        return (int)err->code;
+    if (!preseed)
+        return read_flags(form, err);
+    if (refuse_flags(cli, in_preseed, "preseed", err))
+        return (int)err->code;
+    return read_preseed(form, preseed, err) ? error_prefix(err, "Invalid preseed %s", preseed) : STATUS_OK;
+}
