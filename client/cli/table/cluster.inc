@@ -56,6 +56,18 @@
  "List unused join tokens", run_cluster_list_tokens},
 {"cluster revoke-token", "", "[<remote>:]<name>", 1, 1, "",
  "Revoke a join token", run_cluster_revoke_token},
+{"cluster form", "", "", 0, 0,
+ "form-join,form-address,member-address,form-name,form-preseed,print-preseed,passphrase-file,expect,yes,form-disk,wipe",
+ "Form a cluster from several hosts, or add hosts to it", run_cluster_form,
+ .description = "Run the command on the first host, and with --join on the others. They find each other on the local "
+                "network and authenticate with the passphrase that the first host prints. After checking all hosts, it "
+                "shows a plan and asks once. The cluster gets a storage pool, an overlay network and a default "
+                "profile. Run the commands again to finish an interrupted set-up or to add hosts.",
+ .examples = "# On the first host, and on each of the others\n"
+             "covey cluster form\n"
+             "covey cluster form --join\n"
+             "# Without questions, with the same file on every host\n"
+             "covey cluster form --preseed cluster.yaml"},
 {"cluster enable", "", "[<remote>:] <name>", 1, 2, "",
  "Turn a standalone server into a cluster with one member", run_cluster_enable,
  .description = "The server must listen on the network (core.https_address).",
