@@ -180,7 +180,8 @@ int main(int argc, char **argv)
     channels[OUTSIDE] = connect_as(argv[1], fingerprint, argv[8], &identities[OUTSIDE]);
     for (unsigned i = 0; i < registry_method_count(); i++) {
         const struct method *method = registry_method(i);
-        if (!str_prefix(method->service, "covey.")) {
+        /* `covey cluster form` serves Formation; daemons do not. */
+        if (!str_prefix(method->service, "covey.") || str_eq(method->service, "covey.internal.v1.Formation")) {
             continue;
         }
         for (int caller = 0; caller < CALLERS; caller++) {
