@@ -1,9 +1,10 @@
 # libcovey and the command line:
-#   covey_client  the library's code, static, for programs of this tree
-#   covey_shared  libcovey.so with the public header include/covey/covey.h; exports covey_* only. As covey::client for other projects, from this tree
-#                 or from `find_package(covey)`
+#   covey_client  the library as a static archive, for the programs of this tree
+#   covey_shared  libcovey.so, which exports only covey_*. Other projects use it as covey::client, from this tree or
+#                 through `find_package(covey)`.
 #   covey_cli     the command line's code, for the program and its tests (cli/cli.cmake)
-#   covey         the program; installed also as lxd, lxc, incus, incusd in lib/covey/compat
+#   covey         the program, also installed as lxd, lxc, incus and incusd in lib/covey/compat
+#   covey_manual  its manual pages
 file(GLOB client_sources CONFIGURE_DEPENDS lib/*.c)
 add_library(covey_client STATIC ${client_sources})
 target_include_directories(covey_client PUBLIC include)
@@ -40,6 +41,8 @@ install(FILES "${CMAKE_CURRENT_BINARY_DIR}/covey.pc" DESTINATION "${CMAKE_INSTAL
 
 if(COVEY_SERVER)
   include(cli/cli.cmake)
+  pkg_check_modules(LIBSSH REQUIRED IMPORTED_TARGET libssh) # the SFTP server of `covey file mount`
+  target_link_libraries(covey_cli PUBLIC PkgConfig::LIBSSH)
 
   # The program writes its own manual pages. The directory is emptied first, so that removed commands lose theirs.
   set(man_dir "${CMAKE_CURRENT_BINARY_DIR}/man1")

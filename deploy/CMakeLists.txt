@@ -1,6 +1,6 @@
-# What is installed beside the programs: units, group, quickstart with its image makers, preseed examples, the guide.
+# Installs the systemd units, the group, the quickstart with its image builders, the preseed examples and the manual.
 install(FILES systemd/covey.socket systemd/covey-gateway.socket DESTINATION lib/systemd/system)
-# The services name the programs where they really are, so they are written when the prefix is known: `cmake --install --prefix` may change it.
+# The services contain the programs' paths. They are generated at install time, because `--prefix` may change those.
 install(CODE "
   set(bindir \"\${CMAKE_INSTALL_PREFIX}/${CMAKE_INSTALL_BINDIR}\")
   set(docdir \"\${CMAKE_INSTALL_PREFIX}/share/doc/covey\")

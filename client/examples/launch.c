@@ -25,7 +25,7 @@ static char *read_text(const char *folder, const char *name)
     return text;
 }
 
-/* The server is known by its certificate: the one that it presents has to be that of the file. */
+/* The server must present the certificate in the file. */
 static struct covey_client *connect_to(const char *address, const char *folder)
 {
     char fingerprint[COVEY_FINGERPRINT_SIZE], *presented, *expected = read_text(folder, "cluster.crt");
@@ -42,13 +42,13 @@ static struct covey_client *connect_to(const char *address, const char *folder)
     return client;
 }
 
-/* Calls a method and waits for the operation that it begins. */
+/* Calls a method and waits for its operation. */
 static void perform(struct covey_client *client, const char *method, const char *request)
 {
     struct covey_error err;
     char *operation;
     must(covey_call(client, method, request, &operation, NULL, &err), &err);
-    char *id = strstr(operation, "\"id\":") + 5; /* a program of any size uses a JSON library */
+    char *id = strstr(operation, "\"id\":") + 5; /* a real program would use a JSON library */
     id = strchr(id, '"') + 1;
     *strchr(id, '"') = '\0';
     must(covey_wait(client, id, 0, NULL, NULL, NULL, &err), &err);
@@ -78,7 +78,8 @@ int main(int argc, char **argv)
     covey_free(answer);
 
     must(covey_stream_open(client, "Events/Watch", "{\"type\": \"lifecycle\"}", &events, &err), &err);
-    must(covey_stream_receive(events, &event, &err), &err); /* an empty one: from here on none is missed */
+    /* an empty event confirms the watch; no later event is missed */
+    must(covey_stream_receive(events, &event, &err), &err);
     covey_free(event);
     snprintf(request, sizeof(request), "{\"name\": \"%s\", \"source\": {\"type\": \"image\", \"alias\": \"%s\"}}", name,
              image);

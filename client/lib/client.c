@@ -46,7 +46,7 @@ static int probe(const char *path, struct error *err)
     memcpy(address.sun_path, path, strlen(path) + 1);
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0)
-        return error_errno(err, errno, "cannot make a socket");
+        return error_errno(err, errno, "cannot create a socket");
     int failed = connect(fd, (struct sockaddr *)&address, sizeof(address)) < 0 && errno != EAGAIN && errno != EINPROGRESS ? errno : 0;
     close(fd);
     if (!failed)
@@ -235,7 +235,7 @@ json_t *client_json(const ProtobufCMessage *message, struct error *err)
     json_t *json = json_loadb(text.data ? text.data : "", text.len, JSON_DECODE_ANY | JSON_ALLOW_NUL, &where);
     buf_free(&text);
     if (!json)
-        error_set(err, STATUS_INTERNAL, "cannot read the answer as JSON: %s", where.text);
+        error_set(err, STATUS_INTERNAL, "cannot convert the response to JSON: %s", where.text);
     return json;
 }
 
@@ -319,7 +319,7 @@ int covey_call_message(struct covey_client *client, const char *name, const Prot
     const struct method *method = client_method(name, &e);
     int status = method ? STATUS_OK : (int)e.code;
     if (method && request->descriptor != method->input)
-        status = error_set(&e, STATUS_INVALID_ARGUMENT, "%s wants a %s, not a %s", name, method->input->name, request->descriptor->name);
+        status = error_set(&e, STATUS_INVALID_ARGUMENT, "%s takes a %s, not a %s", name, method->input->name, request->descriptor->name);
     if (!status)
         status = call_message(client, method, request, &out, &arena, options, &e);
     if (!status) { /* out of the arena, into malloc'ed memory */
@@ -329,7 +329,7 @@ int covey_call_message(struct covey_client *client, const char *name, const Prot
         *response = protobuf_c_message_unpack(method->output, NULL, len, bytes);
         free(bytes);
         if (!*response)
-            status = error_set(&e, STATUS_INTERNAL, "cannot copy the answer");
+            status = error_set(&e, STATUS_INTERNAL, "cannot copy the response");
     }
     arena_clear(&arena);
     return covey__result(status, &e, err);

@@ -22,7 +22,7 @@ static int final_status(const json_t *operation, struct error *err)
     const char *text = json_text(operation, "err");
     if (code == 401)
         return error_set(err, STATUS_CANCELLED, "%s", *text ? text : "Operation cancelled");
-    return error_set(err, STATUS_FAILED_PRECONDITION, "%s", *text ? text : "The operation failed without saying why");
+    return error_set(err, STATUS_FAILED_PRECONDITION, "%s", *text ? text : "The operation failed without an error message");
 }
 
 bool client_final(const json_t *operation, int *status, struct error *err)
@@ -46,7 +46,7 @@ static int wait_final(struct covey_client *client, const char *id, int64_t timeo
         json_t *now = NULL;
         int status = client_call_options(client, "Operations/WaitOperation", json_pack("{s:s,s:s}", "id", id, "timeout", slice), &now, NULL, &options, err);
         if (status == STATUS_UNAVAILABLE && broken && atomic_load(broken))
-            return error_set(err, STATUS_UNAVAILABLE, "The connection to the server broke off, and the session with it");
+            return error_set(err, STATUS_UNAVAILABLE, "The session ended because the connection to the server was lost");
         if (status == STATUS_UNAVAILABLE && ++failures <= CLIENT_WAIT_RETRIES_MAX && time_mono_ms() < deadline) {
             pause_ms(250); /* the member may be between two lives of its listener (bootstrap, join) */
             continue;

@@ -2,7 +2,7 @@
 _covey() {
     local current=${COMP_WORDS[COMP_CWORD]} typed word index before='' line=()
     local words=("${COMP_WORDS[@]:1:COMP_CWORD-1}")
-    if [[ $COMP_WORDBREAKS == *=* ]]; then # bash gives key=value as three words
+    if [[ $COMP_WORDBREAKS == *=* ]]; then # bash splits key=value into three words
         [[ $current != = ]] || { words+=(=) current=''; }
         index=$((${#words[@]} - 1))
         if ((index > 0)) && [[ ${words[index]} == = ]]; then

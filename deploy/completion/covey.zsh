@@ -4,7 +4,7 @@ _covey() {
     local -a found
     found=("${(@f)$("${words[1]}" __complete -- "${(@)words[2,CURRENT-1]}" "${words[CURRENT]}" 2>/dev/null)}")
     found=(${found:#})
-    if [[ ${#found} -gt 0 && -z ${found:#*=} ]]; then # keys, which go on with their value
+    if [[ ${#found} -gt 0 && -z ${found:#*=} ]]; then # keys: no space, because the value follows
         compadd -S '' -- "${found[@]}"
     elif (( ${#found} )); then
         compadd -- "${found[@]}"

@@ -376,7 +376,7 @@ def tree(folder):
 
 
 def unknown_verbs(member):
-    """What `lxc` has, by its own manual, and `covey` neither has nor calls `not built yet`."""
+    """What `lxc` has, by its own manual, and `covey` neither has nor calls `not implemented`."""
     folder = os.path.join(harness.CURRENT.dir, "manual")
     os.mkdir(folder)
     member.lxc("manpage", "--format", "md", folder)
@@ -388,7 +388,7 @@ def unknown_verbs(member):
         with open(os.path.join(folder, page), encoding="utf-8") as file:
             options = file.read().partition("### Options\n")[2].partition("###")[0]
         said = member.covey(*words, "--help", check=False)
-        if "is not built yet" in said.stderr:
+        if "is not implemented" in said.stderr:
             groups.add(tuple(words))
             continue
         if said.returncode:
@@ -396,7 +396,7 @@ def unknown_verbs(member):
         for letter, flag in re.findall(r"^ +(?:-(\w), )?\s*--([\w-]+)", options, re.M):
             if re.search(rf"-{letter}, --{flag}\b" if letter else rf" --{flag}\b", said.stdout):
                 continue
-            if "is not built yet" not in member.covey(*words, f"--{flag}", check=False).stderr:
+            if "is not implemented" not in member.covey(*words, f"--{flag}", check=False).stderr:
                 unknown.append(f"{' '.join(words)} --{flag}")
     return unknown
 

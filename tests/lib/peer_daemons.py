@@ -14,6 +14,7 @@ import subprocess
 
 import harness
 from harness import COMMAND_SECONDS, Skip, busybox_image, wait_until
+from host_cluster import ENTER, HostMember
 from rest import Client
 
 READY_SECONDS = 120
@@ -41,6 +42,7 @@ class PeerDaemon:
         self.environment = dict(os.environ, COVEY_TEST_ID=test.id)
         self.environment |= {f"{prefix}_DIR": self.dir, f"{prefix}_CONF": self.dir + "-conf"}
         self.process = None
+        self.own_sys = isinstance(beside, HostMember)  # needed to attach containers to networks
 
     @staticmethod
     def _create_namespace(name):
@@ -56,7 +58,9 @@ class PeerDaemon:
 
     def start(self, wait=True):
         """With wait=False, several daemons can start at the same time; call wait_ready() on each."""
-        command = [*self.launcher, "unshare", "--mount", "--propagation", "slave", self.daemon, "--group", "root"]
+        own_sys = ["sh", "-c", ENTER, f"{harness.CURRENT.dir}/cgroups"] if self.own_sys else []
+        command = [*self.launcher, "unshare", "--mount", "--propagation", "slave", *own_sys, self.daemon,
+                   "--group", "root"]
         with open(self.logfile, "ab") as log:
             self.process = subprocess.Popen(command, env=self.environment, stdin=subprocess.DEVNULL, stdout=log,
                                             stderr=log, start_new_session=True)

@@ -1,5 +1,5 @@
-/* alias …: names for commands with their arguments, kept beside the remotes. They are put in place of what was typed before that is parsed, once: an alias
- * may have the name of the command that it stands for. */
+/* Command aliases, which are stored in the client's configuration. An alias is expanded once, before parsing, so it may
+ * have the name of the command that it stands for. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
@@ -10,7 +10,7 @@
 enum { WORDS_MAX = 4096 };
 
 struct words {
-    char **argv; /* texts are the caller's, or live as long as the program */
+    char **argv; /* the strings are borrowed, or last until the program exits */
     int argc;
 };
 
@@ -21,8 +21,8 @@ static void add_word(struct words *words, const char *word)
     words->argv[words->argc] = NULL;
 }
 
-/* How many words of argv the alias takes; 0: it is not meant. */
-static int match(const char *name, char **argv, int argc)
+/* Returns the number of words of argv that the alias matches, or 0. */
+static int match_alias(const char *name, char **argv, int argc)
 {
     int count = 0;
     for (const char *word = name; *word != '\0'; count++) {
@@ -35,15 +35,15 @@ static int match(const char *name, char **argv, int argc)
     return count;
 }
 
-/* The alias of most words. */
-static const char *find(const json_t *aliases, char **argv, int argc, int *taken)
+/* Returns the expansion of the alias that matches the most words. */
+static const char *find_alias(const json_t *aliases, char **argv, int argc, int *taken)
 {
     const char *name, *found = NULL;
     json_t *value;
     *taken = 0;
     json_object_foreach((json_t *)(uintptr_t)aliases, name, value)
     {
-        const int count = match(name, argv, argc);
+        const int count = match_alias(name, argv, argc);
         if (count > *taken && json_is_string(value)) {
             *taken = count;
             found = json_string_value(value);
@@ -52,8 +52,8 @@ static const char *find(const json_t *aliases, char **argv, int argc, int *taken
     return found;
 }
 
-/* Which arguments have a place of their own (@ARG1@): they are not in @ARGS@. */
-static int find_used(const char *value, int count, bool *used, struct error *err)
+/* Marks the arguments that a placeholder such as @ARG1@ uses. They are left out of @ARGS@. */
+static int find_used_arguments(const char *value, int count, bool *used, struct error *err)
 {
     for (const char *at = value; (at = strstr(at, "@ARG")) != NULL; at++) {
         int number = 0, len = 0;
@@ -68,7 +68,7 @@ static int find_used(const char *value, int count, bool *used, struct error *err
     return STATUS_OK;
 }
 
-/* One word of the alias with @ARG1@ and so on replaced. */
+/* Adds one word of the alias, with @ARG1@ and so on replaced. */
 static void add_replaced(struct words *out, const char *word, char **args)
 {
     struct buf text = {0};
@@ -93,13 +93,13 @@ static void add_rest(struct words *out, char **args, int count, const bool *used
     }
 }
 
-/* The words of `value`, with `args` where it says so, or else at its end. */
-static int expand(struct words *out, const char *value, char **args, int count, struct error *err)
+/* Adds the words of `value`. The arguments replace @ARGS@, or are appended. */
+static int expand_alias(struct words *out, const char *value, char **args, int count, struct error *err)
 {
     bool *used = xcalloc((size_t)count + 1, sizeof(*used));
     bool placed = false;
     char *text = xstrdup(value), *rest = text;
-    const int status = find_used(value, count, used, err);
+    const int status = find_used_arguments(value, count, used, err);
     for (const char *word; status == STATUS_OK && (word = strsep(&rest, " ")) != NULL;) {
         if (strcmp(word, "@ARGS@") == 0) {
             placed = true;
@@ -128,9 +128,9 @@ int alias_expand(struct cli *cli, int *argc, char ***argv, struct error *err)
     if (first == *argc || *argc > WORDS_MAX || str_prefix((*argv)[first], "__")) {
         return STATUS_OK;
     }
-    const char *value = find(remote_aliases(cli), *argv + first, *argc - first, &taken);
+    const char *value = find_alias(remote_aliases(cli), *argv + first, *argc - first, &taken);
     for (size_t i = 0; value == NULL && i < sizeof(built_in) / sizeof(*built_in); i++) {
-        taken = match(built_in[i].name, *argv + first, *argc - first);
+        taken = match_alias(built_in[i].name, *argv + first, *argc - first);
         value = taken > 0 ? built_in[i].value : NULL;
     }
     if (value == NULL) {
@@ -140,8 +140,8 @@ int alias_expand(struct cli *cli, int *argc, char ***argv, struct error *err)
     for (int i = 0; i < first; i++) {
         add_word(&out, (*argv)[i]);
     }
-    const int status = expand(&out, value, *argv + first + taken, *argc - first - taken, err);
-    *argv = out.argv; /* as long as the program runs */
+    const int status = expand_alias(&out, value, *argv + first + taken, *argc - first - taken, err);
+    *argv = out.argv; /* lasts until the program exits */
     *argc = out.argc;
     return status;
 }
@@ -172,8 +172,10 @@ int run_alias_rename(struct cli *cli, struct error *err)
     if (json_object_get(aliases, cli->argv[1]) != NULL) {
         return error_set(err, STATUS_ALREADY_EXISTS, "Alias %s already exists", cli->argv[1]);
     }
-    const int status = remote_set_alias(cli, cli->argv[1], value, err);
-    return status == STATUS_OK ? remote_set_alias(cli, cli->argv[0], NULL, err) : status;
+    if (remote_set_alias(cli, cli->argv[1], value, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return remote_set_alias(cli, cli->argv[0], NULL, err);
 }
 
 int run_alias_list(struct cli *cli, struct error *err)

@@ -1,4 +1,4 @@
-/* export, import: instances and custom volumes as files. */
+/* Export and import of instances and custom volumes as backup files. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/file_transfer.h"
@@ -15,12 +15,12 @@
 
 enum {
     TIME_BYTES = 40,
-    KEPT_S = 24 * 3600, /* a backup that nobody can remove any more */
+    KEPT_S = 24 * 3600, /* the server deletes the backup after this time if the client fails to */
 };
 
 /* ---- export ---- */
 
-static int take_file(struct cli *cli, struct covey_stream *stream, int fd, const char *path, struct error *err)
+static int receive_backup(struct cli *cli, struct covey_stream *stream, int fd, const char *path, struct error *err)
 {
     ProtobufCMessage *message = NULL;
     struct progress progress = {0};
@@ -37,15 +37,15 @@ static int take_file(struct cli *cli, struct covey_stream *stream, int fd, const
     if (status == STATUS_OUT_OF_RANGE) {
         status = rpc_status(stream->call, err);
         status = status == STATUS_OK && done != size
-                     ? error_set(err, STATUS_DATA_LOSS, "the backup ended before its announced size")
+                     ? error_set(err, STATUS_DATA_LOSS, "The backup is shorter than the server announced")
                      : status;
     }
     return status;
 }
 
-/* The file is there whole or not at all; "-" is standard output. */
-static int download(struct cli *cli, struct covey_client *client, const char *method, json_t *request, const char *path,
-                    struct error *err)
+/* An incomplete file is deleted. The path "-" means standard output. */
+static int download_backup(struct cli *cli, struct covey_client *client, const char *method, json_t *request,
+                           const char *path, struct error *err)
 {
     const bool output = strcmp(path, "-") == 0;
     struct covey_stream *stream = NULL;
@@ -57,8 +57,9 @@ static int download(struct cli *cli, struct covey_client *client, const char *me
     if (!output) {
         signals_partial_begin(0, AT_FDCWD, path);
     }
-    int status = client_stream_open(client, method, request, -1, &stream, err);
-    status = status == STATUS_OK ? take_file(cli, stream, fd, path, err) : status;
+    int status = client_stream_open(client, method, request, -1, &stream, err) == STATUS_OK
+                     ? receive_backup(cli, stream, fd, path, err)
+                     : (int)err->code;
     covey_stream_free(stream);
     if (!output && close(fd) < 0 && status == STATUS_OK) {
         status = error_errno(err, errno, "cannot write %s", path);
@@ -67,17 +68,17 @@ static int download(struct cli *cli, struct covey_client *client, const char *me
     return status;
 }
 
-/* What the methods are called, and how a backup is kept on the server until it is here. */
-struct kind {
+/* The backup methods of instances or of volumes. */
+struct backup_methods {
     const char *create, *get, *remove, *import;
 };
-static const struct kind of_instances = {"Backups/CreateInstanceBackup", "Backups/ExportInstanceBackup",
-                                         "Backups/DeleteInstanceBackup", "Backups/ImportInstance"},
-                         of_volumes = {"Backups/CreateVolumeBackup", "Backups/ExportVolumeBackup",
-                                       "Backups/DeleteVolumeBackup", "Backups/ImportVolume"};
+static const struct backup_methods of_instances = {"Backups/CreateInstanceBackup", "Backups/ExportInstanceBackup",
+                                                   "Backups/DeleteInstanceBackup", "Backups/ImportInstance"},
+                                   of_volumes = {"Backups/CreateVolumeBackup", "Backups/ExportVolumeBackup",
+                                                 "Backups/DeleteVolumeBackup", "Backups/ImportVolume"};
 
-/* Said before the server makes a backup, which may take long. */
-static int check_folder(const char *path, struct error *err)
+/* Checks the target directory before the server creates the backup, which may take a long time. */
+static int check_directory(const char *path, struct error *err)
 {
     const char *slash = strrchr(path, '/');
     char *folder = slash != NULL ? xasprintf("%.*s", (int)(slash - path + 1), path) : xstrdup(".");
@@ -87,12 +88,12 @@ static int check_folder(const char *path, struct error *err)
     return status;
 }
 
-/* `object` names what is exported; consumed. */
-static int export(struct cli *cli, struct covey_client *client, const struct kind *kind, json_t *object,
-                  const char *path, struct error *err)
+/* Consumes `object`, which names what is exported. */
+static int export_backup(struct cli *cli, struct covey_client *client, const struct backup_methods *kind,
+                         json_t *object, const char *path, struct error *err)
 {
     char expires[TIME_BYTES];
-    if (check_folder(path, err) != STATUS_OK) {
+    if (check_directory(path, err) != STATUS_OK) {
         json_decref(object);
         return (int)err->code;
     }
@@ -112,15 +113,16 @@ static int export(struct cli *cli, struct covey_client *client, const struct kin
     const json_t *backups = json_object_get(json_object_get(final, "resources"), "backups");
     const char *url = json_string_value(json_array_get(backups, 0)), *slash = url != NULL ? strrchr(url, '/') : NULL;
     if (status == STATUS_OK && slash == NULL) {
-        status = error_set(err, STATUS_INTERNAL, "the server does not say how the backup is called");
+        status = error_set(err, STATUS_INTERNAL, "The server's response does not name the backup");
     }
     if (status == STATUS_OK) {
         struct error removed = ERROR_INIT;
         json_object_set_new(object, "name", json_string(slash + 1));
         json_object_set_new(object, "project", json_string(cli_project(cli, client)));
-        status = download(cli, client, kind->get, json_copy(object), path, err);
+        status = download_backup(cli, client, kind->get, json_copy(object), path, err);
         if (cli_call_wait(cli, client, kind->remove, json_incref(object), NULL, &removed) != STATUS_OK) {
-            fprintf(stderr, "The server keeps the backup until tomorrow: %s\n", removed.text);
+            fprintf(stderr, "Failed to delete the backup on the server, where it expires in 24 hours: %s\n",
+                    removed.text);
         }
     }
     if (status == STATUS_OK && strcmp(path, "-") != 0) {
@@ -135,12 +137,12 @@ int run_export(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
     char *name = NULL;
-    int status = cli_resolve(cli, cli->argv[0], &client, &name, err);
-    status = status == STATUS_OK ? export(cli, client, &of_instances, json_pack("{s:s}", "instance", name),
-                                          cli->argc > 1 ? cli->argv[1] : "backup.tar.gz", err)
-                                 : status;
+    if (cli_resolve(cli, cli->argv[0], &client, &name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *object = json_pack("{s:s}", "instance", name);
     free(name);
-    return status;
+    return export_backup(cli, client, &of_instances, object, cli->argc > 1 ? cli->argv[1] : "backup.tar.gz", err);
 }
 
 int run_volume_export(struct cli *cli, struct error *err)
@@ -148,19 +150,18 @@ int run_volume_export(struct cli *cli, struct error *err)
     struct covey_client *client = NULL;
     char *pool = NULL;
     const char *target = cli_flag(cli, "target");
-    int status = cli_resolve(cli, cli->argv[0], &client, &pool, err);
-    status = status == STATUS_OK ? export(cli, client, &of_volumes,
-                                          json_pack("{s:s, s:s, s:s, s:s}", "pool", pool, "type", "custom", "volume",
-                                                    cli->argv[1], "target", target != NULL ? target : ""),
-                                          cli->argc > 2 ? cli->argv[2] : "backup.tar.gz", err)
-                                 : status;
+    if (cli_resolve(cli, cli->argv[0], &client, &pool, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *object = json_pack("{s:s, s:s, s:s, s:s}", "pool", pool, "type", "custom", "volume", cli->argv[1], "target",
+                               target != NULL ? target : "");
     free(pool);
-    return status;
+    return export_backup(cli, client, &of_volumes, object, cli->argc > 2 ? cli->argv[2] : "backup.tar.gz", err);
 }
 
 /* ---- import ---- */
 
-/* Both kinds of requests have their bytes in a field of this type. */
+/* Both import requests have a bytes field of the same type. */
 static int send_file(struct cli *cli, struct covey_stream *stream, int fd, const char *path, struct error *err)
 {
     Covey__V1__ImportVolumeRequest volume = COVEY__V1__IMPORT_VOLUME_REQUEST__INIT;
@@ -170,28 +171,30 @@ static int send_file(struct cli *cli, struct covey_stream *stream, int fd, const
                          is_volume ? &volume.data : &instance.data, fd, path, "Importing", err);
 }
 
-/* By the fields' names: some are headers of REST, which JSON does not have. */
+/* Sets the fields by name, because some of them are REST headers and have no JSON form. */
 static int send_header(struct covey_stream *stream, const json_t *header, struct error *err)
 {
     const ProtobufCMessageDescriptor *descriptor = stream->method->input;
     struct arena arena;
     const char *name = NULL;
     json_t *value = NULL;
-    int status = STATUS_OK;
     arena_init(&arena);
     ProtobufCMessage *message = arena_alloc(&arena, descriptor->sizeof_message);
     protobuf_c_message_init(descriptor, message);
     json_object_foreach((json_t *)(uintptr_t)header, name, value)
     {
-        status = status == STATUS_OK ? codec_set_text(message, name, json_string_value(value), &arena, err) : status;
+        if (codec_set_text(message, name, json_string_value(value), &arena, err) != STATUS_OK) {
+            arena_clear(&arena);
+            return (int)err->code;
+        }
     }
-    status = status == STATUS_OK ? rpc_send(stream->call, message, err) : status;
+    const int status = rpc_send(stream->call, message, err);
     arena_clear(&arena);
     return status;
 }
 
-static int upload(struct cli *cli, struct covey_client *client, const char *method, json_t *header, int fd,
-                  const char *path, json_t **operation, struct error *err)
+static int upload_backup(struct cli *cli, struct covey_client *client, const char *method, json_t *header, int fd,
+                         const char *path, json_t **operation, struct error *err)
 {
     struct covey_stream *stream = NULL;
     struct error sending = ERROR_INIT;
@@ -201,15 +204,15 @@ static int upload(struct cli *cli, struct covey_client *client, const char *meth
         json_decref(header);
         return status;
     }
-    status = send_header(stream, header, &sending);
+    status = send_header(stream, header, &sending) == STATUS_OK ? send_file(cli, stream, fd, path, &sending)
+                                                                : (int)sending.code;
     json_decref(header);
-    status = status == STATUS_OK ? send_file(cli, stream, fd, path, &sending) : status;
     return cli_upload_end(stream, status, &sending, operation, err);
 }
 
-/* Sends the file and waits until something is made of it. Consumes the header. */
-static int import(struct cli *cli, struct covey_client *client, const struct kind *kind, json_t *header,
-                  const char *path, struct error *err)
+/* Uploads the file and waits for the import. Consumes the header. */
+static int import_backup(struct cli *cli, struct covey_client *client, const struct backup_methods *kind,
+                         json_t *header, const char *path, struct error *err)
 {
     json_t *operation = NULL;
     const char *target = cli_flag(cli, "target");
@@ -220,9 +223,12 @@ static int import(struct cli *cli, struct covey_client *client, const struct kin
     }
     json_object_set_new(header, "project", json_string(cli_project(cli, client)));
     json_object_set_new(header, "target", json_string(target != NULL ? target : ""));
-    int status = upload(cli, client, kind->import, header, fd, path, &operation, err);
+    int status = upload_backup(cli, client, kind->import, header, fd, path, &operation, err);
     close(fd);
-    status = status == STATUS_OK ? cli_wait(cli, client, operation, NULL, err) : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    status = cli_wait(cli, client, operation, NULL, err);
     json_decref(operation);
     return status;
 }
@@ -237,25 +243,23 @@ int run_import(struct cli *cli, struct error *err)
     if (cli->argc <= first || cli->argc > first + 2) {
         return error_because(err, CAUSE_TOO_FEW_ARGUMENTS, STATUS_INVALID_ARGUMENT, "Missing required arguments");
     }
-    int status = cli_resolve(cli, first ? cli->argv[0] : NULL, &client, NULL, err);
-    return status == STATUS_OK
-               ? import(cli, client, &of_instances,
-                        json_pack("{s:s, s:s}", "name", cli->argc > first + 1 ? cli->argv[first + 1] : "", "pool",
-                                  pool != NULL ? pool : ""),
-                        cli->argv[first], err)
-               : status;
+    if (cli_resolve(cli, first ? cli->argv[0] : NULL, &client, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *header = json_pack("{s:s, s:s}", "name", cli->argc > first + 1 ? cli->argv[first + 1] : "", "pool",
+                               pool != NULL ? pool : "");
+    return import_backup(cli, client, &of_instances, header, cli->argv[first], err);
 }
 
 int run_volume_import(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
     char *pool = NULL;
-    int status = cli_resolve(cli, cli->argv[0], &client, &pool, err);
-    status = status == STATUS_OK ? import(cli, client, &of_volumes,
-                                          json_pack("{s:s, s:s, s:s}", "pool", pool, "type", "custom", "name",
-                                                    cli->argc > 2 ? cli->argv[2] : ""),
-                                          cli->argv[1], err)
-                                 : status;
+    if (cli_resolve(cli, cli->argv[0], &client, &pool, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *header =
+        json_pack("{s:s, s:s, s:s}", "pool", pool, "type", "custom", "name", cli->argc > 2 ? cli->argv[2] : "");
     free(pool);
-    return status;
+    return import_backup(cli, client, &of_volumes, header, cli->argv[1], err);
 }

@@ -28,7 +28,7 @@ int cluster_needed(struct cli *cli, struct covey_client *client, struct error *e
         return status;
     bool enabled = json_is_true(json_object_get(cluster, "enabled"));
     json_decref(cluster);
-    return enabled ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "LXD server isn't part of a cluster; \"%s cluster enable <name>\" begins one", cli->program);
+    return enabled ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "LXD server isn't part of a cluster; \"%s cluster enable <name>\" creates one", cli->program);
 }
 
 int run_cluster_list(struct cli *cli, struct error *err)
@@ -251,8 +251,8 @@ int run_cluster_remove(struct cli *cli, struct error *err)
     int status = cli_resolve(cli, cli->argv[0], &client, &name, err);
     bool force = cli_switch(cli, "force"), sure = true;
     if (!status && force && !cli_switch(cli, "yes")) {
-        char *question = xasprintf("Removal by force is for members that will not come back. The cluster forgets %s with all its instances,\n"
-                                   "volumes and the images that only it holds; its own disk must be wiped before it can be used again.\n\n"
+        char *question = xasprintf("Use forced removal only for a member that is permanently lost. The cluster deletes its records of %s and its instances,\n"
+                                   "volumes and any images that no other member has. The member's state must be wiped before it is used again.\n\n"
                                    "Remove %s by force? (yes/no): ", name, name);
         char *answer;
         status = cli_ask(cli, question, "no", &answer, err);

@@ -1,14 +1,14 @@
-/* New instances: launch, init, copy. */
+/* The commands that create instances: launch, init and copy, and also rebuild. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/image.h"
 #include "client/cli/commands/instance.h"
-#include "client/cli/commands/migrate.h"
+#include "client/cli/commands/transfer.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
 #include <stdlib.h>
 #include <string.h>
 
-/* "eth0,type=nic,nictype=bridged": into devices, over what stands there. */
+/* Merges a --device value such as "eth0,type=nic,nictype=bridged" into `devices`. */
 static int add_device(json_t *devices, const char *text, struct error *err)
 {
     size_t len = strcspn(text, ",");
@@ -36,7 +36,7 @@ static int add_device(json_t *devices, const char *text, struct error *err)
     return status;
 }
 
-/* The profiles' device of that name, so that an override keeps its other keys. */
+/* Copies the profiles' device of that name, so that an override keeps its other options. */
 static int profile_device(struct cli *cli, struct covey_client *client, const json_t *profiles, const char *name,
                           json_t *devices, struct error *err)
 {
@@ -87,7 +87,7 @@ static int set_devices(struct cli *cli, struct covey_client *client, json_t *req
     return status;
 }
 
-/* `remote`: the image is elsewhere; taken. */
+/* Takes `remote`, the source of an image on another server, or NULL. */
 static int set_source(struct cli *cli, struct covey_client *client, const char *image, json_t *remote, json_t *request,
                       struct error *err)
 {
@@ -108,7 +108,7 @@ static int set_source(struct cli *cli, struct covey_client *client, const char *
     }
     if (status != STATUS_NOT_FOUND)
         return status;
-    json_t *found; /* not an alias: a fingerprint, or its beginning */
+    json_t *found; /* it is not an alias, so it must be a fingerprint or a prefix of one */
     status = cli_call(cli, client, "Images/GetImage", json_pack("{s:s}", "fingerprint", image), &found, err);
     if (status)
         return status;
@@ -118,8 +118,8 @@ static int set_source(struct cli *cli, struct covey_client *client, const char *
     return STATUS_OK;
 }
 
-/* What the flags say of a new instance, but for its source and devices. */
-static int describe_new(struct cli *cli, const char *name, json_t **request, struct error *err)
+/* Builds the creation request from the flags, except for its source and devices. */
+static int request_from_flags(struct cli *cli, const char *name, json_t **request, struct error *err)
 {
     const char *values[CLI_FLAGS_MAX], *description = cli_flag(cli, "description"), *type = cli_flag(cli, "type");
     *request = NULL;
@@ -142,8 +142,9 @@ static int describe_new(struct cli *cli, const char *name, json_t **request, str
     return STATUS_OK;
 }
 
-/* `lxc launch IMAGE < FILE`: what no flag says. Not as covey, whose launches may stand in a loop that reads a list. */
-static int add_given(struct cli *cli, json_t *request, struct error *err)
+/* `lxc launch IMAGE < FILE` takes the settings that no flag gives from standard input. Called as covey, the client does
+ * not read it, because a launch may be inside a shell loop that reads a list. */
+static int add_piped_settings(struct cli *cli, json_t *request, struct error *err)
 {
     static const char *const maps[] = {"config", "devices"}, *const others[] = {"description", "profiles"};
     json_t *given = NULL;
@@ -153,7 +154,7 @@ static int add_given(struct cli *cli, json_t *request, struct error *err)
         if (json_is_object(map))
             json_object_update_missing(json_object_get(request, maps[i]), map);
         else if (map && !json_is_null(map))
-            status = error_set(err, STATUS_INVALID_ARGUMENT, "yaml: \"%s\" is no map", maps[i]);
+            status = error_set(err, STATUS_INVALID_ARGUMENT, "yaml: \"%s\" must be a map", maps[i]);
     }
     for (size_t i = 0; i < sizeof others / sizeof *others && !status; i++) {
         json_t *value = json_object_get(given, others[i]), *said = json_object_get(request, others[i]);
@@ -167,21 +168,17 @@ static int add_given(struct cli *cli, json_t *request, struct error *err)
 static int creation_request(struct cli *cli, struct covey_client *client, const char *image, json_t *remote,
                             const char *name, json_t **request, struct error *err)
 {
-    int status = describe_new(cli, name, request, err);
-    if (!status)
-        status = add_given(cli, *request, err);
-    if (!status)
-        status = set_source(cli, client, image, remote, *request, err);
-    if (!status)
-        status = set_devices(cli, client, *request, err);
-    if (status) {
-        json_decref(*request);
-        *request = NULL;
-    }
-    return status;
+    if (request_from_flags(cli, name, request, err) == STATUS_OK &&
+        add_piped_settings(cli, *request, err) == STATUS_OK &&
+        set_source(cli, client, image, remote, *request, err) == STATUS_OK &&
+        set_devices(cli, client, *request, err) == STATUS_OK)
+        return STATUS_OK;
+    json_decref(*request);
+    *request = NULL;
+    return (int)err->code;
 }
 
-/* The server's name for an instance created without one. */
+/* Returns `name`, or the name that the server generated if it is empty. */
 static char *created_name(const json_t *operation, const char *name)
 {
     const char *url =
@@ -192,7 +189,7 @@ static char *created_name(const json_t *operation, const char *name)
     return xasprintf("%.*s", (int)strcspn(last + 1, "?"), last + 1);
 }
 
-/* *made: its name, also when that failed after the request; NULL before. */
+/* Sets *made to the instance's name once the server has accepted the request, even if the operation fails. */
 static int create_and_wait(struct cli *cli, struct covey_client *client, json_t *request, const char *name, char **made,
                            struct error *err)
 {
@@ -207,61 +204,84 @@ static int create_and_wait(struct cli *cli, struct covey_client *client, json_t 
     return status;
 }
 
-static int create(struct cli *cli, bool start, struct error *err)
+/* The arguments of launch and init. */
+struct new_instance {
+    struct covey_client *client;
+    char *name;     /* "" if the server is to generate one */
+    char *image;    /* an image of that server, or NULL */
+    json_t *remote; /* the source of an image on another server, or NULL */
+};
+
+static int parse_new_instance(struct cli *cli, struct new_instance *new, struct error *err)
 {
-    bool empty = cli_switch(cli, "empty");
-    int name_at = empty ? cli->argc - 1 : 1;
+    const bool empty = cli_switch(cli, "empty");
+    const int name_at = empty ? cli->argc - 1 : 1;
     if (!empty && !cli->argc)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Missing image name (or --empty)");
     if (empty && cli->argc > 1)
         return error_set(err, STATUS_INVALID_ARGUMENT, "--empty cannot be combined with an image name");
-    struct covey_client *client, *image_client;
-    char *image = NULL, *name = NULL;
+    struct covey_client *image_client = NULL;
     const char *name_arg = name_at >= 0 && cli->argc > name_at ? cli->argv[name_at] : NULL;
-    const bool published = !empty && remote_image_server(cli, cli->argv[0]) != NULL;
-    int status = empty || published ? cli_resolve(cli, name_arg, &client, &name, err)
-                                    : cli_resolve(cli, cli->argv[0], &image_client, &image, err);
-    if (!status && !empty && !published)
-        status = cli_resolve(cli, name_arg || cli_is_stock(cli) ? name_arg : cli->argv[0], &client, &name, err);
-    if (!status && !name_arg)
-        name[0] = 0;
-    json_t *request, *remote = NULL, *record = NULL;
-    if (!status && !empty && (published || client != image_client))
-        status = image_source(cli, cli->argv[0], &remote, &record, err);
+    const bool on_remote = !empty && remote_image_server(cli, cli->argv[0]) == NULL;
+    const char *target = name_arg || !on_remote || cli_is_stock(cli) ? name_arg : cli->argv[0];
+    if ((on_remote && cli_resolve(cli, cli->argv[0], &image_client, &new->image, err) != STATUS_OK) ||
+        cli_resolve(cli, target, &new->client, &new->name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!name_arg)
+        new->name[0] = 0;
+    if (empty || new->client == image_client)
+        return STATUS_OK;
+    json_t *record = NULL;
+    const int status = image_source(cli, cli->argv[0], &new->remote, &record, err);
     json_decref(record);
-    char *made = NULL;
-    bool dry_run = cli_switch(cli, "dry-run");
-    if (!status && !dry_run)
-        cli_say(cli, "Creating %s\n", *name ? name : "the instance");
-    if (!status)
-        status = creation_request(cli, client, image, remote, name, &request, err);
-    if (!status && dry_run)
-        status = placement_dry_run(cli, client, name, request, err);
-    if (status || dry_run) {
-        free(name);
-        free(image);
-        return status;
-    }
-    status = create_and_wait(cli, client, request, name, &made, err);
-    if (!status && start) {
-        cli_say(cli, "Starting %s\n", made);
-        status = cli_change_and_wait(cli, client, made, "start", -1, false, err);
-    }
-    if (!status && cli_switch(cli, "console"))
-        status = cli_console(cli, client, made, err);
-    free(made);
-    free(name);
-    free(image);
     return status;
+}
+
+static int start_new_instance(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
+{
+    cli_say(cli, "Starting %s\n", name);
+    if (cli_change_and_wait(cli, client, name, "start", -1, false, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return cli_switch(cli, "console") ? cli_console(cli, client, name, NULL, NULL, err) : STATUS_OK;
+}
+
+static int submit_new_instance(struct cli *cli, const struct new_instance *new, bool start, struct error *err)
+{
+    const bool dry_run = cli_switch(cli, "dry-run");
+    json_t *request = NULL;
+    char *made = NULL;
+    if (!dry_run)
+        cli_say(cli, "Creating %s\n", *new->name ? new->name : "the instance");
+    if (creation_request(cli, new->client, new->image, new->remote, new->name, &request, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (dry_run)
+        return placement_dry_run(cli, new->client, new->name, request, err);
+    const bool done = create_and_wait(cli, new->client, request, new->name, &made, err) == STATUS_OK &&
+                      (!start || start_new_instance(cli, new->client, made, err) == STATUS_OK);
+    free(made);
+    return done ? STATUS_OK : (int)err->code;
+}
+
+static int create_instance(struct cli *cli, bool start, struct error *err)
+{
+    struct new_instance new = {0};
+    const bool done =
+        parse_new_instance(cli, &new, err) == STATUS_OK && submit_new_instance(cli, &new, start, err) == STATUS_OK;
+    free(new.name);
+    free(new.image);
+    return done ? STATUS_OK : (int)err->code;
 }
 
 int run_launch(struct cli *cli, struct error *err)
 {
-    return create(cli, true, err);
+    return create_instance(cli, true, err);
 }
 int run_init(struct cli *cli, struct error *err)
 {
-    return create(cli, false, err);
+    return create_instance(cli, false, err);
 }
 
 int override_devices(struct cli *cli, struct covey_client *from, const char *source, json_t *devices, struct error *err)
@@ -295,9 +315,9 @@ int override_devices(struct cli *cli, struct covey_client *from, const char *sou
     return status;
 }
 
-/* On the server that has the source. */
-static int copy_here(struct cli *cli, struct covey_client *client, const char *source, json_t *request,
-                     json_t **operation, struct error *err)
+/* Copies an instance within the server that has it, and waits for the copy. */
+static int copy_within_server(struct cli *cli, struct covey_client *client, const char *source, json_t *request,
+                              json_t **operation, struct error *err)
 {
     const char *chosen = cli_project(cli, client), *wanted = cli_flag(cli, "target-project");
     const char *project = *chosen ? chosen : "default";
@@ -309,37 +329,27 @@ static int copy_here(struct cli *cli, struct covey_client *client, const char *s
                                   cli_switch(cli, "allow-inconsistent")));
     json_object_set_new(request, "project", json_string(wanted ? wanted : project));
     json_object_set_new(request, "target", json_string(target ? target : ""));
-    return client_call(client, "Instances/CreateInstance", json_incref(request), operation, err);
+    if (client_call(client, "Instances/CreateInstance", json_incref(request), operation, err) != STATUS_OK)
+        return (int)err->code;
+    return cli_wait(cli, client, *operation, NULL, err);
 }
 
 int copy_instance(struct cli *cli, struct covey_client *from, const char *source, struct covey_client *to,
                   const char *name, struct error *err)
 {
     json_t *request = NULL, *operation = NULL;
-    char *offer = NULL;
-    bool push = false;
-    if (migration_mode(cli, &push, err) != STATUS_OK)
+    if (transfer_check_mode(cli, err) != STATUS_OK)
         return (int)err->code;
     if (from != to && cli_flag(cli, "target-project")) {
         cli->other_project.client = to;
         cli->other_project.name = cli_flag(cli, "target-project");
     }
-    int status = describe_new(cli, name, &request, err);
+    int status = request_from_flags(cli, name, &request, err);
     if (!status)
         status = override_devices(cli, from, source, json_object_get(request, "devices"), err);
-    if (!status && from == to) {
-        status = copy_here(cli, to, source, request, &operation, err);
-    } else if (!status && push) {
-        status = migration_push(cli, from, source, to, request, &operation, err);
-    } else if (!status) {
-        status = migration_source(cli, from, source, request, &offer, err);
-        if (!status)
-            status = cli_call(cli, to, "Instances/CreateInstance", json_incref(request), &operation, err);
-    }
     if (!status)
-        status = cli_wait(cli, to, operation, NULL, err);
-    if (status && offer)
-        (void)client_cancel(from, offer, ERROR_IGNORED); /* it waits for somebody who will not come */
+        status = from == to ? copy_within_server(cli, to, source, request, &operation, err)
+                            : transfer_instance(cli, from, source, to, request, &operation, err);
     if (!status && !*name) {
         char *made = created_name(operation, name);
         cli_say(cli, "Instance name is: %s\n", made);
@@ -347,7 +357,6 @@ int copy_instance(struct cli *cli, struct covey_client *from, const char *source
     }
     json_decref(operation);
     json_decref(request);
-    free(offer);
     return status;
 }
 
@@ -361,7 +370,7 @@ int run_copy(struct cli *cli, struct error *err)
         status = cli_resolve(cli, cli->argc > 1 ? cli->argv[1] : default_target, &to, &name, err);
     if (!status && cli->argc == 1)
         name[0] = 0;
-    else if (!status && !*name && from != to) /* REMOTE: alone: it keeps its name */
+    else if (!status && !*name && from != to) /* only "REMOTE:" is given, so the name stays */
         name = (free(name), xasprintf("%.*s", (int)strcspn(source, "/"), source));
     if (!status)
         status = copy_instance(cli, from, source, to, name, err);
@@ -370,41 +379,55 @@ int run_copy(struct cli *cli, struct error *err)
     return status;
 }
 
-/* `rebuild IMAGE INSTANCE`, or `rebuild INSTANCE --empty`. By force one that runs is stopped, and started again. */
+static int set_rebuild_source(struct cli *cli, struct covey_client *client, json_t *request, struct error *err)
+{
+    struct covey_client *source_client = NULL;
+    char *image = NULL;
+    json_t *remote = NULL, *record = NULL;
+    const bool done =
+        (remote_image_server(cli, cli->argv[0]) != NULL ||
+         cli_resolve(cli, cli->argv[0], &source_client, &image, err) == STATUS_OK) &&
+        (client == source_client || image_source(cli, cli->argv[0], &remote, &record, err) == STATUS_OK) &&
+        set_source(cli, client, image, remote, request, err) == STATUS_OK;
+    json_decref(record);
+    free(image);
+    return done ? STATUS_OK : (int)err->code;
+}
+
+static int rebuild_instance(struct cli *cli, struct covey_client *client, json_t *request, struct error *err)
+{
+    const char *name = json_text(request, "name");
+    json_t *instance = NULL;
+    if (cli_switch(cli, "force") &&
+        cli_call(cli, client, "Instances/GetInstance", json_pack("{s:s}", "name", name), &instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool runs = instance != NULL && !str_eq(json_text(instance, "status"), "Stopped");
+    json_decref(instance);
+    if ((runs && cli_change_and_wait(cli, client, name, "stop", -1, true, err) != STATUS_OK) ||
+        cli_call_wait(cli, client, "Instances/RebuildInstance", json_incref(request), NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return runs ? cli_change_and_wait(cli, client, name, "start", -1, false, err) : STATUS_OK;
+}
+
+/* `rebuild IMAGE INSTANCE`, or `rebuild INSTANCE --empty`. With --force, a running instance is stopped and restarted.
+ */
 int run_rebuild(struct cli *cli, struct error *err)
 {
     const bool empty = cli_switch(cli, "empty");
-    struct covey_client *client, *source_client = NULL;
-    char *image = NULL, *name = NULL;
-    json_t *instance = NULL, *request = NULL;
-    bool runs = false;
+    struct covey_client *client = NULL;
+    char *name = NULL;
     if (cli->argc != (empty ? 1 : 2))
         return error_because(err, empty ? CAUSE_TOO_MANY_ARGUMENTS : CAUSE_TOO_FEW_ARGUMENTS, STATUS_INVALID_ARGUMENT,
                              empty ? "Can't use an image with --empty" : "Missing instance name");
-    int status = cli_resolve(cli, cli->argv[cli->argc - 1], &client, &name, err);
-    json_t *remote = NULL, *record = NULL;
-    if (!status && remote_image_server(cli, cli->argv[0]) == NULL)
-        status = cli_resolve(cli, cli->argv[0], &source_client, &image, err);
-    if (!status && client != source_client)
-        status = image_source(cli, cli->argv[0], &remote, &record, err);
-    json_decref(record);
-    if (!status) {
-        request = json_pack("{s:s}", "name", name);
-        status = set_source(cli, client, image, remote, request, err);
+    if (cli_resolve(cli, cli->argv[cli->argc - 1], &client, &name, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    if (!status && cli_switch(cli, "force"))
-        status = cli_call(cli, client, "Instances/GetInstance", json_pack("{s:s}", "name", name), &instance, err);
-    if (!status && instance)
-        runs = json_integer_value(json_object_get(instance, "status_code")) != 102;
-    if (!status && runs)
-        status = cli_change_and_wait(cli, client, name, "stop", -1, true, err);
-    if (!status)
-        status = cli_call_wait(cli, client, "Instances/RebuildInstance", json_incref(request), NULL, err);
-    if (!status && runs)
-        status = cli_change_and_wait(cli, client, name, "start", -1, false, err);
+    json_t *request = json_pack("{s:s}", "name", name);
+    const bool done = set_rebuild_source(cli, client, request, err) == STATUS_OK &&
+                      rebuild_instance(cli, client, request, err) == STATUS_OK;
     json_decref(request);
-    json_decref(instance);
-    free(image);
     free(name);
-    return status;
+    return done ? STATUS_OK : (int)err->code;
 }

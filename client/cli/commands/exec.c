@@ -33,6 +33,8 @@ struct output {
 };
 
 struct session {
+    int (*attached)(void *ud, struct error *err); /* see cli_console() */
+    void *attached_ud;
     struct cli *cli;
     struct covey_client *client;
     bool interactive;
@@ -294,6 +296,8 @@ static int run_session(struct session *session, const json_t *operation, struct 
         go_raw(session);
         signals_handle(on_signal, session);
         status = start_threads(session, err);
+        if (!status && session->attached)
+            status = session->attached(session->attached_ud, err);
         if (!status)
             status = client_wait_session(session->client, session->id, &session->broken, &final, err);
         int stopped = stop_threads(session, status != STATUS_OK, err);
@@ -357,9 +361,9 @@ static int print_console(struct cli *cli, struct covey_client *client, const cha
     return status;
 }
 
-int cli_console(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
+int cli_console(struct cli *cli, struct covey_client *client, const char *name, int (*attached)(void *ud, struct error *err), void *ud, struct error *err)
 {
-    struct session session = {.cli = cli, .client = client, .interactive = true, .console = true};
+    struct session session = {.cli = cli, .client = client, .interactive = true, .console = true, .attached = attached, .attached_ud = ud};
     json_t *operation;
     struct winsize size = {0};
     if (ioctl(STDIN_FILENO, TIOCGWINSZ, &size) < 0)
@@ -388,7 +392,7 @@ int run_console(struct cli *cli, struct error *err)
     if (!status && cli_switch(cli, "console-log"))
         status = print_console(cli, client, name, err);
     else if (!status)
-        status = cli_console(cli, client, name, err);
+        status = cli_console(cli, client, name, NULL, NULL, err);
     free(name);
     return status;
 }

@@ -1,5 +1,5 @@
-/* file push, pull, edit and delete: between files of this machine and files of an instance. What an instance says is not trusted: a pulled tree
- * stays below its folder, whatever its names and links are. */
+/* file push, pull, edit and delete. The instance is not trusted: a pulled tree stays inside the target directory,
+ * whatever its names and symbolic links are. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/command.h"
@@ -19,29 +19,29 @@
 #include <unistd.h>
 
 enum {
-    LINKS_MAX = 40,     /* as many as the kernel follows */
-    FOLDER_MODE = 0750, /* of folders that are made in an instance */
-    LOCAL_MODE = 0755,  /* and here */
+    LINKS_MAX = 40,     /* the kernel's limit for symbolic links in a path */
+    FOLDER_MODE = 0750, /* for directories created in an instance */
+    LOCAL_MODE = 0755,  /* for directories created on this machine */
     PERMISSIONS = 07777,
-    PLAIN = 0777, /* what a file here gets: an instance's setuid programs are none here */
+    PLAIN = 0777, /* the permission bits of pulled files, without setuid and setgid */
     OCTAL = 8,
-    PART_BYTES = 256 << 10, /* of a text, in one message */
+    PART_BYTES = 256 << 10, /* of text in one message */
 };
 
 /* A file of an instance: [<remote>:]<instance>/<path>. */
-struct place {
+struct instance_path {
     struct covey_client *client;
-    char *instance, *path; /* the caller's */
-    bool folder;           /* written with a slash at its end */
+    char *instance, *path; /* owned */
+    bool folder;           /* the argument ends with a slash */
 };
 
-static void place_clear(struct place *place)
+static void instance_path_clear(struct instance_path *place)
 {
     free(place->instance);
     free(place->path);
 }
 
-/* "/a/./b//../c" -> "/a/c", joined of two parts. The caller's. */
+/* Joins two paths and normalizes the result: "/a/./b//../c" becomes "/a/c". The caller frees it. */
 static char *clean_path(const char *folder, const char *name)
 {
     char *text = xasprintf("/%s/%s", folder, name), *out = xstrdup("");
@@ -69,10 +69,10 @@ static char *clean_path(const char *folder, const char *name)
     return out;
 }
 
-static int place_read(struct cli *cli, const char *arg, struct place *place, struct error *err)
+static int instance_path_parse(struct cli *cli, const char *arg, struct instance_path *place, struct error *err)
 {
     const char *slash = strchr(arg, '/');
-    *place = (struct place){.path = xstrdup(slash != NULL ? slash : "/")};
+    *place = (struct instance_path){.path = xstrdup(slash != NULL ? slash : "/")};
     if (slash == NULL || slash == arg) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid path %s: expected [<remote>:]<instance>/<path>", arg);
     }
@@ -88,7 +88,7 @@ static int place_read(struct cli *cli, const char *arg, struct place *place, str
     return status;
 }
 
-static json_t *file_request(struct cli *cli, const struct place *place, const char *path)
+static json_t *file_request(struct cli *cli, const struct instance_path *place, const char *path)
 {
     return json_pack("{s:s, s:s, s:s}", "name", place->instance, "project", cli_project(cli, place->client), "path",
                      path);
@@ -96,8 +96,8 @@ static json_t *file_request(struct cli *cli, const struct place *place, const ch
 
 /* ---- push ---- */
 
-/* Makes or replaces one. fd -1: `data` is all (of a link, its target). */
-static int push_one(struct cli *cli, const struct place *place, const char *path, json_t *attributes, int fd,
+/* Creates or replaces one file. If fd is -1, `data` is the content, or the target of a link. */
+static int push_one(struct cli *cli, const struct instance_path *place, const char *path, json_t *attributes, int fd,
                     const char *source, const char *data, struct error *err)
 {
     struct covey_stream *stream;
@@ -149,13 +149,16 @@ static int number_flag(const struct cli *cli, const char *id, int base, json_t *
 
 static int given_attributes(const struct cli *cli, json_t *attributes, struct error *err)
 {
-    int status = number_flag(cli, "file-uid", 10, attributes, err);
-    status = status == STATUS_OK ? number_flag(cli, "file-gid", 10, attributes, err) : status;
-    return status == STATUS_OK ? number_flag(cli, "file-mode", OCTAL, attributes, err) : status;
+    if (number_flag(cli, "file-uid", 10, attributes, err) != STATUS_OK ||
+        number_flag(cli, "file-gid", 10, attributes, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return number_flag(cli, "file-mode", OCTAL, attributes, err);
 }
 
-/* Whether it is there; links count as what they lead to. */
-static int exists(struct cli *cli, const struct place *place, const char *path, bool *is, struct error *err)
+/* Checks whether a path exists, following symbolic links. */
+static int path_exists(struct cli *cli, const struct instance_path *place, const char *path, bool *is,
+                       struct error *err)
 {
     struct covey_stream *stream;
     struct error missing = ERROR_INIT;
@@ -168,7 +171,9 @@ static int exists(struct cli *cli, const struct place *place, const char *path, 
     }
     status = client_stream_receive(stream, &message, &missing);
     *is = status == STATUS_OK;
-    status = status == STATUS_OUT_OF_RANGE ? rpc_status(stream->call, &missing) : status;
+    if (status == STATUS_OUT_OF_RANGE) {
+        status = rpc_status(stream->call, &missing);
+    }
     covey_stream_free(stream);
     if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
         *err = missing;
@@ -177,19 +182,19 @@ static int exists(struct cli *cli, const struct place *place, const char *path, 
     return STATUS_OK;
 }
 
-/* The folders above `path` that are missing; `like`: whose owner they get. */
-static int make_folders(struct cli *cli, const struct place *place, const char *path, const json_t *like,
-                        struct error *err)
+/* Creates the missing parent directories of `path`, with the owner in `like`. */
+static int create_parents(struct cli *cli, const struct instance_path *place, const char *path, const json_t *like,
+                          struct error *err)
 {
     char *folder = xstrdup(path), *slash = strrchr(folder, '/');
     bool there = slash == folder;
     int status = STATUS_OK;
     if (!there) {
         *slash = '\0';
-        status = exists(cli, place, folder, &there, err);
+        status = path_exists(cli, place, folder, &there, err);
     }
     if (status == STATUS_OK && !there) {
-        status = make_folders(cli, place, folder, like, err);
+        status = create_parents(cli, place, folder, like, err);
     }
     if (status == STATUS_OK && !there) {
         json_t *attributes =
@@ -201,7 +206,7 @@ static int make_folders(struct cli *cli, const struct place *place, const char *
     return status;
 }
 
-static int push_entry(struct cli *cli, const struct place *place, const FTSENT *entry, const char *path,
+static int push_entry(struct cli *cli, const struct instance_path *place, const FTSENT *entry, const char *path,
                       struct error *err)
 {
     char link[PATH_MAX];
@@ -238,8 +243,8 @@ static int push_entry(struct cli *cli, const struct place *place, const FTSENT *
     }
 }
 
-/* A tree with its owners and permissions. Its top keeps its name, unless it is "." */
-static int push_tree(struct cli *cli, const struct place *place, char *source, struct error *err)
+/* Pushes a tree with its owners and permissions. The top directory keeps its name, unless that is ".". */
+static int push_tree(struct cli *cli, const struct instance_path *place, char *source, struct error *err)
 {
     char *const sources[] = {source, NULL};
     for (size_t len = strlen(source); len > 1 && source[len - 1] == '/'; len--) {
@@ -265,7 +270,7 @@ static int push_tree(struct cli *cli, const struct place *place, char *source, s
     return status;
 }
 
-static int push_file(struct cli *cli, const struct place *place, const char *source, struct error *err)
+static int push_file(struct cli *cli, const struct instance_path *place, const char *source, struct error *err)
 {
     const bool input = strcmp(source, "-") == 0;
     const int fd = input ? dup(STDIN_FILENO) : open(source, O_RDONLY | O_CLOEXEC);
@@ -281,10 +286,10 @@ static int push_file(struct cli *cli, const struct place *place, const char *sou
     char *path = place->folder ? clean_path(place->path, slash != NULL ? slash + 1 : source) : xstrdup(place->path);
     json_t *attributes = attributes_of("file", &info);
     int status = S_ISDIR(info.st_mode)
-                     ? error_set(err, STATUS_INVALID_ARGUMENT, "%s is a folder: add --recursive", source)
+                     ? error_set(err, STATUS_INVALID_ARGUMENT, "%s is a directory: add --recursive", source)
                      : given_attributes(cli, attributes, err);
     if (status == STATUS_OK && cli_switch(cli, "create-dirs")) {
-        status = make_folders(cli, place, path, attributes, err);
+        status = create_parents(cli, place, path, attributes, err);
     }
     if (status == STATUS_OK) {
         status = push_one(cli, place, path, json_incref(attributes), fd, source, "", err);
@@ -299,8 +304,8 @@ int run_file_push(struct cli *cli, struct error *err)
 {
     const int sources = cli->argc - 1;
     const bool recursive = cli_switch(cli, "recursive");
-    struct place place;
-    int status = place_read(cli, cli->argv[sources], &place, err);
+    struct instance_path place;
+    int status = instance_path_parse(cli, cli->argv[sources], &place, err);
     if (status == STATUS_OK && recursive &&
         (cli_flag(cli, "file-uid") != NULL || cli_flag(cli, "file-gid") != NULL ||
          cli_flag(cli, "file-mode") != NULL)) {
@@ -311,42 +316,44 @@ int run_file_push(struct cli *cli, struct error *err)
     }
     if (status == STATUS_OK && recursive && cli_switch(cli, "create-dirs")) {
         char *inside = clean_path(place.path, "x");
-        status = make_folders(cli, &place, inside, NULL, err);
+        status = create_parents(cli, &place, inside, NULL, err);
         free(inside);
     }
     for (int i = 0; i < sources && status == STATUS_OK; i++) {
         status = recursive ? push_tree(cli, &place, cli->argv[i], err) : push_file(cli, &place, cli->argv[i], err);
     }
-    place_clear(&place);
+    instance_path_clear(&place);
     return status;
 }
 
 /* ---- pull ---- */
 
-/* A file of the instance as it begins: what it is, and the stream of its bytes. */
-struct incoming {
+/* A file that is being pulled: its attributes and the stream of its content. */
+struct download {
     struct covey_stream *stream;
     char type[16];
     mode_t mode;
     int64_t size;
 };
 
-static int incoming_open(struct cli *cli, const struct place *place, const char *path, struct incoming *in,
+static int download_open(struct cli *cli, const struct instance_path *place, const char *path, struct download *in,
                          struct error *err)
 {
     ProtobufCMessage *message;
-    *in = (struct incoming){0};
+    *in = (struct download){0};
     int status = client_stream_open(place->client, "Instances/GetInstanceFile", file_request(cli, place, path), -1,
                                     &in->stream, err);
     if (status != STATUS_OK) {
         return status;
     }
     status = client_stream_receive(in->stream, &message, err);
-    status = status == STATUS_OUT_OF_RANGE ? rpc_status(in->stream->call, err) : status;
+    if (status == STATUS_OUT_OF_RANGE) {
+        status = rpc_status(in->stream->call, err);
+    }
     const Covey__V1__ExportImageResponse *first = (const Covey__V1__ExportImageResponse *)message;
     const bool known = first != NULL && first->n_files > 0 && first->files[0]->attributes != NULL;
     if (status == STATUS_OK && !known) {
-        status = error_set(err, STATUS_INTERNAL, "the server does not say what %s is", path);
+        status = error_set(err, STATUS_INTERNAL, "The server's response has no file type for %s", path);
     }
     if (status != STATUS_OK || !known) {
         covey_stream_free(in->stream);
@@ -359,9 +366,9 @@ static int incoming_open(struct cli *cli, const struct place *place, const char 
     return STATUS_OK;
 }
 
-/* Its bytes into `fd`, or into `out` when that is given. Ends the stream. */
-static int incoming_take(struct cli *cli, struct incoming *in, const char *path, int fd, struct buf *out,
-                         struct error *err)
+/* Writes the content to `fd`, or to `out` if that is not NULL, and frees the stream. */
+static int download_finish(struct cli *cli, struct download *in, const char *path, int fd, struct buf *out,
+                           struct error *err)
 {
     struct progress progress = {0};
     ProtobufCMessage *message;
@@ -383,7 +390,9 @@ static int incoming_take(struct cli *cli, struct incoming *in, const char *path,
     }
     cli_progress_end(&progress);
     free(what);
-    status = status == STATUS_OUT_OF_RANGE ? rpc_status(in->stream->call, err) : status;
+    if (status == STATUS_OUT_OF_RANGE) {
+        status = rpc_status(in->stream->call, err);
+    }
     covey_stream_free(in->stream);
     in->stream = NULL;
     if (out != NULL && out->data == NULL) {
@@ -392,21 +401,21 @@ static int incoming_take(struct cli *cli, struct incoming *in, const char *path,
     return status;
 }
 
-/* Whatever stands at that name, unless it is a folder: a link there must not lead what is written elsewhere. */
-static int clear_name(int folder, const char *name, struct error *err)
+/* Removes an existing entry unless it is a directory, so that a symbolic link cannot redirect the write. */
+static int remove_unless_directory(int folder, const char *name, struct error *err)
 {
     return unlinkat(folder, name, 0) == 0 || errno == ENOENT ? STATUS_OK
                                                              : error_errno(err, errno, "cannot replace %s", name);
 }
 
-static int pull_tree(struct cli *cli, const struct place *place, const char *path, int folder, const char *name,
+static int pull_tree(struct cli *cli, const struct instance_path *place, const char *path, int folder, const char *name,
                      struct error *err);
 
-static int pull_folder(struct cli *cli, const struct place *place, const char *path, const struct buf *names,
-                       mode_t mode, int folder, const char *name, struct error *err)
+static int pull_directory(struct cli *cli, const struct instance_path *place, const char *path, const struct buf *names,
+                          mode_t mode, int folder, const char *name, struct error *err)
 {
     if (mkdirat(folder, name, S_IRWXU) < 0 && errno != EEXIST) {
-        return error_errno(err, errno, "cannot make %s", name);
+        return error_errno(err, errno, "cannot create %s", name);
     }
     const int fd = openat(folder, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     if (fd < 0) {
@@ -416,7 +425,7 @@ static int pull_folder(struct cli *cli, const struct place *place, const char *p
     for (size_t at = 0; at < names->len && status == STATUS_OK; at += strlen(names->data + at) + 1) {
         const char *entry = names->data + at;
         if (entry[0] == '\0' || strchr(entry, '/') != NULL || strcmp(entry, ".") == 0 || strcmp(entry, "..") == 0) {
-            status = error_set(err, STATUS_INTERNAL, "the server sent a file name that is no name");
+            status = error_set(err, STATUS_INTERNAL, "The server sent an invalid file name");
             continue;
         }
         char *inside = clean_path(path, entry);
@@ -430,8 +439,8 @@ static int pull_folder(struct cli *cli, const struct place *place, const char *p
     return status;
 }
 
-/* Into what was opened by that name, which may be a device or a pipe; fd < 0: errno says why it was not. */
-static int pull_into(struct cli *cli, struct incoming *in, const char *path, int folder, const char *name, int fd,
+/* Writes to an open file, which may be a device or a pipe. If fd is negative, errno says why opening failed. */
+static int pull_into(struct cli *cli, struct download *in, const char *path, int folder, const char *name, int fd,
                      struct error *err)
 {
     struct stat info;
@@ -440,7 +449,7 @@ static int pull_into(struct cli *cli, struct incoming *in, const char *path, int
         return error_errno(err, errno, "cannot write %s", name);
     }
     signals_partial_begin(0, folder, name);
-    int status = incoming_take(cli, in, path, fd, NULL, err);
+    int status = download_finish(cli, in, path, fd, NULL, err);
     if (status == STATUS_OK && fstat(fd, &info) == 0 && S_ISREG(info.st_mode) && fchmod(fd, in->mode & PLAIN) < 0) {
         status = error_errno(err, errno, "%s", name);
     }
@@ -451,10 +460,10 @@ static int pull_into(struct cli *cli, struct incoming *in, const char *path, int
     return status;
 }
 
-static int pull_file(struct cli *cli, struct incoming *in, const char *path, int folder, const char *name,
+static int pull_file(struct cli *cli, struct download *in, const char *path, int folder, const char *name,
                      struct error *err)
 {
-    const int status = clear_name(folder, name, err);
+    const int status = remove_unless_directory(folder, name, err);
     if (status != STATUS_OK) {
         covey_stream_free(in->stream);
         return status;
@@ -463,26 +472,26 @@ static int pull_file(struct cli *cli, struct incoming *in, const char *path, int
     return pull_into(cli, in, path, folder, name, fd, err);
 }
 
-/* `path` of the instance as `name` in `folder`. */
-static int pull_tree(struct cli *cli, const struct place *place, const char *path, int folder, const char *name,
+/* Pulls `path` of the instance to `name` in the directory `folder`. */
+static int pull_tree(struct cli *cli, const struct instance_path *place, const char *path, int folder, const char *name,
                      struct error *err)
 {
-    struct incoming in;
+    struct download in;
     struct buf content = {0};
-    int status = incoming_open(cli, place, path, &in, err);
+    int status = download_open(cli, place, path, &in, err);
     if (status != STATUS_OK) {
         return status;
     }
     if (strcmp(in.type, "file") == 0) {
         return pull_file(cli, &in, path, folder, name, err);
     }
-    status = incoming_take(cli, &in, path, -1, &content, err);
+    status = download_finish(cli, &in, path, -1, &content, err);
     if (status == STATUS_OK && strcmp(in.type, "directory") == 0) {
-        status = pull_folder(cli, place, path, &content, in.mode, folder, name, err);
+        status = pull_directory(cli, place, path, &content, in.mode, folder, name, err);
     } else if (status == STATUS_OK && strcmp(in.type, "symlink") == 0) {
-        status = clear_name(folder, name, err);
+        status = remove_unless_directory(folder, name, err);
         if (status == STATUS_OK && symlinkat(content.data, folder, name) < 0) {
-            status = error_errno(err, errno, "cannot make the link %s", name);
+            status = error_errno(err, errno, "cannot create the link %s", name);
         }
     } else if (status == STATUS_OK) {
         status = error_set(err, STATUS_UNIMPLEMENTED, "Unknown file type '%s'", in.type);
@@ -491,16 +500,17 @@ static int pull_tree(struct cli *cli, const struct place *place, const char *pat
     return status;
 }
 
-/* Opens what is not a link in the end. `path` is replaced by where that is. */
-static int follow(struct cli *cli, const struct place *place, char **path, struct incoming *in, struct error *err)
+/* Follows symbolic links, opens the final target, and replaces `path` with its path. */
+static int open_following_links(struct cli *cli, const struct instance_path *place, char **path, struct download *in,
+                                struct error *err)
 {
     for (int links = 0; links < LINKS_MAX; links++) {
-        int status = incoming_open(cli, place, *path, in, err);
+        int status = download_open(cli, place, *path, in, err);
         if (status != STATUS_OK || strcmp(in->type, "symlink") != 0) {
             return status;
         }
         struct buf target = {0};
-        status = incoming_take(cli, in, *path, -1, &target, err);
+        status = download_finish(cli, in, *path, -1, &target, err);
         if (status != STATUS_OK) {
             buf_free(&target);
             return status;
@@ -515,22 +525,23 @@ static int follow(struct cli *cli, const struct place *place, char **path, struc
     return error_set(err, STATUS_FAILED_PRECONDITION, "Too many links");
 }
 
-/* One file, not a tree: to standard output, into a folder, or as `target`. */
-static int pull_one(struct cli *cli, const struct place *place, const char *target, bool into_folder, struct error *err)
+/* Pulls a single file to standard output, into a directory, or to `target`. */
+static int pull_one(struct cli *cli, const struct instance_path *place, const char *target, bool into_folder,
+                    struct error *err)
 {
-    struct incoming in;
+    struct download in;
     char *path = xstrdup(place->path);
-    int status = follow(cli, place, &path, &in, err);
+    int status = open_following_links(cli, place, &path, &in, err);
     if (status == STATUS_OK && strcmp(in.type, "directory") == 0) {
         covey_stream_free(in.stream);
         status = error_set(err, STATUS_INVALID_ARGUMENT, "Can't pull a directory without --recursive");
     } else if (status == STATUS_OK && strcmp(target, "-") == 0) {
-        status = incoming_take(cli, &in, path, STDOUT_FILENO, NULL, err);
+        status = download_finish(cli, &in, path, STDOUT_FILENO, NULL, err);
     } else if (status == STATUS_OK && into_folder) {
         char *name = xasprintf("%s/%s", target, strrchr(place->path, '/') + 1);
         status = pull_file(cli, &in, path, AT_FDCWD, name, err);
         free(name);
-    } else if (status == STATUS_OK) { /* the user's own word, which may be /dev/null or a link */
+    } else if (status == STATUS_OK) { /* the user chose this path, which may be /dev/null or a link */
         const int fd = open(target, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, S_IRUSR | S_IWUSR);
         status = pull_into(cli, &in, path, AT_FDCWD, target, fd, err);
     }
@@ -538,8 +549,8 @@ static int pull_one(struct cli *cli, const struct place *place, const char *targ
     return status;
 }
 
-/* A tree, or a file, by its name into the folder `target`. */
-static int pull_whole(struct cli *cli, const struct place *place, const char *target, struct error *err)
+/* Pulls a tree or a file into the directory `target`, under its own name. */
+static int pull_whole(struct cli *cli, const struct instance_path *place, const char *target, struct error *err)
 {
     const int folder = open(target, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (folder < 0) {
@@ -551,7 +562,7 @@ static int pull_whole(struct cli *cli, const struct place *place, const char *ta
     return status;
 }
 
-/* Whether `target` is a folder; one that is missing is made when it must be one. */
+/* Finds out whether `target` is a directory, and creates it if it has to be one. */
 static int find_target(struct cli *cli, const char *target, bool several, bool *folder, struct error *err)
 {
     const size_t len = strlen(target);
@@ -583,51 +594,66 @@ int run_file_pull(struct cli *cli, struct error *err)
     const bool output = strcmp(target, "-") == 0, recursive = cli_switch(cli, "recursive");
     bool folder = false;
     if (output && (recursive || sources > 1)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Standard output takes one file");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Only one file can be written to standard output");
     }
     int status = output ? STATUS_OK : find_target(cli, target, sources > 1 || recursive, &folder, err);
     for (int i = 0; i < sources && status == STATUS_OK; i++) {
-        struct place place;
-        status = place_read(cli, cli->argv[i], &place, err);
+        struct instance_path place;
+        status = instance_path_parse(cli, cli->argv[i], &place, err);
         if (status == STATUS_OK) {
             status = recursive ? pull_whole(cli, &place, target, err) : pull_one(cli, &place, target, folder, err);
         }
-        place_clear(&place);
+        instance_path_clear(&place);
     }
     return status;
 }
 
 /* ---- edit, delete ---- */
 
-int run_file_edit(struct cli *cli, struct error *err)
+static int read_text_file(struct cli *cli, struct instance_path *place, struct buf *text, struct error *err)
 {
-    struct place place;
-    struct incoming in;
-    struct buf text = {0}, edited = {0};
-    int status = place_read(cli, cli->argv[0], &place, err);
-    if (status == STATUS_OK && !cli_stdin_is_terminal(cli)) {
-        status = push_one(cli, &place, place.path, json_object(), STDIN_FILENO, "standard input", "", err);
-        place_clear(&place);
-        return status;
+    struct download in;
+    if (open_following_links(cli, place, &place->path, &in, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    status = status == STATUS_OK ? follow(cli, &place, &place.path, &in, err) : status;
-    if (status == STATUS_OK && strcmp(in.type, "file") != 0) {
+    if (strcmp(in.type, "file") != 0) {
         covey_stream_free(in.stream);
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "%s is no file", place.path);
-    } else if (status == STATUS_OK) {
-        status = incoming_take(cli, &in, place.path, -1, &text, err);
+        return error_set(err, STATUS_INVALID_ARGUMENT, "%s is not a regular file", place->path);
     }
-    if (status == STATUS_OK && text.data != NULL && strlen(text.data) != text.len) {
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "%s is no text", place.path);
+    if (download_finish(cli, &in, place->path, -1, text, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    status = status == STATUS_OK ? cli_edit(cli, text.data != NULL ? text.data : "", &edited, err) : status;
-    const bool same = edited.data != NULL && text.data != NULL && strcmp(edited.data, text.data) == 0;
-    if (status == STATUS_OK && !same) {
-        status = push_one(cli, &place, place.path, json_object(), -1, "", edited.data != NULL ? edited.data : "", err);
+    if (text->data != NULL && strlen(text->data) != text->len) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "%s is not a text file", place->path);
+    }
+    return STATUS_OK;
+}
+
+static int edit_in_editor(struct cli *cli, struct instance_path *place, struct error *err)
+{
+    struct buf text = {0}, edited = {0};
+    int status = STATUS_OK;
+    if (read_text_file(cli, place, &text, err) != STATUS_OK ||
+        cli_edit(cli, text.data != NULL ? text.data : "", &edited, err) != STATUS_OK) {
+        status = (int)err->code;
+    } else if (edited.data == NULL || text.data == NULL || strcmp(edited.data, text.data) != 0) {
+        status = push_one(cli, place, place->path, json_object(), -1, "", edited.data != NULL ? edited.data : "", err);
     }
     buf_free(&text);
     buf_free(&edited);
-    place_clear(&place);
+    return status;
+}
+
+int run_file_edit(struct cli *cli, struct error *err)
+{
+    struct instance_path place;
+    int status = instance_path_parse(cli, cli->argv[0], &place, err);
+    if (status == STATUS_OK) {
+        status = cli_stdin_is_terminal(cli)
+                     ? edit_in_editor(cli, &place, err)
+                     : push_one(cli, &place, place.path, json_object(), STDIN_FILENO, "standard input", "", err);
+    }
+    instance_path_clear(&place);
     return status;
 }
 
@@ -635,13 +661,13 @@ int run_file_delete(struct cli *cli, struct error *err)
 {
     int status = STATUS_OK;
     for (int i = 0; i < cli->argc && status == STATUS_OK; i++) {
-        struct place place;
-        status = place_read(cli, cli->argv[i], &place, err);
+        struct instance_path place;
+        status = instance_path_parse(cli, cli->argv[i], &place, err);
         if (status == STATUS_OK) {
             status = cli_call(cli, place.client, "Instances/DeleteInstanceFile", file_request(cli, &place, place.path),
                               NULL, err);
         }
-        place_clear(&place);
+        instance_path_clear(&place);
     }
     return status;
 }

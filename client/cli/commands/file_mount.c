@@ -1,5 +1,6 @@
-/* file mount: all files of an instance in a folder of this machine. sshfs does the mounting and speaks SFTP over its standard
- * input and output, which are a stream to the instance. Threads: main passes on answers, one beside it requests. */
+/* covey file mount. sshfs does the mounting and speaks SFTP on its standard input and output, which are connected to
+ * a stream to the instance. The calling thread forwards responses, and a second thread forwards requests. */
+#include "client/cli/commands/file_mount.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/remote.h"
 
@@ -16,41 +17,77 @@
 
 enum { PIECE_BYTES = 256 << 10 };
 
-struct mount {
+struct sftp_link {
     struct covey_stream *stream;
-    int socket; /* the other end is sshfs's input and output */
+    int socket; /* its other end is the SFTP client */
 };
 
-static void *pass_requests(void *ud)
+static void *forward_requests(void *ud)
 {
-    const struct mount *mount = ud;
+    const struct sftp_link *link = ud;
     Covey__V1__InstanceSftpRequest part = COVEY__V1__INSTANCE_SFTP_REQUEST__INIT;
     part.data.data = xmalloc(PIECE_BYTES);
     for (bool more = true; more;) {
-        ssize_t n = read(mount->socket, part.data.data, PIECE_BYTES);
+        ssize_t n = read(link->socket, part.data.data, PIECE_BYTES);
         part.data.len = n > 0 ? (size_t)n : 0;
-        more = n > 0 ? rpc_send(mount->stream->call, &part.base, ERROR_IGNORED) == STATUS_OK : n < 0 && errno == EINTR;
+        more = n > 0 ? rpc_send(link->stream->call, &part.base, ERROR_IGNORED) == STATUS_OK : n < 0 && errno == EINTR;
     }
     free(part.data.data);
-    rpc_half_close(mount->stream->call); /* it is unmounted: the instance ends the stream */
+    rpc_half_close(link->stream->call); /* the SFTP client has left, so the server ends the stream */
     return NULL;
 }
 
-static int pass_answers(const struct mount *mount, struct error *err)
+static int forward_responses(const struct sftp_link *link, struct error *err)
 {
     ProtobufCMessage *message;
     int status;
-    while ((status = client_stream_receive(mount->stream, &message, err)) == STATUS_OK) {
+    while ((status = client_stream_receive(link->stream, &message, err)) == STATUS_OK) {
         const ProtobufCBinaryData data = ((const Covey__V1__InstanceSftpResponse *)message)->data;
         for (size_t done = 0; done < data.len;) {
-            ssize_t n = send(mount->socket, data.data + done, data.len - done, MSG_NOSIGNAL);
-            if (n < 0 && errno != EINTR) {
-                return STATUS_OK; /* it is unmounted */
+            ssize_t n = send(link->socket, data.data + done, data.len - done, MSG_NOSIGNAL);
+            if (n < 0 && errno != EINTR) { /* the SFTP client has left */
+                rpc_cancel(link->stream->call);
+                return STATUS_OK;
             }
             done += n > 0 ? (size_t)n : 0;
         }
     }
-    return status == STATUS_OUT_OF_RANGE ? rpc_status(mount->stream->call, err) : status;
+    return status == STATUS_OUT_OF_RANGE ? rpc_status(link->stream->call, err) : status;
+}
+
+int sftp_stream_forward(struct covey_stream *stream, int socket, struct error *err)
+{
+    struct sftp_link link = {stream, socket};
+    pthread_t thread;
+    if (pthread_create(&thread, NULL, forward_requests, &link) != 0) {
+        shutdown(socket, SHUT_RDWR);
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "Failed to start a thread");
+    }
+    const int status = forward_responses(&link, err);
+    shutdown(socket, SHUT_RDWR);
+    pthread_join(thread, NULL);
+    return status;
+}
+
+int sftp_stream_open(const struct sftp_instance *instance, struct covey_stream **stream, struct error *err)
+{
+    ProtobufCMessage *ready = NULL;
+    if (client_stream_open(instance->client, "Instances/ServeInstanceFiles", NULL, -1, stream, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status =
+        client_stream_send(*stream, json_pack("{s:s, s:s}", "name", instance->name, "project", instance->project), err);
+    if (status == STATUS_OK) {
+        status = client_stream_receive(*stream, &ready, err);
+    }
+    if (status == STATUS_OUT_OF_RANGE) {
+        status = rpc_status((*stream)->call, err);
+    }
+    if (status != STATUS_OK) {
+        covey_stream_free(*stream);
+        *stream = NULL;
+    }
+    return status;
 }
 
 static int start_sshfs(const char *path, const char *target, int socket, pid_t *pid, struct error *err)
@@ -59,7 +96,7 @@ static int start_sshfs(const char *path, const char *target, int socket, pid_t *
     const char *const argv[] = {"sshfs", "-o", "passive", source, target, NULL};
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attributes;
-    sigset_t none; /* ours are blocked for the thread that handles them; sshfs unmounts when it gets one */
+    sigset_t none; /* this program blocks signals, but sshfs needs them to unmount */
     sigemptyset(&none);
     posix_spawnattr_init(&attributes);
     posix_spawnattr_setsigmask(&attributes, &none);
@@ -76,58 +113,65 @@ static int start_sshfs(const char *path, const char *target, int socket, pid_t *
                               : error_errno(err, failed, "Failed to run sshfs");
 }
 
-/* Until it is unmounted, or the instance is started or stopped. */
-static int serve(struct mount *mount, const char *path, const char *target, struct error *err)
+/* Returns when the directory is unmounted, or when the instance is started or stopped. */
+static int mount_with_sshfs(struct covey_stream *stream, const char *path, const char *target, struct error *err)
 {
     int ends[2], ended = 0;
     pid_t pid = -1;
-    pthread_t thread;
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) < 0) {
-        return error_errno(err, errno, "Failed to make a socket");
+        return error_errno(err, errno, "Failed to create a socket");
     }
-    mount->socket = ends[0];
     int status = start_sshfs(path, target, ends[1], &pid, err);
     close(ends[1]);
-    if (status == STATUS_OK && pthread_create(&thread, NULL, pass_requests, mount) != 0) {
-        kill(pid, SIGTERM);
-        status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "cannot start a thread");
-    } else if (status == STATUS_OK) {
-        status = pass_answers(mount, err);
-        shutdown(ends[0], SHUT_RDWR); /* sshfs ends by that */
-        pthread_join(thread, NULL);
+    if (status == STATUS_OK) {
+        status = sftp_stream_forward(stream, ends[0], err);
     }
-    close(ends[0]);
+    close(ends[0]); /* this ends sshfs */
     while (pid > 0 && waitpid(pid, &ended, 0) < 0 && errno == EINTR) {
     }
     if (status == STATUS_OK && WIFEXITED(ended) && WEXITSTATUS(ended) != 0) {
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "sshfs ended with exit code %d", WEXITSTATUS(ended));
+        return error_set(err, STATUS_FAILED_PRECONDITION, "sshfs exited with code %d", WEXITSTATUS(ended));
     }
     return status;
 }
 
+static int check_mount_arguments(const struct cli *cli, struct error *err)
+{
+    const bool listens = cli->argc == 1;
+    if (!listens && cli_flag(cli, "listen") != NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Target path and --listen flag cannot be used together");
+    }
+    if (!listens && (cli_switch(cli, "no-auth") || cli_flag(cli, "auth-user") != NULL)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--no-auth and --auth-user cannot be used with a target path");
+    }
+    if (listens && strchr(cli->argv[0], '/') != NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Instance path cannot be used in SSH SFTP listener mode");
+    }
+    return STATUS_OK;
+}
+
 int run_file_mount(struct cli *cli, struct error *err)
 {
-    struct covey_client *client;
-    struct mount mount = {0};
-    ProtobufCMessage *ready;
-    char *name, *instance = xstrdup(cli->argv[0]), *slash = strchr(instance, '/');
-    const char *path = slash != NULL ? cli->argv[0] + (slash - instance) : "/";
-    if (slash != NULL) {
-        *slash = '\0';
+    struct covey_client *client = NULL;
+    struct covey_stream *stream = NULL;
+    if (check_mount_arguments(cli, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    int status = cli_resolve(cli, instance, &client, &name, err);
-    free(instance);
+    const char *path = cli->argv[0] + strcspn(cli->argv[0], "/");
+    char *name = NULL, *remote_and_name = xasprintf("%.*s", (int)(path - cli->argv[0]), cli->argv[0]);
+    int status = cli_resolve(cli, remote_and_name, &client, &name, err);
+    free(remote_and_name);
     if (status != STATUS_OK) {
         return status;
     }
-    status = client_stream_open(client, "Instances/ServeInstanceFiles", NULL, -1, &mount.stream, err);
-    if (status == STATUS_OK) {
-        json_t *first = json_pack("{s:s, s:s}", "name", name, "project", cli_project(cli, client));
-        status = client_stream_send(mount.stream, first, err);
-        status = status == STATUS_OK ? client_stream_receive(mount.stream, &ready, err) : status;
-        status = status == STATUS_OUT_OF_RANGE ? rpc_status(mount.stream->call, err) : status;
-        status = status == STATUS_OK ? serve(&mount, path, cli->argv[1], err) : status;
-        covey_stream_free(mount.stream);
+    const struct sftp_instance instance = {client, name, cli_project(cli, client)};
+    status = sftp_stream_open(&instance, &stream, err); /* a listener also reports a missing instance at once */
+    if (status == STATUS_OK && cli->argc > 1) {
+        status = mount_with_sshfs(stream, *path != '\0' ? path : "/", cli->argv[1], err);
+    }
+    covey_stream_free(stream);
+    if (status == STATUS_OK && cli->argc == 1) {
+        status = sftp_listen(cli, &instance, err);
     }
     free(name);
     return status;

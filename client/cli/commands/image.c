@@ -225,7 +225,7 @@ static int open_export(const char *where, const char *name, size_t files, size_t
 {
     struct stat info;
     if (!file_name_safe(name))
-        return error_set(err, STATUS_INTERNAL, "the server sent a file name that is no name");
+        return error_set(err, STATUS_INTERNAL, "The server sent an invalid file name");
     const char *dot = strchr(name, '.');
     if (!where || (stat(where, &info) == 0 && S_ISDIR(info.st_mode)))
         *path = xasprintf("%s/%s", where ? where : ".", name);
@@ -276,7 +276,7 @@ static int download(struct cli *cli, struct covey_stream *stream, const char *wh
     if (status == STATUS_OUT_OF_RANGE) {
         status = rpc_status(stream->call, err);
         if (!status && (!files || left[0] || left[1]))
-            status = error_set(err, STATUS_DATA_LOSS, "the image ended before its announced size");
+            status = error_set(err, STATUS_DATA_LOSS, "The image is shorter than the server announced");
     }
     for (size_t i = 0; i < 2; i++) {
         if (fds[i] >= 0 && close(fds[i]) && !status)

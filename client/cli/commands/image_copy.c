@@ -1,5 +1,5 @@
-/* publish, image copy, image refresh, and images of other remotes for new instances. The servers exchange them, and nothing passes here but names and secrets,
- * unless the mode is relay. */
+/* publish, image copy and image refresh, and the source of a new instance whose image is on another remote. The servers
+ * transfer the image directly, unless the mode is relay. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/image.h"
 #include "client/cli/commands/instance.h"
@@ -12,9 +12,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* A secret for an image that is not public. */
-static int ask_secret(struct cli *cli, struct covey_client *client, const char *fingerprint, json_t *source,
-                      struct error *err)
+/* Adds the secret with which another server may download a private image. */
+static int add_image_secret(struct cli *cli, struct covey_client *client, const char *fingerprint, json_t *source,
+                            struct error *err)
 {
     json_t *operation;
     int status = cli_call(cli, client, "Images/CreateImageSecret", json_pack("{s:s}", "fingerprint", fingerprint),
@@ -26,38 +26,46 @@ static int ask_secret(struct cli *cli, struct covey_client *client, const char *
     return STATUS_OK;
 }
 
-int image_source(struct cli *cli, const char *arg, json_t **source, json_t **image, struct error *err)
+/* Completes the source of an image on a covey server. Takes `name`. */
+static int describe_remote_image(struct cli *cli, struct covey_client *client, char *name, json_t **source,
+                                 json_t **image, struct error *err)
 {
-    const char *server = remote_image_server(cli, arg);
-    *source = *image = NULL;
-    if (server) {
-        *source = json_pack("{s:s,s:s,s:s,s:s,s:s}", "type", "image", "mode", "pull", "server", server, "protocol",
-                            "simplestreams", "alias", strchr(arg, ':') + 1);
-        return STATUS_OK;
-    }
-    struct covey_client *client;
-    char *name, *url = NULL, *certificate = NULL;
-    int status = cli_resolve(cli, arg, &client, &name, err);
-    char *asked = status ? NULL : xstrdup(name);
-    if (!status)
-        status = image_find(cli, client, &name, err);
-    if (!status)
-        status = cli_call(cli, client, "Images/GetImage", json_pack("{s:s}", "fingerprint", name), image, err);
-    if (!status)
-        status = remote_reach(cli, client, &url, &certificate, err);
-    if (!status) {
+    char *asked = xstrdup(name), *url = NULL, *certificate = NULL;
+    int status = STATUS_OK;
+    if (image_find(cli, client, &name, err) != STATUS_OK ||
+        cli_call(cli, client, "Images/GetImage", json_pack("{s:s}", "fingerprint", name), image, err) != STATUS_OK ||
+        remote_reach(cli, client, &url, &certificate, err) != STATUS_OK) {
+        status = (int)err->code;
+    } else {
         const bool public = json_is_true(json_object_get(*image, "public"));
         const char *fingerprint = json_text(*image, "fingerprint");
         *source = json_pack("{s:s,s:s,s:s,s:s,s:s,s:s,s:s}", "type", "image", "mode", "pull", "server", url, "protocol",
                             "lxd", "certificate", certificate, "fingerprint", public ? asked : fingerprint, "project",
                             cli_project(cli, client));
-        status = public ? STATUS_OK : ask_secret(cli, client, fingerprint, *source, err);
+        status = public ? STATUS_OK : add_image_secret(cli, client, fingerprint, *source, err);
     }
     free(name);
     free(asked);
     free(url);
     free(certificate);
     return status;
+}
+
+int image_source(struct cli *cli, const char *arg, json_t **source, json_t **image, struct error *err)
+{
+    const char *server = remote_image_server(cli, arg);
+    struct covey_client *client = NULL;
+    char *name = NULL;
+    *source = *image = NULL;
+    if (server) {
+        *source = json_pack("{s:s,s:s,s:s,s:s,s:s}", "type", "image", "mode", "pull", "server", server, "protocol",
+                            "simplestreams", "alias", strchr(arg, ':') + 1);
+        return STATUS_OK;
+    }
+    if (cli_resolve(cli, arg, &client, &name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return describe_remote_image(cli, client, name, source, image, err);
 }
 
 static json_t *alias_list(const json_t *image)
@@ -71,14 +79,14 @@ static json_t *alias_list(const json_t *image)
     return aliases;
 }
 
-/* The other server fetches it. */
+/* The target server downloads the image. */
 static int copy_pull(struct cli *cli, struct covey_client *to, json_t *source, json_t *request, struct error *err)
 {
     json_object_set(request, "source", source);
     return cli_call_wait(cli, to, "Images/CreateImage", json_incref(request), NULL, err);
 }
 
-/* This one brings it there. */
+/* The source server uploads the image. */
 static int copy_push(struct cli *cli, struct covey_client *from, struct covey_client *to, const char *fingerprint,
                      json_t *request, struct error *err)
 {
@@ -102,7 +110,8 @@ static int copy_push(struct cli *cli, struct covey_client *from, struct covey_cl
     return status;
 }
 
-/* One message of the one server for the other: first what the files are, then their bytes. */
+/* Forwards one message of the download to the upload. The first describes the files, and the others have their content.
+ */
 static int relay_part(struct covey_stream *to, const Covey__V1__ExportImageResponse *part, json_t **header,
                       struct error *err)
 {
@@ -133,7 +142,8 @@ static void enter_target_project(struct cli *cli, const struct covey_client *to)
     }
 }
 
-/* The bytes pass through this program, for servers that do not reach each other and for two projects of one server. */
+/* Transfers the image through this program, for servers that cannot reach each other and for two projects of one
+ * server. */
 static int copy_relay(struct cli *cli, struct covey_client *from, struct covey_client *to, const json_t *image,
                       json_t *request, struct error *err)
 {
@@ -173,13 +183,15 @@ static int copy_relay(struct cli *cli, struct covey_client *from, struct covey_c
         rpc_cancel(target->call); /* the other server would wait for the rest */
     }
     covey_stream_free(source);
-    status = cli_upload_end(target, status, &sending, &operation, err);
-    status = status == STATUS_OK ? cli_wait(cli, to, operation, NULL, err) : status;
+    if (cli_upload_end(target, status, &sending, &operation, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    status = cli_wait(cli, to, operation, NULL, err);
     json_decref(operation);
     return status;
 }
 
-/* The image that `arg` names, of a server that is no public one. */
+/* Gets the image that `arg` names from a server that is not a public image server. */
 static int source_image(struct cli *cli, const char *arg, struct covey_client **from, json_t **image, struct error *err)
 {
     char *fingerprint;
@@ -233,10 +245,10 @@ static int copy_image(struct cli *cli, const char *arg, struct covey_client *to,
     json_t *source = NULL, *image = NULL;
     const char *mode = cli_flag(cli, "image-mode") ? cli_flag(cli, "image-mode") : "pull";
     if (!str_eq(mode, "pull") && !str_eq(mode, "push") && !str_eq(mode, "relay"))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid mode \"%s\": pull, push or relay", mode);
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid mode \"%s\": it must be pull, push or relay", mode);
     const bool public_server = remote_image_server(cli, arg) != NULL;
     if (public_server && !str_eq(mode, "pull"))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Images of a public server are copied in mode pull only");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Images of a public server can only be copied with --mode pull");
     if (!public_server && cli_resolve(cli, arg, &from, NULL, err) != STATUS_OK)
         return (int)err->code;
     if (from == to && !cli_flag(cli, "target-project"))
@@ -283,8 +295,9 @@ int run_image_refresh(struct cli *cli, struct error *err)
     return status;
 }
 
-/* A running instance is stopped for it, when that was said; *stopped: it is to be started again. */
-static int make_still(struct cli *cli, struct covey_client *client, const char *name, bool *stopped, struct error *err)
+/* Stops a running instance if --force allows it. *stopped tells the caller to start it again. */
+static int stop_for_publishing(struct cli *cli, struct covey_client *client, const char *name, bool *stopped,
+                               struct error *err)
 {
     json_t *instance;
     *stopped = false;
@@ -308,15 +321,13 @@ static int deliver_image(struct cli *cli, struct covey_client *from, struct cove
                          struct error *err)
 {
     json_t *image = NULL, *request = json_pack("{s:b}", "public", cli_switch(cli, "public"));
-    int status = noun_get_named(cli, &noun_images, from, fingerprint, &image, NULL, err);
-    if (!status)
-        status = copy_relay(cli, from, to, image, request, err);
+    const bool copied = noun_get_named(cli, &noun_images, from, fingerprint, &image, NULL, err) == STATUS_OK &&
+                        copy_relay(cli, from, to, image, request, err) == STATUS_OK;
     json_decref(image);
     json_decref(request);
-    struct error removal = ERROR_INIT;
     const int removed = cli_call_wait(cli, from, "Images/DeleteImage", json_pack("{s:s}", "fingerprint", fingerprint),
-                                      NULL, status ? &removal : err);
-    return status ? status : removed;
+                                      NULL, copied ? err : ERROR_IGNORED);
+    return copied ? removed : (int)err->code;
 }
 
 int run_publish(struct cli *cli, struct error *err)
@@ -335,7 +346,7 @@ int run_publish(struct cli *cli, struct error *err)
         status = cli_pair(properties, cli->argv[i], err);
     const bool snapshot = !status && strchr(name, '/');
     if (!status && !snapshot)
-        status = make_still(cli, client, name, &stopped, err);
+        status = stop_for_publishing(cli, client, name, &stopped, err);
     if (status) {
         json_decref(properties);
         free(name);

@@ -1,4 +1,5 @@
-/* image import: of one or two files, of a folder that tar packs on the way, and of a URL that the server fetches. */
+/* image import: from one or two files, from a directory that tar packs on the fly, or from a URL that the server
+ * downloads. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/image.h"
 #include "client/cli/core/call.h"
@@ -18,15 +19,15 @@
 
 enum { ALIASES_MAX = 64 };
 
-struct import {
-    const char *meta, *rootfs; /* file, folder or URL; the second file of a split image */
+struct image_import {
+    const char *meta, *rootfs; /* a file, directory or URL, and the second file of a split image */
     const char *remote;
     json_t *properties;
     bool folder, url;
 };
 
-/* What the words after the first are: key=value, REMOTE: or a second file. */
-static int read_words(struct cli *cli, struct import *import, struct error *err)
+/* Sorts the arguments after the first into properties, a remote and a second file. */
+static int parse_arguments(struct cli *cli, struct image_import *import, struct error *err)
 {
     import->meta = cli->argv[0];
     import->url = str_prefix(import->meta, "https://") || str_prefix(import->meta, "http://");
@@ -48,7 +49,7 @@ static int read_words(struct cli *cli, struct import *import, struct error *err)
     return STATUS_OK;
 }
 
-static int check_files(struct import *import, struct error *err)
+static int check_files(struct image_import *import, struct error *err)
 {
     const char *const files[] = {import->meta, import->rootfs};
     for (size_t i = 0; i < 2 && !import->url; i++) {
@@ -71,19 +72,19 @@ static int check_files(struct import *import, struct error *err)
     const bool known = access(metadata, R_OK) == 0;
     free(metadata);
     return known ? STATUS_OK
-                 : error_set(err, STATUS_INVALID_ARGUMENT, "%s has no metadata.yaml: that is no image", import->meta);
+                 : error_set(err, STATUS_INVALID_ARGUMENT, "%s is not an image: it has no metadata.yaml", import->meta);
 }
 
-/* Its output is read from *fd. */
+/* Starts tar, whose output can be read from *fd. */
 static int start_tar(const char *folder, pid_t *pid, int *fd, struct error *err)
 {
     const char *const argv[] = {"tar", "-C", folder, "--numeric-owner", "--xattrs", "-czf", "-", "--", ".", NULL};
     int ends[2];
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attributes;
-    sigset_t none; /* ours are blocked for the thread that handles them */
+    sigset_t none; /* this program blocks signals, but tar must get them */
     if (pipe2(ends, O_CLOEXEC) < 0) {
-        return error_errno(err, errno, "Failed to make a pipe");
+        return error_errno(err, errno, "Failed to create a pipe");
     }
     sigemptyset(&none);
     posix_spawnattr_init(&attributes);
@@ -103,8 +104,8 @@ static int start_tar(const char *folder, pid_t *pid, int *fd, struct error *err)
     return STATUS_OK;
 }
 
-static int send_one(struct cli *cli, struct covey_stream *stream, const char *path, bool folder, bool rootfs,
-                    struct error *err)
+static int send_image_file(struct cli *cli, struct covey_stream *stream, const char *path, bool folder, bool rootfs,
+                           struct error *err)
 {
     Covey__V1__UploadImageRequest part = COVEY__V1__UPLOAD_IMAGE_REQUEST__INIT;
     pid_t pid = -1;
@@ -117,7 +118,7 @@ static int send_one(struct cli *cli, struct covey_stream *stream, const char *pa
         status = error_errno(err, errno, "%s", path);
     }
     if (status != STATUS_OK) {
-        rpc_cancel(stream->call); /* the server would wait for it */
+        rpc_cancel(stream->call); /* otherwise the server would wait for the rest */
         return status;
     }
     status = cli_send_file(cli, stream, &part.base, &part.data, fd, path, "Transferring image", err);
@@ -131,8 +132,8 @@ static int send_one(struct cli *cli, struct covey_stream *stream, const char *pa
     return status;
 }
 
-static int upload(struct cli *cli, struct covey_client *client, const struct import *import, json_t **operation,
-                  struct error *err)
+static int upload_image(struct cli *cli, struct covey_client *client, const struct image_import *import,
+                        json_t **operation, struct error *err)
 {
     struct covey_stream *stream;
     struct error sending = ERROR_INIT;
@@ -150,43 +151,55 @@ static int upload(struct cli *cli, struct covey_client *client, const struct imp
                                import->rootfs != NULL);
     status = client_stream_send(stream, json_pack("{s:o}", "header", header), &sending);
     if (status == STATUS_OK) {
-        status = send_one(cli, stream, import->meta, import->folder, false, &sending);
+        status = send_image_file(cli, stream, import->meta, import->folder, false, &sending);
     }
     if (status == STATUS_OK && import->rootfs != NULL) {
-        status = send_one(cli, stream, import->rootfs, false, true, &sending);
+        status = send_image_file(cli, stream, import->rootfs, false, true, &sending);
     }
     return cli_upload_end(stream, status, &sending, operation, err);
 }
 
+/* The caller owns *final, the finished operation. */
+static int create_image(struct cli *cli, struct covey_client *client, struct image_import *import, json_t **final,
+                        struct error *err)
+{
+    json_t *operation = NULL;
+    if (import->url) {
+        return cli_call_wait(cli, client, "Images/CreateImage",
+                             json_pack("{s:{s:s, s:s, s:s}, s:b, s:O}", "source", "type", "url", "mode", "pull", "url",
+                                       import->meta, "public", cli_switch(cli, "public"), "properties",
+                                       import->properties),
+                             final, err);
+    }
+    if (upload_image(cli, client, import, &operation, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = cli_wait(cli, client, operation, final, err);
+    json_decref(operation);
+    return status;
+}
+
 int run_image_import(struct cli *cli, struct error *err)
 {
-    struct import import = {.properties = json_object()};
-    struct covey_client *client;
-    json_t *operation = NULL, *final = NULL;
+    struct image_import import = {.properties = json_object()};
+    struct covey_client *client = NULL;
+    json_t *final = NULL;
     const char *aliases[ALIASES_MAX];
-    int status = read_words(cli, &import, err);
-    status = status == STATUS_OK ? check_files(&import, err) : status;
-    status = status == STATUS_OK ? cli_resolve(cli, import.remote, &client, NULL, err) : status;
-    if (status == STATUS_OK && import.url) {
-        status =
-            cli_call_wait(cli, client, "Images/CreateImage",
-                          json_pack("{s:{s:s, s:s, s:s}, s:b, s:O}", "source", "type", "url", "mode", "pull", "url",
-                                    import.meta, "public", cli_switch(cli, "public"), "properties", import.properties),
-                          &final, err);
-    } else if (status == STATUS_OK) {
-        status = upload(cli, client, &import, &operation, err);
-        status = status == STATUS_OK ? cli_wait(cli, client, operation, &final, err) : status;
-    }
+    const bool imported = parse_arguments(cli, &import, err) == STATUS_OK && check_files(&import, err) == STATUS_OK &&
+                          cli_resolve(cli, import.remote, &client, NULL, err) == STATUS_OK &&
+                          create_image(cli, client, &import, &final, err) == STATUS_OK;
     json_decref(import.properties);
-    const char *fingerprint = json_text(json_object_get(final, "metadata"), "fingerprint");
-    if (status == STATUS_OK) {
-        cli_say(cli, "Image imported with fingerprint: %s\n", fingerprint);
+    if (!imported) {
+        json_decref(final);
+        return (int)err->code;
     }
+    const char *fingerprint = json_text(json_object_get(final, "metadata"), "fingerprint");
+    cli_say(cli, "Image imported with fingerprint: %s\n", fingerprint);
     const size_t count = cli_flag_list(cli, "alias", aliases, ALIASES_MAX);
+    int status = STATUS_OK;
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
         status = image_add_alias(cli, client, aliases[i], fingerprint, err);
     }
-    json_decref(operation);
     json_decref(final);
     return status;
 }

@@ -1,11 +1,11 @@
-/* What a public image server offers. The program asks it by itself, as no cluster is needed for that. */
+/* Lists the images of a public image server. The client asks that server directly, without a covey server. */
 #include "client/cli/commands/image.h"
 #include "server/helpers/download/download.h"
 #include <string.h>
 #include <sys/utsname.h>
 
-/* name NULL: all. */
-static int ask(const char *server, const char *name, json_t **images, struct error *err)
+/* If `name` is NULL, lists all images. */
+static int list_server_images(const char *server, const char *name, json_t **images, struct error *err)
 {
     json_t *request = json_object(), *image;
     size_t i;
@@ -31,7 +31,7 @@ static int ask(const char *server, const char *name, json_t **images, struct err
 
 int image_server_list(const char *server, json_t **images, struct error *err)
 {
-    return ask(server, NULL, images, err);
+    return list_server_images(server, NULL, images, err);
 }
 
 int image_server_find(const char *server, const char *name, json_t **image, struct error *err)
@@ -41,7 +41,7 @@ int image_server_find(const char *server, const char *name, json_t **image, stru
     size_t i = 0;
     *image = NULL;
     uname(&machine);
-    int status = ask(server, name, &images, err);
+    int status = list_server_images(server, name, &images, err);
     json_array_foreach(images, i, one)
     {
         const bool own = architecture_id(json_text(one, "architecture")) == architecture_id(machine.machine);

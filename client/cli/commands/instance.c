@@ -36,6 +36,33 @@ static int timeout_of(struct cli *cli, int64_t *timeout, struct error *err)
     return STATUS_OK;
 }
 
+struct watched_stop {
+    struct cli *cli;
+    struct covey_client *client;
+    json_t *request, *operation;
+};
+
+static int request_stop(void *ud, struct error *err)
+{
+    struct watched_stop *stop = ud;
+    return cli_call(stop->cli, stop->client, "Instances/UpdateInstanceState", json_incref(stop->request), &stop->operation, err);
+}
+
+/* The console is attached before the stop is requested, so that it shows the whole shutdown. */
+static int stop_with_console(struct cli *cli, struct covey_client *client, const char *name, int64_t timeout, struct error *err)
+{
+    if (cli_switch(cli, "force"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--console can't be used while forcing instance shutdown");
+    struct watched_stop stop = {cli, client, json_pack("{s:s,s:s,s:I,s:b}", "name", name, "action", "stop", "timeout", (json_int_t)timeout,
+                                                       "stateful", cli_switch(cli, "stateful"))};
+    int status = cli_console(cli, client, name, request_stop, &stop, err);
+    if (!status)
+        status = cli_wait(cli, client, stop.operation, NULL, err);
+    json_decref(stop.operation);
+    json_decref(stop.request);
+    return status;
+}
+
 static int change_one(struct cli *cli, const char *arg, const char *action, int64_t timeout, struct error *err)
 {
     struct covey_client *client;
@@ -50,10 +77,12 @@ static int change_one(struct cli *cli, const char *arg, const char *action, int6
             action = "unfreeze";
         json_decref(instance);
     }
+    const bool watch_stop = strcmp(action, "stop") == 0 && cli_switch(cli, "console");
     if (!status)
-        status = cli_change_and_wait(cli, client, name, action, timeout, cli_switch(cli, "force"), err);
-    if (!status && cli_switch(cli, "console"))
-        status = cli_console(cli, client, name, err);
+        status = watch_stop ? stop_with_console(cli, client, name, timeout, err)
+                            : cli_change_and_wait(cli, client, name, action, timeout, cli_switch(cli, "force"), err);
+    if (!status && !watch_stop && cli_switch(cli, "console"))
+        status = cli_console(cli, client, name, NULL, NULL, err);
     free(name);
     return status;
 }
@@ -82,6 +111,8 @@ static int change_state(struct cli *cli, const char *action, struct error *err)
     int status = timeout_of(cli, &timeout, err);
     if (status)
         return status;
+    if (cli_switch(cli, "all") && cli_switch(cli, "console"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--console can't be used with --all");
     if (cli_switch(cli, "all"))
         return change_all(cli, action, timeout, err);
     if (!cli->argc)

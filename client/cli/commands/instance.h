@@ -9,8 +9,10 @@ int cli_change_and_wait(struct cli *cli, struct covey_client *client, const char
                         int64_t timeout, bool force, struct error *err);
 /* Deletes the instance or snapshot that `arg` names. With `force`, a running instance is stopped first. */
 int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct error *err);
-/* Attaches to the console until the user detaches. */
-int cli_console(struct cli *cli, struct covey_client *client, const char *name, struct error *err);
+/* Attaches to the console until the user detaches or the instance stops. `attached`, unless it is NULL, is called once
+ * the console is connected. */
+int cli_console(struct cli *cli, struct covey_client *client, const char *name,
+                int (*attached)(void *ud, struct error *err), void *ud, struct error *err);
 /* Copies an instance or snapshot according to the command's flags. If `name` is "", the server generates one. */
 int copy_instance(struct cli *cli, struct covey_client *from, const char *source, struct covey_client *to,
                   const char *name, struct error *err);

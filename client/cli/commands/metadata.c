@@ -1,4 +1,4 @@
-/* config metadata …, config template …: what an instance's image said about it, and the files that are written from templates. */
+/* config metadata and config template: the image metadata of an instance, and its file templates. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
@@ -25,11 +25,11 @@ static int get_metadata(struct cli *cli, struct covey_client **client, char **na
 
 int run_metadata_show(struct cli *cli, struct error *err)
 {
-    struct covey_client *client;
+    struct covey_client *client = NULL;
     char *name = NULL;
     json_t *metadata = NULL;
-    int status = get_metadata(cli, &client, &name, &metadata, NULL, err);
-    status = status == STATUS_OK ? cli_print_yaml(metadata) : status;
+    const int status = get_metadata(cli, &client, &name, &metadata, NULL, err) == STATUS_OK ? cli_print_yaml(metadata)
+                                                                                            : (int)err->code;
     json_decref(metadata);
     free(name);
     return status;
@@ -37,23 +37,20 @@ int run_metadata_show(struct cli *cli, struct error *err)
 
 int run_metadata_edit(struct cli *cli, struct error *err)
 {
-    struct covey_client *client;
-    char *name = NULL, *etag = NULL;
+    struct covey_client *client = NULL;
+    char *name = NULL;
+    char *etag = NULL;
     json_t *metadata = NULL, *changed = NULL;
-    int status = get_metadata(cli, &client, &name, &metadata, &etag, err);
-    status = status == STATUS_OK ? record_edit(cli, NULL, metadata, &etag, &changed, err) : status;
-    if (status == STATUS_OK) {
-        json_t *request = json_pack("{s:s, s:O}", "name", name, "metadata", changed);
-        if (etag != NULL) {
-            json_object_set_new(request, "if_match", json_string(etag));
-        }
-        status = cli_call(cli, client, "Instances/UpdateInstanceMetadata", request, NULL, err);
-    }
+    const bool done = get_metadata(cli, &client, &name, &metadata, &etag, err) == STATUS_OK &&
+                      record_edit(cli, NULL, metadata, &etag, &changed, err) == STATUS_OK &&
+                      cli_call(cli, client, "Instances/UpdateInstanceMetadata",
+                               json_pack("{s:s, s:O, s:s*}", "name", name, "metadata", changed, "if_match", etag), NULL,
+                               err) == STATUS_OK;
     json_decref(metadata);
     json_decref(changed);
     free(etag);
     free(name);
-    return status;
+    return done ? STATUS_OK : (int)err->code;
 }
 
 /* ---- templates ---- */
@@ -67,21 +64,22 @@ int run_template_list(struct cli *cli, struct error *err)
     const json_t *file;
     struct table table;
     size_t index;
-    int status = cli_check_format(cli, err);
-    status = status == STATUS_OK ? noun_resolve(cli, &noun_instances, &client, &name, err) : status;
-    status = status == STATUS_OK ? cli_call(cli, client, "Instances/ListInstanceTemplates",
-                                            json_pack("{s:s}", "name", name), &reply, err)
-                                 : status;
-    if (status == STATUS_OK) {
-        json_t *none = json_array();
-        const json_t *names = json_object_get(reply, "names");
-        table_init(&table, headers, 1);
-        json_array_foreach(names, index, file) table_add(&table, json_string_value(file));
-        status = cli_list_end(cli, &table, names != NULL ? names : none, err);
-        json_decref(none);
+    if (cli_check_format(cli, err) != STATUS_OK ||
+        noun_resolve(cli, &noun_instances, &client, &name, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    json_decref(reply);
+    json_t *request = json_pack("{s:s}", "name", name);
     free(name);
+    if (cli_call(cli, client, "Instances/ListInstanceTemplates", request, &reply, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *none = json_array();
+    const json_t *names = json_object_get(reply, "names");
+    table_init(&table, headers, 1);
+    json_array_foreach(names, index, file) table_add(&table, json_string_value(file));
+    const int status = cli_list_end(cli, &table, names != NULL ? names : none, err);
+    json_decref(none);
+    json_decref(reply);
     return status;
 }
 
@@ -111,11 +109,13 @@ static int write_template(struct cli *cli, struct covey_client *client, const ch
 
 int run_template_show(struct cli *cli, struct error *err)
 {
-    struct covey_client *client;
+    struct covey_client *client = NULL;
     char *name = NULL;
     struct buf text = {0};
-    int status = noun_resolve(cli, &noun_instances, &client, &name, err);
-    status = status == STATUS_OK ? read_template(cli, client, name, &text, err) : status;
+    if (noun_resolve(cli, &noun_instances, &client, &name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = read_template(cli, client, name, &text, err);
     if (status == STATUS_OK) {
         fwrite(text.data, 1, text.len, stdout);
     }
@@ -126,38 +126,39 @@ int run_template_show(struct cli *cli, struct error *err)
 
 int run_template_create(struct cli *cli, struct error *err)
 {
-    struct covey_client *client;
+    struct covey_client *client = NULL;
     char *name = NULL;
-    const struct buf nothing = {0};
-    int status = noun_resolve(cli, &noun_instances, &client, &name, err);
-    status = status == STATUS_OK ? write_template(cli, client, name, &nothing, err) : status;
+    if (noun_resolve(cli, &noun_instances, &client, &name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = write_template(cli, client, name, &(struct buf){0}, err);
     free(name);
     return status;
 }
 
 int run_template_edit(struct cli *cli, struct error *err)
 {
-    struct covey_client *client;
+    struct covey_client *client = NULL;
     char *name = NULL;
     struct buf text = {0}, edited = {0};
-    int status = noun_resolve(cli, &noun_instances, &client, &name, err);
-    status = status == STATUS_OK && cli_stdin_is_terminal(cli) ? read_template(cli, client, name, &text, err) : status;
-    status = status == STATUS_OK ? cli_edit(cli, text.data != NULL ? text.data : "", &edited, err) : status;
-    status = status == STATUS_OK ? write_template(cli, client, name, &edited, err) : status;
+    const bool done = noun_resolve(cli, &noun_instances, &client, &name, err) == STATUS_OK &&
+                      (!cli_stdin_is_terminal(cli) || read_template(cli, client, name, &text, err) == STATUS_OK) &&
+                      cli_edit(cli, text.data != NULL ? text.data : "", &edited, err) == STATUS_OK &&
+                      write_template(cli, client, name, &edited, err) == STATUS_OK;
     buf_free(&text);
     buf_free(&edited);
     free(name);
-    return status;
+    return done ? STATUS_OK : (int)err->code;
 }
 
 int run_template_delete(struct cli *cli, struct error *err)
 {
-    struct covey_client *client;
+    struct covey_client *client = NULL;
     char *name = NULL;
-    int status = noun_resolve(cli, &noun_instances, &client, &name, err);
-    status = status == STATUS_OK ? cli_call(cli, client, "Instances/DeleteInstanceTemplate",
-                                            json_pack("{s:s, s:s}", "name", name, "path", cli->argv[1]), NULL, err)
-                                 : status;
+    if (noun_resolve(cli, &noun_instances, &client, &name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *request = json_pack("{s:s, s:s}", "name", name, "path", cli->argv[1]);
     free(name);
-    return status;
+    return cli_call(cli, client, "Instances/DeleteInstanceTemplate", request, NULL, err);
 }

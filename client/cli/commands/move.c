@@ -110,7 +110,8 @@ static int stop_for_move(struct cli *cli, const struct move *move, bool *stopped
     return status;
 }
 
-/* Copies the instance and deletes the original. An instance that ran runs afterwards, at the source if the copy fails. */
+/* Copies the instance and deletes the original. A running instance is started again, at the source if the copy fails.
+ */
 static int move_to_server(struct cli *cli, const struct move *move, const char *new_name, struct error *err)
 {
     bool stopped = false;

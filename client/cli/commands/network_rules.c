@@ -1,4 +1,4 @@
-/* network acl … and network forward …: objects that hold a list, of rules or of ports, from which single ones are added and taken away. */
+/* network acl and network forward, including adding and removing single rules and ports. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
@@ -9,8 +9,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Takes out the entry that has all values of `filter`; several of them only with --force. */
-static int take_matching(const struct cli *cli, json_t *list, const json_t *filter, const char *what, struct error *err)
+/* Removes the entry that has all values of `filter`. Removing several entries requires --force. */
+static int remove_matching(const struct cli *cli, json_t *list, const json_t *filter, const char *what,
+                           struct error *err)
 {
     size_t found = 0;
     for (size_t i = json_array_size(list); i-- > 0;) {
@@ -63,7 +64,7 @@ int run_acl_list(struct cli *cli, struct error *err)
     return status;
 }
 
-/* <ACL> <direction> <key>=<value>…: the keys, and the list that is meant. */
+/* Parses "<ACL> <direction> <key>=<value>...", and finds the rule list for the direction. */
 static int read_rule(const struct cli *cli, const json_t *acl, json_t **rule, json_t **list, struct error *err)
 {
     const char *key = NULL;
@@ -98,13 +99,13 @@ static int add_rule(struct cli *cli, json_t *acl, void *ud, struct error *err)
     return status;
 }
 
-static int take_rule(struct cli *cli, json_t *acl, void *ud, struct error *err)
+static int remove_rule(struct cli *cli, json_t *acl, void *ud, struct error *err)
 {
     json_t *filter = NULL, *list = NULL;
-    int status = read_rule(cli, acl, &filter, &list, err);
-    status = status == STATUS_OK ? take_matching(cli, list, filter, "rule", err) : status;
+    const bool done = read_rule(cli, acl, &filter, &list, err) == STATUS_OK &&
+                      remove_matching(cli, list, filter, "rule", err) == STATUS_OK;
     json_decref(filter);
-    return status;
+    return done ? STATUS_OK : (int)err->code;
 }
 
 int run_acl_rule_add(struct cli *cli, struct error *err)
@@ -113,7 +114,7 @@ int run_acl_rule_add(struct cli *cli, struct error *err)
 }
 int run_acl_rule_remove(struct cli *cli, struct error *err)
 {
-    return noun_change_first(cli, take_rule, err);
+    return noun_change_first(cli, remove_rule, err);
 }
 
 /* ---- forwards ---- */
@@ -128,19 +129,16 @@ int run_forward_list(struct cli *cli, struct error *err)
     bool clustered = false;
     struct table table;
     size_t i = 0;
-    int status = cli_check_format(cli, err);
-    status = status == STATUS_OK ? noun_resolve(cli, &noun_networks, &client, &network, err) : status;
-    if (status != STATUS_OK) {
-        return status;
+    if (cli_check_format(cli, err) != STATUS_OK ||
+        noun_resolve(cli, &noun_networks, &client, &network, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    status = cli_clustered(cli, client, &clustered, err);
-    if (status == STATUS_OK) {
-        status = cli_call(cli, client, "NetworkForwards/ListNetworkForwards",
-                          json_pack("{s:s, s:i}", "network", network, "recursion", 1), &reply, err);
-    }
+    const bool listed = cli_clustered(cli, client, &clustered, err) == STATUS_OK &&
+                        cli_call(cli, client, "NetworkForwards/ListNetworkForwards",
+                                 json_pack("{s:s, s:i}", "network", network, "recursion", 1), &reply, err) == STATUS_OK;
     free(network);
-    if (status != STATUS_OK) {
-        return status;
+    if (!listed) {
+        return (int)err->code;
     }
     table_init(&table, headers, clustered ? 5 : 4);
     const json_t *forwards = json_object_get(reply, "forwards");
@@ -152,16 +150,14 @@ int run_forward_list(struct cli *cli, struct error *err)
                   json_text(forward, "location"));
         free(ports);
     }
-    status = cli_list_end(cli, &table, forwards, err);
+    const int status = cli_list_end(cli, &table, forwards, err);
     json_decref(reply);
     return status;
 }
 
-/*
- * "<remote>:<network> <address> …" becomes "<remote>:<address> …" with the network in every request (call.c). The remote
- * is always named, as IPv6 addresses have colons themselves.
- */
-static int in_network(struct cli *cli, command_run run, struct error *err)
+/* Runs a generic command with "<remote>:<network> <address>" rewritten to "<remote>:<address>". call.c adds the network
+ * to every request. The remote is always named, because IPv6 addresses contain colons. */
+static int run_in_network(struct cli *cli, command_run run, struct error *err)
 {
     struct covey_client *client = NULL;
     char *network = NULL, *address = cli->argv[1];
@@ -194,7 +190,7 @@ static int add_port(struct cli *cli, json_t *forward, void *ud, struct error *er
     return STATUS_OK;
 }
 
-static int take_port(struct cli *cli, json_t *forward, void *ud, struct error *err)
+static int remove_port(struct cli *cli, json_t *forward, void *ud, struct error *err)
 {
     json_t *filter = json_object();
     if (cli->argc > 1) {
@@ -203,7 +199,7 @@ static int take_port(struct cli *cli, json_t *forward, void *ud, struct error *e
     if (cli->argc > 2) {
         json_object_set_new(filter, "listen_port", json_string(cli->argv[2]));
     }
-    int status = take_matching(cli, json_object_get(forward, "ports"), filter, "port", err);
+    int status = remove_matching(cli, json_object_get(forward, "ports"), filter, "port", err);
     json_decref(filter);
     return status;
 }
@@ -214,42 +210,42 @@ static int port_add(struct cli *cli, struct error *err)
 }
 static int port_remove(struct cli *cli, struct error *err)
 {
-    return noun_change_first(cli, take_port, err);
+    return noun_change_first(cli, remove_port, err);
 }
 
 int run_forward_create(struct cli *cli, struct error *err)
 {
-    return in_network(cli, run_given_create, err);
+    return run_in_network(cli, run_given_create, err);
 }
 int run_forward_show(struct cli *cli, struct error *err)
 {
-    return in_network(cli, run_noun_show, err);
+    return run_in_network(cli, run_noun_show, err);
 }
 int run_forward_get(struct cli *cli, struct error *err)
 {
-    return in_network(cli, run_noun_get, err);
+    return run_in_network(cli, run_noun_get, err);
 }
 int run_forward_set(struct cli *cli, struct error *err)
 {
-    return in_network(cli, run_noun_set, err);
+    return run_in_network(cli, run_noun_set, err);
 }
 int run_forward_unset(struct cli *cli, struct error *err)
 {
-    return in_network(cli, run_noun_unset, err);
+    return run_in_network(cli, run_noun_unset, err);
 }
 int run_forward_edit(struct cli *cli, struct error *err)
 {
-    return in_network(cli, run_noun_edit, err);
+    return run_in_network(cli, run_noun_edit, err);
 }
 int run_forward_delete(struct cli *cli, struct error *err)
 {
-    return in_network(cli, run_noun_delete, err);
+    return run_in_network(cli, run_noun_delete, err);
 }
 int run_forward_port_add(struct cli *cli, struct error *err)
 {
-    return in_network(cli, port_add, err);
+    return run_in_network(cli, port_add, err);
 }
 int run_forward_port_remove(struct cli *cli, struct error *err)
 {
-    return in_network(cli, port_remove, err);
+    return run_in_network(cli, port_remove, err);
 }

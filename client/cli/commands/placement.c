@@ -1,4 +1,4 @@
-/* Which member an instance goes to, and why: dry runs and kept decisions. */
+/* Explains placement decisions, for dry runs, for existing instances and for rebalancing. */
 #include "client/cli/commands/cluster.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/instance.h"
@@ -49,7 +49,7 @@ int placement_dry_run(struct cli *cli, struct covey_client *client, const char *
     if (*member) {
         cli_say(cli, "%s would go to %s\n", what, member);
     } else {
-        cli_say(cli, "%s would find no member\n", what);
+        cli_say(cli, "No member can take %s\n", what);
     }
     status = print_members(cli, placement, err);
     json_decref(operation);
@@ -125,7 +125,7 @@ static int print_plan(struct cli *cli, struct covey_client *client, struct error
     const char *format = cli_flag(cli, "format");
     bool people = format == NULL || strcmp(format, "table") == 0;
     if (people && index == 0) {
-        cli_say(cli, "The members are even; nothing would be moved\n");
+        cli_say(cli, "The members are balanced; nothing would be moved\n");
     } else {
         status = cli_print(cli, &table, plan, err);
     }

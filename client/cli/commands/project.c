@@ -111,7 +111,7 @@ static int delete_project(struct cli *cli, struct covey_client *client, const ch
                  json_pack("{s:s, s:o*}", "name", name, "force", force ? json_true() : NULL), NULL, err) != STATUS_OK)
         return (int)err->code;
     cli_say(cli, "Project %s deleted\n", name);
-    if (str_eq(cli_project(cli, client), name)) /* every later command would ask for it */
+    if (str_eq(cli_project(cli, client), name)) /* otherwise every later command would use the deleted project */
         return remote_choose_project(cli, client, "default", err);
     return STATUS_OK;
 }

@@ -1,4 +1,4 @@
-/* What info says of an instance's replicas on other members. */
+/* The replica section of `covey info`. */
 #include "client/cli/commands/instance.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
@@ -22,7 +22,7 @@ static void age_text(int64_t seconds, char *out, size_t size)
     }
 }
 
-static void print(const json_t *replicas)
+static void print_replicas(const json_t *replicas)
 {
     static const char *const headers[] = {"MEMBER", "TAKEN AT", "AGE"};
     struct table table;
@@ -49,11 +49,11 @@ static void print(const json_t *replicas)
 void cli_show_replicas(struct cli *cli, struct covey_client *client, const char *instance)
 {
     json_t *list = NULL;
-    /* A server of an older version has none. */
+    /* An older server does not have this method. */
     if (cli_call(cli, client, "Replicas/ListInstanceReplicas", json_pack("{s:s}", "instance", instance), &list,
                  ERROR_IGNORED) == STATUS_OK &&
         json_array_size(json_object_get(list, "replicas")) > 0) {
-        print(json_object_get(list, "replicas"));
+        print_replicas(json_object_get(list, "replicas"));
     }
     json_decref(list);
 }

@@ -1,4 +1,4 @@
-/* Placement scriptlets that are tried on a cluster before they are configured. */
+/* cluster try-scriptlet: tests a placement scriptlet before it is configured. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/instance.h"
 #include "client/cli/core/remote.h"
@@ -10,7 +10,7 @@ static int read_file(const char *path, struct buf *out, struct error *err)
     return file_read(path, CLI_INPUT_BYTES_MAX, out, err);
 }
 
-/* What POST /1.0/instances takes, as YAML. */
+/* Reads the body of POST /1.0/instances from a YAML file. */
 static int read_request(const char *path, json_t **request, struct error *err)
 {
     struct buf text = {0};
@@ -22,7 +22,7 @@ static int read_request(const char *path, json_t **request, struct error *err)
     }
     if (!json_is_object(*request)) {
         json_decref(*request);
-        return error_set(err, STATUS_INVALID_ARGUMENT, "%s describes no instance", path);
+        return error_set(err, STATUS_INVALID_ARGUMENT, "%s must contain an instance request as a YAML map", path);
     }
     return STATUS_OK;
 }
@@ -47,7 +47,7 @@ int run_cluster_try_scriptlet(struct cli *cli, struct error *err)
         status = placement_dry_run(cli, client, name, request, err);
     } else {
         json_decref(request);
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "%s is no text in UTF-8", cli->argv[0]);
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "%s is not UTF-8 text", cli->argv[0]);
     }
     free(name);
     return status;

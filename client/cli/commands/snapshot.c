@@ -1,4 +1,4 @@
-/* snapshot and restore, and what config, delete, info and rename do with snapshots ("c1/snap0"). */
+/* snapshot and restore, and the forms of config, delete, info and rename that take a snapshot ("c1/snap0"). */
 #include "client/cli/commands/snapshot.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
@@ -9,8 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* "c1/snap0" in two; false: it names no snapshot. The caller frees what it gave. */
-static const char *split(char *name)
+/* Cuts "c1/snap0" at the slash and returns the snapshot's name, or NULL if there is no slash. */
+static const char *split_snapshot_name(char *name)
 {
     char *slash = strchr(name, '/');
     if (slash == NULL) {
@@ -27,24 +27,23 @@ int run_snapshot(struct cli *cli, struct error *err)
     if (cli_resolve(cli, cli->argv[0], &client, &name, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *snapshot = cli->argc > 1 ? cli->argv[1] : split(name);
+    const char *snapshot = cli->argc > 1 ? cli->argv[1] : split_snapshot_name(name);
     json_t *request = json_pack("{s:s, s:s, s:b}", "instance", name, "name", snapshot != NULL ? snapshot : "",
                                 "stateful", cli_switch(cli, "stateful"));
-    int status = STATUS_OK;
     if (cli_switch(cli, "no-expiry")) {
         json_object_set_new(request, "expires_at", json_string("0001-01-01T00:00:00Z"));
     }
-    if (cli_switch(cli, "reuse") && snapshot != NULL) { /* the one of that name goes, if there is one */
-        status = cli_call_wait(cli, client, "Instances/DeleteInstanceSnapshot",
-                               json_pack("{s:s, s:s}", "instance", name, "name", snapshot), NULL, err);
-        status = status == STATUS_NOT_FOUND ? STATUS_OK : status;
+    int deleted = STATUS_NOT_FOUND;
+    if (cli_switch(cli, "reuse") && snapshot != NULL) {
+        deleted = cli_call_wait(cli, client, "Instances/DeleteInstanceSnapshot",
+                                json_pack("{s:s, s:s}", "instance", name, "name", snapshot), NULL, err);
     }
-    status = status == STATUS_OK
-                 ? cli_call_wait(cli, client, "Instances/CreateInstanceSnapshot", json_incref(request), NULL, err)
-                 : status;
-    json_decref(request);
     free(name);
-    return status;
+    if (deleted != STATUS_OK && deleted != STATUS_NOT_FOUND) {
+        json_decref(request);
+        return deleted;
+    }
+    return cli_call_wait(cli, client, "Instances/CreateInstanceSnapshot", request, NULL, err);
 }
 
 int run_restore(struct cli *cli, struct error *err)
@@ -68,7 +67,7 @@ int run_restore(struct cli *cli, struct error *err)
 
 int cli_delete_snapshot(struct cli *cli, struct covey_client *client, char *name, bool *is_one, struct error *err)
 {
-    const char *snapshot = split(name);
+    const char *snapshot = split_snapshot_name(name);
     *is_one = snapshot != NULL;
     return snapshot == NULL ? STATUS_OK
                             : cli_call_wait(cli, client, "Instances/DeleteInstanceSnapshot",

@@ -1,4 +1,5 @@
-/* top: running instances by what they use now, drawn again every few seconds on a terminal, once elsewhere. The share of a processor comes from two looks. */
+/* covey top: running instances, sorted by resource usage. On a terminal the table is redrawn every few seconds;
+ * otherwise it is printed once. CPU usage is the difference between two samples. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
@@ -14,9 +15,9 @@
 enum {
     DELAY_S = 2,
     DELAY_S_MAX = 3600,
-    FIRST_DELAY_MS = 1000, /* until there are two looks */
+    FIRST_DELAY_MS = 1000, /* between the first two samples */
     MS = 1000,
-    OTHER_LINES = 5, /* of the screen: borders, headers and the cursor */
+    OTHER_LINES = 5, /* screen lines for borders, headers and the cursor */
     NS_PER_MS = 1000 * 1000,
     PERCENT = 100,
 };
@@ -27,21 +28,21 @@ struct usage {
     double percent;
 };
 
-struct look {
+struct sample {
     struct usage *usages;
     size_t count;
     int64_t at_ms;
 };
 
-static void look_clear(struct look *look)
+static void sample_clear(struct sample *sample)
 {
-    for (size_t i = 0; i < look->count; i++) {
-        free(look->usages[i].name);
-        free(look->usages[i].project);
-        free(look->usages[i].location);
+    for (size_t i = 0; i < sample->count; i++) {
+        free(sample->usages[i].name);
+        free(sample->usages[i].project);
+        free(sample->usages[i].location);
     }
-    free(look->usages);
-    *look = (struct look){0};
+    free(sample->usages);
+    *sample = (struct sample){0};
 }
 
 static int by_name(const void *a, const void *b)
@@ -60,7 +61,7 @@ static int by_use(const void *a, const void *b)
     return one->memory != other->memory ? (one->memory < other->memory ? 1 : -1) : by_name(a, b);
 }
 
-static int64_t number(const json_t *object, const char *group, const char *key)
+static int64_t nested_number(const json_t *object, const char *group, const char *key)
 {
     return json_integer_value(json_object_get(json_object_get(object, group), key));
 }
@@ -75,42 +76,42 @@ static int64_t disk_usage(const json_t *state)
     return sum;
 }
 
-/* All that run now, in the order of their names. */
-static int take_look(struct cli *cli, struct covey_client *client, struct look *look, struct error *err)
+/* Samples all running instances, sorted by name. */
+static int take_sample(struct cli *cli, struct covey_client *client, struct sample *sample, struct error *err)
 {
     json_t *reply;
     const json_t *instance;
     size_t index;
-    *look = (struct look){0};
+    *sample = (struct sample){0};
     const int status =
         cli_call(cli, client, "Instances/ListInstances", json_pack("{s:i}", "recursion", 2), &reply, err);
     if (status != STATUS_OK) {
         return status;
     }
     const json_t *instances = json_object_get(reply, "instances");
-    look->usages = xcalloc(json_array_size(instances) + 1, sizeof(*look->usages));
-    look->at_ms = time_mono_ms();
+    sample->usages = xcalloc(json_array_size(instances) + 1, sizeof(*sample->usages));
+    sample->at_ms = time_mono_ms();
     json_array_foreach(instances, index, instance)
     {
         const json_t *state = json_object_get(instance, "state");
         if (json_integer_value(json_object_get(state, "pid")) <= 0) {
             continue;
         }
-        look->usages[look->count++] =
+        sample->usages[sample->count++] =
             (struct usage){.name = xstrdup(json_text(instance, "name")),
                            .project = xstrdup(json_text(instance, "project")),
                            .location = xstrdup(json_text(instance, "location")),
-                           .cpu_ns = number(state, "cpu", "usage"),
-                           .memory = number(state, "memory", "usage"),
+                           .cpu_ns = nested_number(state, "cpu", "usage"),
+                           .memory = nested_number(state, "memory", "usage"),
                            .processes = json_integer_value(json_object_get(state, "processes")),
                            .disk = disk_usage(state)};
     }
     json_decref(reply);
-    qsort(look->usages, look->count, sizeof(*look->usages), by_name);
+    qsort(sample->usages, sample->count, sizeof(*sample->usages), by_name);
     return STATUS_OK;
 }
 
-static void compare(struct look *now, const struct look *before)
+static void compute_cpu_usage(struct sample *now, const struct sample *before)
 {
     const int64_t elapsed_ms = now->at_ms - before->at_ms;
     for (size_t i = 0; i < now->count && before->count > 0 && elapsed_ms > 0; i++) {
@@ -120,30 +121,30 @@ static void compare(struct look *now, const struct look *before)
     }
 }
 
-static json_t *raw_of(const struct usage *usage)
+static json_t *sample_to_json(const struct usage *usage)
 {
     return json_pack("{s:s, s:s, s:s, s:f, s:I, s:I, s:I}", "name", usage->name, "project", usage->project, "location",
                      usage->location, "cpu_percent", usage->percent, "memory", (json_int_t)usage->memory, "processes",
                      (json_int_t)usage->processes, "disk", (json_int_t)usage->disk);
 }
 
-/* rows: as many as the screen has room for; 0 = all. */
-static int draw(struct cli *cli, const struct look *look, size_t rows, struct error *err)
+/* Prints at most `rows` instances; 0 means all. */
+static int print_sample(struct cli *cli, const struct sample *sample, size_t rows, struct error *err)
 {
     static const char *const headers[] = {"NAME", "CPU", "MEMORY", "PROCESSES", "DISK", "PROJECT", "LOCATION"};
-    struct usage *sorted = xcalloc(look->count + 1, sizeof(*sorted));
+    struct usage *sorted = xcalloc(sample->count + 1, sizeof(*sorted));
     struct table table;
     json_t *raw = json_array();
-    memcpy(sorted, look->usages, look->count * sizeof(*sorted));
-    qsort(sorted, look->count, sizeof(*sorted), by_use);
+    memcpy(sorted, sample->usages, sample->count * sizeof(*sorted));
+    qsort(sorted, sample->count, sizeof(*sorted), by_use);
     table_init(&table, headers, sizeof(headers) / sizeof(*headers));
     table.row_lines = false;
-    for (size_t i = 0; i < look->count && (rows == 0 || i < rows); i++) {
+    for (size_t i = 0; i < sample->count && (rows == 0 || i < rows); i++) {
         char *cpu = xasprintf("%.1f%%", sorted[i].percent), *memory = cli_bytes((double)sorted[i].memory);
         char *processes = xasprintf("%lld", (long long)sorted[i].processes);
         char *disk = sorted[i].disk > 0 ? cli_bytes((double)sorted[i].disk) : xstrdup("");
         table_add(&table, sorted[i].name, cpu, memory, processes, disk, sorted[i].project, sorted[i].location);
-        json_array_append_new(raw, raw_of(&sorted[i]));
+        json_array_append_new(raw, sample_to_json(&sorted[i]));
         free(cpu);
         free(memory);
         free(processes);
@@ -156,8 +157,8 @@ static int draw(struct cli *cli, const struct look *look, size_t rows, struct er
     return status;
 }
 
-/* False: the user wants to leave (q, or the end of input). */
-static bool sleep_ms(struct cli *cli, int delay_ms)
+/* Returns false if the user quits with q or the input ends. */
+static bool wait_for_redraw(struct cli *cli, int delay_ms)
 {
     struct pollfd in = {.fd = fileno(cli->in), .events = POLLIN};
     char key = '\0';
@@ -172,31 +173,32 @@ int run_top(struct cli *cli, struct error *err)
     const char *given = cli_flag(cli, "delay");
     const bool terminal = isatty(STDOUT_FILENO) && cli_flag(cli, "format") == NULL;
     struct covey_client *client;
-    struct look before, now;
+    struct sample before, now;
     int64_t delay_s = DELAY_S;
     if (given != NULL && parse_i64(given, 1, DELAY_S_MAX, &delay_s) != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid delay \"%s\": 1 to %d seconds", given, DELAY_S_MAX);
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid delay \"%s\": it must be 1 to %d seconds", given,
+                         DELAY_S_MAX);
     }
-    int status = cli_check_format(cli, err);
-    status = status == STATUS_OK ? cli_resolve(cli, cli->argc > 0 ? cli->argv[0] : NULL, &client, NULL, err) : status;
-    status = status == STATUS_OK ? take_look(cli, client, &before, err) : status;
-    if (status != STATUS_OK) {
-        return status;
+    if (cli_check_format(cli, err) != STATUS_OK ||
+        cli_resolve(cli, cli->argc > 0 ? cli->argv[0] : NULL, &client, NULL, err) != STATUS_OK ||
+        take_sample(cli, client, &before, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    bool more = sleep_ms(cli, FIRST_DELAY_MS);
-    while (more && (status = take_look(cli, client, &now, err)) == STATUS_OK) {
+    int status = STATUS_OK;
+    bool more = wait_for_redraw(cli, FIRST_DELAY_MS);
+    while (more && (status = take_sample(cli, client, &now, err)) == STATUS_OK) {
         struct winsize size = {0};
-        compare(&now, &before);
-        look_clear(&before);
+        compute_cpu_usage(&now, &before);
+        sample_clear(&before);
         before = now;
         if (terminal) {
-            (void)ioctl(STDOUT_FILENO, TIOCGWINSZ, &size); /* unknown: all rows */
+            (void)ioctl(STDOUT_FILENO, TIOCGWINSZ, &size); /* if this fails, all rows are shown */
             fputs("\033[H\033[2J", stdout);
         }
-        status = draw(cli, &now, size.ws_row > OTHER_LINES ? size.ws_row - OTHER_LINES : 0, err);
+        status = print_sample(cli, &now, size.ws_row > OTHER_LINES ? size.ws_row - OTHER_LINES : 0, err);
         fflush(stdout);
-        more = status == STATUS_OK && terminal && sleep_ms(cli, (int)delay_s * MS);
+        more = status == STATUS_OK && terminal && wait_for_redraw(cli, (int)delay_s * MS);
     }
-    look_clear(&before);
+    sample_clear(&before);
     return status;
 }

@@ -1,4 +1,4 @@
-/* storage volume …: the verbs of all nouns, for objects that a pool holds; lists, and instances that attach them. */
+/* storage volume: the generic commands applied to volumes, and snapshots and attachments. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* "container/c1" is the volume of an instance. Sets what stands before the slash, or NULL, and returns the rest. */
-static char *after_type(char *word, const char **type)
+/* Splits "container/c1" into a volume type and a name, and returns the name. *type is NULL if there is no type. */
+static char *split_volume_type(char *word, const char **type)
 {
     static const char *const types[] = {"custom", "container", "virtual-machine", "image"};
     *type = NULL;
@@ -21,8 +21,9 @@ static char *after_type(char *word, const char **type)
     return word;
 }
 
-/* "<remote>:<pool> <volume> …" becomes "<remote>:<volume> …" with the pool in every request (call.c). */
-static int in_pool(struct cli *cli, int (*run)(struct cli *cli, struct error *err), struct error *err)
+/* Runs a generic command with "<remote>:<pool> <volume>" rewritten to "<remote>:<volume>". call.c adds the pool to
+ * every request. */
+static int run_in_pool(struct cli *cli, int (*run)(struct cli *cli, struct error *err), struct error *err)
 {
     struct covey_client *client = NULL;
     char *pool = NULL, *first = cli->argv[0];
@@ -34,8 +35,8 @@ static int in_pool(struct cli *cli, int (*run)(struct cli *cli, struct error *er
         const struct command *command = cli->command;
         struct command own = *command;
         char *second = cli->argv[1], *volume = NULL;
-        const char *name = after_type(second, &cli->type), *slash = strchr(name, '/');
-        if (slash != NULL) { /* a snapshot: what the verb does is done with that */
+        const char *name = split_volume_type(second, &cli->type), *slash = strchr(name, '/');
+        if (slash != NULL) { /* the command applies to a snapshot */
             own.noun = &noun_volume_snapshots;
             cli->command = &own;
             cli->volume = volume = xasprintf("%.*s", (int)(slash - name), name);
@@ -60,49 +61,49 @@ static int in_pool(struct cli *cli, int (*run)(struct cli *cli, struct error *er
 
 int run_volume_show(struct cli *cli, struct error *err)
 {
-    return in_pool(cli, run_noun_show, err);
+    return run_in_pool(cli, run_noun_show, err);
 }
 
 int run_volume_get(struct cli *cli, struct error *err)
 {
-    return in_pool(cli, run_noun_get, err);
+    return run_in_pool(cli, run_noun_get, err);
 }
 
 int run_volume_set(struct cli *cli, struct error *err)
 {
-    return in_pool(cli, run_noun_set, err);
+    return run_in_pool(cli, run_noun_set, err);
 }
 
 int run_volume_unset(struct cli *cli, struct error *err)
 {
-    return in_pool(cli, run_noun_unset, err);
+    return run_in_pool(cli, run_noun_unset, err);
 }
 
 int run_volume_edit(struct cli *cli, struct error *err)
 {
-    return in_pool(cli, run_noun_edit, err);
+    return run_in_pool(cli, run_noun_edit, err);
 }
 
-/* A snapshot's new name may come with its volume's. */
+/* The new name of a snapshot may include its volume's name. */
 int run_volume_rename(struct cli *cli, struct error *err)
 {
     const char *type = NULL;
-    char *name = cli->argv[2], *old = after_type(cli->argv[1], &type), *slash = strchr(old, '/');
+    char *name = cli->argv[2], *old = split_volume_type(cli->argv[1], &type), *slash = strchr(old, '/');
     size_t own = slash != NULL ? (size_t)(slash - old) + 1 : 0;
     if (own > 0 && strncmp(name, old, own) == 0) {
         cli->argv[2] += own;
     }
-    int status = in_pool(cli, run_noun_rename, err);
+    int status = run_in_pool(cli, run_noun_rename, err);
     cli->argv[2] = name;
     return status;
 }
 
 int run_volume_delete(struct cli *cli, struct error *err)
 {
-    return in_pool(cli, run_noun_delete, err);
+    return run_in_pool(cli, run_noun_delete, err);
 }
 
-static int create(struct cli *cli, struct error *err)
+static int create_volume(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
     char *name = NULL;
@@ -132,12 +133,12 @@ static int create(struct cli *cli, struct error *err)
 
 int run_volume_create(struct cli *cli, struct error *err)
 {
-    return in_pool(cli, create, err);
+    return run_in_pool(cli, create_volume, err);
 }
 
 /* ---- snapshots ---- */
 
-static int take_snapshot(struct cli *cli, struct error *err)
+static int create_snapshot(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
     char *name = NULL;
@@ -171,10 +172,10 @@ static int take_snapshot(struct cli *cli, struct error *err)
 
 int run_volume_snapshot(struct cli *cli, struct error *err)
 {
-    return in_pool(cli, take_snapshot, err);
+    return run_in_pool(cli, create_snapshot, err);
 }
 
-static int restore(struct cli *cli, struct error *err)
+static int restore_snapshot(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
     char *name = NULL;
@@ -189,21 +190,21 @@ static int restore(struct cli *cli, struct error *err)
 
 int run_volume_restore(struct cli *cli, struct error *err)
 {
-    return in_pool(cli, restore, err);
+    return run_in_pool(cli, restore_snapshot, err);
 }
 
 int run_volume_info(struct cli *cli, struct error *err)
 {
-    return in_pool(cli, volume_info, err);
+    return run_in_pool(cli, volume_info, err);
 }
 
-/* ---- instances that attach it ---- */
+/* ---- attaching and detaching ---- */
 
 struct attachment {
-    const char *pool, *volume, *device, *path; /* device NULL: the one that attaches the volume */
+    const char *pool, *volume, *device, *path; /* a NULL device means the one that attaches the volume */
 };
 
-static int attach(struct cli *cli, json_t *record, void *ud, struct error *err)
+static int attach_volume(struct cli *cli, json_t *record, void *ud, struct error *err)
 {
     const struct attachment *in = ud;
     json_t *devices = json_object_get(record, "devices");
@@ -216,7 +217,7 @@ static int attach(struct cli *cli, json_t *record, void *ud, struct error *err)
     return STATUS_OK;
 }
 
-static int detach(struct cli *cli, json_t *record, void *ud, struct error *err)
+static int detach_volume(struct cli *cli, json_t *record, void *ud, struct error *err)
 {
     const struct attachment *in = ud;
     json_t *devices = json_object_get(record, "devices"), *device = NULL;
@@ -230,25 +231,27 @@ static int detach(struct cli *cli, json_t *record, void *ud, struct error *err)
     if (found == NULL) {
         return error_set(err, STATUS_NOT_FOUND, "No device found for this storage volume");
     }
-    char *own = xstrdup(found); /* it belongs to what is removed */
+    char *own = xstrdup(found); /* `found` is freed with the entry */
     int removed = json_object_del(devices, own);
     free(own);
-    return removed == 0 ? STATUS_OK : error_set(err, STATUS_INTERNAL, "A device cannot be removed");
+    return removed == 0 ? STATUS_OK : error_set(err, STATUS_INTERNAL, "Failed to remove the device");
 }
 
-/* <pool> <volume> <instance> …, the pool with a remote; or a profile, when the command is about those. */
+/* Changes the instance or profile that "<pool> <volume> <instance>" names. The pool may have a remote. */
 static int change_instance(struct cli *cli, record_change change, struct attachment *in, struct error *err)
 {
     struct covey_client *client = NULL;
     char *pool = NULL;
     const char *type = NULL;
-    in->volume = after_type(cli->argv[1], &type);
+    in->volume = split_volume_type(cli->argv[1], &type);
     if (type != NULL && !str_eq(type, "custom")) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Only \"custom\" volumes can be attached to instances");
     }
-    int status = cli_resolve(cli, cli->argv[0], &client, &pool, err);
+    if (cli_resolve(cli, cli->argv[0], &client, &pool, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     in->pool = pool;
-    status = status == STATUS_OK ? noun_change(cli, cli->command->noun, client, cli->argv[2], change, in, err) : status;
+    const int status = noun_change(cli, cli->command->noun, client, cli->argv[2], change, in, err);
     free(pool);
     return status;
 }
@@ -256,13 +259,13 @@ static int change_instance(struct cli *cli, record_change change, struct attachm
 int run_volume_attach(struct cli *cli, struct error *err)
 {
     const char *type = NULL;
-    struct attachment in = {.device = cli->argc == 5 ? cli->argv[3] : after_type(cli->argv[1], &type),
+    struct attachment in = {.device = cli->argc == 5 ? cli->argv[3] : split_volume_type(cli->argv[1], &type),
                             .path = cli->argc > 3 ? cli->argv[cli->argc - 1] : NULL};
-    return change_instance(cli, attach, &in, err);
+    return change_instance(cli, attach_volume, &in, err);
 }
 
 int run_volume_detach(struct cli *cli, struct error *err)
 {
     struct attachment in = {.device = cli->argc == 4 ? cli->argv[3] : NULL};
-    return change_instance(cli, detach, &in, err);
+    return change_instance(cli, detach_volume, &in, err);
 }

@@ -1,6 +1,6 @@
 /* storage volume copy and move, within one server or between two. */
 #include "client/cli/commands/commands.h"
-#include "client/cli/commands/migrate.h"
+#include "client/cli/commands/transfer.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
 #include "noun.h"
@@ -9,7 +9,7 @@
 #include <string.h>
 
 /* An argument "[<remote>:]<pool>/<volume>[/<snapshot>]". `volume` points into the allocation of `pool`. */
-struct place {
+struct volume_place {
     struct covey_client *client;
     char *pool;
     const char *volume, *project;
@@ -21,7 +21,7 @@ static const char *flag_or(const struct cli *cli, const char *flag, const char *
     return value != NULL ? value : otherwise;
 }
 
-static int read_place(struct cli *cli, const char *word, struct place *place, struct error *err)
+static int parse_volume_place(struct cli *cli, const char *word, struct volume_place *place, struct error *err)
 {
     if (cli_resolve(cli, word, &place->client, &place->pool, err) != STATUS_OK) {
         return (int)err->code;
@@ -36,8 +36,8 @@ static int read_place(struct cli *cli, const char *word, struct place *place, st
     return STATUS_OK;
 }
 
-/* Consumes the request. The answers of some methods are an operation, those of the others contain one. */
-static int start_operation(const struct place *place, const char *method, json_t *request, json_t **operation,
+/* Consumes the request. Some methods return an operation, and others a message that contains one. */
+static int start_operation(const struct volume_place *place, const char *method, json_t *request, json_t **operation,
                            struct error *err)
 {
     json_t *answer = NULL;
@@ -50,7 +50,7 @@ static int start_operation(const struct place *place, const char *method, json_t
     return STATUS_OK;
 }
 
-static int call_and_wait(struct cli *cli, const struct place *place, const char *method, json_t *request,
+static int call_and_wait(struct cli *cli, const struct volume_place *place, const char *method, json_t *request,
                          struct error *err)
 {
     json_t *operation = NULL;
@@ -62,7 +62,7 @@ static int call_and_wait(struct cli *cli, const struct place *place, const char 
     return status;
 }
 
-static json_t *creation_request(struct cli *cli, const struct place *to, const char *type)
+static json_t *creation_request(struct cli *cli, const struct volume_place *to, const char *type)
 {
     return json_pack("{s:s, s:s, s:s, s:s, s:s, s:{s:s, s:b, s:b}}", "pool", to->pool, "type", "custom", "name",
                      to->volume, "project", flag_or(cli, "target-project", to->project), "target",
@@ -71,7 +71,8 @@ static json_t *creation_request(struct cli *cli, const struct place *to, const c
 }
 
 /* A request about the source volume, without its snapshot; the pool and the name go into the given fields. */
-static json_t *source_request(struct cli *cli, const struct place *from, const char *pool_field, const char *name_field)
+static json_t *source_request(struct cli *cli, const struct volume_place *from, const char *pool_field,
+                              const char *name_field)
 {
     return json_pack("{s:s, s:s, s:s%, s:s, s:s}", pool_field, from->pool, "type", "custom", name_field, from->volume,
                      strcspn(from->volume, "/"), "project", from->project, "target", flag_or(cli, "target", ""));
@@ -79,9 +80,10 @@ static json_t *source_request(struct cli *cli, const struct place *from, const c
 
 /* ---- between servers ---- */
 
-/* Starts the sending operation. `peer` is taken: the waiting receiver, or NULL if the receiver will connect. */
-static int start_sending(struct cli *cli, const struct place *from, json_t *peer, json_t **operation, struct error *err)
+static int start_sending(struct cli *cli, const struct transfer_side *side, json_t *peer, json_t **operation,
+                         struct error *err)
 {
+    const struct volume_place *from = side->ud;
     const char *slash = strchr(from->volume, '/');
     json_t *request = json_pack("{s:b, s:o*}", "migration", 1, "push", peer);
     if (slash != NULL) {
@@ -94,57 +96,21 @@ static int start_sending(struct cli *cli, const struct place *from, json_t *peer
     return start_operation(from, "StorageVolumes/RenameStorageVolume", request, operation, err);
 }
 
-static int start_receiving(const struct place *to, json_t *request, json_t **operation, struct error *err)
+static int start_receiving(struct cli *cli, const struct transfer_side *side, json_t *peer, json_t **operation,
+                           struct error *err)
 {
-    return start_operation(to, "StorageVolumes/CreateStorageVolume", json_incref(request), operation, err);
+    json_t *request = json_deep_copy(side->ud);
+    transfer_set_source(request, peer);
+    return start_operation(&(struct volume_place){.client = side->client}, "StorageVolumes/CreateStorageVolume",
+                           request, operation, err);
 }
 
-static int pull_volume(struct cli *cli, const struct place *from, const struct place *to, json_t *request,
-                       struct error *err)
-{
-    json_t *sending = NULL, *peer = NULL;
-    if (start_sending(cli, from, NULL, &sending, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    int status = migration_peer(cli, from->client, sending, &peer, err);
-    if (status == STATUS_OK) {
-        json_object_update_new(json_object_get(request, "source"), peer);
-        status = call_and_wait(cli, to, "StorageVolumes/CreateStorageVolume", json_incref(request), err);
-    }
-    if (status == STATUS_OK) { /* a move may delete the volume only when the sender has released it */
-        status = cli_wait(cli, from->client, sending, NULL, err);
-    } else {
-        (void)client_cancel(from->client, json_text(sending, "id"), ERROR_IGNORED); /* it would wait for the receiver */
-    }
-    json_decref(sending);
-    return status;
-}
-
-static int push_volume(struct cli *cli, const struct place *from, const struct place *to, json_t *request,
-                       struct error *err)
-{
-    json_t *receiving = NULL, *sending = NULL, *peer = NULL;
-    if (start_receiving(to, request, &receiving, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const bool done = migration_peer(cli, to->client, receiving, &peer, err) == STATUS_OK &&
-                      start_sending(cli, from, peer, &sending, err) == STATUS_OK &&
-                      cli_wait(cli, from->client, sending, NULL, err) == STATUS_OK &&
-                      cli_wait(cli, to->client, receiving, NULL, err) == STATUS_OK;
-    if (!done) {
-        (void)client_cancel(to->client, json_text(receiving, "id"), ERROR_IGNORED); /* it would wait for the data */
-    }
-    json_decref(sending);
-    json_decref(receiving);
-    return done ? STATUS_OK : (int)err->code;
-}
-
-static int copy_to_server(struct cli *cli, const struct place *from, const struct place *to, struct error *err)
+static int copy_to_server(struct cli *cli, const struct volume_place *from, const struct volume_place *to,
+                          struct error *err)
 {
     static const char *const inherited[] = {"config", "description", "content_type", NULL};
-    json_t *volume = NULL;
-    bool push = false;
-    if (migration_mode(cli, &push, err) != STATUS_OK ||
+    json_t *volume = NULL, *received = NULL;
+    if (transfer_check_mode(cli, err) != STATUS_OK ||
         client_call(from->client, "StorageVolumes/GetStorageVolume", source_request(cli, from, "pool", "name"), &volume,
                     err) != STATUS_OK) {
         return (int)err->code;
@@ -152,15 +118,17 @@ static int copy_to_server(struct cli *cli, const struct place *from, const struc
     json_t *request = creation_request(cli, to, "migration");
     json_object_update_new(request, record_only(volume, inherited));
     json_decref(volume);
-    json_object_set_new(json_object_get(request, "source"), "mode", json_string(push ? "push" : "pull"));
-    const int status = push ? push_volume(cli, from, to, request, err) : pull_volume(cli, from, to, request, err);
+    const int status = transfer_run(cli, &(struct transfer_side){from->client, start_sending, from},
+                                    &(struct transfer_side){to->client, start_receiving, request}, &received, err);
+    json_decref(received);
     json_decref(request);
     return status;
 }
 
 /* ---- commands ---- */
 
-static int copy_volume(struct cli *cli, const struct place *from, const struct place *to, struct error *err)
+static int copy_volume(struct cli *cli, const struct volume_place *from, const struct volume_place *to,
+                       struct error *err)
 {
     if (from->client != to->client) {
         return copy_to_server(cli, from, to, err);
@@ -172,7 +140,8 @@ static int copy_volume(struct cli *cli, const struct place *from, const struct p
     return call_and_wait(cli, to, "StorageVolumes/CreateStorageVolume", request, err);
 }
 
-static int move_volume(struct cli *cli, const struct place *from, const struct place *to, struct error *err)
+static int move_volume(struct cli *cli, const struct volume_place *from, const struct volume_place *to,
+                       struct error *err)
 {
     if (strchr(from->volume, '/') != NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "A snapshot cannot be moved: copy it instead");
@@ -195,13 +164,13 @@ static int move_volume(struct cli *cli, const struct place *from, const struct p
 }
 
 static int run_with_places(struct cli *cli,
-                           int (*run)(struct cli *cli, const struct place *from, const struct place *to,
+                           int (*run)(struct cli *cli, const struct volume_place *from, const struct volume_place *to,
                                       struct error *err),
                            const char *done, struct error *err)
 {
-    struct place from = {0}, to = {0};
-    const bool succeeded = read_place(cli, cli->argv[0], &from, err) == STATUS_OK &&
-                           read_place(cli, cli->argv[1], &to, err) == STATUS_OK &&
+    struct volume_place from = {0}, to = {0};
+    const bool succeeded = parse_volume_place(cli, cli->argv[0], &from, err) == STATUS_OK &&
+                           parse_volume_place(cli, cli->argv[1], &to, err) == STATUS_OK &&
                            run(cli, &from, &to, err) == STATUS_OK;
     free(from.pool);
     free(to.pool);

@@ -1,4 +1,4 @@
-/* storage volume info: a volume, what it takes, its snapshots and backups. */
+/* storage volume info: a volume's disk usage, snapshots and backups. */
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 #include "noun.h"

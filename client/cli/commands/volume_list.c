@@ -57,8 +57,9 @@ static const struct column columns[] = {
     {'u', "USED BY", col_used},    {'L', "LOCATION", col_location},
 };
 
-/* "type=custom" becomes "type eq custom", several must all hold. The caller's; NULL after an error. */
-static char *filter_of(const struct cli *cli, struct error *err)
+/* Builds the server's filter: "type=custom" becomes "type eq custom", and several are joined with "and". The caller
+ * frees it. Returns NULL on error. */
+static char *build_filter(const struct cli *cli, struct error *err)
 {
     struct buf text = {0};
     buf_puts(&text, "");
@@ -149,7 +150,7 @@ int run_volume_list(struct cli *cli, struct error *err)
     if (cli_check_format(cli, err) != STATUS_OK || cli_resolve(cli, cli->argv[0], &client, &pool, err) != STATUS_OK) {
         return (int)err->code;
     }
-    char *filter = filter_of(cli, err);
+    char *filter = build_filter(cli, err);
     const int status = filter != NULL ? list_volumes(cli, client, pool, filter, err) : (int)err->code;
     free(filter);
     free(pool);

@@ -77,7 +77,7 @@ static void name_missing(const struct cli *cli, const char *method, const json_t
         name = json_text(request, keys[i]);
     const bool new = cli->command != NULL && (strcmp(cli->command->path, "launch") == 0 || strcmp(cli->command->path, "init") == 0);
     char *text = xasprintf("%.*s \"%s\"%s%s", (int)kind, err->text, name, end,
-                           new && strcmp(label, "image") == 0 ? "; those of the public server are called images:<name>" : "");
+                           new && strcmp(label, "image") == 0 ? "; for an image of the public server, use images:<name>" : "");
     if (*name)
         snprintf(err->text, sizeof(err->text), "%s", text);
     free(text);
@@ -199,7 +199,7 @@ int cli_wait(struct cli *cli, struct covey_client *client, const json_t *operati
 {
     struct waiting waiting = {.client = client, .id = json_text(operation, "id"), .terminal = !cli->quiet && isatty(STDOUT_FILENO)};
     if (!*waiting.id)
-        return error_set(err, STATUS_INTERNAL, "the server answered without an operation");
+        return error_set(err, STATUS_INTERNAL, "The server's response has no operation");
     int done;
     if (client_final(operation, &done, err)) { /* finished before it was answered: nothing to wait for */
         if (final)
@@ -367,7 +367,7 @@ int cli_edit(struct cli *cli, const char *initial, struct buf *edited, struct er
     char path[] = "/tmp/covey_editor_XXXXXX.yaml";
     int fd = mkstemps(path, 5);
     if (fd < 0)
-        return error_errno(err, errno, "cannot make a temporary file");
+        return error_errno(err, errno, "cannot create a temporary file");
     size_t len = strlen(initial);
     int status = write(fd, initial, len) == (ssize_t)len ? STATUS_OK : error_errno(err, errno, "cannot write %s", path);
     close(fd);

@@ -1,4 +1,4 @@
-/* Shell completion. The build generates the two tables. */
+/* Shell completion. The build generates the table of scripts. */
 #ifndef COVEY_CLI_CORE_COMPLETE_H
 #define COVEY_CLI_CORE_COMPLETE_H
 
@@ -12,13 +12,6 @@ struct completion_script {
 };
 extern const struct completion_script completion_scripts[];
 extern const size_t completion_script_count;
-
-struct config_key {
-    const char *section, *name; /* a star at the end of the name matches any suffix */
-    bool is_switch;             /* the value is true or false */
-};
-extern const struct config_key config_keys[];
-extern const size_t config_key_total;
 
 /* Prints the candidates for the last of `words`, one per line. The words exclude the program's name. */
 void complete_words(struct cli *cli, int count, char **words, FILE *out);

@@ -1,4 +1,4 @@
-/* Files on their way to or from a server, and how far they are. */
+/* Uploads and downloads of files, and their progress line. */
 #include "client/cli/core/file_transfer.h"
 #include "client/cli/core/output.h"
 
@@ -12,7 +12,7 @@ enum {
     CLEARED_COLUMNS = 78,
     CHUNK_BYTES = 256 << 10,
     SHOWN_EVERY_MS = 200,
-    RATE_AFTER_MS = 500, /* a rate over less time says nothing */
+    RATE_AFTER_MS = 500, /* a rate over a shorter time would be misleading */
     MS = 1000,
 };
 
@@ -124,7 +124,7 @@ int cli_upload_end(struct covey_stream *stream, int status, struct error *sendin
     if (status == STATUS_OK) {
         answer = client_json(message, sending);
     }
-    /* A refusal ends the call while we still send: its reason is the call's status, not our failure to write. */
+    /* If the server refuses the upload, the write fails too. Report the call's status, which has the reason. */
     const int final = answer == NULL ? rpc_status(stream->call, err) : STATUS_OK;
     if (answer == NULL && (final == STATUS_OK || final == STATUS_CANCELLED || err->text[0] == '\0')) {
         *err = *sending;

@@ -118,7 +118,7 @@ static bool has_address(const json_t *instance, int family, const char *wanted)
 
 static const struct shorthand {
     const char *key, *field;
-    int family; /* of the addresses that it is about, if there is no field */
+    int family; /* the address family, for a shorthand that has no field */
 } shorthands[] = {
     {"type", "type", 0},         {"status", "status", 0}, {"state", "status", 0},   {"architecture", "architecture", 0},
     {"location", "location", 0}, {"ipv4", NULL, AF_INET}, {"ipv6", NULL, AF_INET6},

@@ -1,4 +1,5 @@
-/* Columns of `list` that show a configuration key or a device option: "[config:|devices:]KEY[:HEADER][:WIDTH]". Pure. */
+/* Columns of `list` that show a configuration key or a device option. Their syntax is
+ * "[config:|devices:]KEY[:HEADER][:WIDTH]". Pure. */
 #ifndef COVEY_CLI_KEY_COLUMN_H
 #define COVEY_CLI_KEY_COLUMN_H
 

@@ -1,4 +1,4 @@
-/* Questions to whoever runs the program, on a terminal or standard input. Main thread. */
+/* Questions to the user, on a terminal or on standard input. Main thread. */
 #include "client/cli/core/questions.h"
 #include "client/cli/core/signals.h"
 
@@ -13,7 +13,7 @@ bool cli_stdin_is_terminal(const struct cli *cli)
     return isatty(fileno(cli->in));
 }
 
-/* False: the input has ended. */
+/* Returns false at the end of the input. */
 static bool read_line(struct cli *cli, char **line)
 {
     size_t size = 0;

@@ -6,6 +6,7 @@
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/yaml_json.h"
+#include "client/cli/core/rest.h"
 #include <errno.h>
 #include <pwd.h>
 #include <stdlib.h>
@@ -15,7 +16,7 @@
 
 enum { CONFIG_BYTES_MAX = 1 << 20, CERTIFICATE_TIMEOUT_MS = 10 * 1000 };
 
-static char *config_path(const char *file)
+char *remote_config_path(const char *file)
 {
     const char *dir = getenv("COVEY_CONF");
     if (!str_empty(dir))
@@ -31,7 +32,7 @@ static char *config_path(const char *file)
 
 static int make_config_dir(struct error *err)
 {
-    char *dir = config_path("servercerts");
+    char *dir = remote_config_path("servercerts");
     int status = dir_make(dir, 0700, err);
     free(dir);
     return status;
@@ -41,7 +42,7 @@ static int load(struct cli *cli, struct error *err)
 {
     if (cli->remotes)
         return STATUS_OK;
-    char *path = config_path("config.yml");
+    char *path = remote_config_path("config.yml");
     struct buf text = {0};
     int status = file_read(path, CONFIG_BYTES_MAX, &text, err);
     if (status == STATUS_NOT_FOUND) {
@@ -67,7 +68,7 @@ static int save(struct cli *cli, struct error *err)
         return status;
     struct buf text = {0};
     yaml_write(cli->remotes, &text);
-    char *path = config_path("config.yml");
+    char *path = remote_config_path("config.yml");
     status = file_write_atomic(path, text.data, text.len, 0600, err);
     free(path);
     buf_free(&text);
@@ -79,7 +80,7 @@ int remote_identity(struct identity *identity, struct error *err)
     int status = make_config_dir(err);
     if (status)
         return status;
-    char *cert = config_path("client.crt"), *key = config_path("client.key");
+    char *cert = remote_config_path("client.crt"), *key = remote_config_path("client.key");
     char host[256] = "";
     (void)gethostname(host, sizeof(host) - 1); /* only a label */
     const struct passwd *user = getpwuid(getuid());
@@ -138,7 +139,7 @@ const char *remote_image_server(struct cli *cli, const char *arg)
 static int pinned_certificate(const char *name, struct buf *pem, struct error *err)
 {
     char *file = xasprintf("servercerts/%s.crt", name);
-    char *path = config_path(file);
+    char *path = remote_config_path(file);
     int status = file_read(path, CONFIG_BYTES_MAX, pem, err);
     if (!pem->data)
         buf_puts(pem, "");
@@ -151,9 +152,12 @@ static int connect_remote(struct cli *cli, const char *name, struct covey_client
 {
     const json_t *remote = json_object_get(json_object_get(cli->remotes, "remotes"), name);
     if (public_url(cli->remotes, name))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The remote \"%s\" is a public image server: it has only images, to be listed, copied or launched", name);
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The remote \"%s\" is a public image server: its images can only be listed, copied or launched", name);
     if (!remote)
         return error_set(err, STATUS_NOT_FOUND, "The remote \"%s\" doesn't exist", name);
+    if (str_eq(json_text(remote, "protocol"), "rest"))
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "The remote \"%s\" is an LXD or Incus server: only \"admin migrate-from\" and \"query\" can use it", name);
     struct identity identity = {0};
     int status = remote_identity(&identity, err);
     if (status)
@@ -388,36 +392,50 @@ static int accept_certificate(struct cli *cli, const char *address, const char *
     return yes ? STATUS_OK : error_set(err, STATUS_CANCELLED, "Server certificate NACKed by user");
 }
 
-/* Makes the server trust our certificate, unless it does already. */
-static int log_in(struct cli *cli, struct covey_client *client, const char *secret, struct error *err)
+/* A server that is being added. LXD and Incus have only the REST API, and `rest` is set for them. */
+struct new_server {
+    struct covey_client *client;
+    struct rest *rest;
+};
+
+static int is_trusted(const struct new_server *server, bool *trusted, struct error *err)
 {
-    json_t *server;
-    int status = client_call(client, "Server/GetServer", NULL, &server, err);
-    if (status)
-        return status;
-    bool trusted = strcmp(json_text(server, "auth"), "trusted") == 0;
-    json_decref(server);
-    if (trusted)
-        return STATUS_OK;
-    char *asked = NULL;
-    if (str_empty(secret)) {
-        status = cli_ask_password(cli, "Trust password (or token): ", &asked, err);
-        if (status)
-            return status;
-        secret = asked;
-    }
-    json_t *token = token_decode_trust(secret);
-    status = client_call(client, "Certificates/CreateCertificate", json_pack("{s:s,s:s}", "type", token ? "" : "client", "password", secret), NULL, err);
+    json_t *reply = NULL;
+    int status = server->rest ? rest_call(server->rest, NULL, "/1.0", NULL, &reply, err) : client_call(server->client, "Server/GetServer", NULL, &reply, err);
+    *trusted = str_eq(json_text(server->rest ? json_object_get(reply, "metadata") : reply, "auth"), "trusted");
+    json_decref(reply);
+    return status;
+}
+
+static int request_trust(const struct new_server *server, const char *secret, struct error *err)
+{
+    json_t *token = token_decode_trust(secret), *request = json_pack("{s:s,s:s}", "type", token && !server->rest ? "" : "client", "password", secret);
+    if (token && server->rest) /* Incus reads this field */
+        json_object_set_new(request, "trust_token", json_string(secret));
     json_decref(token);
-    free(asked);
-    if (status == STATUS_ALREADY_EXISTS)
-        status = STATUS_OK;
-    if (!status)
-        status = client_call(client, "Server/GetServer", NULL, &server, err);
-    if (status)
+    int status = server->rest ? rest_call(server->rest, "POST", "/1.0/certificates", request, NULL, err)
+                              : client_call(server->client, "Certificates/CreateCertificate", request, NULL, err);
+    return status == STATUS_ALREADY_EXISTS ? STATUS_OK : status;
+}
+
+/* Makes the server trust our certificate, unless it does already. */
+static int log_in(struct cli *cli, struct new_server *server, const char *address, const char *pem, const char *secret, struct error *err)
+{
+    bool trusted;
+    int status = is_trusted(server, &trusted, err);
+    if (status == STATUS_UNIMPLEMENTED) { /* an HTTP server without the gRPC API */
+        server->rest = rest_open_address(address, pem, err);
+        status = server->rest ? is_trusted(server, &trusted, err) : (int)err->code;
+    }
+    if (status || trusted)
         return status;
-    trusted = strcmp(json_text(server, "auth"), "trusted") == 0;
-    json_decref(server);
+    char *asked = NULL;
+    if (str_empty(secret) && cli_ask_password(cli, "Trust password (or token): ", &asked, err))
+        return (int)err->code;
+    status = request_trust(server, asked ? asked : secret, err);
+    free(asked);
+    if (status || is_trusted(server, &trusted, err))
+        return (int)err->code;
     return trusted ? STATUS_OK : error_set(err, STATUS_PERMISSION_DENIED, "Server doesn't trust us after authentication");
 }
 
@@ -431,24 +449,26 @@ static int add_address(struct cli *cli, const char *name, const char *address, c
         return status;
     status = accept_certificate(cli, address, fingerprint, token, err);
     struct identity identity = {0};
+    struct new_server server = {0};
     if (!status)
         status = remote_identity(&identity, err);
     if (!status) {
-        struct covey_client *client = client_connect_tls(address, fingerprint, &identity);
-        status = log_in(cli, client, secret, err);
-        covey_close(client);
+        server.client = client_connect_tls(address, fingerprint, &identity);
+        status = log_in(cli, &server, address, pem, secret, err);
+        covey_close(server.client);
     }
     if (!status) {
         char *file = xasprintf("servercerts/%s.crt", name);
-        char *path = config_path(file);
+        char *path = remote_config_path(file);
         status = file_write_atomic(path, pem, strlen(pem), 0600, err);
         free(path);
         free(file);
     }
     if (!status) {
-        json_object_set_new(json_object_get(cli->remotes, "remotes"), name, json_pack("{s:s,s:s}", "addr", address, "protocol", "grpc"));
+        json_object_set_new(json_object_get(cli->remotes, "remotes"), name, json_pack("{s:s,s:s}", "addr", address, "protocol", server.rest ? "rest" : "grpc"));
         status = save(cli, err);
     }
+    rest_close(server.rest);
     identity_free(&identity);
     free(pem);
     return status;
@@ -530,7 +550,7 @@ int run_remote_list(struct cli *cli, struct error *err)
     {
         char *shown = xasprintf("%s%s", name, strcmp(name, chosen) == 0 ? " (current)" : "");
         const bool stream = strcmp(json_text(remote, "protocol"), "simplestreams") == 0;
-        table_add(&table, shown, json_text(remote, "addr"), stream ? "simplestreams" : "grpc", stream ? "none" : "tls", stream ? "YES" : "NO");
+        table_add(&table, shown, json_text(remote, "addr"), stream || str_eq(json_text(remote, "protocol"), "rest") ? json_text(remote, "protocol") : "grpc", stream ? "none" : "tls", stream ? "YES" : "NO");
         free(shown);
     }
     for (size_t i = 0; i < PUBLIC_SERVERS; i++)
@@ -542,7 +562,7 @@ int run_remote_list(struct cli *cli, struct error *err)
 static int no_remote(const struct cli *cli, const char *name, struct error *err)
 {
     return public_url(cli->remotes, name)
-               ? error_set(err, STATUS_INVALID_ARGUMENT, "Remote %s is built in and cannot be modified; `covey remote add` with this name takes its place", name)
+               ? error_set(err, STATUS_INVALID_ARGUMENT, "Remote %s is built in and cannot be modified; `covey remote add` with the same name overrides it", name)
                : error_set(err, STATUS_NOT_FOUND, "Remote %s doesn't exist", name);
 }
 
@@ -560,7 +580,7 @@ int run_remote_remove(struct cli *cli, struct error *err)
         return no_remote(cli, name, err);
     (void)json_object_del(json_object_get(cli->remotes, "projects"), name); /* most have none */
     char *file = xasprintf("servercerts/%s.crt", name);
-    char *path = config_path(file);
+    char *path = remote_config_path(file);
     if (unlink(path) && errno != ENOENT)
         status = error_errno(err, errno, "cannot remove %s", path);
     free(path);
@@ -612,7 +632,7 @@ int run_remote_rename(struct cli *cli, struct error *err)
     if (strcmp(new_name, "local") == 0 || json_object_get(remotes, new_name))
         return error_set(err, STATUS_ALREADY_EXISTS, "Remote %s already exists", new_name);
     char *from_file = xasprintf("servercerts/%s.crt", name), *to_file = xasprintf("servercerts/%s.crt", new_name);
-    char *from = config_path(from_file), *to = config_path(to_file);
+    char *from = remote_config_path(from_file), *to = remote_config_path(to_file);
     int status = rename(from, to) && errno != ENOENT ? error_errno(err, errno, "cannot rename %s", from) : STATUS_OK;
     free(from);
     free(to);

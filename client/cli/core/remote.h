@@ -21,6 +21,8 @@ int remote_choose_project(struct cli *cli, const struct covey_client *client, co
 const char *remote_image_server(struct cli *cli, const char *arg);
 /* Returns the https URL and the PEM certificate with which other servers reach this one. The caller frees both. */
 int remote_reach(struct cli *cli, struct covey_client *client, char **url, char **certificate, struct error *err);
+/* Returns the path of a file in the client's configuration directory. The caller frees it. */
+char *remote_config_path(const char *file);
 /* Returns a new reference. */
 json_t *remote_names(struct cli *cli);
 /* Loads the client's certificate and key, and creates them on first use. */

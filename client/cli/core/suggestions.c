@@ -1,24 +1,23 @@
-/* What to say of a word that is no command: that the stock clients have it and covey has not yet, or which command is near. */
+/* Errors for unknown commands and flags. They say if the stock clients have it and covey does not, or suggest a similar
+ * command. */
 #include "client/cli/core/command.h"
 #include <stdlib.h>
 #include <string.h>
 
 enum { WORD_MAX = 32, DISTANCE_MAX = 2, CHOICES_MAX = 3 };
 
-/* Commands of the stock clients that are not built, by their whole path. */
+/* Commands of the stock clients that covey does not implement. */
 static const char *const not_built[] = {
     "network acl show-log",
     "network peer",
     "network zone",
 };
 
-/* Flags of the stock clients that are not built. */
+/* Flags of the stock clients that covey does not implement. */
 static const struct {
     const char *path, *flag;
 } flags_not_built[] = {
-    {"file mount", "auth-user"}, {"file mount", "listen"}, {"file mount", "no-auth"},
-    {"image copy", "vm"},        {"image export", "vm"},   {"image info", "vm"},
-    {"image show", "vm"},        {"remote add", "domain"}, {"stop", "console"},
+    {"image copy", "vm"}, {"image export", "vm"}, {"image info", "vm"}, {"image show", "vm"}, {"remote add", "domain"},
 };
 
 int flag_unknown(const struct cli *cli, const struct command *command, const char *name, size_t len, char letter,
@@ -28,22 +27,23 @@ int flag_unknown(const struct cli *cli, const struct command *command, const cha
         const char *flag = flags_not_built[i].flag;
         if (strcmp(flags_not_built[i].path, command->path) == 0 && strlen(flag) == len &&
             strncmp(flag, name, len) == 0) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "--%s of \"%s %s\" is not built yet", flag, cli->program,
+            return error_set(err, STATUS_INVALID_ARGUMENT, "--%s of \"%s %s\" is not implemented", flag, cli->program,
                              command->path);
         }
     }
     if (command != NULL && strcmp(command->path, "exec") == 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "unknown flag: %s; flags of the command itself stand behind --",
-                         arg);
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "unknown flag: %s; put -- before a command that has flags of its own", arg);
     }
     return letter != '\0' ? error_set(err, STATUS_INVALID_ARGUMENT, "unknown shorthand flag: '%c' in %s", letter, arg)
                           : error_set(err, STATUS_INVALID_ARGUMENT, "unknown flag: --%.*s", (int)len, name);
 }
 
-/* Letters to insert, drop, replace or exchange with the next one between two words of at most WORD_MAX. */
-static size_t distance(const char *a, const char *b)
+/* Returns the edit distance (insertions, deletions, replacements and swaps) of two words of at most WORD_MAX letters.
+ */
+static size_t edit_distance(const char *a, const char *b)
 {
-    size_t rows[3][WORD_MAX + 1] = {0}; /* of this letter of `a` and the two before */
+    size_t rows[3][WORD_MAX + 1] = {0}; /* for this letter of `a` and the two before it */
     size_t width = strlen(b), i = 0;
     for (size_t j = 0; j <= width; j++) {
         rows[0][j] = j;
@@ -63,7 +63,7 @@ static size_t distance(const char *a, const char *b)
     return rows[(i - 1) % 3][width];
 }
 
-/* The last word of `path` if it stands right below `group`, else NULL. */
+/* Returns the last word of `path` if it is directly below `group`, or NULL. */
 static const char *word_below(const char *path, const char *group)
 {
     size_t depth = strlen(group);
@@ -74,7 +74,7 @@ static const char *word_below(const char *path, const char *group)
     return strchr(last, ' ') == NULL && last[0] != '_' ? last : NULL;
 }
 
-static const char *nearest(const char *group, const char *word)
+static const char *find_nearest_command(const char *group, const char *word)
 {
     const char *found = NULL;
     size_t best = DISTANCE_MAX + 1;
@@ -83,7 +83,7 @@ static const char *nearest(const char *group, const char *word)
         if (last == NULL || strlen(last) > WORD_MAX) {
             continue;
         }
-        size_t away = strlen(word) > 1 && strncmp(last, word, strlen(word)) == 0 ? 0 : distance(word, last);
+        size_t away = strlen(word) > 1 && strncmp(last, word, strlen(word)) == 0 ? 0 : edit_distance(word, last);
         if (away < best && away < strlen(word)) {
             best = away;
             found = last;
@@ -92,8 +92,8 @@ static const char *nearest(const char *group, const char *word)
     return found;
 }
 
-/* `lxc pull file`: the words of a command in the wrong order. NULL: they are not. */
-static const struct command *turned_round(const char *group, const char *word, const char *next)
+/* Finds a command whose two words were typed in the wrong order, as in `lxc pull file`. */
+static const struct command *find_swapped_command(const char *group, const char *word, const char *next)
 {
     if (next == NULL) {
         return NULL;
@@ -104,8 +104,8 @@ static const struct command *turned_round(const char *group, const char *word, c
     return found;
 }
 
-/* `covey evacuate`: what stands in a group. Appends each such command, unless there are too many to choose from. */
-static void named_elsewhere(const char *word, struct buf *out)
+/* Appends the commands of other groups that end with this word, as for `covey evacuate`, unless there are too many. */
+static void list_in_other_groups(const char *word, struct buf *out)
 {
     struct buf found = {0};
     size_t count = 0;
@@ -127,17 +127,17 @@ int command_unknown(const char *program, const char *group, const char *word, co
     for (size_t i = 0; i < sizeof(not_built) / sizeof(*not_built); i++) {
         const char *last = word_below(not_built[i], group);
         if (last != NULL && strcmp(last, word) == 0) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "\"%s%s%s %s\" is not built yet", program, space, group,
+            return error_set(err, STATUS_INVALID_ARGUMENT, "\"%s%s%s %s\" is not implemented", program, space, group,
                              word);
         }
     }
     struct buf meant = {0};
-    const struct command *turned = turned_round(group, word, next);
-    const char *near = nearest(group, word);
+    const struct command *turned = find_swapped_command(group, word, next);
+    const char *near = find_nearest_command(group, word);
     if (turned != NULL) {
         buf_printf(&meant, "\"%s\"", turned->path);
     } else {
-        named_elsewhere(word, &meant);
+        list_in_other_groups(word, &meant);
     }
     if (meant.len == 0 && near != NULL) {
         buf_printf(&meant, "\"%s\"", near);

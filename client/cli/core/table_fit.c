@@ -1,22 +1,22 @@
-/* Tables that are wider than the terminal: columns without any content are left out, then the widest ones become narrower and their cells get more lines.
- * Pure. */
+/* Fits a table to the terminal's width. Empty columns are dropped first. Then the widest columns are narrowed and their
+ * cells are wrapped. Pure. */
 #include "client/cli/core/output.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 enum {
-    NARROWEST = 6, /* a column is not made narrower */
-    FRAME = 3,     /* columns of the terminal that the border of a cell takes */
+    NARROWEST = 6, /* the minimum width of a column */
+    FRAME = 3,     /* terminal columns for a cell's border and padding */
 };
 
-/* Where a line may end: after what stands between words. */
+/* Whether a line may be broken after this character. */
 static bool ends_word(char c)
 {
     return strchr(" -/:,.", c) != NULL && c != '\0';
 }
 
-/* Bytes of the first `width` columns of a line, fewer when a word ends before. */
+/* Returns the number of bytes that fit into `width` columns, ending at a word boundary if possible. */
 static size_t line_part(const char *text, size_t len, size_t width)
 {
     size_t part = 0, after_word = 0;
@@ -34,7 +34,7 @@ static size_t line_part(const char *text, size_t len, size_t width)
     return len;
 }
 
-static char *wrap(const char *text, size_t width)
+static char *wrap_cell(const char *text, size_t width)
 {
     struct buf out = {0};
     buf_puts(&out, "");
@@ -78,7 +78,7 @@ static size_t sum_of(const size_t *widths, size_t columns)
     return sum;
 }
 
-/* Of the longest part that has no place to end a line. */
+/* Returns the width of the longest part that cannot be broken. */
 static size_t longest_part(const char *text)
 {
     size_t longest = 0, len = 0;
@@ -105,8 +105,9 @@ static size_t *longest_parts(const struct table *table)
     return parts;
 }
 
-/* Takes columns of the terminal from the widest until the table fits, or all are at their limit. limits NULL: NARROWEST for each. */
-static void narrow(size_t *widths, const size_t *limits, size_t columns, size_t width)
+/* Narrows the widest column until the table fits or all columns are at their limits. If `limits` is NULL, each limit is
+ * NARROWEST. */
+static void narrow_columns(size_t *widths, const size_t *limits, size_t columns, size_t width)
 {
     while (sum_of(widths, columns) > width) {
         size_t widest = columns;
@@ -132,15 +133,15 @@ struct table *table_fit(const struct table *table, size_t width)
         widths[i] = is_empty(table, i) ? 0 : widths[i];
     }
     size_t *parts = longest_parts(table);
-    narrow(widths, parts, table->columns, width);
-    narrow(widths, NULL, table->columns, width); /* words are broken only when it must be */
+    narrow_columns(widths, parts, table->columns, width);
+    narrow_columns(widths, NULL, table->columns, width); /* break words only if that is necessary */
     free(parts);
     struct table *out = xcalloc(1, sizeof(*out));
     char **headers = xcalloc(table->columns, sizeof(*headers));
     char **cells = xcalloc(table->columns, sizeof(*cells));
     for (size_t i = 0; i < table->columns; i++) {
         if (widths[i] > 0) {
-            headers[columns++] = wrap(table->headers[i], widths[i]);
+            headers[columns++] = wrap_cell(table->headers[i], widths[i]);
         }
     }
     table_init(out, (const char *const *)headers, columns);
@@ -149,7 +150,7 @@ struct table *table_fit(const struct table *table, size_t width)
         size_t at = 0;
         for (size_t i = 0; i < table->columns; i++) {
             if (widths[i] > 0) {
-                cells[at++] = wrap(table->cells[row * table->columns + i], widths[i]);
+                cells[at++] = wrap_cell(table->cells[row * table->columns + i], widths[i]);
             }
         }
         table_add_row(out, (const char *const *)cells);

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* A new list of the operations. */
+/* Returns a new array of the token operations. */
 static int read_tokens(struct cli *cli, struct covey_client *client, const struct token_kind *kind, json_t **tokens,
                        struct error *err)
 {
@@ -46,7 +46,7 @@ int tokens_print(struct cli *cli, struct covey_client *client, const struct toke
         const char *name = kind->name(metadata), *expires = json_text(metadata, "expiresAt");
         char *token, minute[CLI_SHORT_TIME_SIZE];
         if (kind->encode(operation, &token, ERROR_IGNORED) != STATUS_OK) {
-            continue; /* nobody could use it */
+            continue; /* the token could not be used */
         }
         if (kind->minutes) {
             cli_minute_time(expires, minute);

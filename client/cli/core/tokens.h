@@ -1,5 +1,5 @@
-/* Tokens that are not used yet: running operations of the server. What those for new members and for new clients have in common.
- * Main thread. */
+/* Lists and revokes unused join tokens and trust tokens. Each token is a running operation of the server. Main thread.
+ */
 #ifndef COVEY_CLI_TOKENS_H
 #define COVEY_CLI_TOKENS_H
 
@@ -8,14 +8,15 @@
 enum { TOKEN_NAME, TOKEN_TEXT, TOKEN_EXPIRES, TOKEN_KEYS };
 
 struct token_kind {
-    const char *(*name)(const json_t *metadata); /* whom it is for; NULL: the operation is no such token */
+    /* returns whom the token is for, or NULL for another kind of operation */
+    const char *(*name)(const json_t *metadata);
     int (*encode)(const json_t *operation, char **token, struct error *err);
     const char *keys[TOKEN_KEYS], *yaml_keys[TOKEN_KEYS];
-    bool minutes; /* its end is shown as people read it */
+    bool minutes; /* shows the expiry time in the short form */
 };
 
 int tokens_print(struct cli *cli, struct covey_client *client, const struct token_kind *kind, struct error *err);
-/* *found: false when there is none for this name. */
+/* Sets *found to false if there is no token for this name. */
 int tokens_revoke(struct cli *cli, struct covey_client *client, const struct token_kind *kind, const char *name,
                   bool *found, struct error *err);
 

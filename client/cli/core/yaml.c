@@ -1,8 +1,12 @@
-/* YAML text <-> JSON values, by libyaml. Reading: one document. A plain scalar becomes a value of another type only where its text can be had back from
- * that: true, false, null and integers as JSON writes them; all else (yes, 0755, 1e3, 2024-01-01) is the text that was written, and who knows the
- * field's type reads it (codec_from_written). Merge keys are applied: a map's own keys win. Refused: keys that are no scalars, NUL, more than
- * YAML_NODES_MAX values (aliases count each time they are used) and YAML_DEPTH_MAX levels; of equal keys the last counts, or they are refused.
- * Writing: block style, text in quotes where some reader would take it for something else. Pure. */
+/* Converts between YAML text and JSON values with libyaml. Pure.
+ *
+ * Reading accepts one document. A plain scalar gets a type other than string only if its text can be restored from the
+ * value: true, false, null, and integers as JSON writes them. Everything else (yes, 0755, 1e3, 2024-01-01) stays a
+ * string, which codec_from_written() interprets by the field's type. Merge keys are applied, and a map's own keys win.
+ * Keys that are not scalars, NUL bytes, more than YAML_NODES_MAX values (an alias counts each time it is used) and more
+ * than YAML_DEPTH_MAX levels are refused.
+ *
+ * Writing uses the block style, and quotes strings that some reader would take for another type. */
 #include "client/cli/core/yaml_json.h"
 #include <stdlib.h>
 #include <string.h>
@@ -13,7 +17,7 @@ enum { YAML_NODES_MAX = 100000, YAML_DEPTH_MAX = 64 };
 struct reader {
     yaml_document_t document;
     size_t nodes;
-    bool strict; /* equal keys are refused */
+    bool strict; /* repeated keys are refused */
     struct error *err;
 };
 
@@ -25,7 +29,7 @@ static int refuse_size(struct error *err)
                      YAML_DEPTH_MAX);
 }
 
-static json_t *refuse(struct reader *reader, const yaml_node_t *node, const char *rule)
+static json_t *refuse_node(struct reader *reader, const yaml_node_t *node, const char *rule)
 {
     error_set(reader->err, STATUS_INVALID_ARGUMENT, "yaml: line %zu: %s", node->start_mark.line + 1, rule);
     return NULL;
@@ -37,7 +41,7 @@ static bool plain_null(const char *text)
            strcmp(text, "NULL") == 0;
 }
 
-/* Digits that the number gives back as they are. */
+/* Whether the text is an integer that is written back in the same form. */
 static bool plain_integer(const char *text, int64_t *value)
 {
     const char *digits = text + (*text == '-');
@@ -51,7 +55,7 @@ static json_t *read_scalar(struct reader *reader, const yaml_node_t *node)
     const char *text = (const char *)node->data.scalar.value;
     int64_t value;
     if (strlen(text) != node->data.scalar.length)
-        return refuse(reader, node, "text with a NUL byte");
+        return refuse_node(reader, node, "text with a NUL byte");
     if (node->data.scalar.style == YAML_PLAIN_SCALAR_STYLE) {
         if (plain_null(text))
             return json_null();
@@ -61,7 +65,7 @@ static json_t *read_scalar(struct reader *reader, const yaml_node_t *node)
             return json_integer(value);
     }
     json_t *string = json_stringn(text, node->data.scalar.length);
-    return string ? string : refuse(reader, node, "invalid text");
+    return string ? string : refuse_node(reader, node, "invalid text");
 }
 
 static json_t *read_list(struct reader *reader, const yaml_node_t *node, int depth)
@@ -77,8 +81,8 @@ static json_t *read_list(struct reader *reader, const yaml_node_t *node, int dep
     return list;
 }
 
-/* What stands behind `<<`, a map or a list of maps: keys that are not there yet are added. */
-static bool merge(struct reader *reader, json_t *object, int id, int depth)
+/* Applies the value of `<<`, a map or a list of maps: adds the keys that are missing. */
+static bool merge_keys(struct reader *reader, json_t *object, int id, int depth)
 {
     const yaml_node_t *node = yaml_document_get_node(&reader->document, id);
     json_t *read = read_node(reader, id, depth);
@@ -88,7 +92,7 @@ static bool merge(struct reader *reader, json_t *object, int id, int depth)
     json_array_foreach(maps, index, map) good =
         good && json_is_object(map) && json_object_update_missing(object, map) == 0;
     if (read && !good)
-        refuse(reader, node, "map merge requires map or sequence of maps as the value");
+        refuse_node(reader, node, "map merge requires map or sequence of maps as the value");
     json_decref(maps);
     json_decref(read);
     return good;
@@ -98,17 +102,17 @@ static bool read_pair(struct reader *reader, json_t *object, const yaml_node_pai
 {
     const yaml_node_t *key = yaml_document_get_node(&reader->document, pair->key);
     if (key->type != YAML_SCALAR_NODE)
-        return refuse(reader, key, "a key must be a scalar");
+        return refuse_node(reader, key, "a key must be a scalar");
     const char *name = (const char *)key->data.scalar.value;
     if (strlen(name) != key->data.scalar.length)
-        return refuse(reader, key, "key with a NUL byte");
+        return refuse_node(reader, key, "key with a NUL byte");
     if (reader->strict && json_object_get(object, name)) {
         error_set(reader->err, STATUS_INVALID_ARGUMENT,
                   "yaml: unmarshal errors: line %zu: key \"%s\" already set in map", key->start_mark.line + 1, name);
         return false;
     }
     json_t *value = read_node(reader, pair->value, depth + 1);
-    return value && (json_object_set_new(object, name, value) == 0 || refuse(reader, key, "invalid key"));
+    return value && (json_object_set_new(object, name, value) == 0 || refuse_node(reader, key, "invalid key"));
 }
 
 static bool is_merge_key(struct reader *reader, int id)
@@ -126,7 +130,7 @@ static json_t *read_map(struct reader *reader, const yaml_node_t *node, int dept
     for (const yaml_node_pair_t *pair = start; pair < end && good; pair++)
         good = is_merge_key(reader, pair->key) || read_pair(reader, object, pair, depth);
     for (const yaml_node_pair_t *pair = start; pair < end && good; pair++)
-        good = !is_merge_key(reader, pair->key) || merge(reader, object, pair->value, depth + 1);
+        good = !is_merge_key(reader, pair->key) || merge_keys(reader, object, pair->value, depth + 1);
     if (good)
         return object;
     json_decref(object);
@@ -150,7 +154,7 @@ static json_t *read_node(struct reader *reader, int id, int depth)
     }
 }
 
-/* Found out before the loader sees it, whose time grows with the square of the levels. */
+/* Checks the depth before loading, because the loader's time grows with its square. */
 static bool is_too_deep(const char *text, size_t len)
 {
     yaml_parser_t parser;
@@ -244,16 +248,16 @@ static yaml_scalar_style_t text_style(const char *text)
     return YAML_PLAIN_SCALAR_STYLE;
 }
 
-static void emit(yaml_emitter_t *emitter, yaml_event_t *event)
+static void emit_event(yaml_emitter_t *emitter, yaml_event_t *event)
 {
-    covey_assert(yaml_emitter_emit(emitter, event)); /* our own sequence of events, an output that cannot fail */
+    covey_assert(yaml_emitter_emit(emitter, event)); /* the events are valid, and the output cannot fail */
 }
 
 static void write_scalar(yaml_emitter_t *emitter, const char *text, yaml_scalar_style_t style)
 {
     yaml_event_t event;
     yaml_scalar_event_initialize(&event, NULL, NULL, (const unsigned char *)text, (int)strlen(text), 1, 1, style);
-    emit(emitter, &event);
+    emit_event(emitter, &event);
 }
 
 static void write_value(yaml_emitter_t *emitter, const json_t *value)
@@ -265,7 +269,7 @@ static void write_value(yaml_emitter_t *emitter, const json_t *value)
         bool empty = json_object_size(value) == 0;
         yaml_mapping_start_event_initialize(&event, NULL, NULL, 1,
                                             empty ? YAML_FLOW_MAPPING_STYLE : YAML_BLOCK_MAPPING_STYLE);
-        emit(emitter, &event);
+        emit_event(emitter, &event);
         const char *key;
         json_t *item;
         json_object_foreach((json_t *)value, key, item)
@@ -274,19 +278,19 @@ static void write_value(yaml_emitter_t *emitter, const json_t *value)
             write_value(emitter, item);
         }
         yaml_mapping_end_event_initialize(&event);
-        emit(emitter, &event);
+        emit_event(emitter, &event);
         return;
     }
     case JSON_ARRAY: {
         bool empty = json_array_size(value) == 0;
         yaml_sequence_start_event_initialize(&event, NULL, NULL, 1,
                                              empty ? YAML_FLOW_SEQUENCE_STYLE : YAML_BLOCK_SEQUENCE_STYLE);
-        emit(emitter, &event);
+        emit_event(emitter, &event);
         size_t index;
         json_t *item;
         json_array_foreach(value, index, item) write_value(emitter, item);
         yaml_sequence_end_event_initialize(&event);
-        emit(emitter, &event);
+        emit_event(emitter, &event);
         return;
     }
     case JSON_STRING:
@@ -315,13 +319,13 @@ void yaml_write(const json_t *value, struct buf *out)
     yaml_emitter_set_width(&emitter, -1);
     yaml_emitter_set_unicode(&emitter, 1);
     yaml_stream_start_event_initialize(&event, YAML_UTF8_ENCODING);
-    emit(&emitter, &event);
+    emit_event(&emitter, &event);
     yaml_document_start_event_initialize(&event, NULL, NULL, NULL, 1);
-    emit(&emitter, &event);
+    emit_event(&emitter, &event);
     write_value(&emitter, value);
     yaml_document_end_event_initialize(&event, 1);
-    emit(&emitter, &event);
+    emit_event(&emitter, &event);
     yaml_stream_end_event_initialize(&event);
-    emit(&emitter, &event);
+    emit_event(&emitter, &event);
     yaml_emitter_delete(&emitter);
 }

@@ -65,17 +65,20 @@
 {"file delete", "rm", "[<remote>:]<instance>/<path>...", 1, -1, "",
  "Delete files, symbolic links and empty directories in an instance", run_file_delete,
  .examples = "covey file delete web/tmp/old.log"},
-{"file mount", "", "[<remote>:]<instance>[/<path>] <target path>", 2, 2, "",
- "Mount the files of an instance on this machine", run_file_mount,
+{"file mount", "", "[<remote>:]<instance>[/<path>] [<directory>]", 1, 2, "listen,no-auth,auth-user",
+ "Mount the files of an instance, or serve them by SFTP", run_file_mount,
  .description = "Mounts the instance's file system with sshfs, which must be installed. The command runs until the "
-                "directory is unmounted.",
- .examples = "covey file mount web/var/www /mnt/www"},
+                "directory is unmounted.\n"
+                "Without a directory, the command runs an SSH server for SFTP clients until it is interrupted. It "
+                "prints the server's address, a user name and a random password.",
+ .examples = "covey file mount web/var/www /mnt/www\n"
+             "covey file mount web --listen 127.0.0.1:2222"},
 {"start", "", "[<remote>:]<instance>...", 0, -1, "all,timeout,stateless-start,console",
  "Start instances", run_start,
  .description = "A frozen instance is resumed.",
  .examples = "covey start web db\n"
              "covey start --all"},
-{"stop", "", "[<remote>:]<instance>...", 0, -1, "force,all,timeout,stateful",
+{"stop", "", "[<remote>:]<instance>...", 0, -1, "force,all,timeout,stateful,console",
  "Stop instances", run_stop,
  .description = "Asks each instance to shut down and waits for it. With --force, its processes are killed instead. "
                 "An ephemeral instance is deleted when it stops.",

@@ -41,7 +41,7 @@ type cloud struct {
 	operations covey.OperationsClient
 }
 
-// done waits for long work; its failure is an error here.
+// done waits for an operation and treats its failure as an error.
 func (c cloud) done(operation *covey.Operation, err error) *covey.Operation {
 	must(err)
 	ended, err := c.operations.WaitOperation(c, &covey.WaitOperationRequest{Id: operation.Id})
@@ -52,7 +52,7 @@ func (c cloud) done(operation *covey.Operation, err error) *covey.Operation {
 	return ended
 }
 
-// attach opens one stream of a command, sends data and its end, and returns what comes.
+// attach opens one stream of a command, sends data, closes the input and returns the output.
 func (c cloud) attach(operation *covey.Operation, stream string, data []byte) string {
 	both, err := c.operations.Connect(c)
 	must(err)
@@ -90,7 +90,7 @@ func main() {
 
 	events, err := covey.NewEventsClient(connection).Watch(c, &covey.WatchRequest{Type: "lifecycle"})
 	must(err)
-	_, err = events.Recv() // an empty one: from here on none is missed
+	_, err = events.Recv() // an empty event confirms the watch; no later event is missed
 	must(err)
 	source := &covey.InstanceSource{Type: "image", Alias: image}
 	c.done(instances.CreateInstance(c, &covey.CreateInstanceRequest{Name: name, Source: source}))

@@ -19,14 +19,14 @@ const operations = client("Operations");
 const call = (service, method, request) =>
   new Promise((resolve, reject) => service[method](request, (error, answer) => (error ? reject(error) : resolve(answer))));
 
-// Waits for long work; its failure is an error here.
+// Waits for an operation and throws if it fails.
 async function done(operation) {
   const ended = await call(operations, "WaitOperation", { id: operation.id });
   if (ended.err) throw new Error(ended.err);
   return ended;
 }
 
-// One stream of a command: sends `data` and its end, gives what comes.
+// Opens one stream of a command, sends `data`, closes the input and returns the output.
 function attach(operation, stream, data) {
   return new Promise((resolve, reject) => {
     const both = operations.Connect();
@@ -46,7 +46,7 @@ console.log("before:", ...found.instances.map((one) => one.name));
 const events = client("Events").Watch({ type: "lifecycle" });
 events.on("error", () => {}); // cancelled below
 const actions = events[Symbol.asyncIterator]();
-await actions.next(); // an empty one: from here on none is missed
+await actions.next(); // an empty event confirms the watch; no later event is missed
 await done(await call(instances, "CreateInstance", { name, source: { type: "image", alias: image } }));
 await done(await call(instances, "UpdateInstanceState", { name, action: "start" }));
 for (let action = ""; action !== "instance-started"; ) {

@@ -24,7 +24,7 @@ def kill_under_command(member, name):
         assert run.stdout.readline() == "ready\n"
         member.kill()
         _, error = run.communicate(timeout=10)
-        assert run.returncode == 1 and "connection to the server broke off" in error, (run.returncode, error)
+        assert run.returncode == 1 and "connection to the server was lost" in error, (run.returncode, error)
 
 
 def ends_while_nobody_looks(cluster, member, name):

@@ -1,0 +1,27 @@
+/* A client of the REST API, for `covey query` and for LXD and Incus servers, which have no gRPC API. */
+#ifndef COVEY_CLI_CORE_REST_H
+#define COVEY_CLI_CORE_REST_H
+
+#include "client/cli/core/cli.h"
+
+struct rest;
+
+/* Prepares requests to a remote, or to the local socket if the remote is "local". NULL means the default remote.
+ * Returns NULL on error. */
+struct rest *rest_open(struct cli *cli, const char *remote, struct error *err);
+/* Prepares requests to "host:port", with the client's certificate. The server must present `certificate` (PEM). */
+struct rest *rest_open_address(const char *address, const char *certificate, struct error *err);
+void rest_close(struct rest *rest); /* accepts NULL */
+/* Returns the PEM certificate that a server presents, without verifying it. The caller frees *certificate. */
+int rest_server_certificate(const char *address, int64_t timeout_ms, char **certificate, struct error *err);
+
+/* Sends a request and appends the body of the response to `out`. `method` NULL means GET, and `body` may be NULL. An
+ * error response of the server becomes the error. */
+int rest_send(struct rest *rest, const char *method, const char *path, const char *body, struct buf *out,
+              struct error *err);
+/* Like rest_send(), with JSON. Consumes `body`. The caller owns *response, the whole response, which is NULL on error.
+ * `response` may be NULL. */
+int rest_call(struct rest *rest, const char *method, const char *path, json_t *body, json_t **response,
+              struct error *err);
+
+#endif
