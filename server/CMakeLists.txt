@@ -2,7 +2,6 @@
 include(model/model.cmake)
 include(agent/agent.cmake)
 include(helpers/helpers.cmake)
-target_sources(covey_helper PRIVATE model/expiry.c model/key_table.c)
 include(daemon.cmake)
 include(lib/starlark/starlark.cmake)
 include(helpers/scriptlet/scriptlet.cmake)

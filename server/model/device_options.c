@@ -252,10 +252,14 @@ static const struct config_key none_rows[] = {TYPE_OPTION, USER_KEYS};
 static const struct key_table none_options = {OPTION_ROWS(none_rows)};
 
 static const struct config_key disk_rows[] = {
-    {"path", &inner_path, NULL, KEY_LIVE, "Mount point in the instance; `/` for the root disk.", .required = true},
+    {"path", &inner_path, NULL, KEY_LIVE,
+     "Mount point in the instance; `/` for the root disk. While the instance runs, only the size and the limits of its "
+     "root disk can change.",
+     .required = true},
     {"source", &inner_path, NULL, KEY_LIVE,
      "A file or directory of the host (bind mount), a custom volume of `pool`, or `tmpfs:`."},
-    {"pool", &any_string, NULL, KEY_LIVE, "Storage pool of the root disk or of the custom volume."},
+    {"pool", &any_string, NULL, KEY_LIVE,
+     "Storage pool of the root disk or of the custom volume. To change the pool of a root disk, move the instance."},
     {"size", &byte_size, NULL, KEY_LIVE, "Size limit of the root disk or of a tmpfs."},
     {"size.state", &byte_size, NULL, KEY_IGNORED, "Accepted but ignored (virtual machines)."},
     {"limits.read", &disk_rate, NULL, KEY_LIVE,

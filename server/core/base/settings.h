@@ -70,7 +70,7 @@ int spec_replace(struct sql *sql, const char *noun, int64_t id, const struct spe
  * `Unknown configuration key: K`, `Invalid value for a boolean "x"`, `Invalid devices: Device validation failed for "NAME": …`. */
 int config_check(const struct settings *config, bool profile, struct error *err);
 int device_set_check(const struct device_set *devices, bool need_root, struct error *err);
-/* Refuses devices that are not built yet, and those that cannot work. Those of `before` (NULL: none) stay as they are: older versions stored them. */
+/* Refuses devices that are not implemented, and those that cannot work. Those of `before` (NULL: none) stay as they are: older versions stored them. */
 int device_set_supported(const struct device_set *before, const struct device_set *devices, struct error *err);
 /* Refuses only devices that this version does not implement. */
 int device_set_implemented(const struct device_set *devices, struct error *err);
