@@ -2,7 +2,8 @@
  * translated inside the bridge and has to leave by the port that it came from. The mode also reflects broadcasts, so
  * only ports that need it get it. Any thread. */
 #include "device_parts.h"
-#include "server/agent/network/network_private.h"
+#include "server/agent/network/networks.h"
+#include "server/agent/registry/registry.h"
 #include "server/agent/system/sysfs.h"
 
 #include <errno.h>
@@ -20,12 +21,10 @@ static bool bridges_use_netfilter(void)
     return used;
 }
 
-static bool is_nat_target(const struct networks *networks, const json_t *parts, const json_t *nic)
+static bool is_nat_target(struct host *host, const json_t *parts, const json_t *nic)
 {
-    for (size_t i = 0; networks->rules != NULL && i < networks->rules->n_forwards; i++) {
-        if (str_eq(networks->rules->forwards[i]->network, part_text(nic, "parent"))) {
-            return true;
-        }
+    if (networks__has_forwards(host, part_text(nic, "parent"))) {
+        return true;
     }
     for (size_t i = 0; i < json_array_size(parts); i++) {
         const json_t *part = json_array_get(parts, i);
@@ -52,15 +51,17 @@ static void set_mode(const char *port, bool on)
 
 void hairpin__apply(struct host *host, const char *key)
 {
-    pthread_mutex_lock(&host->networks->lock); /* orders a change of the forwards and one of the record */
+    /* A change of the forwards and a change of the record both end here, and the later one must win. */
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+    pthread_mutex_lock(&lock);
     json_t *parts = devices__recorded(host, key, "now");
     for (size_t i = 0; i < json_array_size(parts); i++) {
         const json_t *nic = json_array_get(parts, i);
         if (parts__kind(nic) == &nic_part && str_eq(part_text(nic, "type"), "bridged")) {
-            set_mode(part_text(nic, "host_name"), is_nat_target(host->networks, parts, nic) && bridges_use_netfilter());
+            set_mode(part_text(nic, "host_name"), is_nat_target(host, parts, nic) && bridges_use_netfilter());
         }
     }
-    pthread_mutex_unlock(&host->networks->lock);
+    pthread_mutex_unlock(&lock);
     json_decref(parts);
 }
 

@@ -1,17 +1,19 @@
-/* From a device of type nic, or infiniband, to its parts: where it attaches, what it is called, what it has inside. */
+/* Translates a device of type nic or infiniband into its parts: its parent, its names, and its addresses. */
+#include "devices.h"
+#include "nic_script.h"
+#include "server/agent/network/networks.h"
+#include "server/agent/system/host_context.h"
+#include "server/agent/system/sysfs.h"
+#include "server/agent/system/tools.h"
 #include "server/model/device_options.h"
 #include "server/model/device_rules.h"
-#include "devices.h"
-#include "server/agent/network/network_private.h"
-#include "nic_script.h"
-#include "server/agent/system/sysfs.h"
 #include <net/if.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-/* Ports of a bridge can be in VLANs only when that looks at them. */
+/* The ports of a bridge can have VLANs only if the bridge filters them. */
 static int check_vlans(const struct device_view *view, const struct device *device, const char *bridge,
                        struct error *err)
 {
@@ -28,7 +30,7 @@ static int check_vlans(const struct device_view *view, const struct device *devi
                           device->name, bridge);
 }
 
-/* Where a NIC attaches: by its own options, or as the managed network that it names says. */
+/* Finds where a NIC attaches, from its own options or from the managed network that it names. */
 static int find_parent(const struct device_view *view, const struct device *device, struct network_nic *out,
                        struct error *err)
 {
@@ -43,14 +45,14 @@ static int find_parent(const struct device_view *view, const struct device *devi
         snprintf(out->mtu, sizeof out->mtu, "%s", mtu != NULL ? mtu : "");
     }
     const char *vlan = device_get(device, "vlan");
-    if (vlan != NULL && !str_eq(out->kind, "bridged")) { /* there it is a matter of the port */
+    if (vlan != NULL && !str_eq(out->kind, "bridged")) { /* On a bridge, the VLAN is set on the port. */
         snprintf(out->vlan, sizeof out->vlan, "%s", vlan);
         out->gvrp = devices__flag(device, "gvrp", false);
     }
     if (out->parent[0] == '\0') {
         return STATUS_OK;
     }
-    /* A physical one that the container has is not on the host. */
+    /* A physical parent is missing from the host while the container has it. */
     const json_t *now = devices__now(view, device->name, nic_part.name);
     bool taken = now != NULL && str_eq(out->kind, "physical") && str_eq(part_text(now, "parent"), out->parent);
     if (!taken && !tool__interface(out->parent)) {
@@ -100,7 +102,7 @@ static void add_first_name(const struct device_view *view, const struct device *
     json_object_set_new(part, "first_name", json_sprintf("veth%.11s", digest));
 }
 
-/* Attaches to a VLAN of the parent: a part of its own, before the interface. */
+/* Makes the NIC attach to a VLAN of its parent. The VLAN is a separate part that comes before the NIC. */
 static int add_vlan(struct device_view *view, const struct device *device, struct network_nic *at, struct error *err)
 {
     const bool forwards = str_eq(at->kind, "routed") || str_eq(at->kind, "ipvlan");
@@ -110,7 +112,7 @@ static int add_vlan(struct device_view *view, const struct device *device, struc
     }
     if (strlen(name) >= IF_NAMESIZE) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Failed to start device \"%s\": \"%s\" is too long for an interface", device->name, name);
+                         "Failed to start device \"%s\": \"%s\" is too long for an interface name", device->name, name);
     }
     json_array_append_new(view->parts, json_pack("{s:s, s:s, s:s, s:s, s:s, s:b, s:b}", "device", device->name, "kind",
                                                  vlan_part.name, "parent", at->parent, "name", name, "id", at->vlan,
@@ -119,12 +121,12 @@ static int add_vlan(struct device_view *view, const struct device *device, struc
     return STATUS_OK;
 }
 
-/* What the device says, or a choice that was made before: for an earlier start, or for what runs now. */
-static const char *chosen(const struct device_view *view, const struct device *device, const char *key)
+/* Returns the device's option, or else the value that was chosen for an earlier start or for the running NIC. */
+static const char *configured_or_chosen(const struct device_view *view, const struct device *device, const char *key)
 {
     const char *value = device_get(device, key);
     const json_t *now = devices__now(view, device->name, nic_part.name);
-    if (value == NULL && !str_eq(key, "host_name")) { /* that one is new at each start */
+    if (value == NULL && !str_eq(key, "host_name")) { /* Each start chooses a new host_name. */
         value = config__get(view->spec, arena_printf(view->arena, "volatile.%s.%s", device->name, key));
     }
     return value == NULL && *part_text(now, key) != '\0' ? part_text(now, key) : value;
@@ -142,14 +144,14 @@ static bool is_name_used(const struct device_view *view, const char *name)
     }
     for (i = 0; i < view->count; i++) {
         if (str_eq(device_get(&view->devices[i], "type"), "nic") &&
-            str_eq(chosen(view, &view->devices[i], "name"), name)) {
+            str_eq(configured_or_chosen(view, &view->devices[i], "name"), name)) {
             return true;
         }
     }
     return false;
 }
 
-static const char *free_name(const struct device_view *view)
+static const char *find_free_name(const struct device_view *view)
 {
     for (unsigned i = 0;; i++) {
         const char *name = arena_printf(view->arena, "eth%u", i);
@@ -159,13 +161,13 @@ static const char *free_name(const struct device_view *view)
     }
 }
 
-/* What the interface has inside from the start: only where no DHCP server may answer. */
+/* Adds the addresses and gateways that a routed or ipvlan NIC has from the start, because it cannot use DHCP. */
 static void add_inside(json_t *part, const struct device *device, const char *type)
 {
     static const struct {
-        const char *addresses, *gateway, *host, *length, *length_l2, *way, *device;
-    } families[] = {{"ipv4.address", "ipv4.gateway", "ipv4.host_address", "32", "24", "169.254.0.1", "0.0.0.0"},
-                    {"ipv6.address", "ipv6.gateway", "ipv6.host_address", "128", "64", "fe80::1", "::"}};
+        const char *addresses, *gateway, *host, *length, *length_l2, *device;
+    } families[] = {{"ipv4.address", "ipv4.gateway", "ipv4.host_address", "32", "24", "0.0.0.0"},
+                    {"ipv6.address", "ipv6.gateway", "ipv6.host_address", "128", "64", "::"}};
     json_t *inside = json_array(), *gateways = json_array();
     const bool l2 = str_eq(device_get(device, "mode"), "l2");
     for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
@@ -174,7 +176,7 @@ static void add_inside(json_t *part, const struct device *device, const char *ty
         if (addresses == NULL || str_eq(addresses, "none")) {
             continue;
         }
-        for (const char *at = addresses; network__item(&at, item, sizeof item);) {
+        for (const char *at = addresses; config__next_item(&at, item, sizeof item);) {
             const char *length = l2 ? families[i].length_l2 : families[i].length;
             json_array_append_new(inside,
                                   strchr(item, '/') != NULL ? json_string(item) : json_sprintf("%s/%s", item, length));
@@ -183,7 +185,7 @@ static void add_inside(json_t *part, const struct device *device, const char *ty
         if (l2 && gateway != NULL && strpbrk(gateway, ".:") != NULL) {
             json_array_append_new(gateways, json_string(gateway));
         } else if (!l2 && !str_eq(gateway, "none")) {
-            const char *way = host != NULL ? host : families[i].way;
+            const char *way = key_value(&nic_options, families[i].host, host);
             json_array_append_new(gateways, json_string(str_eq(type, "ipvlan") ? families[i].device : way));
         }
     }
@@ -194,7 +196,7 @@ static void add_inside(json_t *part, const struct device *device, const char *ty
     json_object_set_new(part, "gateways", gateways);
 }
 
-/* Addresses that nobody else on the parent's network may have. */
+/* Lists the addresses that must be unused on the parent's network. */
 static json_t *list_probed(const struct device *device, const char *type)
 {
     static const char *const families[][2] = {{"ipv4.address", "ipv4.neighbor_probe"},
@@ -203,15 +205,16 @@ static json_t *list_probed(const struct device *device, const char *type)
     for (size_t i = 0; i < 2 && str_eq(type, "routed"); i++) {
         char item[64];
         const char *at = device_get(device, families[i][0]);
-        while (at != NULL && !str_eq(at, "none") && devices__flag(device, families[i][1], true) &&
-               network__item(&at, item, sizeof item)) {
+        while (at != NULL && !str_eq(at, "none") &&
+               key_bool(&nic_options, families[i][1], device_get(device, families[i][1])) &&
+               config__next_item(&at, item, sizeof item)) {
             json_array_append_new(list, json_string(item));
         }
     }
     return list;
 }
 
-/* Packets for others pass the host only when it forwards there. */
+/* A routed NIC needs forwarding on its parent. */
 static int check_forwarding(const struct device *device, const char *parent, struct error *err)
 {
     static const struct {
@@ -226,7 +229,7 @@ static int check_forwarding(const struct device *device, const char *parent, str
         if (addresses == NULL || str_eq(addresses, "none")) {
             continue;
         }
-        snprintf(path, sizeof path, switches[i].path, parent); /* one of the texts above */
+        snprintf(path, sizeof path, switches[i].path, parent); /* The format is from the table above. */
         snprintf(name, sizeof name, "/proc/sys/net/%s", path);
         bool on = file_read(name, 16, &text, ERROR_IGNORED) == STATUS_OK && text.data != NULL && text.data[0] == '1';
         buf_free(&text);
@@ -264,7 +267,8 @@ static int add_script(const struct device_view *view, const struct device *devic
     return status;
 }
 
-/* Filters need to know the addresses of the interface: those that the device does not say are its network's to give. NULL: an error. */
+/* Filters need the NIC's addresses. Returns a copy of the device with the missing ones added by its network, or NULL
+ * with an error. */
 static const struct device *with_addresses(const struct device_view *view, const struct device *device,
                                            const char *network, const char *hwaddr, struct error *err)
 {
@@ -308,19 +312,20 @@ int nics__describe(struct device_view *view, const struct device *device, struct
         return (int)err->code;
     }
     const bool pair = nic_is_pair(at.kind);
-    const bool own = str_eq(at.kind, "physical") || str_eq(at.kind, "ipvlan"); /* it has a hardware address already */
-    const char *name = chosen(view, device, "name"), *hwaddr = device_get(device, "hwaddr"),
-               *host_name = chosen(view, device, "host_name");
+    /* These keep the parent's MAC address. */
+    const bool own = str_eq(at.kind, "physical") || str_eq(at.kind, "ipvlan");
+    const char *name = configured_or_chosen(view, device, "name"), *hwaddr = device_get(device, "hwaddr"),
+               *host_name = configured_or_chosen(view, device, "host_name");
     if (device_get(device, "name") == NULL) {
-        name = name != NULL ? name : free_name(view);
+        name = name != NULL ? name : find_free_name(view);
         devices__decide(view, device->name, "name", name);
     } else {
-        devices__decide(view, device->name, "name", NULL); /* of a time when it was not said */
+        devices__decide(view, device->name, "name", NULL); /* Remove an earlier automatic name. */
     }
     if (hwaddr != NULL) {
         devices__decide(view, device->name, "hwaddr", NULL);
     } else if (!own) {
-        hwaddr = chosen(view, device, "hwaddr");
+        hwaddr = configured_or_chosen(view, device, "hwaddr");
         /* Earlier versions stored any text, and the value goes into scripts and dnsmasq's files. */
         hwaddr = hwaddr != NULL && device_is_mac(hwaddr) ? hwaddr : nics__random_address(view->arena, "00:16:3e");
         devices__decide(view, device->name, "hwaddr", hwaddr);
@@ -331,7 +336,7 @@ int nics__describe(struct device_view *view, const struct device *device, struct
         host_name = arena_printf(view->arena, "veth%s", hex);
     }
     devices__decide(view, device->name, "host_name", pair ? host_name : at.parent);
-    const bool bridged = str_eq(at.kind, "bridged"); /* clients also name a managed bridge as a parent */
+    const bool bridged = str_eq(at.kind, "bridged"); /* A managed bridge may also be named as `parent`. */
     if (bridged && (device = with_addresses(view, device, at.parent, hwaddr, err)) == NULL) {
         return (int)err->code;
     }

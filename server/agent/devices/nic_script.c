@@ -1,5 +1,7 @@
-/* See nic_script.h. Limits on what comes in are a queue; on what goes out, and all filters, a table of nftables at the interface's entry. */
+/* See nic_script.h. The ingress limit is a queueing discipline. The egress limit and all filters are an nftables table
+ * on the ingress hook of the host's end. */
 #include "nic_script.h"
+#include "server/agent/system/specs.h"
 #include <arpa/inet.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -21,7 +23,7 @@ static bool is_on(const struct nic_setup *setup, const char *key)
     return value != NULL && parse_bool(value, &on) == 0 && on;
 }
 
-static int64_t rate(const struct nic_setup *setup, const char *key)
+static int64_t get_rate(const struct nic_setup *setup, const char *key)
 {
     int64_t bits = 0;
     const char *value = device_get(setup->device, "limits.max");
@@ -29,19 +31,9 @@ static int64_t rate(const struct nic_setup *setup, const char *key)
     return value != NULL && rate_parse(value, &bits) == 0 ? bits : 0;
 }
 
-/* The next item of a list with commas. */
-static bool next_item(const char **at, char *out, size_t size)
-{
-    *at += strspn(*at, ", ");
-    size_t length = strcspn(*at, ", ");
-    snprintf(out, size, "%.*s", (int)(length < size ? length : 0), *at);
-    *at += length;
-    return length > 0;
-}
-
 /* ---- filters ---- */
 
-/* Frames with another sender's address; neighbours are told of it in the packets, too. */
+/* Drops frames with another source MAC address, also inside ARP packets and neighbour advertisements. */
 static void filter_hardware(const struct nic_setup *setup, struct buf *rules)
 {
     char digits[13];
@@ -53,7 +45,8 @@ static void filter_hardware(const struct nic_setup *setup, struct buf *rules)
                mac, mac, digits);
 }
 
-/* Calls `add` for the networks that are routed to the interface: the container may send from there, too. False: one of them is all there is. */
+/* Calls `add` for each subnet that is routed to the NIC, because the container may also send from those. Returns false
+ * if one of them is the default route. */
 static bool for_routes(const struct nic_setup *setup, const char *family, struct buf *rules, const char *field,
                        void (*add)(struct buf *rules, const char *field, const char *route))
 {
@@ -61,7 +54,8 @@ static bool for_routes(const struct nic_setup *setup, const char *family, struct
     for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
         char key[32], item[64];
         snprintf(key, sizeof key, "%s.%s", family, kinds[i]);
-        for (const char *at = device_get(setup->device, key); at != NULL && next_item(&at, item, sizeof item);) {
+        for (const char *at = device_get(setup->device, key);
+             at != NULL && config__next_item(&at, item, sizeof item);) {
             if (str_eq(strchr(item, '/'), "/0")) {
                 return false;
             }
@@ -71,7 +65,7 @@ static bool for_routes(const struct nic_setup *setup, const char *family, struct
     return true;
 }
 
-static void add_other(struct buf *rules, const char *field, const char *route)
+static void add_exception(struct buf *rules, const char *field, const char *route)
 {
     buf_printf(rules, " %s != %s", field, route);
 }
@@ -88,15 +82,15 @@ static void filter_ipv4(const struct nic_setup *setup, struct buf *rules)
     for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
         struct buf rule = {0};
         buf_printf(&rule, "%s%s != %s", i == 0 ? "ether type arp arp saddr ip != 0.0.0.0 " : "", fields[i], address);
-        if (for_routes(setup, "ipv4", &rule, fields[i], add_other)) {
+        if (for_routes(setup, "ipv4", &rule, fields[i], add_exception)) {
             buf_printf(rules, "%s drop\n", rule.data);
         }
         buf_free(&rule);
     }
 }
 
-/* The address that a neighbour is told of lies 8 bytes into the message: its first bits as a number. */
-static void add_other_target(struct buf *rules, const char *field, const char *route)
+/* The target of a neighbour advertisement starts at byte 8. The rule compares its prefix as a number. */
+static void add_target_exception(struct buf *rules, const char *field, const char *route)
 {
     char address[64], digits[33];
     uint8_t bytes[16] = {0}, shifted[16] = {0};
@@ -122,10 +116,10 @@ static void filter_ipv6(const struct nic_setup *setup, struct buf *rules)
     char *own = xasprintf("%s/128", address);
     buf_puts(rules, "icmpv6 type { nd-router-advert, nd-redirect } drop\n");
     buf_puts(&targets, "icmpv6 type nd-neighbor-advert @th,64,16 != 0xfe80");
-    add_other_target(&targets, NULL, own);
+    add_target_exception(&targets, NULL, own);
     buf_printf(&senders, "ip6 saddr != :: ip6 saddr != fe80::/10 ip6 saddr != %s", address);
-    if (for_routes(setup, "ipv6", &targets, NULL, add_other_target) &&
-        for_routes(setup, "ipv6", &senders, "ip6 saddr", add_other)) {
+    if (for_routes(setup, "ipv6", &targets, NULL, add_target_exception) &&
+        for_routes(setup, "ipv6", &senders, "ip6 saddr", add_exception)) {
         buf_printf(rules, "%s drop\n%s drop\n", targets.data, senders.data);
     }
     free(own);
@@ -136,7 +130,7 @@ static void filter_ipv6(const struct nic_setup *setup, struct buf *rules)
 static void add_table(const struct nic_setup *setup, struct buf *up, struct buf *down)
 {
     struct buf rules = {0};
-    int64_t bits = rate(setup, "limits.egress");
+    int64_t bits = get_rate(setup, "limits.egress");
     if (setup->priority != NULL) {
         buf_printf(&rules, "meta priority set 0:%s\n", setup->priority);
     }
@@ -168,7 +162,7 @@ static void add_table(const struct nic_setup *setup, struct buf *up, struct buf 
 
 /* ---- the rest ---- */
 
-/* The port's VLANs; otherwise it is in the usual one of its bridge. */
+/* Sets the port's VLANs. Without any, the port is in the bridge's default VLAN. */
 static void add_vlans(const struct nic_setup *setup, struct buf *up, struct buf *down)
 {
     const char *vlan = device_get(setup->device, "vlan"), *tagged = device_get(setup->device, "vlan.tagged");
@@ -185,7 +179,7 @@ static void add_vlans(const struct nic_setup *setup, struct buf *up, struct buf 
         buf_printf(up, "bridge vlan add dev '%s' vid %s pvid untagged\n", setup->interface, vlan);
         buf_printf(down, "bridge vlan del dev '%s' vid %s || true\n", setup->interface, vlan);
     }
-    while (tagged != NULL && next_item(&tagged, item, sizeof item)) {
+    while (tagged != NULL && config__next_item(&tagged, item, sizeof item)) {
         buf_printf(up, "bridge vlan add dev '%s' vid %s\n", setup->interface, item);
         buf_printf(down, "bridge vlan del dev '%s' vid %s || true\n", setup->interface, item);
     }
@@ -201,13 +195,13 @@ static void add_routes(const struct nic_setup *setup, const char *family, const 
     char key[32], item[64];
     snprintf(key, sizeof key, "ipv%s.%s", family + 1, option);
     const char *at = device_get(setup->device, key);
-    while (at != NULL && next_item(&at, item, sizeof item)) {
+    while (at != NULL && config__next_item(&at, item, sizeof item)) {
         buf_printf(up, "ip %s route replace %s dev '%s'\n", family, item, through);
         buf_printf(down, "ip %s route del %s dev '%s' || true\n", family, item, through);
     }
 }
 
-/* The host answers for these addresses at the parent, and is the way out for them. */
+/* Makes the host the gateway of these addresses, and lets it answer for them on the parent. */
 static void add_routed(const struct nic_setup *setup, const char *family, const char *gateway, struct buf *up,
                        struct buf *down)
 {
@@ -224,9 +218,9 @@ static void add_routed(const struct nic_setup *setup, const char *family, const 
     buf_printf(up, "echo 1 >'/proc/sys/net/ipv%s/conf/%s/forwarding'\nip %s addr replace %s/%s dev '%s'%s\n",
                family + 1, setup->interface, family, own != NULL ? own : gateway, str_eq(family, "-6") ? "128" : "32",
                setup->interface, str_eq(family, "-6") ? " nodad" : "");
-    while (next_item(&at, item, sizeof item)) {
+    while (config__next_item(&at, item, sizeof item)) {
         buf_printf(up, "ip %s route replace %s dev '%s'\n", family, item, setup->interface);
-        if (table != NULL) { /* it is gone with the interface */
+        if (table != NULL) { /* The kernel removes this route with the interface. */
             buf_printf(up, "ip %s route replace %s dev '%s' table %s\n", family, item, setup->interface, table);
         }
         if (setup->parent[0] != '\0') {
@@ -239,7 +233,7 @@ static void add_routed(const struct nic_setup *setup, const char *family, const 
 void nic_script(const struct nic_setup *setup, struct buf *up, struct buf *down)
 {
     const char *name = setup->interface, *queue = device_get(setup->device, "queue.tx.length");
-    int64_t bits = rate(setup, "limits.ingress");
+    int64_t bits = get_rate(setup, "limits.ingress");
     if (queue != NULL) {
         buf_printf(up, "ip link set dev '%s' txqueuelen %s\n", name, queue);
     }

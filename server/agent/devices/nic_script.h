@@ -1,21 +1,21 @@
-/* What the host's end of an interface needs beside the link itself: limits, filters, routes. As texts for a shell, because liblxc runs the same one at each start of
- * a container, before its first packet, and whether or not the daemon runs. Pure. */
+/* Generates the limits, filters and routes for the host's end of a NIC. They are shell scripts, because liblxc runs
+ * them at each start of the container, before its first packet, even while the daemon is down. Pure. */
 #ifndef COVEY_SERVER_HOST_NIC_SCRIPT_H
 #define COVEY_SERVER_HOST_NIC_SCRIPT_H
 
-#include "server/model/device_rules.h"
 #include "proto/core/core.h"
+#include "server/model/device_rules.h"
 
 struct nic_setup {
     const struct device *device;
     const char *type;                        /* bridged, p2p, routed */
-    const char *interface, *parent, *hwaddr; /* names: nic_name_plain */
-    const char *priority;                    /* of its packets in the host's queues; NULL: the usual one */
+    const char *interface, *parent, *hwaddr; /* the names must pass nic_name_plain() */
+    const char *priority;                    /* of its packets in the host's queues; NULL for the default */
 };
 
-/* Fit for these texts; the kernel takes others too. */
+/* Whether an interface name is safe in these scripts. The kernel accepts other names too. */
 bool nic_name_plain(const char *name);
-/* `up` may be repeated, `down` finds what is gone already. Both stay empty when there is nothing to do. */
+/* `up` may be repeated, and `down` tolerates what is already gone. Both stay empty if there is nothing to do. */
 void nic_script(const struct nic_setup *setup, struct buf *up, struct buf *down);
 
 #endif

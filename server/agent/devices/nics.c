@@ -1,10 +1,13 @@
-/* Network interfaces of containers. At a start liblxc makes them, and runs a script of ours (nic_script.h) on the host's end; those that come while the container
- * runs are made here, with the same script. */
-#include "server/model/device_rules.h"
+/* The NICs of containers. At a start, liblxc creates them and runs our script (nic_script.h) on the host's end. This
+ * file creates those that are added to a running container, with the same script. */
 #include "devices.h"
-#include "server/agent/network/network_private.h"
 #include "nic_script.h"
+#include "server/agent/network/networks.h"
+#include "server/agent/system/host_context.h"
+#include "server/agent/system/link.h"
 #include "server/agent/system/sysfs.h"
+#include "server/agent/system/tools.h"
+#include "server/model/device_rules.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <net/if.h>
@@ -16,10 +19,10 @@
 #include <unistd.h>
 
 enum {
-    LATE_METRIC = 2048,   /* of the way out by an interface that comes later: those that are there go first */
-    RETURN_MS_MAX = 3000, /* of a physical interface, when its container has ended */
-    PROBE_MS_MAX = 500,   /* for somebody who has an address to say so */
-    LOOK_MS = 20,
+    LATE_METRIC = 2048,   /* of a hot-plugged NIC's default route, so that existing routes win */
+    RETURN_MS_MAX = 3000, /* for a physical interface to return after its container has exited */
+    PROBE_MS_MAX = 500,   /* for another host to answer for an address */
+    POLL_MS = 20,
     LINK_BYTES_MAX = 256,
 };
 
@@ -42,16 +45,16 @@ const char *nics__random_address(struct arena *arena, const char *head)
 
 /* ---- addresses that somebody may have already ---- */
 
-/* Whether the kernel finds out who has it, by ARP or neighbour discovery. */
+/* Whether ARP or neighbour discovery finds a host with this address. */
 static bool has_neighbor(const char *interface, const char *address)
 {
     bool found = false;
     TOOL(ERROR_IGNORED, "ip", "neigh", "del", address, "dev",
-         interface); /* who had it before: it may have moved here */
+         interface); /* The cached owner may be this instance before a move. */
     if (TOOL(ERROR_IGNORED, "ip", "neigh", "replace", address, "dev", interface, "use") != STATUS_OK) {
         return false;
     }
-    for (int64_t until = time_mono_ms() + PROBE_MS_MAX; !found && time_mono_ms() < until; poll(NULL, 0, LOOK_MS)) {
+    for (int64_t until = time_mono_ms() + PROBE_MS_MAX; !found && time_mono_ms() < until; poll(NULL, 0, POLL_MS)) {
         json_t *entries = tool__json(
             (const char *const[]){"ip", "-j", "neigh", "show", address, "dev", interface, NULL}, ERROR_IGNORED);
         found = json_object_get(json_array_get(entries, 0), "lladdr") != NULL;
@@ -60,14 +63,14 @@ static bool has_neighbor(const char *interface, const char *address)
     return found;
 }
 
-static int check_free(const json_t *nic, struct error *err)
+static int check_unused(const json_t *nic, struct error *err)
 {
     const char *parent = part_text(nic, "parent"), *host_name = part_text(nic, "host_name");
     const json_t *address = NULL;
     size_t i = 0;
     if (nic_is_pair(part_text(nic, "type")) && tool__interface(host_name)) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "The host has an interface \"%s\" already: \"host_name\" must be another one", host_name);
+                         "The host already has an interface \"%s\": choose another \"host_name\"", host_name);
     }
     json_array_foreach(json_object_get(nic, "probed"), i, address)
     {
@@ -96,7 +99,8 @@ char *nics__script_path(const struct host *host, const char *key, const json_t *
     return xasprintf("%s/containers/%s/nic.%s", host->state_dir, key, nics__first_name(nic));
 }
 
-/* Writes what liblxc runs. That reports only that a script has failed: the reason goes to a file for nics__explain(). */
+/* Writes the script that liblxc runs. liblxc reports only that it failed, so the reason goes to a file for
+ * nics__explain(). */
 static int write_script(const struct part_owner *owner, const json_t *nic, struct error *err)
 {
     const char *first = nics__first_name(nic);
@@ -125,7 +129,7 @@ static int run_script(const char *text, struct error *err)
     return status;
 }
 
-/* Of what is gone already: each line may fail. */
+/* Runs the `down` script. Each line may fail, because the interface may be gone. */
 static void run_down(const json_t *nic)
 {
     struct error err = ERROR_INIT;
@@ -157,7 +161,7 @@ void nics__explain(const struct host *host, const char *key, const json_t *parts
 
 /* ---- interfaces that come and go while the container runs ---- */
 
-/* The container's network, as a path that names no other when its init has ended; close *fd. */
+/* Opens the container's network namespace. The path stays valid if its init exits. The caller closes *fd. */
 static int open_network(const struct part_owner *owner, int *fd, char path[64], struct error *err)
 {
     snprintf(path, 64, "/proc/%lld/ns/net", (long long)owner->pid);
@@ -166,17 +170,7 @@ static int open_network(const struct part_owner *owner, int *fd, char path[64], 
     return *fd >= 0 ? STATUS_OK : error_errno(err, errno, "Failed to enter the instance's network");
 }
 
-/* Commands of ip, one a line. network NULL: the host's own. */
-static int run_ip(const char *network, const char *lines, struct error *err)
-{
-    char option[80];
-    snprintf(option, sizeof option, "--net=%s", network != NULL ? network : "");
-    return network != NULL
-               ? tool__run((const char *const[]){"nsenter", option, "ip", "-batch", "-", NULL}, lines, NULL, err)
-               : tool__run((const char *const[]){"ip", "-batch", "-", NULL}, lines, NULL, err);
-}
-
-static int make_pair(const json_t *nic, const char *network, struct error *err)
+static int create_pair(const json_t *nic, const char *network, struct error *err)
 {
     const char *host_name = part_text(nic, "host_name"), *mtu = part_text(nic, "mtu");
     struct arena arena;
@@ -188,22 +182,22 @@ static int make_pair(const json_t *nic, const char *network, struct error *err)
     const char *join = str_eq(part_text(nic, "type"), "bridged")
                            ? arena_printf(&arena, "link set dev %s master %s\n", host_name, part_text(nic, "parent"))
                            : "";
-    int status = run_ip(NULL, make, err); /* a line of its own: what follows undoes it when it fails */
+    int status = link__run_batch(NULL, make, err); /* Runs alone, so that only a new pair is deleted below. */
     if (status == STATUS_OK) {
-        status = run_ip(NULL, arena_printf(&arena, "%slink set dev %s up\n", join, host_name), err);
+        status = link__run_batch(NULL, arena_printf(&arena, "%slink set dev %s up\n", join, host_name), err);
         if (status == STATUS_OK) {
             status = run_script(part_text(nic, "up"), err);
         }
         if (status != STATUS_OK) {
             run_down(nic);
-            run_ip(NULL, arena_printf(&arena, "link del dev %s\n", host_name), ERROR_IGNORED);
+            link__run_batch(NULL, arena_printf(&arena, "link del dev %s\n", host_name), ERROR_IGNORED);
         }
     }
     arena_clear(&arena);
     return status;
 }
 
-/* ipvlan, but in mode l2: the host answers for the container's addresses at the parent, and takes packets for them. */
+/* For ipvlan except in mode l2: the host answers for the container's addresses on the parent, and routes them. */
 static int proxy_addresses(const json_t *nic, bool on, struct error *err)
 {
     const json_t *item = NULL;
@@ -214,7 +208,9 @@ static int proxy_addresses(const json_t *nic, bool on, struct error *err)
         const char *address = json_string_value(item), *verb = on ? "replace" : "del";
         char *lines = xasprintf("route %s %s dev lo\nneigh %s proxy %.*s dev %s\n", verb, address, verb,
                                 (int)strcspn(address, "/"), address, part_text(nic, "parent"));
-        status = status == STATUS_OK || !on ? run_ip(NULL, lines, err) : status;
+        if (status == STATUS_OK || !on) {
+            status = link__run_batch(NULL, lines, err);
+        }
         free(lines);
     }
     return status;
@@ -226,12 +222,12 @@ static bool is_proxied(const json_t *nic)
            json_object_get(nic, "released") == NULL;
 }
 
-static int make_link(const json_t *nic, const char *network, struct error *err)
+static int create_link(const json_t *nic, const char *network, struct error *err)
 {
     const char *name = part_text(nic, "name"), *parent = part_text(nic, "parent"), *mtu = part_text(nic, "mtu"),
                *type = part_text(nic, "type"), *size = *mtu != '\0' ? " mtu " : "";
     if (nic_is_pair(type)) {
-        return make_pair(nic, network, err);
+        return create_pair(nic, network, err);
     }
     char *line = NULL;
     if (str_eq(type, "physical")) {
@@ -243,13 +239,13 @@ static int make_link(const json_t *nic, const char *network, struct error *err)
         line = xasprintf("link add link %s name %s%s%s address %s netns %s type macvlan mode bridge\n", parent, name,
                          size, mtu, part_text(nic, "hwaddr"), network);
     }
-    int status = run_ip(NULL, line, err);
+    int status = link__run_batch(NULL, line, err);
     free(line);
     return status == STATUS_OK && is_proxied(nic) ? proxy_addresses(nic, true, err) : status;
 }
 
-/* What the interface is called inside by now; "" when it is gone. */
-static int find_inside(const json_t *nic, const char *network, char out[IF_NAMESIZE], struct error *err)
+/* Finds the interface's current name inside the container; "" if it is gone. */
+static int find_inner_name(const json_t *nic, const char *network, char out[IF_NAMESIZE], struct error *err)
 {
     char option[80];
     const json_t *link = NULL;
@@ -269,7 +265,7 @@ static int find_inside(const json_t *nic, const char *network, char out[IF_NAMES
     return (int)err->code;
 }
 
-static int take_link(const json_t *nic, const char *network, struct error *err)
+static int remove_link(const json_t *nic, const char *network, struct error *err)
 {
     char name[IF_NAMESIZE], *line = NULL;
     const char *host_name = part_text(nic, "host_name");
@@ -277,28 +273,28 @@ static int take_link(const json_t *nic, const char *network, struct error *err)
     if (nic_is_pair(part_text(nic, "type"))) {
         run_down(nic);
         line = tool__interface(host_name) ? xasprintf("link del dev %s\n", host_name) : NULL;
-        status = line != NULL ? run_ip(NULL, line, err) : STATUS_OK;
+        status = line != NULL ? link__run_batch(NULL, line, err) : STATUS_OK;
         free(line);
         return status;
     }
     if (is_proxied(nic)) {
         proxy_addresses(nic, false, ERROR_IGNORED);
     }
-    if (find_inside(nic, network, name, err) != STATUS_OK || name[0] == '\0') {
+    if (find_inner_name(nic, network, name, err) != STATUS_OK || name[0] == '\0') {
         return (int)err->code;
     }
     line = str_eq(part_text(nic, "type"), "physical")
                ? xasprintf("link set dev %s down\nlink set dev %s netns /proc/%d/ns/net name %s\n", name, name,
                            (int)getpid(), part_text(nic, "parent"))
                : xasprintf("link del dev %s\n", name);
-    status = run_ip(network, line, err);
+    status = link__run_batch(network, line, err);
     free(line);
     return status;
 }
 
 /* ---- physical interfaces: they come back to the host as they were ---- */
 
-static char *own_file(const struct part_owner *owner, const json_t *nic, const char *kind)
+static char *nic_file(const struct part_owner *owner, const json_t *nic, const char *kind)
 {
     char *device = device_file_name(part_text(nic, "device"), ""),
          *path = xasprintf("%s/containers/%s/%s.%s", owner->host->state_dir, owner->key, kind, device);
@@ -306,14 +302,14 @@ static char *own_file(const struct part_owner *owner, const json_t *nic, const c
     return path;
 }
 
-/* What a container may change of it, as words for `ip link set`. */
+/* Saves the settings that a container may change, as arguments of `ip link set`. */
 static int remember_link(const struct part_owner *owner, const json_t *nic, struct error *err)
 {
     const char *parent = part_text(nic, "parent");
     if (!is_physical(nic) || !tool__interface(parent)) {
         return STATUS_OK;
     }
-    char *path = own_file(owner, nic, "link"), *mtu = sysfs_text("", "/sys/class/net/%s/mtu", parent),
+    char *path = nic_file(owner, nic, "link"), *mtu = sysfs_text("", "/sys/class/net/%s/mtu", parent),
          *address = sysfs_text("", "/sys/class/net/%s/address", parent);
     char *text = xasprintf("mtu %s address %s", mtu, address);
     int status = file_write_atomic(path, text, strlen(text), 0600, err);
@@ -327,10 +323,10 @@ static int remember_link(const struct part_owner *owner, const json_t *nic, stru
 static void restore_link(const struct part_owner *owner, const json_t *nic)
 {
     struct buf words = {0};
-    char *path = own_file(owner, nic, "link");
+    char *path = nic_file(owner, nic, "link");
     if (is_physical(nic) && file_read(path, LINK_BYTES_MAX, &words, ERROR_IGNORED) == STATUS_OK && words.data != NULL) {
         char *line = xasprintf("link set dev %s %s\n", part_text(nic, "parent"), words.data);
-        run_ip(NULL, line, ERROR_IGNORED);
+        link__run_batch(NULL, line, ERROR_IGNORED);
         free(line);
         unlink(path);
     }
@@ -338,10 +334,10 @@ static void restore_link(const struct part_owner *owner, const json_t *nic)
     free(path);
 }
 
-/* Nobody else brings back those that came while the container ran: its network stays as a mount until that is done. */
+/* liblxc does not return a hot-plugged physical interface. A bind mount keeps the namespace alive until we have. */
 static int keep_network(const struct part_owner *owner, const json_t *nic, const char *network, struct error *err)
 {
-    char *path = own_file(owner, nic, "network");
+    char *path = nic_file(owner, nic, "network");
     int status = is_physical(nic) ? file_write_atomic(path, "", 0, 0600, err) : STATUS_OK;
     if (status == STATUS_OK && is_physical(nic) && mount(network, path, NULL, MS_BIND, NULL) < 0) {
         status = error_errno(err, errno, "Failed to keep the instance's network");
@@ -353,7 +349,7 @@ static int keep_network(const struct part_owner *owner, const json_t *nic, const
 
 static void drop_network(const struct part_owner *owner, const json_t *nic)
 {
-    char *path = own_file(owner, nic, "network");
+    char *path = nic_file(owner, nic, "network");
     if (umount2(path, MNT_DETACH) < 0 && errno != EINVAL && errno != ENOENT) {
         log_warn("host.nics", "path=%s errno=%d", path, errno);
     }
@@ -361,24 +357,24 @@ static void drop_network(const struct part_owner *owner, const json_t *nic)
     free(path);
 }
 
-/* The container has ended. What liblxc gave it, that brings back, some time after the end. */
-static void bring_back(const struct part_owner *owner, const json_t *nic)
+/* Returns a physical interface after the container has exited, or waits for liblxc to return one that it attached. */
+static void return_physical(const struct part_owner *owner, const json_t *nic)
 {
     struct error err = ERROR_INIT;
     const char *parent = part_text(nic, "parent");
-    char *path = own_file(owner, nic, "network");
-    if (access(path, F_OK) == 0 && take_link(nic, path, &err) != STATUS_OK) {
+    char *path = nic_file(owner, nic, "network");
+    if (access(path, F_OK) == 0 && remove_link(nic, path, &err) != STATUS_OK) {
         log_warn("host.nics", "interface=%s text=\"%s\"", parent, err.text);
     }
     for (int64_t until = time_mono_ms() + RETURN_MS_MAX; !tool__interface(parent) && time_mono_ms() < until;) {
-        poll(NULL, 0, LOOK_MS);
+        poll(NULL, 0, POLL_MS);
     }
     restore_link(owner, nic);
     drop_network(owner, nic);
     free(path);
 }
 
-/* It is there; now it works. */
+/* Configures a new interface inside the container and brings it up. */
 static int set_up_inside(const json_t *nic, const char *network, struct error *err)
 {
     struct buf lines = {0};
@@ -398,15 +394,15 @@ static int set_up_inside(const json_t *nic, const char *network, struct error *e
     }
     json_array_foreach(json_object_get(nic, "gateways"), i, item)
     {
-        const char *way = json_string_value(item);
-        if (str_eq(way, "0.0.0.0") || str_eq(way, "::")) { /* no address: the interface itself */
-            buf_printf(&lines, "route append %s/0 dev %s metric %d\n", way, name, (int)LATE_METRIC);
+        const char *gateway = json_string_value(item);
+        if (str_eq(gateway, "0.0.0.0") || str_eq(gateway, "::")) { /* a route without a gateway */
+            buf_printf(&lines, "route append %s/0 dev %s metric %d\n", gateway, name, (int)LATE_METRIC);
             continue;
         }
-        buf_printf(&lines, "route replace %s dev %s\nroute append default via %s dev %s metric %d\n", way, name, way,
-                   name, (int)LATE_METRIC);
+        buf_printf(&lines, "route replace %s dev %s\nroute append default via %s dev %s metric %d\n", gateway, name,
+                   gateway, name, (int)LATE_METRIC);
     }
-    int status = run_ip(network, lines.data, err);
+    int status = link__run_batch(network, lines.data, err);
     buf_free(&lines);
     return status;
 }
@@ -424,27 +420,46 @@ static int check_live(const json_t *nic, struct error *err)
     return STATUS_OK;
 }
 
-static int prepare(const struct part_owner *owner, const json_t *nic, struct error *err)
+static bool is_running(const struct host *host, const char *key)
 {
-    if (remember_link(owner, nic, err) != STATUS_OK ||
-        networks__remember_nic(owner->host, owner->key, nic, err) != STATUS_OK) {
+    json_t *parts = devices__recorded(host, key, "now");
+    const bool recorded = parts != NULL;
+    json_decref(parts);
+    return recorded;
+}
+
+static int register_with_dhcp(const struct part_owner *owner, const json_t *nic, struct error *err)
+{
+    const struct dhcp_nic entry = {.network = part_text(nic, "network"),
+                                   .instance = part_text(nic, "instance"),
+                                   .device = part_text(nic, "device"),
+                                   .hwaddr = part_text(nic, "hwaddr"),
+                                   .ipv4 = part_text(nic, "ipv4"),
+                                   .ipv6 = part_text(nic, "ipv6"),
+                                   .is_running = is_running};
+    return networks__remember_nic(owner->host, owner->key, &entry, err);
+}
+
+static int prepare_nic(const struct part_owner *owner, const json_t *nic, struct error *err)
+{
+    if (remember_link(owner, nic, err) != STATUS_OK || register_with_dhcp(owner, nic, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (is_proxied(nic)) { /* not by liblxc's l2proxy, which removes the addresses at the end whoever has them then */
+    if (is_proxied(nic)) { /* liblxc's l2proxy would remove the addresses at the end, even from a new owner. */
         return proxy_addresses(nic, true, err);
     }
     return nics__has_script(nic) ? write_script(owner, nic, err) : STATUS_OK;
 }
 
-static int attach(const struct part_owner *owner, const json_t *nic, struct error *err)
+static int attach_nic(const struct part_owner *owner, const json_t *nic, struct error *err)
 {
     char network[64];
     int fd = -1;
-    if (check_live(nic, err) != STATUS_OK || check_free(nic, err) != STATUS_OK ||
+    if (check_live(nic, err) != STATUS_OK || check_unused(nic, err) != STATUS_OK ||
         open_network(owner, &fd, network, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = networks__remember_nic(owner->host, owner->key, nic, err);
+    int status = register_with_dhcp(owner, nic, err);
     if (status == STATUS_OK) {
         status = remember_link(owner, nic, err);
     }
@@ -452,12 +467,12 @@ static int attach(const struct part_owner *owner, const json_t *nic, struct erro
         status = keep_network(owner, nic, network, err);
     }
     if (status == STATUS_OK) {
-        status = make_link(nic, network, err);
+        status = create_link(nic, network, err);
     }
     if (status == STATUS_OK) {
         status = set_up_inside(nic, network, err);
         if (status != STATUS_OK) {
-            take_link(nic, network, ERROR_IGNORED);
+            remove_link(nic, network, ERROR_IGNORED);
         }
     }
     if (status != STATUS_OK) {
@@ -469,14 +484,14 @@ static int attach(const struct part_owner *owner, const json_t *nic, struct erro
     return status;
 }
 
-static int detach(const struct part_owner *owner, const json_t *nic, struct error *err)
+static int detach_nic(const struct part_owner *owner, const json_t *nic, struct error *err)
 {
     char network[64];
     int fd = -1;
     if (check_live(nic, err) != STATUS_OK || open_network(owner, &fd, network, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = take_link(nic, network, err);
+    int status = remove_link(nic, network, err);
     if (status == STATUS_OK) {
         restore_link(owner, nic);
         drop_network(owner, nic);
@@ -486,8 +501,9 @@ static int detach(const struct part_owner *owner, const json_t *nic, struct erro
     return status;
 }
 
-/* Limits, filters and routes of the host's end are changed in place; connections go on. */
-static int change(const struct part_owner *owner, const json_t *from, const json_t *to, bool *done, struct error *err)
+/* Changes the limits, filters and routes of the host's end in place, so that connections survive. */
+static int change_nic(const struct part_owner *owner, const json_t *from, const json_t *to, bool *done,
+                      struct error *err)
 {
     static const char *const free_keys[] = {"up",     "down",          "ipv4",       "ipv6",
                                             "probed", "mtu_inherited", "first_name", "released"};
@@ -505,31 +521,31 @@ static int change(const struct part_owner *owner, const json_t *from, const json
     run_down(from);
     int status = run_script(part_text(to, "up"), err);
     if (status == STATUS_OK) {
-        status = networks__remember_nic(owner->host, owner->key, to, err);
+        status = register_with_dhcp(owner, to, err);
     }
     if (status != STATUS_OK) {
         run_down(to);
         run_script(part_text(from, "up"), ERROR_IGNORED);
-        networks__remember_nic(owner->host, owner->key, from, ERROR_IGNORED);
+        register_with_dhcp(owner, from, ERROR_IGNORED);
     }
     return status;
 }
 
-static void ended(const struct part_owner *owner, const json_t *nic)
+static void clean_up_nic(const struct part_owner *owner, const json_t *nic)
 {
     char *path = nics__script_path(owner->host, owner->key, nic), *log = xasprintf("%s.log", path);
-    /* Whatever keeps the container's network alive, a connection perhaps, must not keep the name. */
+    /* An open connection may keep the namespace and its pair alive, but the name must be free again. */
     if (nic_is_pair(part_text(nic, "type")) && tool__interface(part_text(nic, "host_name"))) {
         TOOL(ERROR_IGNORED, "ip", "link", "del", "dev", part_text(nic, "host_name"));
     }
     run_down(nic);
     if (is_physical(nic) && json_object_get(nic, "released") == NULL) {
-        bring_back(owner, nic);
+        return_physical(owner, nic);
     }
     if (is_proxied(nic)) {
         proxy_addresses(nic, false, ERROR_IGNORED);
     }
-    if (owner->pid == 0 && nics__has_script(nic)) { /* else it has rebooted, and may do so again */
+    if (owner->pid == 0 && nics__has_script(nic)) { /* After a reboot, the script is still needed. */
         unlink(path);
         unlink(log);
     }
@@ -539,7 +555,7 @@ static void ended(const struct part_owner *owner, const json_t *nic)
 
 /* After a change in place a reboot runs the new script. A pair that was removed or replaced comes back under liblxc's
  * own name and stays down, until devices__restore() deletes it. */
-static void release(const struct part_owner *owner, json_t *started, const json_t *successor)
+static void release_nic(const struct part_owner *owner, json_t *started, const json_t *successor)
 {
     struct error err = ERROR_INIT;
     if (!nics__has_script(started)) {
@@ -562,10 +578,10 @@ static void release(const struct part_owner *owner, json_t *started, const json_
 
 const struct part_kind nic_part = {.name = "nic",
                                    .by_start = true,
-                                   .attach = attach,
-                                   .detach = detach,
-                                   .change = change,
-                                   .ended = ended,
-                                   .check = check_free,
-                                   .prepare = prepare,
-                                   .release = release};
+                                   .attach = attach_nic,
+                                   .detach = detach_nic,
+                                   .change = change_nic,
+                                   .ended = clean_up_nic,
+                                   .check = check_unused,
+                                   .prepare = prepare_nic,
+                                   .release = release_nic};

@@ -1,29 +1,32 @@
-/* VLANs of interfaces of the host, which containers attach to: an interface of its own for each (`eth0.5`), made for the first container that needs it and gone with
- * the last. Who uses one is a folder of empty files, vlans/<interface>/<container>:<device>; interfaces that others have made stay. */
+/* VLAN interfaces of the host, such as `eth0.5`, to which NICs attach. The first container that needs one creates it,
+ * and the last deletes it. Each user has an empty file vlans/<interface>/<container>:<device>. Interfaces that others
+ * have created are never deleted. */
 #include "devices.h"
-#include "server/agent/network/network_private.h"
+#include "server/agent/system/host_context.h"
+#include "server/agent/system/link.h"
+#include "server/agent/system/tools.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-#define VLANS_FOLDER "vlans" /* in the state directory */
+#define VLANS_DIRECTORY "vlans" /* in the state directory */
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* from the first look at an interface to its last change */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* held from checking an interface until it is changed */
 
-static char *folder_of(const struct part_owner *owner, const json_t *part)
+static char *users_directory(const struct part_owner *owner, const json_t *part)
 {
-    return xasprintf("%s/" VLANS_FOLDER "/%s", owner->host->state_dir, part_text(part, "name"));
+    return xasprintf("%s/" VLANS_DIRECTORY "/%s", owner->host->state_dir, part_text(part, "name"));
 }
 
-static char *file_of(const struct part_owner *owner, const json_t *part)
+static char *user_file(const struct part_owner *owner, const json_t *part)
 {
-    return xasprintf("%s/" VLANS_FOLDER "/%s/%s:%s", owner->host->state_dir, part_text(part, "name"), owner->key,
+    return xasprintf("%s/" VLANS_DIRECTORY "/%s/%s:%s", owner->host->state_dir, part_text(part, "name"), owner->key,
                      part_text(part, "device"));
 }
 
-/* Interfaces that route need what their parents have. */
+/* Routed and ipvlan NICs need forwarding on the VLAN interface. */
 static int allow_forwarding(const char *name, struct error *err)
 {
     static const char *const switches[] = {"ipv4/conf/%s/forwarding", "ipv6/conf/%s/forwarding",
@@ -31,13 +34,13 @@ static int allow_forwarding(const char *name, struct error *err)
     int status = STATUS_OK;
     for (size_t i = 0; i < sizeof switches / sizeof *switches && status == STATUS_OK; i++) {
         char path[96];
-        snprintf(path, sizeof path, switches[i], name); /* one of the texts above */
+        snprintf(path, sizeof path, switches[i], name); /* The format is from the table above. */
         status = tool__sysctl(path, "1", i > 0, err);
     }
     return status;
 }
 
-static int make_link(const json_t *part, struct error *err)
+static int create_link(const json_t *part, struct error *err)
 {
     const char *name = part_text(part, "name");
     int status = TOOL(err, "ip", "link", "add", "link", part_text(part, "parent"), "name", name, "up", "type", "vlan",
@@ -46,66 +49,70 @@ static int make_link(const json_t *part, struct error *err)
                                                                                   : status;
 }
 
-/* lock held. The folder is there exactly while the interface is ours. */
-static int drop(const struct part_owner *owner, const json_t *part, struct error *err)
+/* The caller holds the lock. The directory exists exactly while the interface is ours. */
+static int remove_user(const struct part_owner *owner, const json_t *part, struct error *err)
 {
-    char *file = file_of(owner, part), *folder = folder_of(owner, part);
+    char *file = user_file(owner, part), *directory = users_directory(owner, part);
     const char *name = part_text(part, "name");
-    bool last = unlink(file) < 0 && errno != ENOENT ? false : rmdir(folder) == 0;
-    int status = last && tool__interface(name) ? TOOL(err, "ip", "link", "del", "dev", name) : STATUS_OK;
+    bool last = unlink(file) < 0 && errno != ENOENT ? false : rmdir(directory) == 0;
+    int status = last ? link__delete(name, err) : STATUS_OK;
     free(file);
-    free(folder);
+    free(directory);
     return status;
 }
 
-static int attach(const struct part_owner *owner, const json_t *part, struct error *err)
+static int attach_vlan(const struct part_owner *owner, const json_t *part, struct error *err)
 {
-    char *file = file_of(owner, part), *folder = folder_of(owner, part),
-         *all = xasprintf("%s/" VLANS_FOLDER, owner->host->state_dir);
+    char *file = user_file(owner, part), *directory = users_directory(owner, part),
+         *all = xasprintf("%s/" VLANS_DIRECTORY, owner->host->state_dir);
     pthread_mutex_lock(&lock);
-    bool there = tool__interface(part_text(part, "name")), ours = access(folder, F_OK) == 0;
+    bool there = tool__interface(part_text(part, "name")), ours = access(directory, F_OK) == 0;
     int status = STATUS_OK;
     if (!there || ours) {
         status = dir_make(all, 0700, err);
         if (status == STATUS_OK) {
-            status = dir_make(folder, 0700, err);
+            status = dir_make(directory, 0700, err);
         }
         int fd = status == STATUS_OK ? open(file, O_WRONLY | O_CREAT | O_CLOEXEC, 0600) : -1;
         if (status == STATUS_OK && fd < 0) {
-            status = error_errno(err, errno, "Failed to make %s", file);
+            status = error_errno(err, errno, "Failed to create %s", file);
         }
         if (fd >= 0) {
             close(fd);
         }
         if (status == STATUS_OK && !there) {
-            status = make_link(part, err);
+            status = create_link(part, err);
         }
         if (status != STATUS_OK) {
-            drop(owner, part, ERROR_IGNORED);
+            remove_user(owner, part, ERROR_IGNORED);
         }
     }
     pthread_mutex_unlock(&lock);
     free(file);
-    free(folder);
+    free(directory);
     free(all);
     return status;
 }
 
-static int detach(const struct part_owner *owner, const json_t *part, struct error *err)
+static int detach_vlan(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     pthread_mutex_lock(&lock);
-    int status = drop(owner, part, err);
+    int status = remove_user(owner, part, err);
     pthread_mutex_unlock(&lock);
     return status;
 }
 
-static void ended(const struct part_owner *owner, const json_t *part)
+static void clean_up_vlan(const struct part_owner *owner, const json_t *part)
 {
     struct error err = ERROR_INIT;
-    if (detach(owner, part, &err) != STATUS_OK) {
+    if (detach_vlan(owner, part, &err) != STATUS_OK) {
         log_warn("host.vlans", "interface=%s text=\"%s\"", part_text(part, "name"), err.text);
     }
 }
 
-const struct part_kind vlan_part = {
-    .name = "vlan", .by_start = true, .attach = attach, .detach = detach, .ended = ended, .prepare = attach};
+const struct part_kind vlan_part = {.name = "vlan",
+                                    .by_start = true,
+                                    .attach = attach_vlan,
+                                    .detach = detach_vlan,
+                                    .ended = clean_up_vlan,
+                                    .prepare = attach_vlan};

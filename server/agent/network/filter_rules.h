@@ -1,25 +1,25 @@
-/* ACLs and forwards of networks: what they may say, and the same as chains of nftables. Pure; controllers check by it before they store, the agent before it
- * acts. Thread: any. */
+/* Translates ACLs and forwards that have passed server/model/acl_rules.h into nftables chains. Pure. */
 #ifndef COVEY_SERVER_HOST_FILTER_RULES_H
 #define COVEY_SERVER_HOST_FILTER_RULES_H
 
 #include "covey/internal/v1/agent.pb-c.h"
-#include "server/model/network_rules.h"
-#include "proto/core/core.h"
+#include "server/model/acl_rules.h"
 
-enum { ACL_RULES_MAX = 1000, FORWARD_PORTS_MAX = 1000 };
+#include <jansson.h>
 
-/* As a host name: no address is one. */
-int acl_name_check(const char *name, struct error *err);
-/* Rules get their usual form (no blanks in lists, state "enabled"); texts in arena. `Invalid ingress rule 0: …`. */
-int acl_check(Covey__V1__NetworkAcl *acl, struct arena *arena, struct error *err);
-/* Lists get their usual form. `ipv4`, `ipv6`: the network's own addresses with their networks; NULL: not known. */
-int forward_check(Covey__V1__NetworkForward *forward, const char *ipv4, const char *ipv6, struct arena *arena,
-                  struct error *err);
+/* The network whose ACLs are translated. */
+struct acl_target {
+    const char *network;
+    const struct device_option *config;
+    size_t count;
+    const char *own_ipv4, *own_ipv6; /* further addresses of the host's DHCP and DNS server; may be NULL */
+    bool accept_bridged;             /* traffic within the network passes even if br_netfilter shows it to the ACLs */
+};
 
-/* Chains for the table of this network; nothing when it has no ACLs, or no forwards. */
-void acl_chains(const char *network, const struct device_option *config, size_t count,
-                const Covey__Internal__V1__NetworkRules *rules, struct buf *out);
+/* Append chains to the body of the network's table. They append nothing if it has no ACLs, or no forwards. */
+void acl_chains(const struct acl_target *target, const Covey__Internal__V1__NetworkRules *rules, struct buf *out);
 void forward_chains(const char *network, const Covey__Internal__V1__NetworkRules *rules, struct buf *out);
+/* Returns a new object whose keys are the target addresses of the network's forwards. */
+json_t *forward_targets(const char *network, const Covey__Internal__V1__NetworkRules *rules);
 
 #endif

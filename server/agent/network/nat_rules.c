@@ -5,20 +5,6 @@
 #include <netinet/in.h>
 #include <stdlib.h>
 
-int packet_address_parse(const char *text, struct subnet *out)
-{
-    static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
-    if (address_parse(text, out) != 0) {
-        return -1;
-    }
-    if (out->family == AF_INET6 && memcmp(out->address, mapped, sizeof mapped) == 0) {
-        struct subnet ipv4 = {.family = AF_INET, .prefix = 32};
-        memcpy(ipv4.address, out->address + sizeof mapped, 4);
-        *out = ipv4;
-    }
-    return 0;
-}
-
 void nft_add_ports(struct buf *out, const char *list)
 {
     int64_t first = 0;

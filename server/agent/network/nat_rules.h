@@ -2,8 +2,7 @@
 #ifndef COVEY_SERVER_HOST_NAT_RULES_H
 #define COVEY_SERVER_HOST_NAT_RULES_H
 
-#include "server/model/network_rules.h"
-#include "proto/core/core.h"
+#include "server/model/acl_rules.h"
 
 struct nat_mapping {
     const char *listen, *target; /* valid addresses of one family */
@@ -21,8 +20,6 @@ void nat_rules_add(struct nat_rules *rules, const struct nat_mapping *mapping);
 /* Appends the chains, if there is any mapping, to the body of an inet table, and frees the rules. */
 void nat_rules_finish(struct nat_rules *rules, struct buf *out);
 
-/* Parses an address as packets carry it: ::ffff:a.b.c.d is the IPv4 address. Returns 0 or -1. */
-int packet_address_parse(const char *text, struct subnet *out);
 /* Appends a valid port list as an nftables set, in plain decimal: nft would read "010" as octal. */
 void nft_add_ports(struct buf *out, const char *list);
 

@@ -1,140 +1,96 @@
-/* Addresses for interfaces that may send from their own only and do not say which: their managed bridge gives each one that nobody else has. It stands in the
- * interface's file for the DHCP server (network_nics.c) from then on, as long as the instance is here. Any thread. */
-#include "server/model/device_rules.h"
+/* Finds the addresses of a filtered NIC that names none. A standard bridge chooses one that nobody else has, and keeps
+ * it in the NIC's file for the DHCP server (network_nics.c) while the instance is on this member. Any thread. */
 #include "network_private.h"
+#include "server/model/device_rules.h"
 #include <dirent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { HOST_LINE_BYTES_MAX = 1024, EUI64_PREFIX_MAX = 64 };
+enum { HOST_LINE_BYTES_MAX = 1024 };
 
-struct range {
-    uint32_t first, last;
-};
-
-struct search {
+struct address_search {
     const struct network *network;
     struct arena *arena;
-    struct range ranges[NETWORK_LIST_MAX]; /* that the server gives out */
-    size_t range_count;
-    uint32_t *taken, had[2]; /* by others; by this interface */
+    struct dhcp_pool pool;
+    uint32_t *taken; /* by other NICs; sorted before the search */
+    uint32_t had[2]; /* by this NIC, in its file and in its lease */
     size_t taken_count, had_count;
 };
 
-static uint32_t number_of(const struct subnet *address)
-{
-    const uint8_t *bytes = address->address;
-    return (uint32_t)bytes[0] << 24 | (uint32_t)bytes[1] << 16 | (uint32_t)bytes[2] << 8 | bytes[3];
-}
-
-static void note(struct search *in, const char *text, bool own)
+static void record_address(struct address_search *in, const char *text, bool own)
 {
     struct subnet address;
     if (address_parse(text, &address) != 0 || strchr(text, ':') != NULL) {
         return;
     }
     if (own && in->had_count < sizeof in->had / sizeof *in->had) {
-        in->had[in->had_count++] = number_of(&address);
+        in->had[in->had_count++] = ipv4_number(&address);
     } else if (!own) {
         in->taken = arena_grow(in->arena, in->taken, in->taken_count, sizeof *in->taken);
-        in->taken[in->taken_count++] = number_of(&address);
+        in->taken[in->taken_count++] = ipv4_number(&address);
     }
 }
 
-static void list_ranges(struct search *in, const struct subnet *subnet)
-{
-    char item[2 * SUBNET_TEXT_MAX];
-    struct subnet first, last;
-    for (const char *at = network__get(in->network, "ipv4.dhcp.ranges");
-         in->range_count < NETWORK_LIST_MAX && network__item(&at, item, sizeof item);) {
-        if (range_parse(item, &first, &last) == 0) {
-            in->ranges[in->range_count++] = (struct range){number_of(&first), number_of(&last)};
-        }
-    }
-    if (in->range_count == 0 && subnet->prefix <= 30) {
-        subnet_nth(subnet, 1, &first);
-        subnet_nth(subnet, -2, &last);
-        in->ranges[in->range_count++] = (struct range){number_of(&first), number_of(&last)};
-    }
-}
-
-/* What files of interfaces say: "<hwaddr>,<address>,[<address>],<name>". */
-static void note_files(struct search *in, const char *own)
+/* Reads the NICs' files, which hold "<hwaddr>,<address>,[<address>],<name>". */
+static void record_files(struct address_search *in, const char *own)
 {
     char *path = xasprintf("%s/dnsmasq.hosts", in->network->dir);
-    DIR *folder = opendir(path);
-    for (const struct dirent *entry; folder != NULL && (entry = readdir(folder)) != NULL;) {
+    DIR *directory = opendir(path);
+    for (const struct dirent *entry; directory != NULL && (entry = readdir(directory)) != NULL;) {
         char *file = xasprintf("%s/%s", path, entry->d_name), item[64];
         struct buf line = {0};
         if (entry->d_name[0] != '.' && file_read(file, HOST_LINE_BYTES_MAX, &line, ERROR_IGNORED) == STATUS_OK &&
             line.data != NULL) {
             line.data[strcspn(line.data, "\n")] = '\0';
-            for (const char *at = line.data; network__item(&at, item, sizeof item);) {
-                note(in, item, str_eq(file, own));
+            for (const char *at = line.data; config__next_item(&at, item, sizeof item);) {
+                record_address(in, item, str_eq(file, own));
             }
         }
         buf_free(&line);
         free(file);
     }
-    if (folder != NULL) {
-        closedir(folder);
+    if (directory != NULL) {
+        closedir(directory);
     }
     free(path);
 }
 
-static int note_leases(struct search *in, const char *hwaddr, struct error *err)
+static int record_leases(struct address_search *in, const char *hwaddr, struct error *err)
 {
     Covey__V1__ListNetworkLeasesResponse leases = COVEY__V1__LIST_NETWORK_LEASES_RESPONSE__INIT;
     if (dns__leases(in->network, in->arena, &leases, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < leases.n_leases; i++) {
-        note(in, leases.leases[i]->address, strcasecmp(leases.leases[i]->hwaddr, hwaddr) == 0);
+        record_address(in, leases.leases[i]->address, strcasecmp(leases.leases[i]->hwaddr, hwaddr) == 0);
     }
     return STATUS_OK;
 }
 
-static int compare(const void *a, const void *b)
+static int compare_numbers(const void *a, const void *b)
 {
     const uint32_t one = *(const uint32_t *)a, other = *(const uint32_t *)b;
     return one < other ? -1 : one > other;
 }
 
-static bool is_free(const struct search *in, uint32_t address)
+static bool is_free(const struct address_search *in, uint32_t address)
 {
-    return in->taken_count == 0 || bsearch(&address, in->taken, in->taken_count, sizeof *in->taken, compare) == NULL;
+    return in->taken_count == 0 ||
+           bsearch(&address, in->taken, in->taken_count, sizeof *in->taken, compare_numbers) == NULL;
 }
 
-static bool is_given_out(const struct search *in, uint32_t address)
+/* Chooses the NIC's previous address, or else the first free one from position `start` on. */
+static bool choose_address(const struct address_search *in, uint64_t start, uint32_t *out)
 {
-    bool found = false;
-    for (size_t i = 0; i < in->range_count && !found; i++) {
-        found = address >= in->ranges[i].first && address <= in->ranges[i].last;
-    }
-    return found;
-}
-
-/* What it has had, or the first free one from `start` on. Among more than are taken one is free. */
-static bool choose(const struct search *in, uint64_t start, uint32_t *out)
-{
-    uint64_t total = 0;
     for (size_t i = 0; i < in->had_count; i++) {
-        if (is_given_out(in, in->had[i]) && is_free(in, in->had[i])) {
+        if (dhcp_pool_contains(&in->pool, in->had[i]) && is_free(in, in->had[i])) {
             *out = in->had[i];
             return true;
         }
     }
-    for (size_t i = 0; i < in->range_count; i++) {
-        total += (uint64_t)in->ranges[i].last - in->ranges[i].first + 1;
-    }
-    for (uint64_t step = 0; step < total && step <= in->taken_count; step++) {
-        uint64_t left = (start + step) % total;
-        size_t i = 0;
-        for (; left > in->ranges[i].last - in->ranges[i].first; i++) {
-            left -= (uint64_t)in->ranges[i].last - in->ranges[i].first + 1;
-        }
-        *out = in->ranges[i].first + (uint32_t)left;
+    for (uint64_t step = 0; step < in->pool.size && step <= in->taken_count; step++) {
+        *out = dhcp_pool_at(&in->pool, (start + step) % in->pool.size);
         if (is_free(in, *out)) {
             return true;
         }
@@ -142,16 +98,10 @@ static bool choose(const struct search *in, uint64_t start, uint32_t *out)
     return false;
 }
 
-static void parse_hwaddr(const char *text, uint8_t out[6])
-{
-    memset(out, 0, 6);
-    sscanf(text, "%2hhx:%2hhx:%2hhx:%2hhx:%2hhx:%2hhx", &out[0], &out[1], &out[2], &out[3], &out[4], &out[5]);
-}
-
 static int find_ipv4(const struct network *network, const struct nic_wish *wish, struct arena *arena, char **out,
                      struct error *err)
 {
-    struct search in = {.network = network, .arena = arena};
+    struct address_search in = {.network = network, .arena = arena};
     struct subnet own;
     uint8_t hwaddr[6];
     uint32_t found = 0;
@@ -160,22 +110,24 @@ static int find_ipv4(const struct network *network, const struct nic_wish *wish,
         return STATUS_OK;
     }
     char *file = network__nic_file(network, wish->key, wish->device);
-    list_ranges(&in, &own);
-    note_files(&in, file);
+    dhcp_pool_init(&in.pool, &own, network__get(network, "ipv4.dhcp.ranges"));
+    record_files(&in, file);
     for (size_t i = 0; i < wish->named_count; i++) {
-        note(&in, wish->named[i], false);
+        record_address(&in, wish->named[i], false);
     }
-    int status = note_leases(&in, wish->hwaddr, err);
+    int status = record_leases(&in, wish->hwaddr, err);
     in.taken = arena_grow(arena, in.taken, in.taken_count, sizeof *in.taken);
-    in.taken[in.taken_count++] = number_of(&own);
-    qsort(in.taken, in.taken_count, sizeof *in.taken, compare);
-    parse_hwaddr(wish->hwaddr, hwaddr);
-    if (status == STATUS_OK && !choose(&in, (uint64_t)hwaddr[3] << 16 | (uint64_t)hwaddr[4] << 8 | hwaddr[5], &found)) {
+    in.taken[in.taken_count++] = ipv4_number(&own);
+    qsort(in.taken, in.taken_count, sizeof *in.taken, compare_numbers);
+    hwaddr_parse(wish->hwaddr, hwaddr);
+    if (status == STATUS_OK &&
+        !choose_address(&in, (uint64_t)hwaddr[3] << 16 | (uint64_t)hwaddr[4] << 8 | hwaddr[5], &found)) {
         status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "Network \"%s\" has no free address for device \"%s\"",
                            network->name, wish->device);
     }
-    *out = arena_printf(arena, "%u.%u.%u.%u", found >> 24, found >> 16 & 0xff, found >> 8 & 0xff, found & 0xff);
-    if (status == STATUS_OK && wish->keep) { /* nobody else finds it free */
+    *out = arena_alloc(arena, SUBNET_TEXT_MAX);
+    ipv4_text(found, *out);
+    if (status == STATUS_OK && wish->keep) { /* Reserve it. */
         char *line = xasprintf("%s,%s\n", wish->hwaddr, *out);
         status = file_write_atomic(file, line, strlen(line), 0644, err);
         free(line);
@@ -184,12 +136,11 @@ static int find_ipv4(const struct network *network, const struct nic_wish *wish,
     return status;
 }
 
-/* The one that the interface makes of its hardware address. */
+/* Returns the address that the NIC derives from its MAC address. */
 static int find_ipv6(const struct network *network, const struct nic_wish *wish, struct arena *arena, char **out,
                      struct error *err)
 {
     struct subnet address;
-    uint8_t hwaddr[6];
     if (!network__subnet(network, "ipv6", &address)) {
         *out = arena_strdup(arena, "none");
         return STATUS_OK;
@@ -199,13 +150,15 @@ static int find_ipv6(const struct network *network, const struct nic_wish *wish,
                          "Device \"%s\" needs \"ipv6.address\": the subnet of network \"%s\" is smaller than /%d",
                          wish->device, network->name, EUI64_PREFIX_MAX);
     }
-    parse_hwaddr(wish->hwaddr, hwaddr);
-    subnet_network(&address, &address);
-    const uint8_t tail[] = {hwaddr[0] ^ 2, hwaddr[1], hwaddr[2], 0xff, 0xfe, hwaddr[3], hwaddr[4], hwaddr[5]};
-    memcpy(address.address + 8, tail, sizeof tail);
     *out = arena_alloc(arena, SUBNET_TEXT_MAX);
-    subnet_text(&address, false, *out);
+    ipv6_from_hwaddr(&address, wish->hwaddr, *out);
     return STATUS_OK;
+}
+
+int bridge__find_address(const struct network *network, const struct nic_wish *wish, bool ipv6, struct arena *arena,
+                         char **out, struct error *err)
+{
+    return (ipv6 ? find_ipv6 : find_ipv4)(network, wish, arena, out, err);
 }
 
 int networks__find_address(struct host *host, const struct nic_wish *wish, bool ipv6, struct arena *arena, char **out,
@@ -215,12 +168,12 @@ int networks__find_address(struct host *host, const struct nic_wish *wish, bool 
     int status = STATUS_OK;
     pthread_mutex_lock(&host->networks->lock);
     HASH_FIND_STR(host->networks->all, wish->network, network);
-    if (network == NULL || network->type != NETWORK_BRIDGE) {
+    if (network == NULL || network->driver->find_address == NULL) {
         status = error_set(err, STATUS_FAILED_PRECONDITION,
                            "%s filtering requires a manually specified %s when using an unmanaged parent bridge",
                            ipv6 ? "IPv6" : "IPv4", ipv6 ? "ipv6.address" : "ipv4.address");
     } else {
-        status = (ipv6 ? find_ipv6 : find_ipv4)(network, wish, arena, out, err);
+        status = network->driver->find_address(network, wish, ipv6, arena, out, err);
     }
     pthread_mutex_unlock(&host->networks->lock);
     return status;

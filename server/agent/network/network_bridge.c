@@ -2,6 +2,7 @@
  * it may be repeated at any time (a daemon's start, a new configuration). Blocks on ip and nft. Under networks->lock. */
 #include "filter_rules.h"
 #include "network_private.h"
+#include "server/agent/system/link.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -37,6 +38,8 @@ const char *bridge__mtu(const struct network *network)
     for (size_t i = 0; i < network->count; i++)
         if (str_eq(network->config[i].key, "bridge.mtu"))
             return network->config[i].value;
+    if (network->automatic_mtu[0])
+        return network->automatic_mtu;
     return tunnels__any(network) ? "1400" : network__get(network, "bridge.mtu");
 }
 
@@ -109,6 +112,12 @@ static int switches(const struct network *now, struct error *err)
     return rc;
 }
 
+int bridge__make_link(const struct network *now, struct error *err)
+{
+    int rc = link_make(now, err);
+    return rc ? rc : switches(now, err);
+}
+
 /* ---- addresses and routes ---- */
 
 static int address_set(const struct network *now, const char *family, json_t *there, struct error *err)
@@ -167,15 +176,21 @@ static int routes(const struct network *now, const char *family, struct error *e
     {
         const char *to = json_string_value(json_object_get(route, "dst"));
         bool wanted = false;
-        for (at = network__get(now, key); network__item(&at, item, sizeof(item));)
+        for (at = network__get(now, key); config__next_item(&at, item, sizeof(item));)
             wanted = wanted || str_eq(item, to);
         if (!rc && to && !wanted)
             rc = TOOL(err, "ip", flag, "route", "del", to, "dev", now->name, "proto", "static");
     }
     json_decref(there);
-    for (at = network__get(now, key); !rc && network__item(&at, item, sizeof(item));)
+    for (at = network__get(now, key); !rc && config__next_item(&at, item, sizeof(item));)
         rc = TOOL(err, "ip", flag, "route", "replace", item, "dev", now->name, "proto", "static");
     return rc;
+}
+
+int bridge__apply_routes(const struct network *now, struct error *err)
+{
+    int rc = routes(now, "ipv4", err);
+    return rc ? rc : routes(now, "ipv6", err);
 }
 
 /* ---- ports ---- */
@@ -211,7 +226,7 @@ static int attach(const struct network *now, const char *name, struct error *err
     if (str_eq(master, now->name))
         return STATUS_OK;
     if (master[0])
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Interface \"%s\" is a port of \"%s\" already", name, master);
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Interface \"%s\" is already a port of \"%s\"", name, master);
     if (has_address(name))
         return error_set(err, STATUS_FAILED_PRECONDITION, "Only unconfigured network interfaces can be bridged: \"%s\" has an address", name);
     int rc = TOOL(err, "ip", "link", "set", "dev", name, "master", now->name);
@@ -221,7 +236,7 @@ static int attach(const struct network *now, const char *name, struct error *err
 static bool listed(const struct network *network, const char *name)
 {
     char item[64];
-    for (const char *at = network__get(network, "bridge.external_interfaces"); network__item(&at, item, sizeof(item));)
+    for (const char *at = network__get(network, "bridge.external_interfaces"); config__next_item(&at, item, sizeof(item));)
         if (str_eq(item, name))
             return true;
     return false;
@@ -232,7 +247,7 @@ static int detach(const struct network *now, const struct network *before, struc
 {
     char item[64], master[64];
     int rc = STATUS_OK;
-    for (const char *at = network__get(before, "bridge.external_interfaces"); !rc && network__item(&at, item, sizeof(item));) {
+    for (const char *at = network__get(before, "bridge.external_interfaces"); !rc && config__next_item(&at, item, sizeof(item));) {
         if ((now && listed(now, item)) || !tool__interface(item))
             continue;
         master_of(item, master);
@@ -246,7 +261,7 @@ static int ports(const struct network *now, const struct network *before, struct
 {
     char item[64];
     int rc = before ? detach(now, before, err) : STATUS_OK;
-    for (const char *at = network__get(now, "bridge.external_interfaces"); !rc && network__item(&at, item, sizeof(item));)
+    for (const char *at = network__get(now, "bridge.external_interfaces"); !rc && config__next_item(&at, item, sizeof(item));)
         rc = attach(now, item, err);
     return rc;
 }
@@ -265,6 +280,8 @@ static void nat_rule(const struct network *now, const char *family, struct buf *
     const char *as = network__get(now, key);
     subnet_network(&subnet, &network);
     subnet_text(&network, true, text);
+    if (now->driver->spans_cluster) /* with br_netfilter, every member would translate the network's multicast */
+        buf_printf(out, "    oifname != \"%s\"", now->name);
     if (as)
         buf_printf(out, "    %s saddr %s %s daddr != %s snat %s to %s\n", word, text, word, text, word, as);
     else
@@ -293,43 +310,43 @@ static void filter_rules(const struct network *now, const char *family, struct b
     buf_printf(forward, "    iifname \"%s\" meta nfproto %s %s\n    oifname \"%s\" meta nfproto %s %s\n", name, protocol, verdict, name, protocol, verdict);
 }
 
-int bridge__filter(const struct network *now, struct error *err)
+void bridge__add_chains(const struct network *now, struct buf *out)
 {
-    struct buf script = {0}, nat = {0}, input = {0}, forward = {0}, more = {0};
+    const struct acl_target target = {.network = now->name, .config = now->config, .count = now->count, .own_ipv4 = now->own_ipv4,
+                                      .own_ipv6 = now->own_ipv6, .accept_bridged = now->driver->spans_cluster};
+    struct buf nat = {0}, input = {0}, forward = {0};
     nat_rule(now, "ipv4", &nat);
     nat_rule(now, "ipv6", &nat);
     filter_rules(now, "ipv4", &input, &forward);
     filter_rules(now, "ipv6", &input, &forward);
-    acl_chains(now->name, now->config, now->count, now->all->rules, &more);
-    forward_chains(now->name, now->all->rules, &more);
-    buf_printf(&script, "add table inet covey_%s\ndelete table inet covey_%s\n", now->name, now->name); /* one transaction: never without rules */
-    if (nat.len || input.len || more.len)
-        buf_printf(&script, "table inet covey_%s {\n%s", now->name, more.len ? more.data : "");
+    acl_chains(&target, now->all->rules, out);
+    forward_chains(now->name, now->all->rules, out);
     if (nat.len)
-        buf_printf(&script, "  chain nat {\n    type nat hook postrouting priority srcnat; policy accept;\n%s  }\n", nat.data);
+        buf_printf(out, "  chain nat {\n    type nat hook postrouting priority srcnat; policy accept;\n%s  }\n", nat.data);
     if (input.len)
-        buf_printf(&script,
+        buf_printf(out,
                    "  chain input {\n    type filter hook input priority filter; policy accept;\n%s  }\n"
                    "  chain forward {\n    type filter hook forward priority filter; policy accept;\n%s  }\n",
                    input.data, forward.data);
-    if (nat.len || input.len || more.len)
-        buf_puts(&script, "}\n");
-    int rc = tool__run((const char *const[]){"nft", "-f", "-", NULL}, script.data, NULL, err);
-    buf_free(&script);
     buf_free(&nat);
     buf_free(&input);
     buf_free(&forward);
-    buf_free(&more);
-    return rc;
+}
+
+int bridge__filter(const struct network *now, struct error *err)
+{
+    struct buf script = {0}, chains = {0};
+    bridge__add_chains(now, &chains);
+    nft__add_table(&script, "inet", now->name, chains.data);
+    buf_free(&chains);
+    return nft__commit(&script, err);
 }
 
 /* ---- all of it ---- */
 
 int bridge__apply(const struct network *now, const struct network *before, struct error *err)
 {
-    int rc = link_make(now, err);
-    if (!rc)
-        rc = switches(now, err);
+    int rc = bridge__make_link(now, err);
     if (!rc)
         rc = bridge__filter(now, err); /* before the first packet */
     if (!rc)
@@ -337,9 +354,7 @@ int bridge__apply(const struct network *now, const struct network *before, struc
     if (!rc)
         rc = addresses(now, err);
     if (!rc)
-        rc = routes(now, "ipv4", err);
-    if (!rc)
-        rc = routes(now, "ipv6", err);
+        rc = bridge__apply_routes(now, err);
     if (!rc && before)
         rc = tunnels__remove(before, now, err);
     if (!rc)
@@ -352,12 +367,11 @@ int bridge__remove(const struct network *network, struct error *err)
     int rc = detach(NULL, network, err);
     if (!rc)
         rc = tunnels__remove(network, NULL, err);
-    if (!rc && tool__interface(network->name))
-        rc = TOOL(err, "ip", "link", "del", "dev", network->name);
+    if (!rc)
+        rc = link__delete(network->name, err);
     if (rc)
         return rc;
-    char *script = xasprintf("add table inet covey_%s\ndelete table inet covey_%s\n", network->name, network->name);
-    rc = tool__run((const char *const[]){"nft", "-f", "-", NULL}, script, NULL, err);
-    free(script);
-    return rc;
+    struct buf script = {0};
+    nft__add_table(&script, "inet", network->name, NULL);
+    return nft__commit(&script, err);
 }

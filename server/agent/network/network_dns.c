@@ -53,9 +53,22 @@ static void add_ipv4(const struct network *network, struct arguments *list)
     add(list, "--dhcp-authoritative");
     if (gateway)
         add(list, "--dhcp-option-force=3,%s", gateway);
+    if (network->own_ipv4[0]) { /* dnsmasq would name the bridge's first address, which is the member's own */
+        add(list, "--listen-address=%s", network->own_ipv4);
+        if (!gateway)
+            add(list, "--dhcp-option=3,%s", from);
+        add(list, "--dhcp-option=6,%s", from);
+    }
     if (!str_eq(bridge__mtu(network), "1500"))
         add(list, "--dhcp-option-force=26,%s", bridge__mtu(network));
-    for (const char *at = ranges; network__item(&at, item, sizeof(item));)
+    if (network->driver->spans_cluster) { /* only the addresses that the database has allocated */
+        subnet_nth(&subnet, 0, &first);
+        subnet_text(&first, false, from);
+        ipv4_text(UINT32_MAX << (32 - subnet.prefix), to);
+        add(list, "--dhcp-range=%s,static,%s,%s", from, to, expiry);
+        return;
+    }
+    for (const char *at = ranges; config__next_item(&at, item, sizeof(item));)
         if (!range_parse(item, &first, &last)) {
             subnet_text(&first, false, from);
             subnet_text(&last, false, to);
@@ -85,10 +98,16 @@ static void add_ipv6(const struct network *network, struct arguments *list)
         return;
     }
     if (!network__bool(network, "ipv6.dhcp.stateful")) {
-        add(list, "--dhcp-range=::,constructor:%s,ra-stateless,ra-names", network->name);
+        add(list, "--dhcp-range=::,constructor:%s,ra-stateless%s", network->name, network->driver->spans_cluster ? "" : ",ra-names");
         return;
     }
-    for (const char *at = ranges; network__item(&at, item, sizeof(item));)
+    if (network->driver->spans_cluster) {
+        subnet_nth(&subnet, 0, &first);
+        subnet_text(&first, false, text);
+        add(list, "--dhcp-range=%s,static,%u,%s", text, subnet.prefix, expiry);
+        return;
+    }
+    for (const char *at = ranges; config__next_item(&at, item, sizeof(item));)
         if (!range_parse(item, &first, &last)) {
             subnet_text(&first, false, text);
             subnet_text(&last, false, to);
@@ -141,7 +160,13 @@ static void make_arguments(const struct network *network, struct arguments *list
     add(list, "--quiet-ra");
     add(list, "--dhcp-rapid-commit");
     add(list, "--dhcp-leasefile=%s/dnsmasq.leases", network->dir);
-    add(list, "--dhcp-hostsfile=%s/dnsmasq.hosts", network->dir);
+    if (network->driver->spans_cluster) {
+        add(list, "--dhcp-hostsdir=%s/" OVERLAY_DHCP_DIRECTORY, network->dir);
+        add(list, "--hostsdir=%s/" OVERLAY_NAMES_DIRECTORY, network->dir);
+        add(list, "--dhcp-lease-max=%d", NETWORK_LEASES_MAX);
+    } else {
+        add(list, "--dhcp-hostsfile=%s/dnsmasq.hosts", network->dir);
+    }
     add_ipv4(network, list);
     add_ipv6(network, list);
     add(list, "--domain=%s", domain);
@@ -150,7 +175,7 @@ static void make_arguments(const struct network *network, struct arguments *list
         add(list, "--dhcp-ignore-names"); /* managed: names are those of instances (host entries) */
     struct buf domains = {0};
     char item[256];
-    for (const char *at = search; network__item(&at, item, sizeof(item));)
+    for (const char *at = search; config__next_item(&at, item, sizeof(item));)
         buf_printf(&domains, ",%s", item);
     if (domains.len)
         add(list, "--dhcp-option-force=119%s", domains.data);
@@ -265,7 +290,7 @@ static int start(struct network *network, const struct arguments *list, struct e
     if (!rc) {
         find(network);
         if (!alive(network))
-            rc = error_set(err, STATUS_INTERNAL, "dnsmasq of network \"%s\" ended at once", network->name);
+            rc = error_set(err, STATUS_INTERNAL, "dnsmasq of network \"%s\" exited immediately", network->name);
     }
     if (!rc)
         log_info("network.dns", "network=%s pid=%d", network->name, network->dns_pid);
@@ -275,15 +300,13 @@ static int start(struct network *network, const struct arguments *list, struct e
 
 int dns__apply(struct network *network, struct error *err)
 {
-    struct subnet subnet;
     struct arguments list;
-    if (network->type != NETWORK_BRIDGE || (!network__subnet(network, "ipv4", &subnet) && !network__subnet(network, "ipv6", &subnet))) {
-        if (network->type == NETWORK_BRIDGE)
-            dns__stop(network);
+    if (!network->driver->needs_dnsmasq(network)) {
+        dns__stop(network);
         return STATUS_OK;
     }
     char *hosts = xasprintf("%s/dnsmasq.hosts", network->dir), *leases = xasprintf("%s/dnsmasq.leases", network->dir);
-    int rc = dir_make(hosts, 0755, err); /* it reads them as an unprivileged user */
+    int rc = network->driver->spans_cluster ? STATUS_OK : dir_make(hosts, 0755, err); /* it reads them as an unprivileged user */
     rc = rc ? rc : write_raw(network, err);
     make_arguments(network, &list);
     find(network);
@@ -346,7 +369,7 @@ int dns__leases(const struct network *network, struct arena *arena, Covey__V1__L
     out->leases = arena_alloc(arena, (lines < NETWORK_LEASES_MAX ? lines : NETWORK_LEASES_MAX) * sizeof(*out->leases));
     for (char *line = !rc && text.data ? strtok_r(text.data, "\n", &save) : NULL; line; line = strtok_r(NULL, "\n", &save)) {
         if (out->n_leases == NETWORK_LEASES_MAX) {
-            rc = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d leases", NETWORK_LEASES_MAX);
+            rc = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The network has more than %d leases", NETWORK_LEASES_MAX);
             break;
         }
         Covey__V1__NetworkLease *lease = arena_alloc(arena, sizeof(*lease));

@@ -1,21 +1,21 @@
-/* The ACLs and forwards that this host knows: all of the cluster's, kept in networks/rules.json, so that networks have theirs from the first packet after a
- * restart on. Any thread. */
-#include "server/agent/devices/devices.h"
+/* This host's copy of the cluster's ACLs and forwards. It is kept in networks/rules.json, so that the rules apply from
+ * the first packet after a restart. Any thread. */
 #include "filter_rules.h"
 #include "network_private.h"
+#include "proto/rpc/codec.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 enum { RULES_BYTES_MAX = 64 << 20 };
 
-static char *file_of(const struct host *host)
+static char *rules_path(const struct host *host)
 {
     return xasprintf("%s/networks/rules.json", host->state_dir);
 }
 
-/* lock held, or nobody else there yet. */
-static void take(struct networks *all, const Covey__Internal__V1__NetworkRules *rules)
+/* The caller holds the lock, or no other thread runs yet. */
+static void keep_rules(struct networks *all, const Covey__Internal__V1__NetworkRules *rules)
 {
     struct arena *arena = xcalloc(1, sizeof *arena);
     arena_init(arena);
@@ -27,7 +27,7 @@ static void take(struct networks *all, const Covey__Internal__V1__NetworkRules *
 
 void networks__load_rules(struct host *host)
 {
-    char *path = file_of(host);
+    char *path = rules_path(host);
     struct buf text = {0};
     struct error err = ERROR_INIT;
     struct arena arena;
@@ -36,12 +36,12 @@ void networks__load_rules(struct host *host)
         json_t *json = json_loadb(text.data, text.len, 0, NULL);
         ProtobufCMessage *rules = codec_from_json(&covey__internal__v1__network_rules__descriptor, json, &arena, &err);
         if (rules != NULL) {
-            take(host->networks, (const Covey__Internal__V1__NetworkRules *)rules);
+            keep_rules(host->networks, (const Covey__Internal__V1__NetworkRules *)rules);
         }
         json_decref(json);
     }
     if (err.code != STATUS_OK) {
-        log_warn("network.rules", "path=%s text=\"%s\"", path, err.text); /* the leader sends them again */
+        log_warn("network.rules", "path=%s text=\"%s\"", path, err.text); /* The leader sends them again. */
     }
     buf_free(&text);
     arena_clear(&arena);
@@ -58,8 +58,8 @@ void networks__forget_rules(struct networks *all)
     all->rules = NULL;
 }
 
-/* What came from elsewhere ends in a program's input: checked as the leader checked it. */
-static int check_all(const Covey__Internal__V1__NetworkRules *rules, struct arena *arena, struct error *err)
+/* The rules become input of nft, so they are validated again. */
+static int check_rules(const Covey__Internal__V1__NetworkRules *rules, struct arena *arena, struct error *err)
 {
     for (size_t i = 0; i < rules->n_acls; i++) {
         if (acl_name_check(rules->acls[i]->name, err) != STATUS_OK ||
@@ -69,7 +69,7 @@ static int check_all(const Covey__Internal__V1__NetworkRules *rules, struct aren
     }
     for (size_t i = 0; i < rules->n_forwards; i++) {
         if (rules->forwards[i]->forward == NULL) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "A forward is missing");
+            return error_set(err, STATUS_INVALID_ARGUMENT, "The request has an empty forward");
         }
         if (forward_check(rules->forwards[i]->forward, NULL, NULL, arena, err) != STATUS_OK) {
             return (int)err->code;
@@ -86,8 +86,8 @@ int networks__set_rules(struct host *host, const Covey__Internal__V1__NetworkRul
     struct buf text = {0};
     arena_init(&arena);
     Covey__Internal__V1__NetworkRules *rules = (Covey__Internal__V1__NetworkRules *)codec_copy(&given->base, &arena);
-    char *path = file_of(host);
-    int status = check_all(rules, &arena, err);
+    char *path = rules_path(host);
+    int status = check_rules(rules, &arena, err);
     codec_to_json(&rules->base, &text);
     pthread_mutex_lock(&all->lock);
     const bool forwards = rules->n_forwards > 0 || (all->rules != NULL && all->rules->n_forwards > 0);
@@ -95,21 +95,42 @@ int networks__set_rules(struct host *host, const Covey__Internal__V1__NetworkRul
         status = file_write_atomic(path, text.data, text.len, 0600, err);
     }
     if (status == STATUS_OK) {
-        take(all, rules);
+        keep_rules(all, rules);
         HASH_ITER(hh, all->all, network, next)
         {
             struct error one = ERROR_INIT;
-            if (network->type == NETWORK_BRIDGE && network->up && bridge__filter(network, &one) != STATUS_OK) {
-                *err = one; /* the others all the same */
+            if (network->driver->apply_firewall != NULL && network->up &&
+                network->driver->apply_firewall(network, &one) != STATUS_OK) {
+                *err = one; /* Continue with the other networks. */
             }
         }
     }
+    void (*forwards_changed)(struct host * host) = forwards ? all->forwards_changed : NULL;
     pthread_mutex_unlock(&all->lock);
-    if (forwards) {
-        hairpin__apply_all(host);
+    if (forwards_changed != NULL) {
+        forwards_changed(host);
     }
     buf_free(&text);
     arena_clear(&arena);
     free(path);
     return (int)err->code;
+}
+
+void networks__watch_forwards(struct host *host, void (*changed)(struct host *host))
+{
+    pthread_mutex_lock(&host->networks->lock);
+    host->networks->forwards_changed = changed;
+    pthread_mutex_unlock(&host->networks->lock);
+}
+
+bool networks__has_forwards(struct host *host, const char *network)
+{
+    bool found = false;
+    pthread_mutex_lock(&host->networks->lock);
+    const Covey__Internal__V1__NetworkRules *rules = host->networks->rules;
+    for (size_t i = 0; rules != NULL && i < rules->n_forwards && !found; i++) {
+        found = str_eq(rules->forwards[i]->network, network);
+    }
+    pthread_mutex_unlock(&host->networks->lock);
+    return found;
 }

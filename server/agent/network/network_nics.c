@@ -1,7 +1,6 @@
 /* What the DHCP servers of managed bridges know of instances: a file for each NIC in <network>/dnsmasq.hosts, written when the instance starts and removed with
  * it. The servers read them on SIGHUP. Any thread. */
 #include "server/model/device_rules.h"
-#include "server/agent/devices/devices.h"
 #include "network_private.h"
 #include <dirent.h>
 #include <stdio.h>
@@ -34,7 +33,7 @@ static char *fixed_addresses(const char *hosts, const char *name)
     buf_puts(&found, ",");
     if (file_read(path, HOST_LINE_BYTES_MAX, &line, ERROR_IGNORED) == STATUS_OK && line.data) {
         line.data[strcspn(line.data, "\n")] = 0;
-        for (const char *at = line.data; network__item(&at, item, sizeof(item));)
+        for (const char *at = line.data; config__next_item(&at, item, sizeof(item));)
             if (item[0] == '[' || address_parse(item, &address) == 0)
                 buf_printf(&found, "%s,", item);
     }
@@ -55,7 +54,7 @@ static void release_fixed(const struct network *network, const char *hosts, cons
 
 /* The file of a stopped instance still names the addresses of its last start, and dnsmasq ignores a second file with
  * one of them. That instance's next start writes its file again. */
-static void evict_stopped(const struct host *host, const struct network *network, const char *hosts, const char *own, const char *wanted)
+static void evict_stopped(const struct host *host, const struct network *network, const struct dhcp_nic *nic, const char *hosts, const char *own, const char *wanted)
 {
     DIR *dir = opendir(hosts);
     for (struct dirent *entry; dir && (entry = readdir(dir));) {
@@ -64,17 +63,15 @@ static void evict_stopped(const struct host *host, const struct network *network
             continue;
         char *theirs = fixed_addresses(hosts, entry->d_name), item[SUBNET_TEXT_MAX], field[SUBNET_TEXT_MAX + 2];
         bool shared = false;
-        for (const char *at = wanted; !shared && network__item(&at, item, sizeof(item));) {
+        for (const char *at = wanted; !shared && config__next_item(&at, item, sizeof(item));) {
             snprintf(field, sizeof(field), ",%s,", item);
             shared = strcasestr(theirs, field) != NULL;
         }
         char *key = xasprintf("%.*s", (int)(dot - entry->d_name), entry->d_name);
-        json_t *running = shared ? devices__recorded(host, key, "now") : NULL;
-        if (shared && !running) {
+        if (shared && !nic->is_running(host, key)) {
             release_leases(network, hosts, entry->d_name);
             unlinkat(dirfd(dir), entry->d_name, 0);
         }
-        json_decref(running);
         free(key);
         free(theirs);
     }
@@ -140,15 +137,14 @@ char *network__nic_file(const struct network *network, const char *key, const ch
     return path;
 }
 
-/* `nic`: a part (nics.c). */
-static int remember(const struct host *host, const struct network *network, const char *key, const json_t *nic, struct error *err)
+static int remember(const struct host *host, const struct network *network, const char *key, const struct dhcp_nic *nic, struct error *err)
 {
-    const char *ipv4 = part_text(nic, "ipv4"), *ipv6 = part_text(nic, "ipv6");
-    char *hosts = xasprintf("%s/dnsmasq.hosts", network->dir), *path = network__nic_file(network, key, part_text(nic, "device"));
+    const char *ipv4 = nic->ipv4, *ipv6 = nic->ipv6;
+    char *hosts = xasprintf("%s/dnsmasq.hosts", network->dir), *path = network__nic_file(network, key, nic->device);
     struct buf line = {0};
     struct stat st;
     int rc = STATUS_OK;
-    buf_puts(&line, part_text(nic, "hwaddr"));
+    buf_puts(&line, nic->hwaddr);
     if (*ipv4)
         buf_printf(&line, ",%s", ipv4);
     if (*ipv6)
@@ -156,10 +152,10 @@ static int remember(const struct host *host, const struct network *network, cons
     char *fixed = xasprintf("%s,", line.data + strcspn(line.data, ","));
     release_fixed(network, hosts, strrchr(path, '/') + 1, fixed);
     if (*ipv4 || *ipv6)
-        evict_stopped(host, network, hosts, strrchr(path, '/') + 1, fixed);
+        evict_stopped(host, network, nic, hosts, strrchr(path, '/') + 1, fixed);
     free(fixed);
     if (!str_eq(network__get(network, "dns.mode"), "none"))
-        buf_printf(&line, ",%s", part_text(nic, "instance"));
+        buf_printf(&line, ",%s", nic->instance);
     buf_puts(&line, "\n");
     if (stat(hosts, &st) == 0) { /* else the network has no server */
         rc = file_write_atomic(path, line.data, line.len, 0644, err);
@@ -171,16 +167,16 @@ static int remember(const struct host *host, const struct network *network, cons
     return rc;
 }
 
-int networks__remember_nic(struct host *host, const char *key, const json_t *nic, struct error *err)
+int networks__remember_nic(struct host *host, const char *key, const struct dhcp_nic *nic, struct error *err)
 {
     struct network *network = NULL;
     int rc = STATUS_OK;
-    if (!*part_text(nic, "network"))
+    if (!*nic->network)
         return STATUS_OK;
     pthread_mutex_lock(&host->networks->lock);
-    HASH_FIND_STR(host->networks->all, part_text(nic, "network"), network);
-    forget_but(host, network, key, part_text(nic, "device"), false); /* it may have been in another one */
-    if (network && network->type == NETWORK_BRIDGE)
+    HASH_FIND_STR(host->networks->all, nic->network, network);
+    forget_but(host, network, key, nic->device, false); /* it may have been in another one */
+    if (network && network->driver->manages_addresses && !network->driver->spans_cluster) /* the leader names the NICs of an overlay */
         rc = remember(host, network, key, nic, err);
     pthread_mutex_unlock(&host->networks->lock);
     return rc;

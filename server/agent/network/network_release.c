@@ -1,9 +1,10 @@
-/* Gives back the addresses that DHCP servers of managed bridges keep for an interface that is gone, as it would have done itself: by messages to the server,
- * which alone writes its file. A message that is lost is made good by the end of the lease. */
+/* Releases the DHCP leases of a NIC that is gone by sending the messages that the NIC would have sent, because only
+ * dnsmasq may write its lease file. If a message is lost, the lease simply expires. */
 #include "network_private.h"
 #include <arpa/inet.h>
 #include <errno.h>
 #include <net/if.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -11,7 +12,7 @@
 
 enum {
     MESSAGE_BYTES = 576,
-    ID_BYTES = 130, /* of a client or a server */
+    ID_BYTES = 130, /* of a client's or a server's identifier */
     FIXED_BYTES = 236,
     SERVER_V4 = 67,
     SERVER_V6 = 547,
@@ -22,11 +23,11 @@ enum {
 static _Atomic int64_t last_release_ms;
 
 struct lease {                             /* a line of the server's file */
-    const char *hwaddr, *address, *client; /* hwaddr: of IPv6, the number of the client's association */
-    const char *server;                    /* of IPv6, who it is */
+    const char *hwaddr, *address, *client; /* for IPv6, hwaddr holds the IAID */
+    const char *server;                    /* for IPv6: the server's DUID */
 };
 
-/* "01:0a:ff" */
+/* Parses bytes like "01:0a:ff" and returns their number. */
 static size_t parse_bytes(const char *text, uint8_t out[ID_BYTES])
 {
     size_t count = 0;
@@ -38,7 +39,7 @@ static size_t parse_bytes(const char *text, uint8_t out[ID_BYTES])
     return count;
 }
 
-static void add(uint8_t *message, size_t *length, const void *data, size_t size)
+static void append_bytes(uint8_t *message, size_t *length, const void *data, size_t size)
 {
     if (*length + size <= MESSAGE_BYTES) {
         memcpy(message + *length, data, size);
@@ -73,28 +74,29 @@ static void release_v4(const struct network *network, const struct lease *lease)
     }
     char text[INET_ADDRSTRLEN];
     snprintf(text, sizeof text, "%.*s", (int)strcspn(address, "/"), address);
-    inet_pton(AF_INET, text, &server.sin_addr);
+    /* dnsmasq identifies itself by the bridge's first address. */
+    inet_pton(AF_INET, *network->own_ipv4 != '\0' ? network->own_ipv4 : text, &server.sin_addr);
     memcpy(message, start, sizeof start);
     random_bytes(message + 4, 4);
     inet_pton(AF_INET, lease->address, message + 12);
     uint8_t hwaddr[ID_BYTES];
     memcpy(message + 28, hwaddr, parse_bytes(lease->hwaddr, hwaddr) == 6 ? 6 : 0);
-    add(message, &length, options, sizeof options);
-    add(message, &length, &server.sin_addr, 4);
+    append_bytes(message, &length, options, sizeof options);
+    append_bytes(message, &length, &server.sin_addr, 4);
     if (count > 0) {
         const uint8_t head[] = {61, (uint8_t)count};
-        add(message, &length, head, sizeof head);
-        add(message, &length, id, count);
+        append_bytes(message, &length, head, sizeof head);
+        append_bytes(message, &length, id, count);
     }
-    add(message, &length, &end, 1);
+    append_bytes(message, &length, &end, 1);
     send_message(network, AF_INET, message, length, (struct sockaddr *)&server, sizeof server);
 }
 
 static void add_option(uint8_t *message, size_t *length, uint16_t code, const void *data, size_t size)
 {
     const uint16_t head[] = {htons(code), htons((uint16_t)size)};
-    add(message, length, head, sizeof head);
-    add(message, length, data, size);
+    append_bytes(message, length, head, sizeof head);
+    append_bytes(message, length, data, size);
 }
 
 static void release_v6(const struct network *network, const struct lease *lease)
@@ -117,7 +119,8 @@ static void release_v6(const struct network *network, const struct lease *lease)
     send_message(network, AF_INET6, message, length, (struct sockaddr *)&servers, sizeof servers);
 }
 
-/* dnsmasq truncates its lease file and writes it again after each release, so a second release can find it incomplete. */
+/* dnsmasq truncates its lease file and writes it again after each release, so a second release can find it incomplete.
+ */
 static bool read_leases(const char *path, struct buf *text)
 {
     const int64_t until_ms = last_release_ms + REWRITE_MS;
@@ -152,7 +155,7 @@ void dns__release(const struct network *network, const char *hwaddr)
         if (strchr(field[1], ':') == NULL && strcasecmp(field[0], hwaddr) == 0) {
             release_v4(network, &lease);
         } else if (strchr(field[1], ':') != NULL && client > own && strcasecmp(field[3] + client - own, hwaddr) == 0) {
-            release_v6(network, &lease); /* most clients are known by their hardware address */
+            release_v6(network, &lease); /* Most DUIDs end with the MAC address. */
         }
     }
     buf_free(&text);

@@ -1,19 +1,12 @@
 /* The handlers for managed networks. They run on the agent's worker threads and may block. */
 #include "covey/internal/v1/agent.rpc.h"
-#include "networks.h"
-#include "server/agent/system/host_context.h"
-
-static void report_addresses(const struct host *host)
-{
-    if (host->config.addresses_changed)
-        host->config.addresses_changed();
-}
+#include "network_private.h"
 
 static int apply_network(struct rpc_call *call, const NetworkSpec *request, Covey__V1__Empty **response,
                          struct error *err, void *ud)
 {
     const int status = networks__apply(ud, request, err);
-    report_addresses(ud);
+    networks__changed(ud);
     return status;
 }
 
@@ -21,7 +14,7 @@ static int remove_network(struct rpc_call *call, const NetworkSpec *request, Cov
                           struct error *err, void *ud)
 {
     const int status = networks__remove(ud, request, err);
-    report_addresses(ud);
+    networks__changed(ud);
     return status;
 }
 
@@ -57,4 +50,5 @@ void networks__bind(struct host *host)
         RPC_METHOD(Internal_Agent, ListHostNetworks, list_host_networks),
     };
     rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
+    overlay__bind(host);
 }

@@ -1,19 +1,21 @@
-/* Tunnels of bridges: interfaces of their own (`br0-NAME`), ports of the bridge, that carry its frames to other hosts. Under networks->lock. */
+/* The tunnel.* keys of a standard bridge. Each tunnel is a port named BRIDGE-NAME that carries frames to other hosts.
+ * The caller holds networks->lock. */
 #include "network_private.h"
+#include "server/agent/system/link.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #define PREFIX "tunnel."
 
-static const char *option(const struct network *network, const char *tunnel, const char *name)
+static const char *tunnel_option(const struct network *network, const char *tunnel, const char *name)
 {
     char key[64];
     snprintf(key, sizeof key, PREFIX "%s.%s", tunnel, name);
     return network__get(network, key);
 }
 
-/* The next tunnel of a network; *at starts at 0. */
+/* Finds the network's next tunnel; *at starts at 0. */
 static bool next_tunnel(const struct network *network, size_t *at, char out[16])
 {
     while (*at < network->count) {
@@ -33,16 +35,16 @@ bool tunnels__any(const struct network *network)
     return next_tunnel(network, &at, name);
 }
 
-static void interface_of(const struct network *network, const char *tunnel, char out[64])
+static void tunnel_interface(const struct network *network, const char *tunnel, char out[64])
 {
     snprintf(out, 64, "%s-%s", network->name, tunnel);
 }
 
-static bool same(const struct network *a, const struct network *b, const char *tunnel)
+static bool has_same_options(const struct network *a, const struct network *b, const char *tunnel)
 {
     static const char *const names[] = {"protocol", "local", "remote", "group", "port", "id", "interface", "ttl"};
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
-        if (!str_eq(option(a, tunnel, names[i]), option(b, tunnel, names[i]))) {
+        if (!str_eq(tunnel_option(a, tunnel, names[i]), tunnel_option(b, tunnel, names[i]))) {
             return false;
         }
     }
@@ -53,17 +55,16 @@ int tunnels__remove(const struct network *before, const struct network *now, str
 {
     char tunnel[16], interface[64];
     for (size_t at = 0; next_tunnel(before, &at, tunnel);) {
-        interface_of(before, tunnel, interface);
-        if ((now == NULL || !same(before, now, tunnel)) && tool__interface(interface) &&
-            TOOL(err, "ip", "link", "del", "dev", interface) != STATUS_OK) {
+        tunnel_interface(before, tunnel, interface);
+        if ((now == NULL || !has_same_options(before, now, tunnel)) && link__delete(interface, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
     return STATUS_OK;
 }
 
-/* Where a multicast group is heard without a word about it: the way out of this host. */
-static void usual_interface(char out[64])
+/* A multicast tunnel without an `interface` uses that of the default route. */
+static void find_default_interface(char out[64])
 {
     json_t *routes =
         tool__json((const char *const[]){"ip", "-j", "-4", "route", "show", "default", NULL}, ERROR_IGNORED);
@@ -72,13 +73,13 @@ static void usual_interface(char out[64])
     json_decref(routes);
 }
 
-static int make_one(const struct network *now, const char *tunnel, const char *interface, struct error *err)
+static int create_tunnel(const struct network *now, const char *tunnel, const char *interface, struct error *err)
 {
-    const char *local = option(now, tunnel, "local"), *remote = option(now, tunnel, "remote"),
-               *id = option(now, tunnel, "id"), *port = option(now, tunnel, "port"),
-               *group = option(now, tunnel, "group"), *ttl = option(now, tunnel, "ttl"),
-               *device = option(now, tunnel, "interface");
-    const bool gre = str_eq(option(now, tunnel, "protocol"), "gre");
+    const char *local = tunnel_option(now, tunnel, "local"), *remote = tunnel_option(now, tunnel, "remote"),
+               *id = tunnel_option(now, tunnel, "id"), *port = tunnel_option(now, tunnel, "port"),
+               *group = tunnel_option(now, tunnel, "group"), *ttl = tunnel_option(now, tunnel, "ttl"),
+               *device = tunnel_option(now, tunnel, "interface");
+    const bool gre = str_eq(tunnel_option(now, tunnel, "protocol"), "gre");
     const char *argv[32] = {"ip", "link", "add", "name", interface, "type", gre ? "gretap" : "vxlan"};
     char usual[64] = "";
     size_t count = 7;
@@ -87,27 +88,22 @@ static int make_one(const struct network *now, const char *tunnel, const char *i
                          tunnel);
     }
     if (device == NULL && remote == NULL) {
-        usual_interface(usual);
+        find_default_interface(usual);
         device = usual;
     }
     if (device != NULL && *device == '\0') {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "Tunnel \"%s\" needs \"interface\": this host has no default route", tunnel);
     }
-    const char *const more[][2] = {{"id", gre          ? NULL
-                                          : id != NULL ? id
-                                                       : "1"},
-                                   {"dstport", gre            ? NULL
-                                               : port != NULL ? port
-                                                              : "4789"},
-                                   {"local", local},
-                                   {"remote", remote},
-                                   {"group", gre || remote != NULL ? NULL
-                                             : group != NULL       ? group
-                                                                   : "239.0.0.1"},
-                                   {"dev", device},
-                                   /* GRE has to pass routers, so it keeps the kernel's default. */
-                                   {"ttl", ttl != NULL || gre ? ttl : "1"}};
+    const char *const more[][2] = {
+        {"id", gre ? NULL : key_value(&network_keys, "tunnel.*.id", id)},
+        {"dstport", gre ? NULL : key_value(&network_keys, "tunnel.*.port", port)},
+        {"local", local},
+        {"remote", remote},
+        {"group", gre || remote != NULL ? NULL : key_value(&network_keys, "tunnel.*.group", group)},
+        {"dev", device},
+        /* GRE has to pass routers, so it keeps the kernel's default. */
+        {"ttl", ttl != NULL || gre ? ttl : "1"}};
     for (size_t i = 0; i < sizeof more / sizeof *more; i++) {
         if (more[i][1] != NULL) {
             argv[count++] = more[i][0];
@@ -121,8 +117,8 @@ int tunnels__apply(const struct network *now, struct error *err)
 {
     char tunnel[16], interface[64];
     for (size_t at = 0; next_tunnel(now, &at, tunnel);) {
-        interface_of(now, tunnel, interface);
-        if (!tool__interface(interface) && make_one(now, tunnel, interface, err) != STATUS_OK) {
+        tunnel_interface(now, tunnel, interface);
+        if (!tool__interface(interface) && create_tunnel(now, tunnel, interface, err) != STATUS_OK) {
             return (int)err->code;
         }
         if (TOOL(err, "ip", "link", "set", "dev", interface, "master", now->name, "up") != STATUS_OK) {

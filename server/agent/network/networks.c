@@ -29,19 +29,6 @@ bool network__subnet(const struct network *network, const char *family, struct s
     return value && subnet_parse(value, out) == 0;
 }
 
-bool network__item(const char **at, char *out, size_t size)
-{
-    if (!*at)
-        return false;
-    *at += strspn(*at, ", ");
-    size_t len = strcspn(*at, ", ");
-    if (!len)
-        return false;
-    snprintf(out, size, "%.*s", (int)len, *at);
-    *at += len;
-    return true;
-}
-
 /* ---- one network in memory ---- */
 
 static void network_free(struct network *network)
@@ -52,6 +39,8 @@ static void network_free(struct network *network)
         free((char *)network->config[i].key);
         free((char *)network->config[i].value);
     }
+    if (network->driver_state)
+        network->driver->free_state(network->driver_state);
     free(network->config);
     free(network->name);
     free(network->dir);
@@ -63,7 +52,7 @@ static struct network *network_new(struct host *host, const char *name, int64_t 
     struct network *network = xcalloc(1, sizeof(*network));
     network->name = xstrdup(name);
     network->all = host->networks;
-    network->type = type;
+    network->driver = network_driver_find(type, NULL);
     network->dir = xasprintf("%s/networks/%s", host->state_dir, name);
     network->config = xcalloc(count + 1, sizeof(*network->config));
     network->dns_fd = -1;
@@ -74,6 +63,8 @@ static void config_add(struct network *network, const char *key, const char *val
 {
     if (!str_empty(value))
         network->config[network->count++] = (struct device_option){xstrdup(key), xstrdup(value)};
+    if (str_eq(key, "bridge.mode"))
+        network->driver = network_driver_find(network->driver->type, value);
 }
 
 /* What came from elsewhere, checked as the leader checked it: this ends in command lines. */
@@ -82,9 +73,9 @@ static int network_check(const struct network *network, struct error *err)
     if (network_name_check(network->name, err))
         return err->code;
     for (size_t i = 0; i < network->count; i++)
-        if (network_key_check(network->type, network->name, network->config[i].key, network->config[i].value, err))
+        if (network_key_check(network->driver->type, network->name, network->config[i].key, network->config[i].value, err))
             return err->code;
-    return network_config_check(network->type, network->config, network->count, true, err);
+    return network_driver_check(network->driver->type, network->config, network->count, true, err);
 }
 
 static struct network *network_of_spec(struct host *host, const NetworkSpec *spec, struct error *err)
@@ -108,7 +99,7 @@ static int record_write(const struct network *network, struct error *err)
     json_t *config = json_object();
     for (size_t i = 0; i < network->count; i++)
         json_object_set_new(config, network->config[i].key, json_string(network->config[i].value));
-    json_t *record = json_pack("{s:s, s:s, s:o}", "type", network_type_name(network->type), "hwaddr", network->hwaddr, "config", config);
+    json_t *record = json_pack("{s:s, s:s, s:o}", "type", network_type_name(network->driver->type), "hwaddr", network->hwaddr, "config", config);
     char *text = record ? json_dumps(record, JSON_INDENT(1)) : NULL, *path = xasprintf("%s/network.json", network->dir);
     int rc = text ? dir_make(network->dir, 0711, err) : error_set(err, STATUS_INVALID_ARGUMENT, "A value of network \"%s\" is not UTF-8", network->name);
     if (!rc)
@@ -129,7 +120,7 @@ static struct network *record_read(struct host *host, const char *name, struct e
         json_t *record = json_loads(text.data, 0, NULL), *config = json_object_get(record, "config"), *value;
         const char *key, *hwaddr = json_string_value(json_object_get(record, "hwaddr"));
         if (!record) {
-            error_set(err, STATUS_INTERNAL, "%s cannot be read", path);
+            error_set(err, STATUS_INTERNAL, "%s is not valid JSON", path);
         } else if (!network_type_parse(json_string_value(json_object_get(record, "type")), &type, err)) {
             network = network_new(host, name, type, json_object_size(config));
             snprintf(network->hwaddr, sizeof(network->hwaddr), "%s", hwaddr ? hwaddr : "");
@@ -152,32 +143,24 @@ static void wake_watcher(struct networks *all)
         log_warn("network.wake", "errno=%d", errno);
 }
 
-static int parent_check(const struct network *network, struct error *err)
+void networks__changed(struct host *host)
 {
-    const char *parent = network__get(network, "parent");
-    if (network->type == NETWORK_BRIDGE || tool__interface(parent))
-        return STATUS_OK;
-    return error_set(err, STATUS_FAILED_PRECONDITION, "Parent interface \"%s\" not found", parent);
+    wake_watcher(host->networks);
+    if (host->config.addresses_changed)
+        host->config.addresses_changed();
 }
 
 /* Has the host be as `now` says. */
 static int bring_up(struct network *now, const struct network *before, struct error *err)
 {
-    if (now->type != NETWORK_BRIDGE)
-        return parent_check(now, err);
-    if (!now->hwaddr[0]) {
+    if (now->driver->owns_interface && !now->hwaddr[0]) {
         uint8_t tail[3];
         random_bytes(tail, sizeof(tail));
         snprintf(now->hwaddr, sizeof(now->hwaddr), "00:16:3e:%02x:%02x:%02x", tail[0], tail[1], tail[2]);
     }
     int rc = record_write(now, err);
-    bool same_link = tool__interface(now->name);
     if (!rc)
-        rc = bridge__apply(now, before, err);
-    if (!rc && !same_link)
-        dns__stop(now); /* one that served a link of this name before hears nothing of the new one */
-    if (!rc)
-        rc = dns__apply(now, err);
+        rc = now->driver->apply(now, before, err);
     now->up = !rc;
     return rc;
 }
@@ -187,19 +170,18 @@ static bool same_config(const struct network *a, const struct network *b)
     for (size_t i = 0; i < a->count; i++)
         if (!str_eq(network_get(b->config, b->count, a->config[i].key), a->config[i].value))
             return false;
-    return a->type == b->type && a->count == b->count;
+    return a->driver == b->driver && a->count == b->count;
 }
 
 /* Nothing to do: what most calls find that only make sure. */
 static bool stands(const struct network *there, const struct network *wanted)
 {
-    return there->up && same_config(wanted, there) && tool__interface(there->name);
+    return there->up && same_config(wanted, there) && (!there->driver->owns_interface || tool__interface(there->name));
 }
 
 static int take_down(struct network *network, struct error *err)
 {
-    dns__stop(network);
-    return network->type == NETWORK_BRIDGE ? bridge__remove(network, err) : STATUS_OK;
+    return network->driver->remove ? network->driver->remove(network, err) : STATUS_OK;
 }
 
 static int take_away(struct network *network, struct error *err)
@@ -211,12 +193,10 @@ static int take_away(struct network *network, struct error *err)
 static int make_new(struct networks *all, struct network *network, struct error *err)
 {
     if (HASH_COUNT(all->all) >= HOST_NETWORKS_MAX)
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d networks on this member", HOST_NETWORKS_MAX);
-    if (network->type == NETWORK_BRIDGE && tool__interface(network->name) && !bridge__is_left(network))
-        return error_set(err, STATUS_ALREADY_EXISTS, "Network interface \"%s\" already exists", network->name);
-    int rc = parent_check(network, err);
-    if (!rc)
-        rc = record_write(network, err);
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "This member already has the maximum of %d networks", HOST_NETWORKS_MAX);
+    if (network->driver->check_host(network, err))
+        return err->code;
+    int rc = record_write(network, err);
     crash_point("host:network_record");
     if (!rc)
         rc = bring_up(network, NULL, err);
@@ -228,23 +208,22 @@ static int make_new(struct networks *all, struct network *network, struct error 
 
 static int change(struct networks *all, struct network *now, struct network *before, struct error *err)
 {
-    if (now->type != before->type)
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Network \"%s\" is of type \"%s\" instead of \"%s\" on this member", now->name, network_type_name(before->type),
-                         network_type_name(now->type));
     memcpy(now->hwaddr, before->hwaddr, sizeof(now->hwaddr));
     now->dns_fd = before->dns_fd;
     now->dns_pid = before->dns_pid;
     before->dns_fd = -1;
     before->dns_pid = 0;
+    now->driver_state = before->driver_state;
+    before->driver_state = NULL;
     int rc = bring_up(now, before, err);
-    if (!rc && now->type != NETWORK_BRIDGE)
-        rc = record_write(now, err);
     if (!rc)
         return rc;
     struct error undo = ERROR_INIT;
     before->dns_fd = now->dns_fd;
     before->dns_pid = now->dns_pid;
     now->dns_fd = -1;
+    before->driver_state = now->driver_state;
+    now->driver_state = NULL;
     if (bring_up(before, now, &undo))
         log_warn("network.undo", "network=%s text=\"%s\"", now->name, undo.text);
     return rc;
@@ -280,6 +259,12 @@ int networks__apply(struct host *host, const NetworkSpec *spec, struct error *er
             network_free(now);
             pthread_mutex_unlock(&all->lock);
             return STATUS_OK;
+        }
+        /* The network was deleted and created again as another kind while this member was offline. */
+        if (before && before->driver != now->driver && (rc = take_away(before, &local)) == STATUS_OK) {
+            HASH_DEL(all->all, before);
+            network_free(before);
+            before = NULL;
         }
         if (!before && !str_empty(spec->former))
             rc = take_name(all, spec->former, now, &local);
@@ -325,16 +310,11 @@ int networks__nic(struct host *host, const char *name, struct network_nic *out, 
     pthread_mutex_lock(&host->networks->lock);
     HASH_FIND_STR(host->networks->all, name, network);
     if (network) {
-        bool bridge = network->type == NETWORK_BRIDGE;
-        const char *parent = bridge ? network->name : network__get(network, "parent"), *mtu = bridge ? bridge__mtu(network) : network__get(network, "mtu");
-        *out = (struct network_nic){.kind = bridge ? "bridged" : network->type == NETWORK_MACVLAN ? "macvlan" : "physical"};
-        snprintf(out->parent, sizeof(out->parent), "%s", parent ? parent : "");
-        snprintf(out->mtu, sizeof(out->mtu), "%s", mtu ? mtu : "");
-        snprintf(out->vlan, sizeof(out->vlan), "%s", network__get(network, "vlan") ? network__get(network, "vlan") : "");
-        out->gvrp = network__bool(network, "gvrp");
+        *out = (struct network_nic){.kind = network->driver->nic_type};
+        network->driver->describe_nic(network, out);
     }
     pthread_mutex_unlock(&host->networks->lock);
-    return network ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "Network \"%.64s\" is not there on this member", name);
+    return network ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "Network \"%.64s\" does not exist on this member", name);
 }
 
 int networks__leases(struct host *host, const NetworkSpec *spec, struct arena *arena, Covey__V1__ListNetworkLeasesResponse **out, struct error *err)
@@ -344,7 +324,7 @@ int networks__leases(struct host *host, const NetworkSpec *spec, struct arena *a
     covey__v1__list_network_leases_response__init(*out);
     pthread_mutex_lock(&host->networks->lock);
     HASH_FIND_STR(host->networks->all, spec->name, network);
-    int rc = network && network->type == NETWORK_BRIDGE ? dns__leases(network, arena, *out, err) : STATUS_OK;
+    int rc = network && network->driver->manages_addresses ? dns__leases(network, arena, *out, err) : STATUS_OK;
     pthread_mutex_unlock(&host->networks->lock);
     return rc;
 }
@@ -359,7 +339,7 @@ void networks__list(struct host *host, struct arena *arena, Covey__Internal__V1_
         NetworkSpec *spec = out->networks[out->n_networks++] = arena_alloc(arena, sizeof(*spec));
         covey__internal__v1__network_spec__init(spec);
         spec->name = arena_strdup(arena, network->name);
-        spec->type = arena_strdup(arena, network_type_name(network->type));
+        spec->type = arena_strdup(arena, network_type_name(network->driver->type));
     }
     pthread_mutex_unlock(&host->networks->lock);
 }
@@ -376,8 +356,7 @@ static int64_t mend(struct networks *all)
     HASH_ITER(hh, all->all, network, next)
     {
         struct pollfd fd = {network->dns_fd, POLLIN, 0};
-        struct subnet subnet;
-        bool wanted = network->type == NETWORK_BRIDGE && (network__subnet(network, "ipv4", &subnet) || network__subnet(network, "ipv6", &subnet));
+        bool wanted = network->driver->needs_dnsmasq && network->driver->needs_dnsmasq(network);
         if (!wanted || (network->dns_fd >= 0 && poll(&fd, 1, 0) == 0))
             continue;
         int64_t left = network->dns_started ? network->dns_started + NETWORK_DNS_AGAIN_MS - now : 0;

@@ -3,7 +3,6 @@
 #define COVEY_SERVER_AGENT_NETWORK_NETWORKS_H
 
 #include "server/agent/system/specs.h"
-#include <jansson.h>
 
 /* How a NIC attaches to a managed network on this host. */
 struct network_nic {
@@ -24,6 +23,9 @@ int networks__apply(struct host *host, const NetworkSpec *spec, struct error *er
 int networks__remove(struct host *host, const NetworkSpec *spec, struct error *err);
 /* Replaces all ACLs and forwards. */
 int networks__set_rules(struct host *host, const Covey__Internal__V1__NetworkRules *given, struct error *err);
+/* Registers a function that runs, without the lock of the networks, after the forwards have changed. */
+void networks__watch_forwards(struct host *host, void (*changed)(struct host *host));
+bool networks__has_forwards(struct host *host, const char *network);
 int networks__leases(struct host *host, const NetworkSpec *spec, struct arena *arena,
                      Covey__V1__ListNetworkLeasesResponse **out, struct error *err);
 void networks__list(struct host *host, struct arena *arena, Covey__Internal__V1__HostNetworks *out);
@@ -39,8 +41,15 @@ struct nic_wish {
 /* Chooses the address of a filtered NIC on a managed bridge: "none" if the bridge assigns no addresses. */
 int networks__find_address(struct host *host, const struct nic_wish *wish, bool ipv6, struct arena *arena, char **out,
                            struct error *err);
+
+struct dhcp_nic {
+    const char *network, *instance, *device, *hwaddr;
+    const char *ipv4, *ipv6; /* "" unless the NIC has a static address */
+    /* Tells whether another instance that had one of these addresses still runs. */
+    bool (*is_running)(const struct host *host, const char *key);
+};
 /* Gives the DHCP server of a managed bridge the name and the static addresses of a NIC. */
-int networks__remember_nic(struct host *host, const char *key, const json_t *nic, struct error *err);
+int networks__remember_nic(struct host *host, const char *key, const struct dhcp_nic *nic, struct error *err);
 void networks__forget_nic(struct host *host, const char *key, const char *device);
 /* Also releases the instance's DHCP leases. */
 void networks__forget_instance(struct host *host, const char *key);

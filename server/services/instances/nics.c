@@ -1,8 +1,198 @@
-/* Instances that cannot share a network: the DNS server of a member would know two of them by one name, or they have
- * the same address (addresses.c). */
+/* The hooks for NICs, and the rule that a member's DNS server knows only one instance by each name; see nics.h. */
 #include "nics.h"
 #include "relocate.h"
+#include "server/model/device_options.h"
+#include "server/services/networks/catch_up.h"
 #include "server/services/networks/devices.h"
+#include "server/services/networks/overlay.h"
+
+/* ---- hooks ---- */
+
+/* A system that keeps a record of NICs. It stores what it needs in the hook's transaction, and updates anything outside
+ * the database after the commit. */
+struct nic_registry {
+    /* Whether it concerns any instance. The hooks cost nothing more while no registry does. */
+    int (*is_used)(struct sql *sql, struct arena *arena, bool *used, struct error *err);
+    /* Makes its record match the instance's expanded devices, which are empty for NIC_DELETE. May be repeated. */
+    int (*store)(struct sql *sql, enum nic_event event, const struct instance *instance, struct arena *arena,
+                 struct error *err);
+};
+
+static int any_overlay_exists(struct sql *sql, struct arena *arena, bool *used, struct error *err)
+{
+    struct overlay *overlays = NULL;
+    size_t count = 0;
+    const int status = overlays_load(sql, NULL, arena, &overlays, &count, err);
+    *used = count > 0;
+    return status;
+}
+
+/* A NIC that a profile adds has no MAC address before its first start, but its row needs one now. */
+static int ensure_hwaddr(struct sql *sql, const struct instance *instance, struct device_settings *nic,
+                         struct arena *arena, const char **out, struct error *err)
+{
+    const char *key = arena_printf(arena, "volatile.%s.hwaddr", nic->name);
+    *out = settings_get(&nic->options, "hwaddr");
+    if (*out == NULL) {
+        *out = settings_get(&instance->own.config, key);
+    }
+    if (*out != NULL && device_is_mac(*out)) {
+        return STATUS_OK;
+    }
+    struct spec generated = {0};
+    if (instance_fill_volatile(sql, &generated, &(struct device_set){nic, 1}, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *out = settings_get(&generated.config, key);
+    if (*out == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Option \"hwaddr\" of device \"%s\" is not a MAC address",
+                         nic->name);
+    }
+    return config_put(sql, instance->id, key, *out, err);
+}
+
+static int store_in_overlays(struct sql *sql, enum nic_event event, const struct instance *instance,
+                             struct arena *arena, struct error *err)
+{
+    const struct device_set *devices = &instance->expanded.devices;
+    struct overlay_nic *nics = arena_alloc(arena, (devices->count + 1) * sizeof *nics);
+    struct overlay_instance record = {
+        .id = instance->id, .member = instance->member, .name = instance->name, .nics = nics};
+    for (size_t i = 0; i < devices->count; i++) {
+        struct device_settings *device = &devices->items[i];
+        const char *network = networks_of_device(device);
+        struct overlay *overlay = NULL;
+        size_t found = 0;
+        if (network != NULL && overlays_load(sql, network, arena, &overlay, &found, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (found == 0) {
+            continue;
+        }
+        struct overlay_nic *nic = &nics[record.nic_count++];
+        *nic = (struct overlay_nic){.overlay = overlay,
+                                    .device = device->name,
+                                    .ipv4 = settings_get(&device->options, "ipv4.address"),
+                                    .ipv6 = settings_get(&device->options, "ipv6.address")};
+        if (ensure_hwaddr(sql, instance, device, arena, &nic->hwaddr, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    const enum overlay_conflicts conflicts = event == NIC_START                       ? CONFLICTS_REFUSE_ALL
+                                             : event == NIC_COPY || event == NIC_MOVE ? CONFLICTS_ALLOW
+                                                                                      : CONFLICTS_REFUSE_NEW;
+    return overlay_store_nics(sql, &record, conflicts, err);
+}
+
+static const struct nic_registry registries[] = {{any_overlay_exists, store_in_overlays}};
+enum { REGISTRY_COUNT = sizeof registries / sizeof *registries };
+
+/* One run of the hooks, for an instance or for the instances of a profile. */
+struct hook_run {
+    enum nic_event event;
+    int64_t instance, profile;
+    struct arena *arena;
+    bool used[REGISTRY_COUNT], any_used;
+};
+
+static int find_used_registries(struct sql *sql, void *ud, struct error *err)
+{
+    struct hook_run *run = ud;
+    for (size_t i = 0; i < REGISTRY_COUNT; i++) {
+        if (registries[i].is_used(sql, run->arena, &run->used[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        run->any_used = run->any_used || run->used[i];
+    }
+    return STATUS_OK;
+}
+
+static int call_registries(struct sql *sql, struct hook_run *run, struct error *err)
+{
+    const struct instance_filter filter = {.profile = run->profile};
+    struct instance *instances = NULL;
+    size_t count = 1;
+    if (find_used_registries(sql, run, err) != STATUS_OK || !run->any_used) {
+        return (int)err->code;
+    }
+    if ((run->profile != 0 ? instances_load(sql, &filter, true, run->arena, &instances, &count, err)
+                           : instance_load_id(sql, run->instance, run->arena, &instances, err)) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (run->event == NIC_DELETE) {
+            instances[i].expanded.devices.count = 0;
+        }
+        for (size_t k = 0; k < REGISTRY_COUNT; k++) {
+            if (run->used[k] && registries[k].store(sql, run->event, &instances[i], run->arena, err) != STATUS_OK) {
+                return (int)err->code;
+            }
+        }
+    }
+    return STATUS_OK;
+}
+
+static int run_hooks(struct sql *sql, struct hook_run run, struct error *err)
+{
+    struct error outcome = ERROR_INIT; /* The caller's may hold an error that it has handled. */
+    struct arena arena;
+    arena_init(&arena);
+    run.arena = &arena;
+    const int status = call_registries(sql, &run, &outcome);
+    arena_clear(&arena);
+    if (status == STATUS_OK || (status == STATUS_NOT_FOUND && run.event == NIC_DELETE)) {
+        return STATUS_OK;
+    }
+    *err = outcome;
+    return status;
+}
+
+int instance_nics_hook(struct sql *sql, enum nic_event event, int64_t instance, struct error *err)
+{
+    return run_hooks(sql, (struct hook_run){.event = event, .instance = instance}, err);
+}
+
+int instance_nics_hook_profile(struct sql *sql, int64_t profile, struct error *err)
+{
+    return run_hooks(sql, (struct hook_run){.event = NIC_CHANGE, .profile = profile}, err);
+}
+
+static int write_start_hook(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    return instance_nics_hook(sql, NIC_START, ((const struct hook_run *)ud)->instance, err);
+}
+
+static bool has_network_nic(const struct device_set *devices)
+{
+    for (size_t i = 0; i < devices->count; i++) {
+        if (networks_of_device(&devices->items[i]) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int instance_nics_prepare_start(const struct instance *instance, struct error *err)
+{
+    if (!has_network_nic(&instance->expanded.devices)) {
+        return STATUS_OK;
+    }
+    if (instance_check_start_addresses(instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct arena arena;
+    arena_init(&arena);
+    struct hook_run run = {.instance = instance->id, .arena = &arena};
+    const int status = daemon_read(the_daemon, DB_LOCAL, find_used_registries, &run, NULL, err);
+    arena_clear(&arena);
+    if (status != STATUS_OK ||
+        (run.any_used && daemon_write(the_daemon, NULL, write_start_hook, &run, NULL, NULL, NULL, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    return networks_catch_up(instance->member, &instance->expanded.devices, err);
+}
+
+/* ---- DNS names ---- */
 
 /* Checks against the instances of the same name, in other projects, on the same member. */
 static int check_namesakes(struct sql *sql, const struct instance *who, const struct device_set *before,

@@ -1,12 +1,37 @@
-/* MAC and fixed IP addresses are unique in a network.
+/* The NICs of instances: hooks for systems that keep a record of them, and rules against duplicate names and addresses.
  *
  * A MAC address is unique in the whole cluster. An IP address is unique on a member, and in the whole cluster among
  * NICs that instances define themselves with `network`: a profile may give one instance per member the same address.
- * Errors never name the other instance, which may belong to another project. */
+ * In an overlay, all names and addresses are unique. Errors never name the other instance, which may belong to another
+ * project. */
 #ifndef COVEY_SERVER_INSTANCES_NICS_H
 #define COVEY_SERVER_INSTANCES_NICS_H
 
 #include "instance.h"
+
+/* ---- hooks (nics.c) ---- */
+
+enum nic_event {
+    NIC_CREATE,
+    /* The instance was copied, imported, recovered or restored. Its NICs may conflict with others until it starts. */
+    NIC_COPY,
+    NIC_CHANGE, /* of its devices or profiles */
+    NIC_RENAME, /* it has a new name or project */
+    NIC_MOVE,   /* it is on another member; a conflict never prevents that */
+    NIC_START,
+    NIC_DELETE,
+};
+
+/* Call in the transaction that changes an instance: after the write, or before it for NIC_DELETE. An error, such as a
+ * conflict or a full subnet, must roll the transaction back. */
+int instance_nics_hook(struct sql *sql, enum nic_event event, int64_t instance, struct error *err);
+/* Runs NIC_CHANGE for the instances of a profile whose devices have just been stored. */
+int instance_nics_hook_profile(struct sql *sql, int64_t profile, struct error *err);
+/* Call before a start. Refuses conflicts, runs NIC_START, and brings the instance's member up to date with its
+ * networks. Blocks. */
+int instance_nics_prepare_start(const struct instance *instance, struct error *err);
+
+/* ---- duplicates (addresses.c) ---- */
 
 /* Refuses duplicates among the addresses that a change introduces. `who` has the new configuration and `devices` its
  * new expanded devices; `before` are the stored ones, NULL for a new instance. In a transaction, before the write. */

@@ -1,4 +1,5 @@
 /* covey.v1.NetworkAcls. All handlers run on the leader. */
+#include "covey/v1/network_acl.rpc.h"
 #include "rules.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
@@ -8,26 +9,26 @@
 
 typedef Covey__V1__NetworkAcl Acl;
 
-struct work {
+struct acl_work {
     struct arena *arena;
     const struct caller *caller;
     const char *project, *name, *new_name, *if_match;
     bool patch, all_projects;
-    Acl *acl; /* what is written */
+    Acl *acl; /* the content to write */
     Acl **acls;
     size_t count;
 };
 
 /* ---- reading ---- */
 
-/* Networks lie in the default project, and so do the ACLs that they use. */
-#define USES_IT                                                                                                        \
+/* Selects the networks that use the ACL ?1 of the project ?2. */
+#define ACL_USERS                                                                                                      \
     "FROM networks_config c JOIN networks ON networks.id = c.network_id WHERE c.key = 'security.acls'"                 \
-    " AND instr(',' || replace(c.value, ' ', '') || ',', ',' || ?1 || ',') > 0"
+    " AND project_id = ?2 AND instr(',' || replace(c.value, ' ', '') || ',', ',' || ?1 || ',') > 0"
 
-static int fill_used_by(struct sql *sql, struct arena *arena, Acl *acl, struct error *err)
+static int fill_used_by(struct sql *sql, int64_t project, struct arena *arena, Acl *acl, struct error *err)
 {
-    struct sql_stmt *s = sql_query(sql, "SELECT networks.name " USES_IT " ORDER BY 1", "s", acl->name);
+    struct sql_stmt *s = sql_query(sql, "SELECT networks.name " ACL_USERS " ORDER BY 1", "si", acl->name, project);
     while (sql_next(s)) {
         acl->used_by = arena_grow(arena, acl->used_by, acl->n_used_by, sizeof *acl->used_by);
         acl->used_by[acl->n_used_by++] = arena_printf(arena, "/1.0/networks/%s", sql_text(s, 0));
@@ -37,7 +38,7 @@ static int fill_used_by(struct sql *sql, struct arena *arena, Acl *acl, struct e
 
 static int read_acls(struct sql *sql, void *ud, struct error *err)
 {
-    struct work *work = ud;
+    struct acl_work *work = ud;
     int64_t project = 0;
     bool known = false;
     work->count = 0;
@@ -56,7 +57,7 @@ static int read_acls(struct sql *sql, void *ud, struct error *err)
             continue;
         }
         Acl *acl = acl_read(sql_text(s, 0), sql_text(s, 1), work->arena, err);
-        if (acl == NULL || (sql_int(s, 3) == 1 && fill_used_by(sql, work->arena, acl, err) != STATUS_OK)) {
+        if (acl == NULL || fill_used_by(sql, sql_int(s, 3), work->arena, acl, err) != STATUS_OK) {
             break;
         }
         acl->project = arena_strdup(work->arena, sql_text(s, 2));
@@ -68,20 +69,19 @@ static int read_acls(struct sql *sql, void *ud, struct error *err)
     return (int)err->code;
 }
 
-static int list_acls(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                     struct error *err, void *ud)
+static int list_acls(struct rpc_call *call, const Covey__V1__ListNetworkAclsRequest *request,
+                     Covey__V1__ListNetworkAclsResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListNetworkAclsRequest *request = (const Covey__V1__ListNetworkAclsRequest *)message;
-    struct work work = {.arena = rpc_arena(call),
-                        .caller = rpc_caller(call),
-                        .project = project_or_default(request->project),
-                        .all_projects = request->all_projects};
+    struct acl_work work = {.arena = rpc_arena(call),
+                            .caller = rpc_caller(call),
+                            .project = project_or_default(request->project),
+                            .all_projects = request->all_projects};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_acls, &work, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     Covey__V1__ListNetworkAclsResponse *out = arena_alloc(work.arena, sizeof *out);
     covey__v1__list_network_acls_response__init(out);
-    *response = &out->base;
+    *response = out;
     if (request->recursion != 0) {
         out->acls = work.acls;
         out->n_acls = work.count;
@@ -96,11 +96,10 @@ static int list_acls(struct rpc_call *call, const ProtobufCMessage *message, Pro
     return STATUS_OK;
 }
 
-static int get_acl(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                   struct error *err, void *ud)
+static int get_acl(struct rpc_call *call, const Covey__V1__GetNetworkAclRequest *request,
+                   Covey__V1__NetworkAcl **response, struct error *err, void *ud)
 {
-    const Covey__V1__GetNetworkAclRequest *request = (const Covey__V1__GetNetworkAclRequest *)message;
-    struct work work = {
+    struct acl_work work = {
         .arena = rpc_arena(call), .project = project_or_default(request->project), .name = request->name};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_acls, &work, NULL, err) != STATUS_OK) {
         return (int)err->code;
@@ -108,20 +107,20 @@ static int get_acl(struct rpc_call *call, const ProtobufCMessage *message, Proto
     if (work.count == 0) {
         return error_set(err, STATUS_NOT_FOUND, "Network ACL not found");
     }
-    *response = &work.acls[0]->base;
+    *response = work.acls[0];
     return STATUS_OK;
 }
 
 /* ---- writing ---- */
 
-static void lifecycle(struct rpc_call *call, const char *action, const struct work *work, const char *name)
+static void emit_event(struct rpc_call *call, const char *action, const struct acl_work *work, const char *name)
 {
     const char *source =
         project_url(work->arena, arena_printf(work->arena, "/1.0/network-acls/%s", name), work->project);
     events_lifecycle(action, source, work->project, rpc_caller(call), NULL, NULL);
 }
 
-static int find_acl(struct sql *sql, const struct work *work, int64_t *id, int64_t *project, struct error *err)
+static int find_acl(struct sql *sql, const struct acl_work *work, int64_t *id, int64_t *project, struct error *err)
 {
     if (rules_need(sql, err) != STATUS_OK ||
         project_using(sql, work->project, "features.networks", project, err) != STATUS_OK) {
@@ -135,15 +134,18 @@ static int find_acl(struct sql *sql, const struct work *work, int64_t *id, int64
 static int check_unused(struct sql *sql, const char *name, int64_t project, struct error *err)
 {
     int64_t users = 0;
-    int status = project == 1 ? sql_get_int(sql, &users, err, "SELECT count(*) " USES_IT, "s", name) : STATUS_OK;
-    return status == STATUS_OK && users > 0 ? error_set(err, STATUS_FAILED_PRECONDITION,
-                                                        "Cannot change the name of, or remove, an ACL that is in use")
-                                            : status;
+    if (sql_get_int(sql, &users, err, "SELECT count(*) " ACL_USERS, "si", name, project) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (users > 0) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot rename or delete an ACL that is in use");
+    }
+    return STATUS_OK;
 }
 
 static int create_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct work *work = ud;
+    const struct acl_work *work = ud;
     int64_t project = 0, count = 0;
     if (rules_need(sql, err) != STATUS_OK ||
         project_using(sql, work->project, "features.networks", &project, err) != STATUS_OK ||
@@ -151,7 +153,7 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
         return (int)err->code;
     }
     if (count >= ACLS_MAX) {
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d ACLs", ACLS_MAX);
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "The cluster already has the maximum of %d ACLs", ACLS_MAX);
     }
     int status = sql_exec(sql, err, "INSERT INTO networks_acls (project_id, name, content) VALUES (?1, ?2, ?3)", "iss",
                           project, work->name, acl_content(work->acl, work->arena));
@@ -159,18 +161,17 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
                                            : status;
 }
 
-static void created(struct rpc_call *call, const void *work, const struct buf *result)
+static void emit_created(struct rpc_call *call, const void *work, const struct buf *result)
 {
-    lifecycle(call, "network-acl-created", work, ((const struct work *)work)->name);
+    emit_event(call, "network-acl-created", work, ((const struct acl_work *)work)->name);
 }
 
-static int create_acl(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                      struct error *err, void *ud)
+static int create_acl(struct rpc_call *call, const Covey__V1__CreateNetworkAclRequest *request,
+                      Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind kind = {
-        .step = "create", .write = create_write, .tell = created, .then = rules_then, .then_blocks = true};
-    const Covey__V1__CreateNetworkAclRequest *request = (const Covey__V1__CreateNetworkAclRequest *)message;
-    struct work work = {
+        .step = "create", .write = create_write, .tell = emit_created, .then = rules_after_commit, .then_blocks = true};
+    struct acl_work work = {
         .arena = rpc_arena(call), .project = project_or_default(request->project), .name = request->name};
     work.acl = arena_alloc(work.arena, sizeof *work.acl);
     covey__v1__network_acl__init(work.acl);
@@ -188,9 +189,9 @@ static int create_acl(struct rpc_call *call, const ProtobufCMessage *message, Pr
 
 static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    struct work *work = ud;
+    struct acl_work *work = ud;
     int64_t id = 0, project = 0;
-    struct work now = {.arena = work->arena, .project = work->project, .name = work->name};
+    struct acl_work now = {.arena = work->arena, .project = work->project, .name = work->name};
     if (find_acl(sql, work, &id, &project, err) != STATUS_OK || read_acls(sql, &now, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -214,22 +215,21 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
                     acl_content(&next, work->arena));
 }
 
-static void updated(struct rpc_call *call, const void *work, const struct buf *result)
+static void emit_updated(struct rpc_call *call, const void *work, const struct buf *result)
 {
-    lifecycle(call, "network-acl-updated", work, ((const struct work *)work)->name);
+    emit_event(call, "network-acl-updated", work, ((const struct acl_work *)work)->name);
 }
 
-static int update_acl(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                      struct error *err, void *ud)
+static int update_acl(struct rpc_call *call, const Covey__V1__UpdateNetworkAclRequest *request,
+                      Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind kind = {
-        .step = "update", .write = update_write, .tell = updated, .then = rules_then, .then_blocks = true};
-    const Covey__V1__UpdateNetworkAclRequest *request = (const Covey__V1__UpdateNetworkAclRequest *)message;
-    struct work work = {.arena = rpc_arena(call),
-                        .project = project_or_default(request->project),
-                        .name = request->name,
-                        .if_match = request->if_match,
-                        .patch = request->update_mask != NULL};
+        .step = "update", .write = update_write, .tell = emit_updated, .then = rules_after_commit, .then_blocks = true};
+    struct acl_work work = {.arena = rpc_arena(call),
+                            .project = project_or_default(request->project),
+                            .name = request->name,
+                            .if_match = request->if_match,
+                            .patch = request->update_mask != NULL};
     work.acl = arena_alloc(work.arena, sizeof *work.acl);
     covey__v1__network_acl__init(work.acl);
     work.acl->description = request->description;
@@ -245,7 +245,7 @@ static int update_acl(struct rpc_call *call, const ProtobufCMessage *message, Pr
 
 static int rename_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct work *work = ud;
+    const struct acl_work *work = ud;
     int64_t id = 0, project = 0;
     if (find_acl(sql, work, &id, &project, err) != STATUS_OK ||
         check_unused(sql, work->name, project, err) != STATUS_OK) {
@@ -257,28 +257,27 @@ static int rename_write(struct sql *sql, void *ud, struct buf *result, struct er
                : status;
 }
 
-static void renamed(struct rpc_call *call, const void *work, const struct buf *result)
+static void emit_renamed(struct rpc_call *call, const void *work, const struct buf *result)
 {
-    lifecycle(call, "network-acl-renamed", work, ((const struct work *)work)->new_name);
+    emit_event(call, "network-acl-renamed", work, ((const struct acl_work *)work)->new_name);
 }
 
-static int rename_acl(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                      struct error *err, void *ud)
+static int rename_acl(struct rpc_call *call, const Covey__V1__RenameNetworkAclRequest *request,
+                      Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind kind = {
-        .step = "rename", .write = rename_write, .tell = renamed, .then = rules_then, .then_blocks = true};
-    const Covey__V1__RenameNetworkAclRequest *request = (const Covey__V1__RenameNetworkAclRequest *)message;
-    struct work work = {.arena = rpc_arena(call),
-                        .project = project_or_default(request->project),
-                        .name = request->old_name,
-                        .new_name = request->name};
+        .step = "rename", .write = rename_write, .tell = emit_renamed, .then = rules_after_commit, .then_blocks = true};
+    struct acl_work work = {.arena = rpc_arena(call),
+                            .project = project_or_default(request->project),
+                            .name = request->old_name,
+                            .new_name = request->name};
     return acl_name_check(work.new_name, err) == STATUS_OK ? change_start(call, &kind, &work, sizeof work, err)
                                                            : (int)err->code;
 }
 
 static int delete_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct work *work = ud;
+    const struct acl_work *work = ud;
     int64_t id = 0, project = 0;
     return find_acl(sql, work, &id, &project, err) == STATUS_OK &&
                    check_unused(sql, work->name, project, err) == STATUS_OK
@@ -286,22 +285,30 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
                : (int)err->code;
 }
 
-static void deleted(struct rpc_call *call, const void *work, const struct buf *result)
+static void emit_deleted(struct rpc_call *call, const void *work, const struct buf *result)
 {
-    lifecycle(call, "network-acl-deleted", work, ((const struct work *)work)->name);
+    emit_event(call, "network-acl-deleted", work, ((const struct acl_work *)work)->name);
 }
 
-static int delete_acl(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                      struct error *err, void *ud)
+static int delete_acl(struct rpc_call *call, const Covey__V1__DeleteNetworkAclRequest *request,
+                      Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind kind = {
-        .step = "delete", .write = delete_write, .tell = deleted, .then = rules_then, .then_blocks = true};
-    const Covey__V1__DeleteNetworkAclRequest *request = (const Covey__V1__DeleteNetworkAclRequest *)message;
-    struct work work = {
+        .step = "delete", .write = delete_write, .tell = emit_deleted, .then = rules_after_commit, .then_blocks = true};
+    struct acl_work work = {
         .arena = rpc_arena(call), .project = project_or_default(request->project), .name = request->name};
     return change_start(call, &kind, &work, sizeof work, err);
 }
 
-const struct rpc_binding acl_bindings[6] = {{"ListNetworkAcls", list_acls},   {"GetNetworkAcl", get_acl},
-                                            {"CreateNetworkAcl", create_acl}, {"UpdateNetworkAcl", update_acl},
-                                            {"RenameNetworkAcl", rename_acl}, {"DeleteNetworkAcl", delete_acl}};
+void acls_bind(void)
+{
+    static const struct rpc_binding bindings[] = {
+        RPC_METHOD(Api_NetworkAcls, ListNetworkAcls, list_acls),
+        RPC_METHOD(Api_NetworkAcls, GetNetworkAcl, get_acl),
+        RPC_METHOD(Api_NetworkAcls, CreateNetworkAcl, create_acl),
+        RPC_METHOD(Api_NetworkAcls, UpdateNetworkAcl, update_acl),
+        RPC_METHOD(Api_NetworkAcls, RenameNetworkAcl, rename_acl),
+        RPC_METHOD(Api_NetworkAcls, DeleteNetworkAcl, delete_acl),
+    };
+    rpc_bind("covey.v1.NetworkAcls", bindings, sizeof bindings / sizeof *bindings, NULL);
+}

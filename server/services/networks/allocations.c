@@ -1,8 +1,9 @@
 /* GET /1.0/network-allocations: which addresses are in use in managed networks, and by what. Runs on the leader. */
 #include "networks.h"
+#include "overlay.h"
 #include "rules.h"
-#include "server/core/base/project.h"
 #include "server/cluster/members.h"
+#include "server/core/base/project.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -11,12 +12,11 @@ static const char *const address_keys[] = {"ipv4.address", "ipv6.address"};
 
 struct nic {
     const char *hwaddr, *url;
-    const char *fixed[2]; /* by address_keys; NULL: none */
+    const char *fixed[2]; /* in the order of address_keys */
 };
 
 struct listed_network {
-    struct phased_row row;
-    struct settings config;
+    struct stored_network stored;
     struct nic *nics; /* sorted by hwaddr */
     size_t nic_count;
     struct phased_task *members;
@@ -26,13 +26,13 @@ struct listed_network {
 struct listing {
     struct arena *arena;
     const struct caller *caller;
-    const char *project; /* NULL: all that the caller may see */
+    const char *project; /* NULL for all that the caller may see */
     struct listed_network *networks;
     size_t count;
     Covey__V1__ListNetworkAllocationsResponse *out;
 };
 
-/* Adds nothing for what is no address, such as "none". */
+/* Adds nothing if `address` is not an address, for example "none". */
 static void add_allocation(const struct listing *listing, const struct listed_network *network, const char *type,
                            const char *address, const char *url, const char *hwaddr)
 {
@@ -48,10 +48,9 @@ static void add_allocation(const struct listing *listing, const struct listed_ne
     one->used_by = (char *)url;
     one->type = (char *)type;
     one->hwaddr = (char *)hwaddr;
-    one->network = (char *)network->row.name;
+    one->network = (char *)network->stored.row.name;
     one->nat = !str_eq(type, "network-forward") &&
-               network_get_bool((const struct device_option *)network->config.items, network->config.count,
-                                strchr(text, ':') != NULL ? "ipv6.nat" : "ipv4.nat");
+               network_flag(&network->stored.config, strchr(text, ':') != NULL ? "ipv6.nat" : "ipv4.nat");
     Covey__V1__ListNetworkAllocationsResponse *out = listing->out;
     out->allocations = arena_grow(listing->arena, out->allocations, out->n_allocations, sizeof(void *));
     out->allocations[out->n_allocations++] = one;
@@ -66,11 +65,12 @@ static int add_forwards(struct sql *sql, const struct listing *listing, const st
     }
     struct sql_stmt *rows =
         sql_query(sql, "SELECT DISTINCT listen_address FROM networks_forwards WHERE network_id = ?1 ORDER BY 1", "i",
-                  network->row.id);
+                  network->stored.row.id);
     while (sql_next(rows)) {
         const char *address = sql_text(rows, 0);
         add_allocation(listing, network, "network-forward", address,
-                       arena_printf(listing->arena, "/1.0/networks/%s/forwards/%s", network->row.name, address), "");
+                       arena_printf(listing->arena, "/1.0/networks/%s/forwards/%s", network->stored.row.name, address),
+                       "");
     }
     return sql_done(rows, err);
 }
@@ -105,7 +105,7 @@ static const char nics_query[] =
 
 static int add_nics(struct sql *sql, const struct listing *listing, struct listed_network *network, struct error *err)
 {
-    struct sql_stmt *rows = sql_query(sql, nics_query, "ss", network->row.name, listing->project);
+    struct sql_stmt *rows = sql_query(sql, nics_query, "ss", network->stored.row.name, listing->project);
     while (sql_next(rows)) {
         if (!rpc_sees(listing->caller, sql_text(rows, 1))) {
             continue;
@@ -126,26 +126,51 @@ static int add_nics(struct sql *sql, const struct listing *listing, struct liste
     return sql_done(rows, err);
 }
 
+/* The database allocates the addresses of an overlay, so no member is asked. */
+static int add_allocated(struct sql *sql, const struct listing *listing, const struct listed_network *network,
+                         bool with_members, struct error *err)
+{
+    struct overlay_lease *leases = NULL;
+    size_t count = 0;
+    if (overlay_list_leases(sql, network->stored.row.id, listing->arena, &leases, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        const struct overlay_lease *lease = &leases[i];
+        if (lease->instance == NULL && with_members) {
+            add_allocation(listing, network, "network", lease->address,
+                           arena_printf(listing->arena, "/1.0/networks/%s", network->stored.row.name), "");
+        } else if (lease->instance != NULL && rpc_sees(listing->caller, lease->project) &&
+                   (listing->project == NULL || str_eq(listing->project, lease->project))) {
+            const char *path = arena_printf(listing->arena, "/1.0/instances/%s", lease->instance);
+            add_allocation(listing, network, "instance", lease->address,
+                           project_url(listing->arena, path, lease->project), lease->hwaddr);
+        }
+    }
+    return STATUS_OK;
+}
+
 static int add_network(struct sql *sql, const struct listing *listing, struct listed_network *network,
                        struct error *err)
 {
-    const char *name = network->row.name;
+    const char *name = network->stored.row.name;
     bool hidden = listing->project == NULL && !rpc_sees(listing->caller, "default");
-    if (phased_load(sql, &network_kind, name, &network->row, listing->arena, err) != STATUS_OK ||
-        phased_load_config(sql, &network_kind, network->row.id, 0, &network->config, listing->arena, err) !=
-            STATUS_OK ||
-        phased_tasks_load(sql, &network_kind, &network->row, PHASED_CREATED, &network->members, &network->member_count,
-                          listing->arena, err) != STATUS_OK ||
+    if (network_load(sql, HOST_NETWORKS_PROJECT, name, &network->stored, listing->arena, err) != STATUS_OK ||
+        phased_tasks_load(sql, &network_kind, &network->stored.row, PHASED_CREATED, &network->members,
+                          &network->member_count, listing->arena, err) != STATUS_OK ||
         (listing->project != NULL && network_hidden(sql, listing->project, name, &hidden, err) != STATUS_OK)) {
         return (int)err->code;
     }
     /* As in the list of leases, a restricted client does not learn the network's own addresses. */
     for (size_t i = 0; !hidden && !listing->caller->restricted && i < sizeof address_keys / sizeof *address_keys; i++) {
-        add_allocation(listing, network, "network", settings_get(&network->config, address_keys[i]),
+        add_allocation(listing, network, "network", settings_get(&network->stored.config, address_keys[i]),
                        arena_printf(listing->arena, "/1.0/networks/%s", name), "");
     }
     if (!hidden && add_forwards(sql, listing, network, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (network->stored.driver->spans_cluster) {
+        return add_allocated(sql, listing, network, !hidden && !listing->caller->restricted, err);
     }
     return add_nics(sql, listing, network, err);
 }
@@ -165,7 +190,7 @@ static int read_networks(struct sql *sql, void *ud, struct error *err)
         sql_query(sql, "SELECT name FROM networks WHERE state = ?1 ORDER BY name", "i", (int64_t)PHASED_CREATED);
     while (sql_next(rows)) {
         listing->networks = arena_grow(listing->arena, listing->networks, listing->count, sizeof *listing->networks);
-        listing->networks[listing->count++] = (struct listed_network){.row.name = copy_column(listing, rows, 0)};
+        listing->networks[listing->count++] = (struct listed_network){.stored.row.name = copy_column(listing, rows, 0)};
     }
     int status = sql_done(rows, err);
     for (size_t i = 0; i < listing->count && status == STATUS_OK; i++) {
@@ -207,10 +232,9 @@ static void add_leases(const struct listing *listing, const struct listed_networ
     }
 }
 
-int network_list_allocations(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                             struct error *err, void *ud)
+int network_list_allocations(struct rpc_call *call, const Covey__V1__ListNetworkAllocationsRequest *request,
+                             Covey__V1__ListNetworkAllocationsResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListNetworkAllocationsRequest *request = (const void *)message;
     struct listing listing = {.arena = rpc_arena(call),
                               .caller = rpc_caller(call),
                               .project = request->all_projects ? NULL : project_or_default(request->project)};
@@ -219,10 +243,10 @@ int network_list_allocations(struct rpc_call *call, const ProtobufCMessage *mess
         return (int)err->code;
     }
     for (size_t i = 0; i < listing.count; i++) {
-        if (listing.networks[i].row.type_id == NETWORK_BRIDGE && listing.networks[i].nic_count > 0) {
+        if (listing.networks[i].stored.driver->manages_addresses && listing.networks[i].nic_count > 0) {
             add_leases(&listing, &listing.networks[i]);
         }
     }
-    *response = &listing.out->base;
+    *response = listing.out;
     return STATUS_OK;
 }

@@ -72,13 +72,14 @@ static bool is_free(const struct taken *taken, const struct subnet *subnet)
 }
 
 /* Random bytes after the fixed first ones; the bridge has the first address. */
-static bool pick(const struct taken *taken, int family, char out[SUBNET_TEXT_MAX])
+static bool pick(const struct taken *taken, int family, unsigned prefix, char out[SUBNET_TEXT_MAX])
 {
-    struct subnet subnet = {.family = family, .prefix = family == AF_INET ? 24 : 64};
+    struct subnet subnet = {.family = family, .prefix = prefix};
     for (int i = 0; i < NETWORK_SUBNET_TRIES_MAX; i++) {
         if (family == AF_INET) {
             random_bytes(subnet.address + 1, 2);
             subnet.address[0] = 10;
+            subnet_network(&subnet, &subnet);
             subnet.address[3] = 1;
         } else {
             random_bytes(subnet.address + 2, 6);
@@ -94,7 +95,7 @@ static bool pick(const struct taken *taken, int family, char out[SUBNET_TEXT_MAX
     return false;
 }
 
-int network_auto_pick(struct network_auto *out, struct arena *arena, struct error *err)
+int network_auto_pick(const struct network_driver *driver, struct network_auto *out, struct arena *arena, struct error *err)
 {
     struct taken taken = {.arena = arena};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_addresses, &taken, NULL, err);
@@ -102,16 +103,16 @@ int network_auto_pick(struct network_auto *out, struct arena *arena, struct erro
         return status;
     }
     ask_members(&taken);
-    if (!pick(&taken, AF_INET, out->ipv4) || !pick(&taken, AF_INET6, out->ipv6)) {
+    if (!pick(&taken, AF_INET, driver->auto_prefix, out->ipv4) || !pick(&taken, AF_INET6, 64, out->ipv6)) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Failed to find a free subnet in %d tries", NETWORK_SUBNET_TRIES_MAX);
     }
     return STATUS_OK;
 }
 
-void network_auto_fill(const struct network_auto *found, int64_t type, bool creating, struct settings *config, struct arena *arena)
+void network_auto_fill(const struct network_auto *found, const struct network_driver *driver, bool creating, struct settings *config, struct arena *arena)
 {
     static const char *const families[] = {"ipv4", "ipv6"};
-    for (size_t i = 0; type == NETWORK_BRIDGE && i < 2; i++) {
+    for (size_t i = 0; driver->manages_addresses && i < 2; i++) {
         char *address = arena_printf(arena, "%s.address", families[i]), *nat = arena_printf(arena, "%s.nat", families[i]);
         const char *value = settings_get(config, address);
         if (!str_eq(value, "auto") && !(creating && value == NULL)) {

@@ -26,23 +26,23 @@ const char *networks_of_device(const struct device_settings *device)
 
 /* ---- one NIC by itself ---- */
 
-/* `was`: the device as it is stored; NULL: it is new. */
-static int address_check(const struct device_settings *was, const struct device_settings *device,
-                         const struct phased_row *row, const struct settings *config, const char *family,
-                         struct arena *arena, struct error *err)
+/* `was` is the stored device, or NULL for a new one. */
+static int check_address(const struct device_settings *was, const struct device_settings *device,
+                         const struct stored_network *network, const char *family, struct arena *arena,
+                         struct error *err)
 {
-    const struct device_option *options = (const struct device_option *)config->items;
+    const struct settings *config = &network->config;
+    const struct phased_row *row = &network->row;
     char *key = arena_printf(arena, "%s.address", family), *dhcp = arena_printf(arena, "%s.dhcp", family),
          *filter = arena_printf(arena, "security.%s_filtering", family);
-    const char *address = settings_get(&device->options, key), *own = network_get(options, config->count, key);
+    const char *address = settings_get(&device->options, key), *own = network_setting(config, key);
     struct subnet subnet, fixed;
     if (address == NULL) {
         return STATUS_OK;
     }
     const bool filtered = is_on(device, filter), v4 = str_eq(family, "ipv4"),
-               served = row->type_id == NETWORK_BRIDGE && own != NULL && subnet_parse(own, &subnet) == 0 &&
-                        network_get_bool(options, config->count, dhcp) &&
-                        (v4 || network_get_bool(options, config->count, "ipv6.dhcp.stateful"));
+               served = network->driver->manages_addresses && own != NULL && subnet_parse(own, &subnet) == 0 &&
+                        network_flag(config, dhcp) && (v4 || network_flag(config, "ipv6.dhcp.stateful"));
     if (!served && !filtered) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "Cannot specify \"%s\" when DHCP%s is disabled (unless using %s) on network \"%s\"", key,
@@ -58,11 +58,12 @@ static int address_check(const struct device_settings *was, const struct device_
                          address, row->name);
     }
     if (served && memcmp(fixed.address, subnet.address, sizeof fixed.address) == 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "IP address \"%s\" is that of the network \"%s\" itself",
+        return error_set(err, STATUS_INVALID_ARGUMENT, "IP address \"%s\" is the address of network \"%s\" itself",
                          address, row->name);
     }
     if (served && !subnet_usable(&subnet, &fixed) &&
-        (was == NULL || !str_eq(settings_get(&was->options, key), address))) { /* older versions stored such */
+        /* Older versions stored such addresses. */
+        (was == NULL || !str_eq(settings_get(&was->options, key), address))) {
         return error_set(
             err, STATUS_INVALID_ARGUMENT,
             "Invalid value for device option \"%s\": \"%s\" is the first%s address of network \"%s\", which "
@@ -72,43 +73,24 @@ static int address_check(const struct device_settings *was, const struct device_
     return STATUS_OK;
 }
 
-static int nic_check(struct sql *sql, const struct device_settings *was, const struct device_settings *device,
-                     const char *name, struct arena *arena, struct error *err)
+/* Sets out->driver to NULL if the name is not that of a managed network, for example for a bridge of the host. */
+static int load_if_managed(struct sql *sql, const char *name, struct stored_network *out, struct arena *arena,
+                           struct error *err)
 {
-    struct phased_row row;
-    struct settings config = {0};
-    int status = phased_load(sql, &network_kind, name, &row, arena, err);
-    if (status == STATUS_NOT_FOUND) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Error loading network config for \"%.64s\": Network not found",
-                         name);
+    *out = (struct stored_network){0};
+    if (name != NULL && network_load(sql, HOST_NETWORKS_PROJECT, name, out, arena, err) == STATUS_NOT_FOUND) {
+        *err = (struct error)ERROR_INIT;
     }
-    if (status == STATUS_OK && row.state != PHASED_CREATED) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Specified network is not fully created");
-    }
-    if (status != STATUS_OK || phased_load_config(sql, &network_kind, row.id, 0, &config, arena, err) != STATUS_OK ||
-        address_check(was, device, &row, &config, "ipv4", arena, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return address_check(was, device, &row, &config, "ipv6", arena, err);
+    return (int)err->code;
 }
 
-/* Whose addresses are filtered needs one: a managed bridge finds it by itself. */
-static int filter_check(struct sql *sql, const struct device_settings *device, struct error *err)
+/* A filtered NIC needs an address, unless its network finds one. */
+static int check_filters(const struct device_settings *device, const struct network_driver *driver, struct error *err)
 {
     static const char *const families[][3] = {{"security.ipv4_filtering", "ipv4.address", "IPv4"},
                                               {"security.ipv6_filtering", "ipv6.address", "IPv6"}};
-    const char *network = networks_of_device(device);
-    for (size_t i = 0; i < 2; i++) {
-        int64_t bridges = 0;
-        if (!is_on(device, families[i][0]) || settings_get(&device->options, families[i][1]) != NULL) {
-            continue;
-        }
-        if (network != NULL &&
-            sql_get_int(sql, &bridges, err, "SELECT count(*) FROM networks WHERE name = ?1 AND type = ?2", "si",
-                        network, (int64_t)NETWORK_BRIDGE) != STATUS_OK) {
-            return (int)err->code;
-        }
-        if (bridges == 0) {
+    for (size_t i = 0; i < 2 && (driver == NULL || !driver->manages_addresses); i++) {
+        if (is_on(device, families[i][0]) && settings_get(&device->options, families[i][1]) == NULL) {
             return error_set(err, STATUS_INVALID_ARGUMENT,
                              "%s filtering requires a manually specified %s when using an unmanaged parent bridge",
                              families[i][2], families[i][1]);
@@ -117,27 +99,61 @@ static int filter_check(struct sql *sql, const struct device_settings *device, s
     return STATUS_OK;
 }
 
+static int check_driver_options(const struct device_settings *device, const struct network_driver *driver,
+                                struct error *err)
+{
+    for (const char *const *key = driver != NULL ? driver->refused_nic_options : NULL; key != NULL && *key != NULL;
+         key++) {
+        const char *value = settings_get(&device->options, *key);
+        if (value != NULL && !str_eq(value, "false")) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Option \"%s\" is not supported on %s networks", *key,
+                             driver->mode != NULL ? driver->mode : network_type_name(driver->type));
+        }
+    }
+    return STATUS_OK;
+}
+
+static int check_nic(struct sql *sql, const struct device_settings *was, const struct device_settings *device,
+                     struct arena *arena, struct error *err)
+{
+    const char *named = settings_get(&device->options, "network");
+    struct stored_network network;
+    if (load_if_managed(sql, networks_of_device(device), &network, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (named != NULL && network.driver == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Error loading network config for \"%.64s\": Network not found",
+                         named);
+    }
+    if (named != NULL && network.row.state != PHASED_CREATED) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Specified network is not fully created");
+    }
+    if (named != NULL && (check_address(was, device, &network, "ipv4", arena, err) != STATUS_OK ||
+                          check_address(was, device, &network, "ipv6", arena, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (check_driver_options(device, network.driver, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return check_filters(device, network.driver, err);
+}
+
 int networks_check_devices(struct sql *sql, const struct device_set *before, const struct device_set *devices,
                            struct error *err)
 {
+    struct error refusal = ERROR_INIT;
     struct arena arena;
-    int status = STATUS_OK;
     arena_init(&arena);
-    for (size_t i = 0; i < devices->count && status == STATUS_OK; i++) {
-        const struct device_settings *device = &devices->items[i],
-                                     *was = before != NULL ? devices_find(before, device->name) : NULL;
-        const char *network = settings_get(&device->options, "network");
-        if (!is_nic(device)) {
-            continue;
-        }
-        status = network != NULL ? nic_check(sql, was, device, network, &arena, err) : STATUS_OK;
-        status = status == STATUS_OK ? filter_check(sql, device, err) : status;
-        if (status != STATUS_OK) {
+    for (size_t i = 0; i < devices->count && refusal.code == STATUS_OK; i++) {
+        const struct device_settings *device = &devices->items[i];
+        const struct device_settings *was = before != NULL ? devices_find(before, device->name) : NULL;
+        if (is_nic(device) && check_nic(sql, was, device, &arena, &refusal) != STATUS_OK) {
+            *err = refusal;
             error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", device->name);
         }
     }
     arena_clear(&arena);
-    return status;
+    return (int)refusal.code;
 }
 
 int networks_named_addresses(struct sql *sql, const struct device_set *devices, struct arena *arena, char ***out,
@@ -172,29 +188,22 @@ int networks_named_addresses(struct sql *sql, const struct device_set *devices, 
 
 /* ---- NICs beside each other ---- */
 
-static bool same_place(const struct device_settings *a, const struct device_settings *b)
+static bool share_segment(const struct device_settings *a, const struct device_settings *b)
 {
     const char *network = networks_of_device(a);
     return network != NULL && str_eq(network, networks_of_device(b)) &&
            str_eq(settings_get(&a->options, "vlan"), settings_get(&b->options, "vlan"));
 }
 
-/* Whether the network's server knows instances by their names. */
-static int has_names(struct sql *sql, const char *network, bool *out, struct error *err)
+/* Finds out whether the network's DNS server resolves the names of instances. */
+static int serves_dns_names(struct sql *sql, const char *network, bool *out, struct error *err)
 {
     struct arena arena;
-    struct phased_row row;
-    struct settings config = {0};
-    *out = false;
+    struct stored_network stored;
     arena_init(&arena);
-    int status = phased_load(sql, &network_kind, network, &row, &arena, err);
-    if (status == STATUS_OK && row.type_id == NETWORK_BRIDGE) {
-        status = phased_load_config(sql, &network_kind, row.id, 0, &config, &arena, err);
-        *out = !str_eq(network_get((const struct device_option *)config.items, config.count, "dns.mode"), "none");
-    } else if (status == STATUS_NOT_FOUND) { /* a bridge of the host's */
-        *err = (struct error)ERROR_INIT;
-        status = STATUS_OK;
-    }
+    const int status = load_if_managed(sql, network, &stored, &arena, err);
+    *out = stored.driver != NULL && stored.driver->manages_addresses &&
+           !str_eq(network_setting(&stored.config, "dns.mode"), "none");
     arena_clear(&arena);
     return status;
 }
@@ -203,7 +212,7 @@ static int check_name_free(struct sql *sql, const char *name, const char *networ
 {
     bool named = false;
     char lower[64];
-    if (has_names(sql, network, &named, err) != STATUS_OK || !named) {
+    if (serves_dns_names(sql, network, &named, err) != STATUS_OK || !named) {
         return (int)err->code;
     }
     snprintf(lower, sizeof lower, "%s", name);
@@ -219,12 +228,12 @@ int networks_check_beside(struct sql *sql, const char *name, const struct device
     for (size_t i = 0; i < devices->count; i++) {
         const struct device_settings *device = &devices->items[i],
                                      *was = before != NULL ? devices_find(before, device->name) : NULL;
-        if (networks_of_device(device) == NULL || (was != NULL && same_place(was, device))) {
+        if (networks_of_device(device) == NULL || (was != NULL && share_segment(was, device))) {
             continue;
         }
         for (size_t k = 0; k < others->count; k++) {
             const struct device_settings *other = &others->items[k];
-            if (other != device && same_place(device, other) &&
+            if (other != device && share_segment(device, other) &&
                 check_name_free(sql, name, networks_of_device(device), err) != STATUS_OK) {
                 return error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", device->name);
             }

@@ -1,30 +1,30 @@
 /* covey.v1.NetworkForwards. All handlers run on the leader. */
+#include "covey/v1/network_forward.rpc.h"
 #include "rules.h"
+#include "server/cluster/members.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
-#include "server/cluster/members.h"
 #include "server/core/events/events.h"
-#include "server/agent/network/nat_rules.h"
 #include <string.h>
 
 typedef Covey__V1__NetworkForward Forward;
 
-struct work {
+struct forward_work {
     struct arena *arena;
     const char *project, *network, *address, *if_match;
     const Google__Protobuf__FieldMask *mask;
     uint64_t target;
-    Forward *forward; /* what is written */
+    Forward *forward; /* the content to write */
     Forward **forwards;
     size_t count;
-    int64_t id; /* of the network */
+    int64_t id; /* the network's ID */
     struct settings config;
 };
 
-/* One way to write an address, so that each is there once. */
-static const char *usual_address(const char *text, struct arena *arena)
+/* Returns the canonical spelling, so that an address cannot have two forwards. */
+static const char *canonical_address(const char *text, struct arena *arena)
 {
     struct subnet address;
     char out[SUBNET_TEXT_MAX];
@@ -37,23 +37,25 @@ static const char *usual_address(const char *text, struct arena *arena)
 
 /* ---- reading ---- */
 
-static int find_network(struct sql *sql, struct work *work, struct error *err)
+static int find_network(struct sql *sql, struct forward_work *work, struct error *err)
 {
-    struct phased_row row = {0};
-    int status = network_check_seen(sql, work->project, work->network, err);
-    status = status == STATUS_OK ? phased_load(sql, &network_kind, work->network, &row, work->arena, err) : status;
-    if (status == STATUS_OK && row.type_id != NETWORK_BRIDGE) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Network driver \"%s\" does not support forwards",
-                         network_type_name(row.type_id));
+    struct stored_network network;
+    if (network_check_seen(sql, work->project, work->network, err) != STATUS_OK ||
+        network_load(sql, work->project, work->network, &network, work->arena, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    work->id = row.id;
-    return status == STATUS_OK ? phased_load_config(sql, &network_kind, row.id, 0, &work->config, work->arena, err)
-                               : status;
+    if (!network.driver->manages_addresses) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Network driver \"%s\" does not support forwards",
+                         network_type_name(network.row.type_id));
+    }
+    work->id = network.row.id;
+    work->config = network.config;
+    return STATUS_OK;
 }
 
 static int read_forwards(struct sql *sql, void *ud, struct error *err)
 {
-    struct work *work = ud;
+    struct forward_work *work = ud;
     bool known = false;
     work->count = 0;
     work->forwards = NULL;
@@ -78,18 +80,17 @@ static int read_forwards(struct sql *sql, void *ud, struct error *err)
     return (int)err->code;
 }
 
-static int list_forwards(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                         struct error *err, void *ud)
+static int list_forwards(struct rpc_call *call, const Covey__V1__ListNetworkForwardsRequest *request,
+                         Covey__V1__ListNetworkForwardsResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListNetworkForwardsRequest *request = (const Covey__V1__ListNetworkForwardsRequest *)message;
-    struct work work = {
+    struct forward_work work = {
         .arena = rpc_arena(call), .project = project_or_default(request->project), .network = request->network};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_forwards, &work, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     Covey__V1__ListNetworkForwardsResponse *out = arena_alloc(work.arena, sizeof *out);
     covey__v1__list_network_forwards_response__init(out);
-    *response = &out->base;
+    *response = out;
     if (request->recursion != 0) {
         out->forwards = work.forwards;
         out->n_forwards = work.count;
@@ -108,34 +109,33 @@ static int not_found(struct error *err)
     return error_set(err, STATUS_NOT_FOUND, "Network forward not found");
 }
 
-static int get_forward(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                       struct error *err, void *ud)
+static int get_forward(struct rpc_call *call, const Covey__V1__GetNetworkForwardRequest *request,
+                       Covey__V1__NetworkForward **response, struct error *err, void *ud)
 {
-    const Covey__V1__GetNetworkForwardRequest *request = (const Covey__V1__GetNetworkForwardRequest *)message;
-    struct work work = {.arena = rpc_arena(call),
-                        .project = project_or_default(request->project),
-                        .network = request->network,
-                        .address = usual_address(request->listen_address, rpc_arena(call))};
+    struct forward_work work = {.arena = rpc_arena(call),
+                                .project = project_or_default(request->project),
+                                .network = request->network,
+                                .address = canonical_address(request->listen_address, rpc_arena(call))};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_forwards, &work, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (work.count == 0) {
         return not_found(err);
     }
-    *response = &work.forwards[0]->base;
+    *response = work.forwards[0];
     return STATUS_OK;
 }
 
 /* ---- writing ---- */
 
-static void lifecycle(struct rpc_call *call, const char *action, const struct work *work)
+static void emit_event(struct rpc_call *call, const char *action, const struct forward_work *work)
 {
     const char *source = arena_printf(work->arena, "/1.0/networks/%s/forwards/%s", work->network, work->address);
     events_lifecycle(action, source, "default", rpc_caller(call), NULL, NULL);
 }
 
-/* Against the network as it is in this transaction. */
-static int check(const struct work *work, Forward *forward, struct error *err)
+/* Validates a forward against the network's current subnets. */
+static int check_forward(const struct forward_work *work, Forward *forward, struct error *err)
 {
     return forward_check(forward, settings_get(&work->config, "ipv4.address"),
                          settings_get(&work->config, "ipv6.address"), work->arena, err);
@@ -143,15 +143,16 @@ static int check(const struct work *work, Forward *forward, struct error *err)
 
 static int create_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    struct work *work = ud;
+    struct forward_work *work = ud;
     int64_t count = 0;
     if (rules_need(sql, err) != STATUS_OK || find_network(sql, work, err) != STATUS_OK ||
-        check(work, work->forward, err) != STATUS_OK ||
+        check_forward(work, work->forward, err) != STATUS_OK ||
         sql_get_int(sql, &count, err, "SELECT count(*) FROM networks_forwards", "") != STATUS_OK) {
         return (int)err->code;
     }
     if (count >= FORWARDS_MAX) {
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d forwards", FORWARDS_MAX);
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "The cluster already has the maximum of %d forwards",
+                         FORWARDS_MAX);
     }
     int status =
         sql_exec(sql, err,
@@ -163,20 +164,19 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
                : status;
 }
 
-static void created(struct rpc_call *call, const void *work, const struct buf *result)
+static void emit_created(struct rpc_call *call, const void *work, const struct buf *result)
 {
-    lifecycle(call, "network-forward-created", work);
+    emit_event(call, "network-forward-created", work);
 }
 
-static int create_forward(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                          struct error *err, void *ud)
+static int create_forward(struct rpc_call *call, const Covey__V1__CreateNetworkForwardRequest *request,
+                          Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind kind = {
-        .step = "create", .write = create_write, .tell = created, .then = rules_then, .then_blocks = true};
-    const Covey__V1__CreateNetworkForwardRequest *request = (const Covey__V1__CreateNetworkForwardRequest *)message;
-    struct work work = {
+        .step = "create", .write = create_write, .tell = emit_created, .then = rules_after_commit, .then_blocks = true};
+    struct forward_work work = {
         .arena = rpc_arena(call), .project = project_or_default(request->project), .network = request->network};
-    work.address = usual_address(request->listen_address, work.arena);
+    work.address = canonical_address(request->listen_address, work.arena);
     work.forward = arena_alloc(work.arena, sizeof *work.forward);
     covey__v1__network_forward__init(work.forward);
     work.forward->listen_address = (char *)work.address;
@@ -192,7 +192,7 @@ static int create_forward(struct rpc_call *call, const ProtobufCMessage *message
 
 static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    struct work *work = ud;
+    struct forward_work *work = ud;
     if (rules_need(sql, err) != STATUS_OK || read_forwards(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -219,30 +219,29 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
         now->ports = given->ports;
         now->n_ports = given->n_ports;
     }
-    return check(work, now, err) == STATUS_OK
+    return check_forward(work, now, err) == STATUS_OK
                ? sql_exec(sql, err,
                           "UPDATE networks_forwards SET content = ?3 WHERE network_id = ?1 AND listen_address = ?2",
                           "iss", work->id, work->address, forward_content(now, work->arena))
                : (int)err->code;
 }
 
-static void updated(struct rpc_call *call, const void *work, const struct buf *result)
+static void emit_updated(struct rpc_call *call, const void *work, const struct buf *result)
 {
-    lifecycle(call, "network-forward-updated", work);
+    emit_event(call, "network-forward-updated", work);
 }
 
-static int update_forward(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                          struct error *err, void *ud)
+static int update_forward(struct rpc_call *call, const Covey__V1__UpdateNetworkForwardRequest *request,
+                          Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind kind = {
-        .step = "update", .write = update_write, .tell = updated, .then = rules_then, .then_blocks = true};
-    const Covey__V1__UpdateNetworkForwardRequest *request = (const Covey__V1__UpdateNetworkForwardRequest *)message;
-    struct work work = {.arena = rpc_arena(call),
-                        .project = project_or_default(request->project),
-                        .network = request->network,
-                        .if_match = request->if_match,
-                        .mask = request->update_mask};
-    work.address = usual_address(request->listen_address, work.arena);
+        .step = "update", .write = update_write, .tell = emit_updated, .then = rules_after_commit, .then_blocks = true};
+    struct forward_work work = {.arena = rpc_arena(call),
+                                .project = project_or_default(request->project),
+                                .network = request->network,
+                                .if_match = request->if_match,
+                                .mask = request->update_mask};
+    work.address = canonical_address(request->listen_address, work.arena);
     work.forward = arena_alloc(work.arena, sizeof *work.forward);
     covey__v1__network_forward__init(work.forward);
     work.forward->description = request->description;
@@ -255,7 +254,7 @@ static int update_forward(struct rpc_call *call, const ProtobufCMessage *message
 
 static int delete_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    struct work *work = ud;
+    struct forward_work *work = ud;
     if (rules_need(sql, err) != STATUS_OK || read_forwards(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -265,25 +264,30 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
                           work->id, work->address);
 }
 
-static void deleted(struct rpc_call *call, const void *work, const struct buf *result)
+static void emit_deleted(struct rpc_call *call, const void *work, const struct buf *result)
 {
-    lifecycle(call, "network-forward-deleted", work);
+    emit_event(call, "network-forward-deleted", work);
 }
 
-static int delete_forward(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                          struct error *err, void *ud)
+static int delete_forward(struct rpc_call *call, const Covey__V1__DeleteNetworkForwardRequest *request,
+                          Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind kind = {
-        .step = "delete", .write = delete_write, .tell = deleted, .then = rules_then, .then_blocks = true};
-    const Covey__V1__DeleteNetworkForwardRequest *request = (const Covey__V1__DeleteNetworkForwardRequest *)message;
-    struct work work = {
+        .step = "delete", .write = delete_write, .tell = emit_deleted, .then = rules_after_commit, .then_blocks = true};
+    struct forward_work work = {
         .arena = rpc_arena(call), .project = project_or_default(request->project), .network = request->network};
-    work.address = usual_address(request->listen_address, work.arena);
+    work.address = canonical_address(request->listen_address, work.arena);
     return change_start(call, &kind, &work, sizeof work, err);
 }
 
-const struct rpc_binding forward_bindings[5] = {{"ListNetworkForwards", list_forwards},
-                                                {"GetNetworkForward", get_forward},
-                                                {"CreateNetworkForward", create_forward},
-                                                {"UpdateNetworkForward", update_forward},
-                                                {"DeleteNetworkForward", delete_forward}};
+void forwards_bind(void)
+{
+    static const struct rpc_binding bindings[] = {
+        RPC_METHOD(Api_NetworkForwards, ListNetworkForwards, list_forwards),
+        RPC_METHOD(Api_NetworkForwards, GetNetworkForward, get_forward),
+        RPC_METHOD(Api_NetworkForwards, CreateNetworkForward, create_forward),
+        RPC_METHOD(Api_NetworkForwards, UpdateNetworkForward, update_forward),
+        RPC_METHOD(Api_NetworkForwards, DeleteNetworkForward, delete_forward),
+    };
+    rpc_bind("covey.v1.NetworkForwards", bindings, sizeof bindings / sizeof *bindings, NULL);
+}

@@ -3,6 +3,7 @@
 #include "server/cluster/join.h"
 
 #include "networks_member.h"
+#include "overlay.h"
 #include <string.h>
 
 typedef Covey__Internal__V1__NetworkSpec NetworkSpec;
@@ -69,6 +70,20 @@ static int agent_self(struct daemon *daemon, const char *method, const NetworkSp
     return status;
 }
 
+/* Refuses a server that has no address for the tunnel of an overlay, before anything is changed. */
+static int check_tunnel_address(const NetworkSpec *spec, const char *cluster_address, struct arena *arena, struct error *err)
+{
+    const struct network_driver *driver = network_driver_of_spec(spec);
+    struct settings config = {0};
+    struct subnet address;
+    settings_from_map(&config, spec->config, spec->n_config, arena);
+    if (driver != NULL && driver->spans_cluster && !str_empty(cluster_address) &&
+        overlay_tunnel_address(settings_get(&config, "overlay.address"), cluster_address, &address, err) != STATUS_OK) {
+        return error_prefix(err, "Failed to join network \"%s\"", spec->name);
+    }
+    return STATUS_OK;
+}
+
 /* `Failed to update local member network "N" …` when an interface of that name is there that is not ours. */
 static int make(struct daemon *daemon, struct join *join, struct join_objects *objects, const Covey__Internal__V1__AcceptResponse *accepted,
                 const Covey__V1__UpdateClusterRequest *request, struct error *err)
@@ -76,6 +91,11 @@ static int make(struct daemon *daemon, struct join *join, struct join_objects *o
     json_t *object;
     size_t i;
     NetworkSpec **specs = networks_for_joiner(accepted->networks, accepted->n_networks, request->member_config, request->n_member_config, &join->arena);
+    for (i = 0; i < accepted->n_networks; i++) {
+        if (check_tunnel_address(specs[i], request->server_address, &join->arena, err) != STATUS_OK) {
+            return err->code;
+        }
+    }
     json_decref(objects->made);
     objects->made = json_array();
     for (i = 0; i < accepted->n_networks; i++) {

@@ -1,7 +1,9 @@
 /* Networks and membership; see networks_member.h. */
 #include "networks_member.h"
 
+#include "catch_up.h"
 #include "networks.h"
+#include "overlay.h"
 #include "rules.h"
 #include "server/core/base/settings.h"
 #include "server/cluster/members.h"
@@ -17,12 +19,13 @@ typedef Covey__Internal__V1__NetworkSpec NetworkSpec;
 int networks_read_specs(struct sql *sql, int64_t member, NetworkSpec ***out, size_t *count, struct arena *arena, struct error *err)
 {
     struct phased_row *rows = arena_alloc(arena, NETWORKS_MAX * sizeof *rows);
-    int status = STATUS_OK;
+    int64_t project = 0;
+    int status = network_owner(sql, HOST_NETWORKS_PROJECT, &project, err);
     *count = 0;
-    struct sql_stmt *s = sql_query(sql, "SELECT id, name, type FROM networks WHERE state = 1 AND project_id = 1 ORDER BY name", "");
+    struct sql_stmt *s = sql_query(sql, "SELECT id, name, type FROM networks WHERE state = 1 AND project_id = ?1 ORDER BY name", "i", project);
     while (status == STATUS_OK && sql_next(s)) {
         if (*count == NETWORKS_MAX) {
-            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d networks", NETWORKS_MAX);
+            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The cluster has more than %d networks", NETWORKS_MAX);
             break;
         }
         rows[(*count)++] = (struct phased_row){.id = sql_int(s, 0), .name = arena_strdup(arena, sql_text(s, 1)), .type_id = sql_int(s, 2)};
@@ -99,11 +102,13 @@ NetworkSpec **networks_for_joiner(NetworkSpec *const *ours, size_t count, Covey_
 
 int networks_complete_join(struct sql *sql, int64_t member, NetworkSpec *const *specs, size_t count, struct error *err)
 {
-    int status = STATUS_OK;
+    int64_t project = 0;
+    int status = network_owner(sql, HOST_NETWORKS_PROJECT, &project, err);
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
         int64_t network = 0;
-        status = sql_get_int(sql, &network, err, "SELECT id FROM networks WHERE project_id = 1 AND name = ?1", "s", specs[i]->name);
+        status = sql_get_int(sql, &network, err, "SELECT id FROM networks WHERE project_id = ?2 AND name = ?1", "si", specs[i]->name, project);
         if (status == STATUS_NOT_FOUND) { /* deleted while the join was under way: the joiner's sync removes it there */
+            *err = (struct error)ERROR_INIT;
             status = STATUS_OK;
             continue;
         }
@@ -114,6 +119,9 @@ int networks_complete_join(struct sql *sql, int64_t member, NetworkSpec *const *
             if (network_key_member(specs[i]->config[k]->key)) {
                 status = phased_store_key(sql, &network_kind, network, member, specs[i]->config[k]->key, specs[i]->config[k]->value, err);
             }
+        }
+        if (status == STATUS_OK && overlay_settle(sql, specs[i]->name, err) != STATUS_OK) {
+            status = error_prefix(err, "Failed to join network \"%s\"", specs[i]->name);
         }
     }
     char *missing = NULL;
@@ -143,7 +151,7 @@ static int read_names(struct sql *sql, void *ud, struct error *err)
     struct sql_stmt *s = sql_query(sql, "SELECT name FROM networks JOIN networks_nodes ON network_id = networks.id WHERE node_id = ?1 ORDER BY name", "i", in->member);
     while (status == STATUS_OK && sql_next(s)) {
         if (in->count == NETWORKS_MAX) {
-            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d networks", NETWORKS_MAX);
+            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The cluster has more than %d networks", NETWORKS_MAX);
             break;
         }
         in->names[in->count++] = arena_strdup(in->arena, sql_text(s, 0));
@@ -169,8 +177,9 @@ static int read_one(struct sql *sql, void *ud, struct error *err)
     struct sync *in = ud;
     in->known = 0;
     in->state = -1;
-    int status = phased_load(sql, &network_kind, in->name, &in->row, in->arena, err);
+    int status = phased_load_in(sql, &network_kind, HOST_NETWORKS_PROJECT, in->name, &in->row, in->arena, err);
     if (status == STATUS_NOT_FOUND) {
+        *err = (struct error)ERROR_INIT;
         return STATUS_OK;
     }
     in->known = 1;
@@ -185,37 +194,39 @@ static int read_one(struct sql *sql, void *ud, struct error *err)
 }
 
 /* One network, in order with everything else that is done to it. */
-static int sync_one(struct sync *in, struct error *err)
+int network_sync_one(uint64_t member, const char *name, struct arena *arena, struct error *err)
 {
-    ProtobufCMessage *response = NULL;
-    int status = phased_lock(&network_kind, in->name, err);
+    struct sync in = {.arena = arena, .member = member, .name = name};
+    int status = phased_lock(&network_kind, name, err);
     if (status != STATUS_OK) {
         return status;
     }
-    status = daemon_read(the_daemon, DB_LINEARIZABLE, read_one, in, NULL, err);
-    if (status == STATUS_OK && in->known == 0) {
+    status = daemon_read(the_daemon, DB_LINEARIZABLE, read_one, &in, NULL, err);
+    if (status == STATUS_OK && in.known == 0) {
         NetworkSpec gone = COVEY__INTERNAL__V1__NETWORK_SPEC__INIT;
-        gone.name = (char *)in->name;
-        status = agent_call(the_daemon, in->member, "RemoveNetwork", &gone.base, &response, in->arena, NETWORK_AGENT_TIMEOUT_MS, err);
-    } else if (status == STATUS_OK && in->state == PHASED_CREATED) {
-        status = agent_call(the_daemon, in->member, "ApplyNetwork", in->tasks[0].spec, &response, in->arena, NETWORK_AGENT_TIMEOUT_MS, err);
+        gone.name = (char *)name;
+        status = network_call_agent(member, "RemoveNetwork", &gone.base, arena, err);
+    } else if (status == STATUS_OK && in.state == PHASED_CREATED &&
+               (status = network_apply_on_member(&in.tasks[0], arena, err)) == STATUS_OK) {
+        status = overlay_deliver(member, name, true, err);
     }
-    phased_unlock(&network_kind, in->name);
+    phased_unlock(&network_kind, name);
     return status;
 }
 
-int network_sync(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int network_sync(struct rpc_call *call, const Covey__Internal__V1__SyncNetworksRequest *request,
+        Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__SyncNetworksRequest *request = (const Covey__Internal__V1__SyncNetworksRequest *)message;
     struct arena *arena = rpc_arena(call);
     struct defined defined = {.arena = arena, .member = (int64_t)request->member};
     Covey__Internal__V1__ListHostNetworksRequest list = COVEY__INTERNAL__V1__LIST_HOST_NETWORKS_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
+    const uint64_t begun = networks_sync_begin(request->member);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_names, &defined, NULL, err);
     status = status == STATUS_OK ? agent_call(the_daemon, request->member, "ListHostNetworks", &list.base, &answer, arena, 0, err) : status;
     const Covey__Internal__V1__HostNetworks *host = (const Covey__Internal__V1__HostNetworks *)answer;
     struct error first = ERROR_INIT;
-    if (status == STATUS_OK && rules_tell(request->member, arena, &first) == STATUS_UNIMPLEMENTED) {
+    if (status == STATUS_OK && rules_send_to_member(request->member, arena, &first) == STATUS_UNIMPLEMENTED) {
         first = (struct error)ERROR_INIT; /* an older member: nobody can have made any */
     }
     for (size_t i = 0; status == STATUS_OK && i < defined.count + host->n_networks; i++) {
@@ -225,10 +236,13 @@ int network_sync(struct rpc_call *call, const ProtobufCMessage *message, Protobu
         for (size_t k = 0; k < defined.count && i >= defined.count && !twice; k++) {
             twice = strcmp(defined.names[k], in.name) == 0;
         }
-        if (!twice && sync_one(&in, &one) != STATUS_OK) { /* the others all the same */
+        if (!twice && network_sync_one(in.member, in.name, arena, &one) != STATUS_OK) { /* the others all the same */
             log_warn("network.sync", "network=%s member=%llu error=\"%s\"", in.name, (unsigned long long)request->member, one.text);
             first = first.code == STATUS_OK ? one : first;
         }
+    }
+    if (status == STATUS_OK && first.code == STATUS_OK) {
+        networks_sync_succeeded(request->member, begun);
     }
     return status != STATUS_OK ? status : first.code == STATUS_OK ? STATUS_OK : error_set(err, first.code, "%s", first.text);
 }

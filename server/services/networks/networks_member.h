@@ -2,6 +2,7 @@
 #ifndef COVEY_SERVER_NETWORKS_MEMBER_H
 #define COVEY_SERVER_NETWORKS_MEMBER_H
 
+#include "covey/internal/v1/membership.rpc.h"
 #include "covey/v1/cluster.pb-c.h"
 #include "server/core/base/daemon.h"
 #include "storage/sql.h"
@@ -18,7 +19,9 @@ Covey__Internal__V1__NetworkSpec **networks_for_joiner(Covey__Internal__V1__Netw
 /* In the transaction that completes a join: the member's rows. `Joining member has no config for network N`. */
 int networks_complete_join(struct sql *sql, int64_t member, Covey__Internal__V1__NetworkSpec *const *specs, size_t count, struct error *err);
 /* The handler of Membership.SyncNetworks. */
-int network_sync(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+Internal_Membership_SyncNetworks network_sync;
+/* On the leader: makes one network on a member match the database, or removes it there if it was deleted. Blocks. */
+int network_sync_one(uint64_t member, const char *name, struct arena *arena, struct error *err);
 /* On a member, after its start, after a join and whenever another member leads (the former leader may have died between two members): a thread has the leader bring this host's networks to what the database says, until that worked. */
 void networks_sync(struct daemon *daemon);
 void networks_sync_within(struct daemon *daemon, int64_t ms); /* the same at some moment within this time: many are told to at once */

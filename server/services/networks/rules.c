@@ -1,6 +1,6 @@
-/* What ACLs and forwards share: their rows, and how members hear of them. On the leader. */
+/* Stores ACLs and forwards as JSON, and sends them to the members. Runs on the leader. */
 #include "rules.h"
-#include "networks_member.h"
+#include "catch_up.h"
 #include "server/cluster/members.h"
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -18,7 +18,8 @@ int rules_need(struct sql *sql, struct error *err)
     int status = rules_known(sql, &known, err);
     return status != STATUS_OK || known
                ? status
-               : error_set(err, STATUS_UNAVAILABLE, "This needs all members of the cluster to be upgraded first");
+               : error_set(err, STATUS_UNAVAILABLE,
+                           "Network ACLs and forwards require all cluster members to be upgraded first");
 }
 
 /* ---- content ---- */
@@ -44,7 +45,7 @@ static ProtobufCMessage *read_content(const ProtobufCMessageDescriptor *descript
     ProtobufCMessage *message = json != NULL ? codec_from_json(descriptor, json, arena, err) : NULL;
     json_decref(json);
     if (message == NULL && err->code == STATUS_OK) {
-        error_set(err, STATUS_DATA_LOSS, "The rules of a network cannot be read");
+        error_set(err, STATUS_DATA_LOSS, "A stored network ACL or forward is not valid JSON");
     }
     return message;
 }
@@ -80,48 +81,47 @@ Covey__V1__NetworkForward *forward_read(const char *address, const char *content
     return forward;
 }
 
-int acls_check(struct sql *sql, const struct settings *config, struct error *err)
+int acls_check(struct sql *sql, const char *project, const struct settings *config, struct error *err)
 {
-    const char *names = settings_get(config, "security.acls");
-    for (const char *at = names != NULL ? names : ""; *at != '\0';) {
-        at += strspn(at, ", ");
-        size_t length = strcspn(at, ", ");
+    char name[NETWORK_VALUE_BYTES_MAX + 1];
+    for (const char *at = settings_get(config, "security.acls"); config__next_item(&at, name, sizeof name);) {
+        int64_t owner = 0;
         int64_t found = 0;
-        char *name = xasprintf("%.*s", (int)length, at);
-        if (length > 0 && rules_need(sql, err) == STATUS_OK &&
-            sql_get_int(sql, &found, err, "SELECT count(*) FROM networks_acls WHERE project_id = 1 AND name = ?1", "s",
-                        name) == STATUS_OK &&
-            found == 0) {
-            error_set(err, STATUS_NOT_FOUND, "Network ACL \"%s\" does not exist", name);
-        }
-        free(name);
-        if (err->code != STATUS_OK) {
+        if (rules_need(sql, err) != STATUS_OK || network_owner(sql, project, &owner, err) != STATUS_OK ||
+            sql_get_int(sql, &found, err, "SELECT count(*) FROM networks_acls WHERE project_id = ?1 AND name = ?2",
+                        "is", owner, name) != STATUS_OK) {
             return (int)err->code;
         }
-        at += length;
+        if (found == 0) {
+            return error_set(err, STATUS_NOT_FOUND, "Network ACL \"%s\" does not exist", name);
+        }
     }
     return STATUS_OK;
 }
 
 /* ---- members ---- */
 
-struct all {
+struct rule_set {
     struct arena *arena;
     int64_t member;
     Covey__Internal__V1__NetworkRules rules;
-    struct told { /* only for rules_tell_all */
+    struct rules_recipient { /* only for rules_send_to_all */
         uint64_t id;
         char *name;
-        struct error err; /* its own, not that it was away */
+        struct error err; /* not set if the member was unreachable */
     } * members;
     size_t count;
     bool known;
 };
 
-static int read_acls(struct sql *sql, struct all *in, struct error *err)
+static int read_acls(struct sql *sql, struct rule_set *in, struct error *err)
 {
+    int64_t owner = 0;
+    if (network_owner(sql, HOST_NETWORKS_PROJECT, &owner, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     struct sql_stmt *s =
-        sql_query(sql, "SELECT name, content FROM networks_acls WHERE project_id = 1 ORDER BY name", "");
+        sql_query(sql, "SELECT name, content FROM networks_acls WHERE project_id = ?1 ORDER BY name", "i", owner);
     while (err->code == STATUS_OK && sql_next(s)) {
         Covey__V1__NetworkAcl *acl = acl_read(sql_text(s, 0), sql_text(s, 1), in->arena, err);
         if (acl != NULL) {
@@ -133,7 +133,7 @@ static int read_acls(struct sql *sql, struct all *in, struct error *err)
     return (int)err->code;
 }
 
-static int read_forwards(struct sql *sql, struct all *in, struct error *err)
+static int read_forwards(struct sql *sql, struct rule_set *in, struct error *err)
 {
     struct sql_stmt *s = sql_query(
         sql,
@@ -152,9 +152,9 @@ static int read_forwards(struct sql *sql, struct all *in, struct error *err)
     return (int)err->code;
 }
 
-static int read_all(struct sql *sql, void *ud, struct error *err)
+static int read_rules(struct sql *sql, void *ud, struct error *err)
 {
-    struct all *in = ud;
+    struct rule_set *in = ud;
     covey__internal__v1__network_rules__init(&in->rules);
     if (rules_known(sql, &in->known, err) != STATUS_OK || !in->known) {
         return (int)err->code;
@@ -162,20 +162,18 @@ static int read_all(struct sql *sql, void *ud, struct error *err)
     return read_acls(sql, in, err) == STATUS_OK ? read_forwards(sql, in, err) : (int)err->code;
 }
 
-static atomic_uint_fast64_t changes; /* counts the calls of rules_tell_all() */
+static atomic_uint_fast64_t changes; /* counts the calls of rules_send_to_all() */
 
 static int send_rules(uint64_t member, struct arena *arena, struct error *err)
 {
-    struct all in = {.arena = arena, .member = (int64_t)member};
-    ProtobufCMessage *response = NULL;
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_all, &in, NULL, err) != STATUS_OK || !in.known) {
+    struct rule_set in = {.arena = arena, .member = (int64_t)member};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_rules, &in, NULL, err) != STATUS_OK || !in.known) {
         return (int)err->code;
     }
-    return agent_call(the_daemon, member, "SetNetworkRules", &in.rules.base, &response, arena, NETWORK_AGENT_TIMEOUT_MS,
-                      err);
+    return network_call_agent(member, "SetNetworkRules", &in.rules.base, arena, err);
 }
 
-int rules_tell(uint64_t member, struct arena *arena, struct error *err)
+int rules_send_to_member(uint64_t member, struct arena *arena, struct error *err)
 {
     enum { TRIES_MAX = 4 };
     for (int i = 0; i < TRIES_MAX; i++) {
@@ -190,76 +188,70 @@ int rules_tell(uint64_t member, struct arena *arena, struct error *err)
 
 static int read_members(struct sql *sql, void *ud, struct error *err)
 {
-    struct all *in = ud;
+    struct rule_set *in = ud;
     in->count = 0;
     struct sql_stmt *s = sql_query(sql, "SELECT id, name FROM nodes ORDER BY id", "");
     while (sql_next(s)) {
         in->members = arena_grow(in->arena, in->members, in->count, sizeof *in->members);
         in->members[in->count++] =
-            (struct told){(uint64_t)sql_int(s, 0), arena_strdup(in->arena, sql_text(s, 1)), ERROR_INIT};
+            (struct rules_recipient){(uint64_t)sql_int(s, 0), arena_strdup(in->arena, sql_text(s, 1)), ERROR_INIT};
     }
     return sql_done(s, err);
 }
 
-static void tell_one(void *ud, size_t index, struct arena *arena)
+static void send_to_recipient(void *ud, size_t index, struct arena *arena)
 {
-    struct told *to = &((const struct all *)ud)->members[index];
-    const bool online = member_online(the_daemon, to->id);
-    if (online && send_rules(to->id, arena, &to->err) == STATUS_OK) {
-        return;
-    }
-    networks_sync_member(the_daemon, to->id);
-    if (!online) {
-        return;
-    }
-    log_warn("network.rules", "member=%s error=\"%s\"", to->name, to->err.text);
-    if (to->err.code == STATUS_UNAVAILABLE) { /* it hears of them when it comes back */
-        to->err = (struct error)ERROR_INIT;
+    struct rules_recipient *to = &((const struct rule_set *)ud)->members[index];
+    if (send_rules(to->id, arena, &to->err) != STATUS_OK &&
+        network_defer_if_unreachable(to->id, &to->err) != STATUS_OK) {
+        log_warn("network.rules", "member=%s error=\"%s\"", to->name, to->err.text);
+        networks_member_missed(to->id);
     }
 }
 
-static void tell_members(struct error *err)
+static void send_round(struct error *err)
 {
     struct arena arena;
     arena_init(&arena);
-    struct all in = {.arena = &arena};
+    struct rule_set in = {.arena = &arena};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_members, &in, NULL, err) == STATUS_OK) {
-        members_each(in.count, tell_one, &in);
+        members_each(in.count, send_to_recipient, &in);
     }
     for (size_t i = 0; i < in.count && err->code == STATUS_OK; i++) {
         if (in.members[i].err.code != STATUS_OK) {
-            error_set(err, STATUS_INTERNAL, "The change is stored, but not in force on member %s: %s",
+            error_set(err, STATUS_INTERNAL, "The change was stored, but could not be applied on member %s: %s",
                       in.members[i].name, in.members[i].err.text);
         }
     }
     arena_clear(&arena);
 }
 
-/* One round at a time, so that a later word is not overtaken by an earlier one. Whoever comes meanwhile shares the next. */
-int rules_tell_all(struct error *err)
+/* Only one round runs at a time, so that older rules never overtake newer ones. Callers that arrive during a round
+ * share the next one. */
+int rules_send_to_all(struct error *err)
 {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* protects the rest */
     static pthread_cond_t ended = PTHREAD_COND_INITIALIZER;
-    static uint64_t asked, told; /* numbers of callers */
-    static bool tells;
+    static uint64_t requested, completed; /* sequence numbers of the callers */
+    static bool sending;
     static struct error outcome; /* of the last round */
     atomic_fetch_add(&changes, 1);
     pthread_mutex_lock(&lock);
-    const uint64_t own = ++asked;
-    while (told < own) {
-        if (tells) {
+    const uint64_t own = ++requested;
+    while (completed < own) {
+        if (sending) {
             pthread_cond_wait(&ended, &lock);
             continue;
         }
-        const uint64_t until = asked;
+        const uint64_t until = requested;
         struct error now = ERROR_INIT;
-        tells = true;
+        sending = true;
         pthread_mutex_unlock(&lock);
-        tell_members(&now);
+        send_round(&now);
         pthread_mutex_lock(&lock);
         outcome = now;
-        tells = false;
-        told = until;
+        sending = false;
+        completed = until;
         pthread_cond_broadcast(&ended);
     }
     *err = outcome;
@@ -267,8 +259,8 @@ int rules_tell_all(struct error *err)
     return (int)err->code;
 }
 
-int rules_then(struct rpc_call *call, void *work, const struct db_written *written, ProtobufCMessage **response,
-               struct error *err)
+int rules_after_commit(struct rpc_call *call, void *work, const struct db_written *written, ProtobufCMessage **response,
+                       struct error *err)
 {
-    return rules_tell_all(err);
+    return rules_send_to_all(err);
 }

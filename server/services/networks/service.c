@@ -1,6 +1,7 @@
 /* covey.v1.Networks: reading. Lists and objects are made on the member that was asked: the managed part comes from the leader (by an internal call that is
  * routed there), the interfaces from its own host. create.c and update.c change networks. Handlers run on worker threads. */
 #include "networks.h"
+#include "overlay.h"
 #include "rules.h"
 
 #include "server/agent/network/networks.h"
@@ -50,7 +51,7 @@ static int fill_locations(struct sql *sql, const struct lookup *in, const struct
         "SELECT nodes.name, nodes.id, networks_nodes.state FROM networks_nodes JOIN nodes ON nodes.id = node_id WHERE network_id = ?1 ORDER BY nodes.name", "i", row->id);
     while (status == STATUS_OK && sql_next(s)) {
         if (network->n_locations == NETWORK_MEMBERS_MAX) {
-            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d members", NETWORK_MEMBERS_MAX);
+            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The network has more than %d members", NETWORK_MEMBERS_MAX);
             break;
         }
         network->locations[network->n_locations++] = arena_strdup(in->arena, sql_text(s, 0));
@@ -84,18 +85,18 @@ static int fill_network(struct sql *sql, struct lookup *in, const struct phased_
 static int read_networks(struct sql *sql, void *ud, struct error *err)
 {
     struct lookup *in = ud;
-    bool own;
-    int status = network_project(sql, in->project, &own, err);
+    int64_t owner = 0;
+    int status = network_owner(sql, in->project, &owner, err);
     in->count = 0;
     in->networks = arena_alloc(in->arena, (in->name != NULL ? 1 : NETWORKS_MAX) * sizeof *in->networks);
-    if (status != STATUS_OK || own) {
+    if (status != STATUS_OK) {
         return status;
     }
     struct sql_stmt *s =
-        sql_query(sql, "SELECT id, name, type, description, state FROM networks WHERE project_id = 1 AND (?1 IS NULL OR name = ?1) ORDER BY name", "s", in->name);
+        sql_query(sql, "SELECT id, name, type, description, state FROM networks WHERE project_id = ?2 AND (?1 IS NULL OR name = ?1) ORDER BY name", "si", in->name, owner);
     while (status == STATUS_OK && sql_next(s)) {
         if (in->count == NETWORKS_MAX) {
-            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d networks", NETWORKS_MAX);
+            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The cluster has more than %d networks", NETWORKS_MAX);
             break;
         }
         bool hidden = false;
@@ -118,9 +119,9 @@ static int read_networks(struct sql *sql, void *ud, struct error *err)
 }
 
 /* For members, on behalf of their callers: the managed networks as the database has them. */
-static int read_managed(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int read_managed(struct rpc_call *call, const Covey__V1__ReadNetworksRequest *request,
+        Covey__V1__ListNetworksResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ReadNetworksRequest *request = (const Covey__V1__ReadNetworksRequest *)message;
     struct lookup in = {.arena = rpc_arena(call), .caller = rpc_caller(call), .name = str_empty(request->name) ? NULL : request->name, .project = request->project,
         .full = request->recursion != 0};
     Covey__V1__ListNetworksResponse *out = arena_alloc(in.arena, sizeof *out);
@@ -129,7 +130,7 @@ static int read_managed(struct rpc_call *call, const ProtobufCMessage *message, 
     status = status == STATUS_OK ? daemon_read(the_daemon, DB_LINEARIZABLE, read_networks, &in, NULL, err) : status;
     out->networks = in.networks;
     out->n_networks = in.count;
-    *response = &out->base;
+    *response = out;
     return status;
 }
 
@@ -170,9 +171,9 @@ static int by_name(const void *a, const void *b)
     return strcmp((*(Covey__V1__Network *const *)a)->name, (*(Covey__V1__Network *const *)b)->name);
 }
 
-static int list_networks(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int list_networks(struct rpc_call *call, const Covey__V1__ListNetworksRequest *request,
+        Covey__V1__ListNetworksResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListNetworksRequest *request = (const Covey__V1__ListNetworksRequest *)message;
     struct arena *arena = rpc_arena(call);
     Covey__V1__ListNetworksResponse *managed = NULL;
     struct host_interface *interfaces = NULL;
@@ -216,13 +217,13 @@ static int list_networks(struct rpc_call *call, const ProtobufCMessage *message,
             out->urls[out->n_urls++] = arena_printf(arena, "/1.0/networks/%s%s%s", all[i]->name, other ? "?project=" : "", other ? project : "");
         }
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
-static int get_network(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int get_network(struct rpc_call *call, const Covey__V1__GetNetworkRequest *request,
+        Covey__V1__Network **response, struct error *err, void *ud)
 {
-    const Covey__V1__GetNetworkRequest *request = (const Covey__V1__GetNetworkRequest *)message;
     Covey__V1__ListNetworksResponse *managed = NULL;
     struct host_interface *interfaces = NULL;
     size_t count = 0;
@@ -232,13 +233,13 @@ static int get_network(struct rpc_call *call, const ProtobufCMessage *message, P
         return status;
     }
     if (managed->n_networks > 0) {
-        *response = &managed->networks[0]->base;
+        *response = managed->networks[0];
         return STATUS_OK;
     }
     status = network_interfaces(call, project, &interfaces, &count, err);
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
         if (strcmp(interfaces[i].name, request->name) == 0) {
-            *response = &unmanaged(rpc_arena(call), &interfaces[i])->base;
+            *response = unmanaged(rpc_arena(call), &interfaces[i]);
             return STATUS_OK;
         }
     }
@@ -264,9 +265,9 @@ static int check_seen(struct rpc_call *call, const char *name, const char *proje
     return status == STATUS_OK ? error_set(err, STATUS_NOT_FOUND, "Network not found") : status;
 }
 
-static int get_state(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int get_state(struct rpc_call *call, const Covey__V1__GetNetworkStateRequest *request,
+        Covey__V1__NetworkInterfaceState **response, struct error *err, void *ud)
 {
-    const Covey__V1__GetNetworkStateRequest *request = (const Covey__V1__GetNetworkStateRequest *)message;
     struct arena *arena = rpc_arena(call);
     Covey__V1__NetworkInterfaceState *state = NULL;
     const char *project = project_or_default(request->project);
@@ -274,7 +275,7 @@ static int get_state(struct rpc_call *call, const ProtobufCMessage *message, Pro
         return (int)err->code;
     }
     int status = host_interface_state(host_network_interface(the_daemon->host, request->name, arena), arena, &state, err);
-    *response = state != NULL ? &state->base : NULL;
+    *response = state;
     return status;
 }
 
@@ -284,8 +285,7 @@ struct leases {
     struct arena *arena;
     const char *name, *project;
     const struct caller *caller;
-    struct phased_row row;
-    struct settings config;
+    struct stored_network network;
     struct phased_task *tasks;
     size_t count;
     Covey__V1__ListNetworkLeasesResponse *out;
@@ -297,7 +297,7 @@ static int lease_add(struct leases *in, const char *hostname, const char *hwaddr
     enum { LEASES_MAX = 1000000 };
     Covey__V1__ListNetworkLeasesResponse *out = in->out;
     if (out->n_leases == LEASES_MAX) {
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d leases", LEASES_MAX);
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "The network has more than %d leases", LEASES_MAX);
     }
     if (out->n_leases == in->capacity) {
         in->capacity = in->capacity > 0 ? in->capacity * 2 : 64;
@@ -325,7 +325,7 @@ static int add_gateways(struct leases *in, struct error *err)
     for (size_t i = 0; i < 2 && status == STATUS_OK; i++) {
         struct subnet subnet;
         char text[SUBNET_TEXT_MAX];
-        const char *value = settings_get(&in->config, keys[i]);
+        const char *value = settings_get(&in->network.config, keys[i]);
         if (value != NULL && subnet_parse(value, &subnet) == 0) {
             subnet_text(&subnet, false, text);
             status = lease_add(in, hostname, "", text, "gateway", "", err);
@@ -354,15 +354,37 @@ static int add_static(struct sql *sql, struct leases *in, struct error *err)
     return status == STATUS_OK ? done : status;
 }
 
+/* The database allocates the addresses of an overlay, so no member is asked. */
+static int add_allocated(struct sql *sql, struct leases *in, struct error *err)
+{
+    struct overlay_lease *leases = NULL;
+    size_t count = 0;
+    int status = overlay_list_leases(sql, in->network.row.id, in->arena, &leases, &count, err);
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        const struct overlay_lease *lease = &leases[i];
+        const char *location = daemon_clustered(the_daemon) ? lease->location : "none";
+        if (lease->instance == NULL && !in->caller->restricted) {
+            status = lease_add(in, arena_printf(in->arena, "%s.gw", in->name), "", lease->address, "gateway", location, err);
+        } else if (lease->instance != NULL && str_eq(lease->project, in->project)) {
+            status = lease_add(in, lease->instance, lease->hwaddr, lease->address, lease->fixed ? "static" : "dynamic", location, err);
+        }
+    }
+    return status;
+}
+
 static int read_leases(struct sql *sql, void *ud, struct error *err)
 {
     struct leases *in = ud;
     in->out->n_leases = 0;
-    int status = network_check_seen(sql, in->project, in->name, err);
-    status = status == STATUS_OK ? phased_load(sql, &network_kind, in->name, &in->row, in->arena, err) : status;
-    status = status == STATUS_OK ? phased_load_config(sql, &network_kind, in->row.id, 0, &in->config, in->arena, err) : status;
-    status = status == STATUS_OK ? phased_tasks_load(sql, &network_kind, &in->row, PHASED_CREATED, &in->tasks, &in->count, in->arena, err) : status;
-    status = status == STATUS_OK && !in->caller->restricted ? add_gateways(in, err) : status;
+    if (network_check_seen(sql, in->project, in->name, err) != STATUS_OK ||
+        network_load(sql, in->project, in->name, &in->network, in->arena, err) != STATUS_OK ||
+        (!in->caller->restricted && add_gateways(in, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (in->network.driver->spans_cluster) {
+        return add_allocated(sql, in, err);
+    }
+    int status = phased_tasks_load(sql, &network_kind, &in->network.row, PHASED_CREATED, &in->tasks, &in->count, in->arena, err);
     return status == STATUS_OK ? add_static(sql, in, err) : status;
 }
 
@@ -396,33 +418,41 @@ static int add_dynamic(struct leases *in, struct error *err)
     return status;
 }
 
-static int list_leases(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int list_leases(struct rpc_call *call, const Covey__V1__ListNetworkLeasesRequest *request,
+        Covey__V1__ListNetworkLeasesResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListNetworkLeasesRequest *request = (const Covey__V1__ListNetworkLeasesRequest *)message;
     struct leases in = {.arena = rpc_arena(call), .name = request->name, .project = project_or_default(request->project), .caller = rpc_caller(call)};
     in.out = arena_alloc(in.arena, sizeof *in.out);
     covey__v1__list_network_leases_response__init(in.out);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_leases, &in, NULL, err);
     /* A restricted client sees the addresses of its own instances; leases do not tell whose they are. */
     status = status == STATUS_OK && !in.caller->restricted ? add_dynamic(&in, err) : status;
-    *response = &in.out->base;
+    *response = in.out;
     return status;
 }
 
 static const struct rpc_binding bindings[] = {
-    {"ListNetworks", list_networks},   {"GetNetwork", get_network},       {"CreateNetwork", network_create}, {"UpdateNetwork", network_update},
-    {"RenameNetwork", network_rename}, {"DeleteNetwork", network_delete}, {"GetNetworkState", get_state},    {"ListNetworkLeases", list_leases},
-    {"ReadNetworks", read_managed},    {"ListNetworkAllocations", network_list_allocations},
+    RPC_METHOD(Api_Networks, ListNetworks, list_networks),
+    RPC_METHOD(Api_Networks, GetNetwork, get_network),
+    RPC_METHOD(Api_Networks, CreateNetwork, network_create),
+    RPC_METHOD(Api_Networks, UpdateNetwork, network_update),
+    RPC_METHOD(Api_Networks, RenameNetwork, network_rename),
+    RPC_METHOD(Api_Networks, DeleteNetwork, network_delete),
+    RPC_METHOD(Api_Networks, GetNetworkState, get_state),
+    RPC_METHOD(Api_Networks, ListNetworkLeases, list_leases),
+    RPC_METHOD(Api_Networks, ReadNetworks, read_managed),
+    RPC_METHOD(Api_Networks, ListNetworkAllocations, network_list_allocations),
 };
 
-static const struct rpc_binding sync_bindings[] = {{"SyncNetworks", network_sync}};
+static const struct rpc_binding sync_bindings[] = {RPC_METHOD(Internal_Membership, SyncNetworks, network_sync)};
 
 static void bind(struct daemon *daemon)
 {
     rpc_bind("covey.v1.Networks", bindings, sizeof bindings / sizeof *bindings, NULL);
-    rpc_bind("covey.v1.NetworkAcls", acl_bindings, sizeof acl_bindings / sizeof *acl_bindings, NULL);
-    rpc_bind("covey.v1.NetworkForwards", forward_bindings, sizeof forward_bindings / sizeof *forward_bindings, NULL);
     rpc_bind("covey.internal.v1.Membership", sync_bindings, sizeof sync_bindings / sizeof *sync_bindings, NULL);
+    acls_bind();
+    forwards_bind();
 }
 
-const struct noun networks_noun = {.bind = bind, .ready = networks_sync, .led = networks_sync_within, .joining = &networks_joining};
+const struct noun networks_noun = {.bind = bind, .ready = networks_sync, .tick = overlays_tick, .led = networks_sync_within,
+    .joining = &networks_joining};

@@ -1,5 +1,6 @@
 /* Rows of networks, and work on many members at once. SQL functions run inside the caller's transaction; the rest blocks on agents. */
 #include "networks.h"
+#include "catch_up.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
 #include "server/cluster/members.h"
@@ -7,21 +8,59 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { DEFAULT_PROJECT = 1 };
-
 int network_project(struct sql *sql, const char *project, bool *own, struct error *err)
 {
     int64_t id = 0;
     char *feature = NULL;
     *own = false;
     int status = project_id(sql, project, &id, err);
-    if (status != STATUS_OK || id == DEFAULT_PROJECT) {
+    if (status != STATUS_OK || str_eq(project_or_default(project), default_project)) {
         return status;
     }
     status = sql_get_text(sql, &feature, err, "SELECT value FROM projects_config WHERE project_id = ?1 AND key = 'features.networks'", "i", id);
     *own = status == STATUS_OK && str_eq(feature, "true");
     free(feature);
-    return status == STATUS_NOT_FOUND ? STATUS_OK : status;
+    if (status == STATUS_NOT_FOUND) {
+        *err = (struct error)ERROR_INIT;
+        return STATUS_OK;
+    }
+    return status;
+}
+
+int network_owner(struct sql *sql, const char *project, int64_t *id, struct error *err)
+{
+    bool own = false;
+    if (network_project(sql, project, &own, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return project_id(sql, own ? project : default_project, id, err);
+}
+
+int network_load(struct sql *sql, const char *project, const char *name, struct stored_network *out,
+                 struct arena *arena, struct error *err)
+{
+    *out = (struct stored_network){0};
+    if (phased_load_in(sql, &network_kind, project, name, &out->row, arena, err) != STATUS_OK ||
+        phased_load_config(sql, &network_kind, out->row.id, 0, &out->config, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    out->driver = network_driver_for(out->row.type_id, &out->config);
+    return STATUS_OK;
+}
+
+const struct network_driver *network_driver_for(int64_t type, const struct settings *config)
+{
+    return network_driver_find(type, settings_get(config, "bridge.mode"));
+}
+
+const char *network_setting(const struct settings *config, const char *key)
+{
+    return network_get((const struct device_option *)config->items, config->count, key);
+}
+
+bool network_flag(const struct settings *config, const char *key)
+{
+    return network_get_bool((const struct device_option *)config->items, config->count, key);
 }
 
 int network_hidden(struct sql *sql, const char *project, const char *name, bool *hidden, struct error *err)
@@ -78,7 +117,7 @@ int network_used_by(struct sql *sql, const char *name, const struct caller *call
             continue;
         }
         if (*count == NETWORK_USERS_MAX) {
-            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d users of a network", NETWORK_USERS_MAX);
+            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The network has more than %d users", NETWORK_USERS_MAX);
             break;
         }
         if (*count == capacity) {
@@ -109,19 +148,24 @@ Covey__Internal__V1__NetworkSpec *network_spec(const struct phased_row *row, con
 int network_settings_check(int64_t type, const struct settings *config, bool complete, struct error *err)
 {
     _Static_assert(sizeof(struct setting) == sizeof(struct device_option), "settings are passed as device options");
-    return network_config_check(type, (const struct device_option *)config->items, config->count, complete, err);
+    return network_driver_check(type, (const struct device_option *)config->items, config->count, complete, err);
 }
 
 /* ---- members ---- */
 
 int network_apply_on_member(struct phased_task *task, struct arena *arena, struct error *err)
 {
-    ProtobufCMessage *response = NULL;
-    return agent_call(the_daemon, task->member, "ApplyNetwork", task->spec, &response, arena, NETWORK_AGENT_TIMEOUT_MS, err);
+    return network_call_agent(task->member, "ApplyNetwork", task->spec, arena, err);
 }
 
-int network_remove_on_member(struct phased_task *task, struct arena *arena, struct error *err)
+int network_apply_or_defer(struct phased_task *task, struct arena *arena, struct error *err)
 {
-    ProtobufCMessage *response = NULL;
-    return agent_call(the_daemon, task->member, "RemoveNetwork", task->spec, &response, arena, NETWORK_AGENT_TIMEOUT_MS, err);
+    network_apply_on_member(task, arena, err);
+    return network_defer_if_unreachable(task->member, err);
+}
+
+int network_remove_or_defer(struct phased_task *task, struct arena *arena, struct error *err)
+{
+    network_call_agent(task->member, "RemoveNetwork", task->spec, arena, err);
+    return network_defer_if_unreachable(task->member, err);
 }

@@ -1,7 +1,8 @@
 /* Changing and renaming networks. The members are brought to the new configuration first, then it is stored; when one of them fails the others are brought
  * back. Repeating is harmless: members take the same configuration twice. On the leader, one thread per network name. */
 #include "networks.h"
-#include "networks_member.h"
+#include "catch_up.h"
+#include "overlay.h"
 #include "rules.h"
 
 #include "server/core/base/change.h"
@@ -16,7 +17,6 @@ struct update {
     const struct caller *caller;
     uint64_t target, member; /* member: whose own keys are changed, 0 = nobody's */
     bool patch, has_config, has_description;
-    struct error unreachable;      /* a member that is down, when the call came */
     struct phased_row row;
     int64_t local_state;
     struct settings shared, local;           /* as they are */
@@ -66,6 +66,12 @@ static int compose(struct update *in, struct error *err)
         }
         settings_set(local ? &in->next_local : &in->next_shared, key, value, in->arena);
     }
+    if (network_driver_for(in->row.type_id, &in->next_shared) != network_driver_for(in->row.type_id, &in->shared)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "bridge.mode cannot be changed after the network is created");
+    }
+    if (settings_get(&in->next_shared, "overlay.id") == NULL) { /* the server chose it, so clients need not repeat it */
+        settings_set(&in->next_shared, "overlay.id", settings_get(&in->shared, "overlay.id"), in->arena);
+    }
     return STATUS_OK;
 }
 
@@ -86,7 +92,7 @@ static int load(struct sql *sql, void *ud, struct error *err)
 {
     struct update *in = ud;
     int status = network_check_seen(sql, in->request->project, in->request->name, err);
-    status = status == STATUS_OK ? phased_load(sql, &network_kind, in->request->name, &in->row, in->arena, err) : status;
+    status = status == STATUS_OK ? phased_load_in(sql, &network_kind, in->request->project, in->request->name, &in->row, in->arena, err) : status;
     if (status == STATUS_OK && in->target == 0 && in->row.state != PHASED_CREATED) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot update network global config when not in created state");
     }
@@ -137,10 +143,29 @@ static int store_description(struct sql *sql, const struct update *in, struct er
 static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct update *in = ud;
-    int status = in->target == 0 ? acls_check(sql, &in->next_shared, err) : STATUS_OK; /* one may have gone meanwhile */
+    int status = in->target == 0 ? acls_check(sql, in->request->project, &in->next_shared, err) : STATUS_OK; /* one may have gone meanwhile */
     status = status == STATUS_OK && in->target == 0 ? store_level(sql, in, 0, err) : status;
     status = status == STATUS_OK && in->member != 0 ? store_level(sql, in, in->member, err) : status;
-    return status == STATUS_OK && in->target == 0 ? store_description(sql, in, err) : status;
+    if (status != STATUS_OK || overlay_settle(sql, in->row.name, err) != STATUS_OK) {
+        return err->code;
+    }
+    return in->target == 0 ? store_description(sql, in, err) : STATUS_OK;
+}
+
+/* Finds out whether the write would be refused, before any host is changed. It always rolls back. */
+static int trial_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    return update_write(sql, ud, result, err) != STATUS_OK ? (int)err->code : error_set(err, STATUS_CANCELLED, "The trial succeeded");
+}
+
+static int try_update(struct update *in, struct error *err)
+{
+    struct error outcome = ERROR_INIT;
+    if (daemon_write(the_daemon, NULL, trial_write, in, NULL, NULL, NULL, &outcome) == STATUS_CANCELLED) {
+        return STATUS_OK;
+    }
+    *err = outcome;
+    return err->code;
 }
 
 /* Each member's task with the new keys; the tasks with the old ones stay in `before`. Members that are not concerned are left out. */
@@ -177,7 +202,7 @@ static void take_back(const struct update *in, struct phased_task *before)
             before[count++] = before[i];
         }
     }
-    if (phased_tasks_run(before, count, network_apply_on_member, &err) != STATUS_OK) {
+    if (phased_tasks_run(before, count, network_apply_or_defer, &err) != STATUS_OK) {
         log_warn("network.take_back", "network=%s error=\"%s\"", in->row.name, err.text);
     }
 }
@@ -189,7 +214,8 @@ static void updated(struct rpc_call *call, const void *work, const struct buf *r
 
 static int check_acls(struct sql *sql, void *ud, struct error *err)
 {
-    return acls_check(sql, &((const struct update *)ud)->next_shared, err);
+    const struct update *in = ud;
+    return acls_check(sql, in->request->project, &in->next_shared, err);
 }
 
 static int update_locked(struct rpc_call *call, struct update *in, struct error *err)
@@ -204,25 +230,29 @@ static int update_locked(struct rpc_call *call, struct update *in, struct error 
         copy(&in->next_shared, &in->shared, in->arena);
         copy(&in->next_local, &in->local, in->arena);
     }
+    const struct network_driver *driver = network_driver_for(in->row.type_id, &in->shared);
     if (status == STATUS_OK && (str_eq(settings_get(&in->next_shared, "ipv4.address"), "auto") || str_eq(settings_get(&in->next_shared, "ipv6.address"), "auto"))) {
-        status = network_auto_pick(&pick, in->arena, err);
-        network_auto_fill(&pick, in->row.type_id, false, &in->next_shared, in->arena);
+        status = network_auto_pick(driver, &pick, in->arena, err);
+        network_auto_fill(&pick, driver, false, &in->next_shared, in->arena);
     }
     if (status == STATUS_OK && settings_get(&in->next_shared, "security.acls") != NULL) {
         status = daemon_read(the_daemon, DB_LINEARIZABLE, check_acls, in, NULL, err);
     }
     status = status == STATUS_OK ? plan(in, &before, err) : status;
-    status = status == STATUS_OK && in->target == 0 ? members_all_up(err) : status;
+    status = status == STATUS_OK && driver->spans_cluster ? try_update(in, err) : status;
     bool changed = !same(&in->shared, &in->next_shared) || !same(&in->local, &in->next_local);
     if (status != STATUS_OK) {
         return status;
     }
-    status = changed ? phased_tasks_run(in->tasks, in->count, network_apply_on_member, err) : STATUS_OK;
+    status = changed ? phased_tasks_run(in->tasks, in->count, network_apply_or_defer, err) : STATUS_OK;
     const bool applied = status == STATUS_OK;
     if (applied) {
         crash_point("network:changed");
         static const struct change_kind change = {.step = "update", .write = update_write, .tell = updated};
         status = change_write(call, &change, in, NULL, NULL, err);
+    }
+    if (status == STATUS_OK && changed && driver->spans_cluster) {
+        overlay_deliver_to_all(in->row.name);
     }
     if (status == STATUS_OK || !changed) {
         return status;
@@ -232,7 +262,7 @@ static int update_locked(struct rpc_call *call, struct update *in, struct error 
     }
     /* Taking back can fail as well, and a member that did not answer may have made the change. */
     for (size_t i = 0; i < in->count; i++) {
-        networks_sync_member(the_daemon, in->tasks[i].member);
+        networks_member_missed(in->tasks[i].member);
     }
     return status;
 }
@@ -267,25 +297,20 @@ static int describe_write(struct sql *sql, void *ud, struct buf *result, struct 
     if (in.has_config && (!same(&in.shared, &in.next_shared) || !same(&in.local, &in.next_local))) {
         return CHANGE_BLOCKS;
     }
-    if (in.unreachable.code != STATUS_OK) {
-        *err = in.unreachable;
-        return err->code;
-    }
     return store_description(sql, &in, err);
 }
 
-int network_update(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int network_update(struct rpc_call *call, const Covey__V1__UpdateNetworkRequest *request,
+        Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind change = {.step = "update", .write = describe_write, .tell = updated, .then = view_propagated, .then_blocks = true,
         .detour = update_with_hosts};
-    const Covey__V1__UpdateNetworkRequest *request = (const Covey__V1__UpdateNetworkRequest *)message;
     struct update in = {.request = request, .arena = rpc_arena(call), .caller = rpc_caller(call), .patch = request->update_mask != NULL,
         .has_config = mask_has(request->update_mask, "config"), .has_description = mask_has(request->update_mask, "description")};
     if (target_resolve(the_daemon, request->target, &in.target, err) != STATUS_OK) {
         return err->code;
     }
     in.member = in.target != 0 ? in.target : daemon_clustered(the_daemon) ? 0 : daemon_id(the_daemon);
-    members_all_up(&in.unreachable);
     return change_start(call, &change, &in, sizeof in, err);
 }
 
@@ -304,7 +329,7 @@ static int rename_load(struct sql *sql, void *ud, struct error *err)
     struct renaming *in = ud;
     int64_t taken = 0;
     int status = network_check_seen(sql, in->request->project, in->request->old_name, err);
-    status = status == STATUS_OK ? phased_load(sql, &network_kind, in->request->old_name, &in->row, in->arena, err) : status;
+    status = status == STATUS_OK ? phased_load_in(sql, &network_kind, in->request->project, in->request->old_name, &in->row, in->arena, err) : status;
     if (status == STATUS_OK && in->row.state != PHASED_CREATED) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot rename network when not in created state");
     }
@@ -360,9 +385,10 @@ static int rename_locked(struct rpc_call *call, struct renaming *in, struct erro
     return status;
 }
 
-int network_rename(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int network_rename(struct rpc_call *call, const Covey__V1__RenameNetworkRequest *request,
+        Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    struct renaming in = {.arena = rpc_arena(call), .request = (const Covey__V1__RenameNetworkRequest *)message};
+    struct renaming in = {.arena = rpc_arena(call), .request = request};
     if (daemon_clustered(the_daemon)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Renaming clustered network not supported");
     }
@@ -371,6 +397,7 @@ int network_rename(struct rpc_call *call, const ProtobufCMessage *message, Proto
     }
     int status = rename_locked(call, &in, err);
     phased_unlock(&network_kind, in.request->old_name);
+    overlay_deliver_to_all(status == STATUS_OK ? request->name : request->old_name);
     if (status == STATUS_OK) {
         view_propagate(the_daemon);
     }

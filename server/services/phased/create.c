@@ -1,11 +1,11 @@
-/* Making objects that every member has a part of, in two phases. */
+/* Creates an object in two phases; see phased.h. */
 #include "phased_private.h"
 
-#include "server/core/base/change.h"
 #include "server/cluster/members.h"
+#include "server/core/base/change.h"
 #include <stdio.h>
 
-struct create {
+struct creation {
     const struct phased_request *request;
     struct arena *arena;
     struct phased_row row;
@@ -26,7 +26,13 @@ static const char *shown_type(const struct phased_kind *kind, const char *type)
     return kind->type_name != NULL && parse_i64(type, 0, INT64_MAX, &id) == 0 ? kind->type_name(id) : type;
 }
 
-static int insert(struct sql *sql, struct create *in, enum phased_state state, struct error *err)
+static int load_object(struct sql *sql, struct creation *in, struct error *err)
+{
+    const struct phased_request *request = in->request;
+    return phased_load_in(sql, request->kind, request->project, request->name, &in->row, in->arena, err);
+}
+
+static int insert_object(struct sql *sql, struct creation *in, enum phased_state state, struct error *err)
 {
     const struct phased_request *request = in->request;
     const struct phased_kind *kind = request->kind;
@@ -35,17 +41,26 @@ static int insert(struct sql *sql, struct create *in, enum phased_state state, s
         return err->code;
     }
     if (count >= kind->max) {
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d %ss", kind->max, kind->what);
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "The cluster already has the maximum of %d %ss", kind->max,
+                         kind->what);
     }
-    char *text = arena_printf(in->arena, "INSERT INTO %s (%sname, %s, description, state) VALUES (%s?1, ?2, ?3, ?4)",
-                              kind->table, kind->in_project ? "project_id, " : "", kind->type_column,
-                              kind->in_project ? "1, " : "");
-    int status = sql_exec(sql, err, text, "sssi", request->name, request->type, request->description, (int64_t)state);
-    return status == STATUS_OK ? phased_load(sql, kind, request->name, &in->row, in->arena, err) : status;
+    const bool in_project = kind->find_project != NULL;
+    int64_t owner = 0;
+    if (in_project && kind->find_project(sql, request->project, &owner, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *text =
+        arena_printf(in->arena, "INSERT INTO %s (%sname, %s, description, state) VALUES (%s?2, ?3, ?4, ?5)",
+                     kind->table, in_project ? "project_id, " : "", kind->type_column, in_project ? "?1, " : "");
+    if (sql_exec(sql, err, text, "isssi", owner, request->name, request->type, request->description, (int64_t)state) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    return load_object(sql, in, err);
 }
 
-static int store(struct sql *sql, const struct create *in, int64_t member, const struct settings *config,
-                 struct error *err)
+static int store_keys(struct sql *sql, const struct creation *in, int64_t member, const struct settings *config,
+                      struct error *err)
 {
     int status = STATUS_OK;
     for (size_t i = 0; i < config->count && status == STATUS_OK; i++) {
@@ -55,32 +70,34 @@ static int store(struct sql *sql, const struct create *in, int64_t member, const
     return status;
 }
 
-/* The object on one member, not made yet, with that member's keys. */
-static int define(struct sql *sql, struct create *in, int64_t member, struct error *err)
+/* Records the object as pending on one member, with that member's own keys. */
+static int define_on_member(struct sql *sql, struct creation *in, int64_t member, struct error *err)
 {
-    int status = sql_exec(sql, err,
-                          PHASED_SQL(in->request->kind, "INSERT INTO $T_nodes ($R, node_id, state) VALUES (?1, ?2, 0)"),
-                          "ii", in->row.id, member);
-    return status == STATUS_OK ? store(sql, in, member, &in->request->local, err) : status;
+    if (sql_exec(sql, err,
+                 PHASED_SQL(in->request->kind, "INSERT INTO $T_nodes ($R, node_id, state) VALUES (?1, ?2, 0)"), "ii",
+                 in->row.id, member) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return store_keys(sql, in, member, &in->request->local, err);
 }
 
-/* The first time: the keys for all, with those that were left to us. */
-static int store_shared(struct sql *sql, struct create *in, struct error *err)
+/* Completes and stores the keys that all members share. */
+static int store_shared(struct sql *sql, struct creation *in, struct error *err)
 {
     const struct phased_request *request = in->request;
     struct settings shared = {0};
-    for (size_t i = 0; i < request->shared.count; i++) { /* a transaction may run twice */
+    for (size_t i = 0; i < request->shared.count; i++) { /* a copy, because a transaction may run twice */
         settings_set(&shared, request->shared.items[i].key, request->shared.items[i].value, in->arena);
     }
-    if (request->complete != NULL && request->complete(&shared, in->arena, request->ud, err) != STATUS_OK) {
+    if (request->complete != NULL && request->complete(sql, &shared, in->arena, request->ud, err) != STATUS_OK) {
         return err->code;
     }
-    return store(sql, in, 0, &shared, err);
+    return store_keys(sql, in, 0, &shared, err);
 }
 
 /* ---- the first phase ---- */
 
-static int check_defined(struct sql *sql, const struct create *in, struct error *err)
+static int check_defined(struct sql *sql, const struct creation *in, struct error *err)
 {
     const struct phased_request *request = in->request;
     int64_t defined = 0;
@@ -98,30 +115,33 @@ static int check_defined(struct sql *sql, const struct create *in, struct error 
 
 static int define_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    struct create *in = ud;
+    struct creation *in = ud;
     const struct phased_request *request = in->request;
     int64_t members = 0;
     if (request->check != NULL && request->check(sql, request->ud, err) != STATUS_OK) {
         return err->code;
     }
-    int status = sql_get_int(sql, &members, err, "SELECT count(*) FROM nodes WHERE id = ?1 AND state <> 1", "i",
-                             (int64_t)request->target);
-    if (status == STATUS_OK && members == 0) {
+    if (sql_get_int(sql, &members, err, "SELECT count(*) FROM nodes WHERE id = ?1 AND state <> ?2", "ii",
+                    (int64_t)request->target, (int64_t)MEMBER_PENDING) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (members == 0) {
         return error_set(err, STATUS_NOT_FOUND, "Cluster member not found");
+    }
+    int status = load_object(sql, in, err);
+    if (status == STATUS_NOT_FOUND) {
+        *err = (struct error)ERROR_INIT;
+        status = insert_object(sql, in, PHASED_PENDING, err);
+    } else if (status == STATUS_OK) {
+        status = check_defined(sql, in, err);
     }
     if (status != STATUS_OK) {
         return status;
     }
-    status = phased_load(sql, request->kind, request->name, &in->row, in->arena, err);
-    if (status == STATUS_NOT_FOUND) {
-        status = insert(sql, in, PHASED_PENDING, err);
-    } else if (status == STATUS_OK) {
-        status = check_defined(sql, in, err);
-    }
-    return status == STATUS_OK ? define(sql, in, (int64_t)request->target, err) : status;
+    return define_on_member(sql, in, (int64_t)request->target, err);
 }
 
-/* Concerns no host: nobody waits for it, and it waits for nobody who works on the object. */
+/* The first phase changes no host, so it needs neither a worker thread nor the object's lock. */
 static int first_phase(struct rpc_call *call, const struct phased_request *request, struct error *err)
 {
     static const struct change_kind definition = {.step = "define", .write = define_write};
@@ -130,13 +150,13 @@ static int first_phase(struct rpc_call *call, const struct phased_request *reque
                          request->shared.items[0].key);
     }
     struct arena *arena = rpc_arena(call);
-    const struct create in = {.request = arena_memdup(arena, request, sizeof *request), .arena = arena};
+    const struct creation in = {.request = arena_memdup(arena, request, sizeof *request), .arena = arena};
     return change_start(call, &definition, &in, sizeof in, err);
 }
 
 /* ---- the second phase ---- */
 
-static int undefined_members(struct sql *sql, const struct create *in, struct buf *out, struct error *err)
+static int undefined_members(struct sql *sql, const struct creation *in, struct buf *out, struct error *err)
 {
     const char *text = PHASED_SQL(in->request->kind, "SELECT name FROM nodes WHERE state <> 1 AND id NOT IN (SELECT "
                                                      "node_id FROM $T_nodes WHERE $R = ?1) ORDER BY name");
@@ -147,12 +167,12 @@ static int undefined_members(struct sql *sql, const struct create *in, struct bu
     return sql_done(s, err);
 }
 
-static int begin_defined(struct sql *sql, struct create *in, bool exists, struct error *err)
+static int begin_defined(struct sql *sql, struct creation *in, bool exists, struct error *err)
 {
     const struct phased_request *request = in->request;
     const struct phased_kind *kind = request->kind;
     struct buf undefined = {0};
-    bool made = exists && in->row.state == PHASED_CREATED; /* then its keys are not what is wrong */
+    bool made = exists && in->row.state == PHASED_CREATED; /* then that is the error to report */
     if (request->local.count > 0 && !made) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Config key \"%.200s\" is cluster member specific",
                          request->local.items[0].key);
@@ -175,50 +195,88 @@ static int begin_defined(struct sql *sql, struct create *in, bool exists, struct
     return sql_exec(sql, err, text, "iis", in->row.id, (int64_t)PHASED_ERRORED, request->description);
 }
 
-/* Errored until it is made everywhere. The result is "1" for an object that this call brought into being: a repeated
- * call must know it too. */
+/* Defines the object on the members that lack it, and inserts it first if it does not exist. */
+static int define_everywhere(struct sql *sql, struct creation *in, bool exists, struct error *err)
+{
+    if (!exists && insert_object(sql, in, PHASED_PENDING, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *text =
+        PHASED_SQL(in->request->kind, "INSERT INTO $T_nodes ($R, node_id, state) SELECT ?1, id, ?2 FROM nodes"
+                                      " WHERE state <> ?3 AND id NOT IN (SELECT node_id FROM $T_nodes WHERE $R = ?1)");
+    return sql_exec(sql, err, text, "iii", in->row.id, (int64_t)PHASED_PENDING, (int64_t)MEMBER_PENDING);
+}
+
+/* A cluster of one needs no first phase, and the request may hold the member's own keys. */
+static int begin_alone(struct sql *sql, struct creation *in, struct error *err)
+{
+    int64_t member = 0;
+    if (sql_get_int(sql, &member, err, "SELECT id FROM nodes WHERE state <> ?1", "i", (int64_t)MEMBER_PENDING) !=
+            STATUS_OK ||
+        insert_object(sql, in, PHASED_ERRORED, err) != STATUS_OK ||
+        define_on_member(sql, in, member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return store_shared(sql, in, err);
+}
+
+static int begin_in_cluster(struct sql *sql, struct creation *in, bool exists, struct error *err)
+{
+    if (!in->request->members_catch_up) {
+        return begin_defined(sql, in, exists, err);
+    }
+    if (define_everywhere(sql, in, exists, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return begin_defined(sql, in, true, err);
+}
+
+/* The object is in the state Errored until every member has created it. The result is "1" if this call inserted the
+ * object, which a repeated call must know too. */
 static int begin_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    struct create *in = ud;
+    struct creation *in = ud;
     const struct phased_request *request = in->request;
-    int64_t members = 0, only = 0;
+    int64_t members = 0;
     if ((request->check != NULL && request->check(sql, request->ud, err) != STATUS_OK) ||
-        sql_get_int(sql, &members, err, "SELECT count(*) FROM nodes WHERE state <> 1", "") != STATUS_OK) {
-        return err->code;
+        sql_get_int(sql, &members, err, "SELECT count(*) FROM nodes WHERE state <> ?1", "i", (int64_t)MEMBER_PENDING) !=
+            STATUS_OK) {
+        return (int)err->code;
     }
-    int status = phased_load(sql, request->kind, request->name, &in->row, in->arena, err);
-    if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
+    const int found = load_object(sql, in, err);
+    if (found != STATUS_OK && found != STATUS_NOT_FOUND) {
+        return found;
+    }
+    *err = (struct error)ERROR_INIT;
+    const bool exists = found == STATUS_OK;
+    const int status = !exists && members == 1 ? begin_alone(sql, in, err) : begin_in_cluster(sql, in, exists, err);
+    if (status != STATUS_OK) {
         return status;
     }
-    if (status == STATUS_OK || members != 1) {
-        return begin_defined(sql, in, status == STATUS_OK, err);
+    if (!exists) {
+        buf_puts(result, "1");
     }
-    if (sql_get_int(sql, &only, err, "SELECT id FROM nodes WHERE state <> 1", "") != STATUS_OK ||
-        insert(sql, in, PHASED_ERRORED, err) != STATUS_OK || define(sql, in, only, err) != STATUS_OK) {
-        return err->code;
-    }
-    buf_puts(result, "1");
-    return store_shared(sql, in, err);
+    return request->defined != NULL ? request->defined(sql, request->name, err) : STATUS_OK;
 }
 
 static int read_missing(struct sql *sql, void *ud, struct error *err)
 {
-    struct create *in = ud;
+    struct creation *in = ud;
     const struct phased_kind *kind = in->request->kind;
-    int status = phased_load(sql, kind, in->request->name, &in->row, in->arena, err);
-    return status == STATUS_OK
-               ? phased_tasks_load(sql, kind, &in->row, PHASED_PENDING, &in->tasks, &in->count, in->arena, err)
-               : status;
+    if (load_object(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return phased_tasks_load(sql, kind, &in->row, PHASED_PENDING, &in->tasks, &in->count, in->arena, err);
 }
 
-struct made {
+struct created_part {
     const struct phased_task *task;
     struct settings found;
 };
 
-static int made_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+static int record_created(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct made *made = ud;
+    const struct created_part *made = ud;
     const struct phased_task *task = made->task;
     int status =
         sql_exec(sql, err, PHASED_SQL(task->kind, "UPDATE $T_nodes SET state = 1 WHERE $R = ?1 AND node_id = ?2"), "ii",
@@ -233,43 +291,45 @@ static int made_write(struct sql *sql, void *ud, struct buf *result, struct erro
     return status;
 }
 
-static int make(struct phased_task *task, struct arena *arena, struct error *err)
+static int create_on_member(struct phased_task *task, struct arena *arena, struct error *err)
 {
-    struct made made = {.task = task};
-    int status = task->kind->make(task, &made.found, arena, err);
-    return status == STATUS_OK ? daemon_write(the_daemon, NULL, made_write, &made, NULL, NULL, NULL, err)
-                               : status; /* may be done twice without harm */
+    struct created_part made = {.task = task};
+    if (task->kind->make(task, &made.found, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return daemon_write(the_daemon, NULL, record_created, &made, NULL, NULL, NULL,
+                        err); /* The write may be repeated. */
 }
 
 static int finish_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct create *in = ud;
+    const struct creation *in = ud;
     const char *text = PHASED_SQL(
         in->request->kind,
         "UPDATE $T SET state = 1 WHERE id = ?1 AND NOT EXISTS (SELECT 1 FROM $T_nodes WHERE $R = ?1 AND state <> 1)");
     return sql_exec(sql, err, text, "i", in->row.id);
 }
 
-static void finish_tell(struct rpc_call *call, const void *work, const struct buf *result)
+static void emit_created(struct rpc_call *call, const void *work, const struct buf *result)
 {
-    const struct phased_request *request = ((const struct create *)work)->request;
+    const struct phased_request *request = ((const struct creation *)work)->request;
     request->tell(call, request->name);
 }
 
-/* An object of one call that failed: as before. */
-static void take_back(const struct create *in)
+/* Removes an object that this call inserted and failed to create. */
+static void undo_creation(const struct creation *in)
 {
     struct error err = ERROR_INIT;
     struct phased_object object = {in->request->kind, in->row.id};
     if (phased_tasks_run(in->tasks, in->count, phased__unmake, &err) != STATUS_OK ||
         daemon_write(the_daemon, NULL, phased__forget, &object, NULL, NULL, NULL, &err) !=
-            STATUS_OK) { /* stays as errored: can be created again or deleted */
+            STATUS_OK) { /* It stays Errored, and can be created again or deleted. */
         log_warn("phased.take_back", "kind=\"%s\" name=%s error=\"%s\"", object.kind->what, in->row.name, err.text);
     }
 }
 
-/* The member that was asked goes first: when it cannot, nothing is made on the others. */
-static int make_all(const struct rpc_call *call, struct create *in, struct error *err)
+/* The member that received the request goes first. If it fails, the others are not changed. */
+static int create_on_members(const struct rpc_call *call, struct creation *in, struct error *err)
 {
     const uint64_t asked = member_asked(call);
     size_t first = 0;
@@ -281,33 +341,38 @@ static int make_all(const struct rpc_call *call, struct create *in, struct error
             first = 1;
         }
     }
-    int status = phased_tasks_run(in->tasks, first, make, err);
-    return status == STATUS_OK ? phased_tasks_run(in->tasks + first, in->count - first, make, err) : status;
+    if (phased_tasks_run(in->tasks, first, create_on_member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return phased_tasks_run(in->tasks + first, in->count - first, create_on_member, err);
 }
 
-static int second_phase(struct rpc_call *call, struct create *in, struct error *err)
+static int second_phase(struct rpc_call *call, struct creation *in, struct error *err)
 {
     struct buf result = {0};
     int status = daemon_write_call(call, "begin", begin_write, in, &result, NULL, err);
     bool one_call = result.len > 0;
     buf_free(&result);
     phased__crash_point(in->request->kind, "begun");
-    if (status != STATUS_OK || members_all_up(err) != STATUS_OK ||
+    if (status != STATUS_OK || (!in->request->members_catch_up && members_all_up(err) != STATUS_OK) ||
         daemon_read(the_daemon, DB_LINEARIZABLE, read_missing, in, NULL, err) != STATUS_OK) {
         return err->code;
     }
-    status = make_all(call, in, err);
+    status = create_on_members(call, in, err);
     if (status != STATUS_OK && one_call && status != STATUS_UNKNOWN && !err->not_leader) {
-        take_back(in);
+        undo_creation(in);
     }
     phased__crash_point(in->request->kind, "made");
-    static const struct change_kind finish = {.step = "finish", .write = finish_write, .tell = finish_tell};
-    return status == STATUS_OK ? change_write(call, &finish, in, NULL, NULL, err) : status;
+    static const struct change_kind finish = {.step = "finish", .write = finish_write, .tell = emit_created};
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return change_write(call, &finish, in, NULL, NULL, err);
 }
 
 int phased_create(struct rpc_call *call, const struct phased_request *request, struct error *err)
 {
-    struct create in = {.request = request, .arena = rpc_arena(call)};
+    struct creation in = {.request = request, .arena = rpc_arena(call)};
     if (request->target != 0) {
         return first_phase(call, request, err);
     }

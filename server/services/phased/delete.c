@@ -1,21 +1,22 @@
-/* Removing objects that every member has a part of: from the members first, so that nothing is forgotten that is there.
- * */
+/* Deletes an object: first from the members and then from the database, so that no member's part is forgotten. */
 #include "phased_private.h"
 
 #include "server/cluster/members.h"
 #include <stdio.h>
 
-static int unmade_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+static int record_removed(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct phased_task *task = ud;
-    const char *text = PHASED_SQL(task->kind, "UPDATE $T_nodes SET state = 0 WHERE $R = ?1 AND node_id = ?2");
-    return sql_exec(sql, err, text, "ii", task->object, (int64_t)task->member);
+    const char *text = PHASED_SQL(task->kind, "UPDATE $T_nodes SET state = ?3 WHERE $R = ?1 AND node_id = ?2");
+    return sql_exec(sql, err, text, "iii", task->object, (int64_t)task->member, (int64_t)PHASED_PENDING);
 }
 
 int phased__unmake(struct phased_task *task, struct arena *arena, struct error *err)
 {
-    int status = task->kind->unmake(task, arena, err);
-    return status == STATUS_OK ? daemon_write(the_daemon, NULL, unmade_write, task, NULL, NULL, NULL, err) : status;
+    if (task->kind->unmake(task, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return daemon_write(the_daemon, NULL, record_removed, task, NULL, NULL, NULL, err);
 }
 
 int phased__forget(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -30,62 +31,65 @@ struct removal {
     struct phased_row row;
     struct phased_task *tasks;
     size_t count;
-    bool missing; /* there is no such object (any more) */
+    bool missing; /* the object does not exist */
 };
 
-static int check(struct sql *sql, struct removal *in, struct error *err)
+static int check_removable(struct sql *sql, struct removal *in, struct error *err)
 {
     const struct phased_request *request = in->request;
     if (request->check != NULL && request->check(sql, request->ud, err) != STATUS_OK) {
         return err->code;
     }
-    int status = phased_load(sql, request->kind, request->name, &in->row, in->arena, err);
+    int status = phased_load_in(sql, request->kind, request->project, request->name, &in->row, in->arena, err);
     in->missing = status == STATUS_NOT_FOUND;
-    return status == STATUS_OK ? request->kind->unused(sql, &in->row, err) : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return request->kind->unused(sql, &in->row, err);
 }
 
-static int load(struct sql *sql, void *ud, struct error *err)
+static int load_removal(struct sql *sql, void *ud, struct error *err)
 {
     struct removal *in = ud;
-    if (check(sql, in, err) != STATUS_OK) {
+    if (check_removable(sql, in, err) != STATUS_OK) {
         return err->code;
     }
-    if (in->row.state == PHASED_PENDING) { /* only defined: it touched no host */
+    if (in->row.state == PHASED_PENDING) { /* No host has anything of a pending object. */
         return STATUS_OK;
     }
     return phased_tasks_load(sql, in->request->kind, &in->row, -1, &in->tasks, &in->count, in->arena, err);
 }
 
-/* From here on nobody can begin to use it. */
-static int begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
+/* Marks the object as Errored, so that nothing can start to use it. */
+static int begin_removal(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct removal *in = ud;
-    if (check(sql, in, err) != STATUS_OK) {
+    if (check_removable(sql, in, err) != STATUS_OK) {
         return err->code;
     }
-    return sql_exec(sql, err, PHASED_SQL(in->request->kind, "UPDATE $T SET state = 2 WHERE id = ?1 AND state = 1"), "i",
-                    in->row.id);
+    return sql_exec(sql, err, PHASED_SQL(in->request->kind, "UPDATE $T SET state = ?2 WHERE id = ?1 AND state = ?3"),
+                    "iii", in->row.id, (int64_t)PHASED_ERRORED, (int64_t)PHASED_CREATED);
 }
 
-static int forget(struct sql *sql, void *ud, struct buf *result, struct error *err)
+static int delete_row(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct removal *in = ud;
     struct phased_object object = {.kind = in->request->kind, .id = in->row.id};
     return phased__forget(sql, &object, result, err);
 }
 
-static void forget_tell(struct rpc_call *call, const void *work, const struct buf *result)
+static void emit_deleted(struct rpc_call *call, const void *work, const struct buf *result)
 {
     const struct phased_request *request = ((const struct removal *)work)->request;
     request->tell(call, request->name);
 }
 
-static int steps(struct rpc_call *call, struct removal *in, struct error *err)
+static int run_removal(struct rpc_call *call, struct removal *in, struct error *err)
 {
-    static const struct change_kind deletion = {.step = "delete", .write = forget, .tell = forget_tell};
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, load, in, NULL, err) != STATUS_OK ||
-        (in->count > 0 && members_all_up(err) != STATUS_OK) ||
-        daemon_write_call(call, "begin", begin, in, NULL, NULL, err) != STATUS_OK ||
+    static const struct change_kind deletion = {.step = "delete", .write = delete_row, .tell = emit_deleted};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, load_removal, in, NULL, err) != STATUS_OK ||
+        (in->count > 0 && !in->request->members_catch_up && members_all_up(err) != STATUS_OK) ||
+        daemon_write_call(call, "begin", begin_removal, in, NULL, NULL, err) != STATUS_OK ||
         phased_tasks_run(in->tasks, in->count, phased__unmake, err) != STATUS_OK) {
         return err->code;
     }
@@ -93,13 +97,13 @@ static int steps(struct rpc_call *call, struct removal *in, struct error *err)
     return change_write(call, &deletion, in, NULL, NULL, err);
 }
 
-static int nothing_there(struct sql *sql, void *ud, struct buf *result, struct error *err)
+static int refuse_missing(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct phased_kind *kind = ud;
     return error_set(err, STATUS_NOT_FOUND, "%s not found", kind->title);
 }
 
-/* Members have a part of it. */
+/* Deletes an object that exists on members. */
 static int remove_everywhere(struct rpc_call *call, void *ud, ProtobufCMessage **response, struct error *err)
 {
     struct removal *in = ud;
@@ -107,10 +111,10 @@ static int remove_everywhere(struct rpc_call *call, void *ud, ProtobufCMessage *
     if (phased_lock(request->kind, request->name, err) != STATUS_OK) {
         return err->code;
     }
-    int status = steps(call, in, err);
+    int status = run_removal(call, in, err);
     phased_unlock(request->kind, request->name);
-    if (status == STATUS_NOT_FOUND && in->missing) { /* a success for a repeated call whose first try came through */
-        status = daemon_write_call(call, "delete", nothing_there, (void *)request->kind, NULL, NULL, err);
+    if (status == STATUS_NOT_FOUND && in->missing) { /* A repeated call succeeds if its first attempt did. */
+        status = daemon_write_call(call, "delete", refuse_missing, (void *)request->kind, NULL, NULL, err);
     }
     if (status == STATUS_OK) {
         request->gone();
@@ -118,18 +122,18 @@ static int remove_everywhere(struct rpc_call *call, void *ud, ProtobufCMessage *
     return status;
 }
 
-/* What is only defined touched no host: it needs no more than this, and waits for nobody who works on the object. */
+/* Deletes a pending object at once, without the object's lock. Any other takes the detour. */
 static int forget_defined(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct removal *in = ud;
-    if (check(sql, in, err) != STATUS_OK) {
+    if (check_removable(sql, in, err) != STATUS_OK) {
         return err->code;
     }
-    return in->row.state == PHASED_PENDING ? forget(sql, in, result, err) : CHANGE_BLOCKS;
+    return in->row.state == PHASED_PENDING ? delete_row(sql, in, result, err) : CHANGE_BLOCKS;
 }
 
-static int forgotten(struct rpc_call *call, void *work, const struct db_written *written, ProtobufCMessage **response,
-                     struct error *err)
+static int after_deletion(struct rpc_call *call, void *work, const struct db_written *written,
+                          ProtobufCMessage **response, struct error *err)
 {
     ((const struct removal *)work)->request->gone();
     return STATUS_OK;
@@ -139,8 +143,8 @@ int phased_delete(struct rpc_call *call, const struct phased_request *request, s
 {
     static const struct change_kind deletion = {.step = "delete",
                                                 .write = forget_defined,
-                                                .tell = forget_tell,
-                                                .then = forgotten,
+                                                .tell = emit_deleted,
+                                                .then = after_deletion,
                                                 .then_blocks = true,
                                                 .detour = remove_everywhere};
     struct arena *arena = rpc_arena(call);

@@ -1,4 +1,4 @@
-/* Refusals of the second phase, in the order of spec/api.md 9.3 and 10.3. Pure. */
+/* The errors of the second phase, in LXD's order. Pure. */
 #include "phased.h"
 
 #include <string.h>

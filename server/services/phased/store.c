@@ -1,8 +1,8 @@
-/* Rows of objects that every member has a part of, and work on many members at once. */
+/* Reads and writes the rows of phased objects, and runs tasks on many members at once. */
 #include "phased_private.h"
 
-#include "server/core/base/names.h"
 #include "server/cluster/members.h"
+#include "server/core/base/names.h"
 #include <string.h>
 
 const char *phased__sql(const struct phased_kind *kind, const char *statement, char out[PHASED_SQL_MAX])
@@ -23,9 +23,20 @@ const char *phased__sql(const struct phased_kind *kind, const char *statement, c
 int phased_load(struct sql *sql, const struct phased_kind *kind, const char *name, struct phased_row *row,
                 struct arena *arena, struct error *err)
 {
-    char *text = arena_printf(arena, "SELECT id, name, %s, description, state FROM %s WHERE name = ?1%s",
-                              kind->type_column, kind->table, kind->in_project ? " AND project_id = 1" : "");
-    struct sql_stmt *s = sql_query(sql, text, "s", name);
+    covey_assert(kind->find_project == NULL);
+    return phased_load_in(sql, kind, NULL, name, row, arena, err);
+}
+
+int phased_load_in(struct sql *sql, const struct phased_kind *kind, const char *project, const char *name,
+                   struct phased_row *row, struct arena *arena, struct error *err)
+{
+    int64_t owner = 0;
+    if (kind->find_project != NULL && kind->find_project(sql, project, &owner, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    char *text = arena_printf(arena, "SELECT id, name, %s, description, state FROM %s WHERE name = ?1 AND %s = ?2",
+                              kind->type_column, kind->table, kind->find_project != NULL ? "project_id" : "0");
+    struct sql_stmt *s = sql_query(sql, text, "si", name, owner);
     bool found = sql_next(s);
     if (found) {
         *row = (struct phased_row){.id = sql_int(s, 0), .state = sql_int(s, 4), .type_id = sql_int(s, 2)};
@@ -52,7 +63,7 @@ int phased_load_config(struct sql *sql, const struct phased_kind *kind, int64_t 
 int phased_store_key(struct sql *sql, const struct phased_kind *kind, int64_t id, int64_t member, const char *key,
                      const char *value, struct error *err)
 {
-    /* UNIQUE does not see NULL members as equal: replace by hand. */
+    /* UNIQUE treats NULL members as distinct, so the row is deleted and inserted again. */
     int64_t keys = 0;
     int status = sql_exec(
         sql, err, PHASED_SQL(kind, "DELETE FROM $T_config WHERE $R = ?1 AND coalesce(node_id, 0) = ?2 AND key = ?3"),
@@ -67,8 +78,8 @@ int phased_store_key(struct sql *sql, const struct phased_kind *kind, int64_t id
         return status;
     }
     if (keys >= kind->keys_max) {
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d config keys of a %s", kind->keys_max,
-                         kind->what);
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "A %s can have at most %d configuration keys", kind->what,
+                         kind->keys_max);
     }
     return sql_exec(
         sql, err,
@@ -112,11 +123,15 @@ int phased_tasks_load(struct sql *sql, const struct phased_kind *kind, const str
                                      .made = sql_int(s, 2) == PHASED_CREATED};
         task->name = arena_strdup(arena, sql_text(s, 1));
     }
-    int status = sql_done(s, err);
-    for (size_t i = 0; i < *count && status == STATUS_OK; i++) {
-        status = load_task(sql, kind, row, &(*tasks)[i], arena, err);
+    if (sql_done(s, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status;
+    for (size_t i = 0; i < *count; i++) {
+        if (load_task(sql, kind, row, &(*tasks)[i], arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
 struct batch {

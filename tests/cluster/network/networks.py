@@ -260,13 +260,16 @@ def network_two_phases():
 
 @test(150)
 def network_member_away():
-    """A member that is down: definition works, creation, change and deletion name it; it is mended when it comes back."""
+    """A member that is down: it blocks a creation, but no change or deletion, and catches up when it returns."""
     cluster = HostCluster(3)
     cluster[1].rest.patch("/1.0", {"config": {"cluster.offline_threshold": "11"}})
     quiet = {"ipv6.address": "none"}
     for number in (1, 2, 3):
         create(cluster[1], "old", target=f"node{number}")
     create(cluster[1], "old", config=quiet | {"ipv4.address": "10.9.0.1/24"})
+    for number in (1, 2, 3):
+        create(cluster[1], "gone", target=f"node{number}")
+    create(cluster[1], "gone", config=quiet)
     away = next(member for member in (cluster[3], cluster[2]) if member is not cluster.leader())
     asked = cluster[1]
     away.kill()
@@ -275,13 +278,13 @@ def network_member_away():
         create(asked, "new", target=f"node{number}")
     refused((500, 503), f"peer node {away.address} is down", create, asked, "new", config=quiet | {"ipv4.address": "10.9.1.1/24"})
     assert network(asked, "new")["status"] == "Errored"
-    refused((500, 503), "is down", asked.rest.patch, "/1.0/networks/old", {"config": {"user.a": "1"}})
-    refused((500, 503), "is down", asked.rest.delete, "/1.0/networks/old")
-    assert "user.a" not in network(asked, "old")["config"]
+    asked.rest.patch("/1.0/networks/old", {"config": {"ipv4.address": "10.9.2.1/24"}})
+    asked.rest.delete("/1.0/networks/gone")
+    assert asked.addresses("old") == ["10.9.2.1/24"] and "gone" in away.interfaces()
     assert {"old", "new"} <= {one["name"] for one in asked.rest.get("/1.0/networks?recursion=1")}
     away.start()
     cluster.wait_online(60)
-    assert away.addresses("old") == ["10.9.0.1/24"]
+    wait_until(lambda: away.addresses("old") == ["10.9.2.1/24"] and "gone" not in away.interfaces(), 60, "the missed changes")
     create(asked, "new")
     assert network(away, "new")["status"] == "Created" and away.addresses("new") == ["10.9.1.1/24"]
     for name in ("old", "new"):

@@ -1,4 +1,4 @@
-/* Forwards of networks: what they may say, and the same as rules of nftables (server/agent/network/filter_rules.h). */
+/* Validates network forwards and translates them into nftables rules. */
 #include "server/agent/network/filter_rules.h"
 
 #include <setjmp.h>
@@ -31,7 +31,7 @@ static int check(Port *first, Port *second, struct error *err)
     return forward_check(&forward, "10.0.0.1/24", NULL, &arena, err);
 }
 
-/* The rules of one chain. */
+/* Generates the chains for a forward with one port specification. */
 static void chains(Port *port, struct buf *out)
 {
     Covey__V1__NetworkForward forward = COVEY__V1__NETWORK_FORWARD__INIT;
@@ -89,7 +89,7 @@ static void a_rule_for_a_whole_list(void **state)
     }
 }
 
-/* Each port of them alone: it takes no longer than reading it. */
+/* The longest port lists produce rules of a size that is proportional to theirs. */
 static void lists_as_long_as_can_be(void **state)
 {
     struct buf lists[2] = {{0}, {0}}, out = {0};
@@ -111,7 +111,7 @@ static void refusals_name_field_and_rule(void **state)
     static const struct {
         const char *protocol, *listen, *target, *why;
     } cases[] = {
-        {"tcp", "80000", "", "Invalid listen_port \"80000\": not a number of 0 to 65535"},
+        {"tcp", "80000", "", "Invalid listen_port \"80000\": it must be a port from 0 to 65535"},
         {"tcp", "", "", "Invalid listen_port \"\""},
         {"udp", "80", "9-1", "Invalid target_port \"9-1\""},
         {"sctp", "80", "", "Invalid port specification 0: Invalid protocol \"sctp\""},
@@ -133,7 +133,8 @@ static void refusals_name_field_and_rule(void **state)
     acl.ingress = rules;
     acl.n_ingress = 1;
     assert_int_equal(acl_check(&acl, &arena, &err), STATUS_INVALID_ARGUMENT);
-    assert_string_equal(err.text, "Invalid ingress rule 0: Invalid icmp_type \"900\": not a number of 0 to 255");
+    assert_string_equal(err.text,
+                        "Invalid ingress rule 0: Invalid icmp_type \"900\": it must be a number from 0 to 255");
 }
 
 static int tear_down(void **state)

@@ -1,4 +1,4 @@
-/* Addresses for filtered interfaces that say none: of the network's ranges, nobody else's, and the same one again. No root needed. */
+/* A filtered NIC without an address gets a free one from the network's ranges, and keeps it. Needs no root. */
 #include "server/agent/network/network_private.h"
 #include <setjmp.h>
 #include <stdarg.h>
@@ -20,16 +20,16 @@ static void put(const char *name, const char *text)
                      STATUS_OK);
 }
 
-static char *named[] = {(char *)"10.9.0.2", (char *)"10.9.0.4"}; /* by instances that never ran here */
+static char *named[] = {(char *)"10.9.0.2", (char *)"10.9.0.4"}; /* fixed addresses of instances on other members */
 static size_t named_count;
 
-/* For device `eth0` of c1 with 00:16:3e:00:00:01 in a network with these ranges; "" with an error. */
+/* The address for eth0 of c1 (00:16:3e:00:00:01) in a network with these ranges; "" after an error. */
 static const char *found(const char *ranges, const char *network, bool ipv6, bool keep)
 {
     struct device_option config[] = {
         {"ipv4.address", "10.9.0.1/24"}, {"ipv6.address", "fd00:9::1/64"}, {"ipv4.dhcp.ranges", ranges}};
     struct network bridge = {.name = (char *)"br0",
-                             .type = NETWORK_BRIDGE,
+                             .driver = &bridge_driver,
                              .config = config,
                              .count = ranges != NULL ? 3 : 2,
                              .dir = folder};

@@ -1,5 +1,5 @@
 /* Rules of networks: names, types, keys, subnets, and every refusal of phase 2 with its text (spec/api.md 10). */
-#include "server/model/network_rules.h"
+#include "server/agent/network/driver.h"
 #include "proto/core/core.h"
 #include "server/core/base/daemon.h"
 #include <setjmp.h>
@@ -82,12 +82,12 @@ static void together(void **state)
     struct device_option outside[] = {{"ipv4.address", "10.0.0.1/24"}, {"ipv4.dhcp.ranges", "10.0.1.2-10.0.1.9"}},
                          later[] = {{"ipv4.address", "auto"}, {"ipv4.dhcp.ranges", "10.0.1.2-10.0.1.9"}}, small[] = {{"ipv6.address", "fd42::1/64"}, {"bridge.mtu", "1200"}},
                          none[] = {{"ipv4.address", "none"}};
-    assert_int_equal(network_config_check(NETWORK_BRIDGE, outside, 2, true, &err), STATUS_INVALID_ARGUMENT);
-    assert_int_equal(network_config_check(NETWORK_BRIDGE, later, 2, true, &err), STATUS_OK);
-    assert_int_equal(network_config_check(NETWORK_BRIDGE, small, 2, true, &err), STATUS_INVALID_ARGUMENT);
-    assert_int_equal(network_config_check(NETWORK_BRIDGE, none, 1, true, &err), STATUS_OK);
-    assert_int_equal(network_config_check(NETWORK_MACVLAN, NULL, 0, false, &err), STATUS_OK);
-    assert_int_equal(network_config_check(NETWORK_MACVLAN, NULL, 0, true, &err), STATUS_INVALID_ARGUMENT);
+    assert_int_equal(network_driver_check(NETWORK_BRIDGE, outside, 2, true, &err), STATUS_INVALID_ARGUMENT);
+    assert_int_equal(network_driver_check(NETWORK_BRIDGE, later, 2, true, &err), STATUS_OK);
+    assert_int_equal(network_driver_check(NETWORK_BRIDGE, small, 2, true, &err), STATUS_INVALID_ARGUMENT);
+    assert_int_equal(network_driver_check(NETWORK_BRIDGE, none, 1, true, &err), STATUS_OK);
+    assert_int_equal(network_driver_check(NETWORK_MACVLAN, NULL, 0, false, &err), STATUS_OK);
+    assert_int_equal(network_driver_check(NETWORK_MACVLAN, NULL, 0, true, &err), STATUS_INVALID_ARGUMENT);
     assert_string_equal(network_get(none, 1, "dns.domain"), "lxd");
     assert_true(network_get_bool(none, 1, "ipv4.dhcp"));
     assert_false(network_get_bool(none, 1, "ipv4.nat"));

@@ -1,5 +1,4 @@
-/* Refusals of the second phase with their texts, in the order of spec/api.md 9.3 and 10.3, for both kinds of objects.
- * */
+/* The errors of the second phase, with their texts and in LXD's order, for pools and networks. */
 #include "server/services/networks/networks.h"
 #include "server/services/pools/pools.h"
 
@@ -17,7 +16,7 @@ struct refusal {
     struct phased_facts facts;
     const char *type;
     bool has_config;
-    const char *text; /* "" = fine */
+    const char *text; /* "" for success */
 };
 
 static const struct refusal refusals[] = {
@@ -82,7 +81,7 @@ static void second_phase(void **state)
     }
 }
 
-/* Keys of members may differ; the others are named in their order, whichever side has them. */
+/* Members' own keys may differ. Other differences are listed in order, whichever side has the key. */
 static void joiner_has_the_same_keys(void **state)
 {
     struct setting ours[] = {{"ipv4.address", "10.0.0.1/24"}, {"ipv4.nat", "true"}, {"user.a", "1"}};

@@ -1,0 +1,51 @@
+/* See link.h. */
+#include "link.h"
+#include "tools.h"
+
+#include <stdlib.h>
+
+int link__run_batch(const char *netns, const char *lines, struct error *err)
+{
+    if (str_empty(lines)) {
+        return STATUS_OK;
+    }
+    if (netns == NULL) {
+        return tool__run((const char *const[]){"ip", "-batch", "-", NULL}, lines, NULL, err);
+    }
+    char *option = xasprintf("--net=%s", netns);
+    const int status = tool__run((const char *const[]){"nsenter", option, "ip", "-batch", "-", NULL}, lines, NULL, err);
+    free(option);
+    return status;
+}
+
+int link__run_bridge_batch(const char *lines, bool optional, struct error *err)
+{
+    if (str_empty(lines)) {
+        return STATUS_OK;
+    }
+    if (optional) {
+        tool__run((const char *const[]){"bridge", "-force", "-batch", "-", NULL}, lines, NULL, ERROR_IGNORED);
+        return STATUS_OK;
+    }
+    return tool__run((const char *const[]){"bridge", "-batch", "-", NULL}, lines, NULL, err);
+}
+
+int link__delete(const char *name, struct error *err)
+{
+    return tool__interface(name) ? TOOL(err, "ip", "link", "del", "dev", name) : STATUS_OK;
+}
+
+void nft__add_table(struct buf *script, const char *family, const char *name, const char *body)
+{
+    buf_printf(script, "add table %s covey_%s\ndelete table %s covey_%s\n", family, name, family, name);
+    if (!str_empty(body)) {
+        buf_printf(script, "table %s covey_%s {\n%s}\n", family, name, body);
+    }
+}
+
+int nft__commit(struct buf *script, struct error *err)
+{
+    const int status = tool__run((const char *const[]){"nft", "-f", "-", NULL}, script->data, NULL, err);
+    buf_free(script);
+    return status;
+}

@@ -1,0 +1,20 @@
+/* Changes network links and nftables tables with ip, bridge and nft. Any thread; blocks. */
+#ifndef COVEY_SERVER_AGENT_SYSTEM_LINK_H
+#define COVEY_SERVER_AGENT_SYSTEM_LINK_H
+
+#include "proto/core/core.h"
+
+/* Runs commands of ip, one on each line, and stops at the first failure. `netns` is the path of a network namespace, or
+ * NULL for the host's. Does nothing if `lines` is NULL or empty. */
+int link__run_batch(const char *netns, const char *lines, struct error *err);
+/* The same for commands of bridge. With `optional`, every line runs and may fail. */
+int link__run_bridge_batch(const char *lines, bool optional, struct error *err);
+/* Deletes a link of the host, if it exists. */
+int link__delete(const char *name, struct error *err);
+
+/* Appends the commands that replace the table covey_NAME of a family. An empty or NULL body deletes it. */
+void nft__add_table(struct buf *script, const char *family, const char *name, const char *body);
+/* Runs a script as one transaction, so that no packet passes between the old rules and the new. Frees the script. */
+int nft__commit(struct buf *script, struct error *err);
+
+#endif

@@ -1,0 +1,346 @@
+/* See acl_rules.h. */
+#include "acl_rules.h"
+#include "port_lists.h"
+
+#include <arpa/inet.h>
+#include <ctype.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { ACL_NAME_MAX = 63 };
+
+typedef Covey__V1__NetworkAclRule Rule;
+typedef Covey__V1__NetworkForward Forward;
+
+int packet_address_parse(const char *text, struct subnet *out)
+{
+    static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
+    if (address_parse(text, out) != 0) {
+        return -1;
+    }
+    if (out->family == AF_INET6 && memcmp(out->address, mapped, sizeof mapped) == 0) {
+        struct subnet ipv4 = {.family = AF_INET, .prefix = 32};
+        memcpy(ipv4.address, out->address + sizeof mapped, 4);
+        *out = ipv4;
+    }
+    return 0;
+}
+
+/* ---- lists with commas ---- */
+
+static bool next_item(const char **at, char out[ACL_ITEM_BYTES])
+{
+    *at += strspn(*at, ", ");
+    size_t length = strcspn(*at, ", ");
+    snprintf(out, ACL_ITEM_BYTES, "%.*s", (int)(length < ACL_ITEM_BYTES ? length : 0), *at);
+    *at += length;
+    return length > 0;
+}
+
+/* A list without any item stays as it is, to be refused: an empty one would match everything. */
+static char *without_blanks(const char *list, struct arena *arena)
+{
+    struct buf text = {0};
+    for (const char *at = list + strspn(list, ", "); *at != '\0'; at += strspn(at, ", ")) {
+        const size_t length = strcspn(at, ", ");
+        buf_printf(&text, "%s%.*s", text.len > 0 ? "," : "", (int)length, at);
+        at += length;
+    }
+    char *copy = arena_strdup(arena, text.len > 0 ? text.data : list + strspn(list, " "));
+    buf_free(&text);
+    return copy;
+}
+
+static int parse_network(char *item, struct subnet *out)
+{
+    char *slash = strchr(item, '/');
+    struct subnet address;
+    int64_t prefix = 0;
+    *slash++ = '\0';
+    const int64_t written_bits = strchr(item, ':') != NULL ? 128 : 32;
+    if (packet_address_parse(item, &address) != 0 || parse_i64(slash, 0, written_bits, &prefix) != 0) {
+        return -1;
+    }
+    const int64_t mapping_bits = written_bits - address.prefix; /* 96 of ::ffff:a.b.c.d */
+    if (prefix >= mapping_bits) {
+        prefix -= mapping_bits;
+    } else if (address_parse(item, &address) != 0) {
+        return -1;
+    }
+    address.prefix = (unsigned)prefix;
+    subnet_network(&address, out);
+    return 0;
+}
+
+int acl_subject_text(const char *item, char out[ACL_ITEM_BYTES])
+{
+    char text[ACL_ITEM_BYTES];
+    struct subnet first;
+    struct subnet last;
+    snprintf(text, sizeof text, "%s", item);
+    if (strchr(text, '/') != NULL) {
+        if (parse_network(text, &first) != 0) {
+            return 0;
+        }
+        subnet_text(&first, true, out);
+        return first.family;
+    }
+    char *dash = strchr(text, '-');
+    if (dash != NULL) {
+        *dash++ = '\0';
+    }
+    if (packet_address_parse(text, &first) != 0 || packet_address_parse(dash != NULL ? dash : text, &last) != 0 ||
+        first.family != last.family || memcmp(first.address, last.address, sizeof first.address) > 0) {
+        return 0;
+    }
+    subnet_text(&first, false, out);
+    if (!subnet_contains(&first, &last)) {
+        const size_t length = strlen(out);
+        out[length] = '-';
+        subnet_text(&last, false, out + length + 1);
+    }
+    return first.family;
+}
+
+/* ---- checks of ACLs ---- */
+
+static bool is_one_of(const char *value, const char *const *choices)
+{
+    for (size_t i = 0; choices[i] != NULL; i++) {
+        if (str_eq(choices[i], value)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int acl_name_check(const char *name, struct error *err)
+{
+    size_t length = strlen(name), letters = 0;
+    bool good = length > 0 && length <= ACL_NAME_MAX && name[0] != '-' && name[length - 1] != '-';
+    for (size_t i = 0; i < length; i++) {
+        good = good && isascii((unsigned char)name[i]) && (isalnum((unsigned char)name[i]) || name[i] == '-');
+        letters += isalpha((unsigned char)name[i]) != 0;
+    }
+    return good && letters > 0
+               ? STATUS_OK
+               : error_set(err, STATUS_INVALID_ARGUMENT,
+                           "Invalid name \"%.64s\": it must be a host name of letters, digits and \"-\"", name);
+}
+
+static int check_addresses(char **list, const char *what, struct arena *arena, struct error *err)
+{
+    char item[ACL_ITEM_BYTES];
+    char text[ACL_ITEM_BYTES];
+    *list = without_blanks(*list, arena);
+    for (const char *at = *list; *at != '\0';) {
+        const char *start = at;
+        if (!next_item(&at, item) || acl_subject_text(item, text) == 0) {
+            return error_set(err, STATUS_INVALID_ARGUMENT,
+                             "Invalid %s \"%.64s\": it must be an address, a subnet or a range", what,
+                             *item != '\0' ? item : start);
+        }
+    }
+    return STATUS_OK;
+}
+
+/* `empty` allows an empty list. */
+static int check_ports(const char *what, const char *list, bool empty, struct error *err)
+{
+    return port_list_count(list) > 0 || (empty && *list == '\0')
+               ? STATUS_OK
+               : error_set(err, STATUS_INVALID_ARGUMENT,
+                           "Invalid %s \"%.64s\": it must be a port from 0 to %d, a range or a list", what, list,
+                           PORT_MAX);
+}
+
+static int check_icmp(const char *what, const char *number, struct error *err)
+{
+    int64_t value = 0;
+    return *number == '\0' || parse_i64(number, 0, ICMP_MAX, &value) == 0
+               ? STATUS_OK
+               : error_set(err, STATUS_INVALID_ARGUMENT, "Invalid %s \"%.64s\": it must be a number from 0 to %d", what,
+                           number, ICMP_MAX);
+}
+
+static int check_rule(Rule *rule, struct arena *arena, struct error *err)
+{
+    static const char *const actions[] = {"allow", "reject", "drop", NULL},
+                             *const states[] = {"enabled", "disabled", "logged", NULL},
+                             *const protocols[] = {"", "tcp", "udp", "icmp4", "icmp6", NULL};
+    const bool icmp = str_prefix(rule->protocol, "icmp"),
+               ports = str_eq(rule->protocol, "tcp") || str_eq(rule->protocol, "udp");
+    rule->state = str_empty(rule->state) ? arena_strdup(arena, "enabled") : rule->state;
+    if (!is_one_of(rule->action, actions)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Action must be one of: allow, reject, drop");
+    }
+    if (!is_one_of(rule->state, states)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "State must be one of: enabled, disabled, logged");
+    }
+    if (!is_one_of(rule->protocol, protocols)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Protocol must be one of: icmp4, icmp6, tcp, udp");
+    }
+    if (check_addresses(&rule->source, "source", arena, err) != STATUS_OK ||
+        check_addresses(&rule->destination, "destination", arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    rule->source_port = without_blanks(rule->source_port, arena);
+    rule->destination_port = without_blanks(rule->destination_port, arena);
+    if (!ports && (*rule->source_port || *rule->destination_port)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Ports require the protocol tcp or udp");
+    }
+    if (check_ports("source_port", rule->source_port, true, err) != STATUS_OK ||
+        check_ports("destination_port", rule->destination_port, true, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!icmp && (*rule->icmp_type || *rule->icmp_code)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "ICMP type and code require the protocol icmp4 or icmp6");
+    }
+    return check_icmp("icmp_type", rule->icmp_type, err) == STATUS_OK ? check_icmp("icmp_code", rule->icmp_code, err)
+                                                                      : (int)err->code;
+}
+
+static int check_rules(Rule **rules, size_t count, const char *direction, struct arena *arena, struct error *err)
+{
+    if (count > ACL_RULES_MAX) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "An ACL can have at most %d %s rules", ACL_RULES_MAX, direction);
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (check_rule(rules[i], arena, err) != STATUS_OK) {
+            return error_prefix(err, "Invalid %s rule %zu", direction, i);
+        }
+        for (size_t k = 0; k < i; k++) {
+            const Rule *a = rules[i], *b = rules[k];
+            if (str_eq(a->action, b->action) && str_eq(a->source, b->source) &&
+                str_eq(a->destination, b->destination) && str_eq(a->protocol, b->protocol) &&
+                str_eq(a->source_port, b->source_port) && str_eq(a->destination_port, b->destination_port) &&
+                str_eq(a->icmp_type, b->icmp_type) && str_eq(a->icmp_code, b->icmp_code) &&
+                str_eq(a->description, b->description) && str_eq(a->state, b->state)) {
+                return error_set(err, STATUS_INVALID_ARGUMENT, "Duplicate of %s rule %zu", direction, k);
+            }
+        }
+    }
+    return STATUS_OK;
+}
+
+static int check_user_key(const char *key, struct error *err)
+{
+    return key_find(&user_only_keys, NULL, key) != NULL
+               ? STATUS_OK
+               : error_set(err, STATUS_INVALID_ARGUMENT, "Invalid option \"%.100s\"", key);
+}
+
+int acl_check(Covey__V1__NetworkAcl *acl, struct arena *arena, struct error *err)
+{
+    for (size_t i = 0; i < acl->n_config; i++) {
+        if (check_user_key(acl->config[i]->key, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return check_rules(acl->ingress, acl->n_ingress, "ingress", arena, err) == STATUS_OK
+               ? check_rules(acl->egress, acl->n_egress, "egress", arena, err)
+               : (int)err->code;
+}
+
+/* ---- checks of forwards ---- */
+
+const char *forward_default_target(const Forward *forward)
+{
+    for (size_t i = 0; i < forward->n_config; i++) {
+        if (str_eq(forward->config[i]->key, "target_address") && !str_empty(forward->config[i]->value)) {
+            return forward->config[i]->value;
+        }
+    }
+    return NULL;
+}
+
+static int check_target(const char *target, int family, const char *own, struct error *err)
+{
+    struct subnet address, network;
+    if (packet_address_parse(target, &address) != 0 || address.family != family) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Invalid target address \"%.64s\": it must be of the same family as the listen address",
+                         target);
+    }
+    return own == NULL || (subnet_parse(own, &network) == 0 && subnet_contains(&network, &address))
+               ? STATUS_OK
+               : error_set(err, STATUS_INVALID_ARGUMENT, "Target address \"%.64s\" is not within the network's subnet",
+                           target);
+}
+
+static int check_port(Covey__V1__NetworkForwardPort *port, const Forward *forward, struct arena *arena,
+                      struct error *err)
+{
+    port->listen_port = without_blanks(port->listen_port, arena);
+    port->target_port = without_blanks(port->target_port, arena);
+    int64_t listen = port_list_count(port->listen_port), target = port_list_count(port->target_port);
+    if (!str_eq(port->protocol, "tcp") && !str_eq(port->protocol, "udp")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid protocol \"%.16s\": it must be tcp or udp",
+                         port->protocol);
+    }
+    if (check_ports("listen_port", port->listen_port, false, err) != STATUS_OK ||
+        check_ports("target_port", port->target_port, true, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (listen > PORT_COUNT_MAX) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid listen_port: more than %d ports", PORT_COUNT_MAX);
+    }
+    if (target > 1 && target != listen) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Mismatch of listen and target ports: %lld and %lld",
+                         (long long)listen, (long long)target);
+    }
+    if (str_eq(forward_default_target(forward), port->target_address)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Target address is the same as the default target address");
+    }
+    return STATUS_OK;
+}
+
+/* Records the listen ports of the port specification `number`, which counts from 1. Returns false if another
+ * specification has one of them. */
+static bool claim_ports(uint16_t *claimants, const Covey__V1__NetworkForwardPort *port, uint16_t number)
+{
+    struct port_walk walk = port_walk_begin(port->listen_port);
+    for (int64_t at; (at = port_walk_next(&walk)) >= 0; claimants[at] = number) {
+        if (claimants[at] != 0 && claimants[at] != number) {
+            return false;
+        }
+    }
+    return true;
+}
+
+int forward_check(Forward *forward, const char *ipv4, const char *ipv6, struct arena *arena, struct error *err)
+{
+    struct subnet listen;
+    if (packet_address_parse(forward->listen_address, &listen) != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid listen address \"%.64s\"", forward->listen_address);
+    }
+    const char *network = listen.family == AF_INET ? ipv4 : ipv6, *target = forward_default_target(forward);
+    if (target != NULL && check_target(target, listen.family, network, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < forward->n_config; i++) {
+        if (!str_eq(forward->config[i]->key, "target_address") &&
+            check_user_key(forward->config[i]->key, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (forward->n_ports > FORWARD_PORTS_MAX) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "A forward can have at most %d port specifications",
+                         FORWARD_PORTS_MAX);
+    }
+    uint16_t *tcp = arena_alloc(arena, (PORT_MAX + 1) * sizeof *tcp),
+             /* by port: the specification that listens on it */
+        *udp = arena_alloc(arena, (PORT_MAX + 1) * sizeof *udp);
+    for (size_t i = 0; i < forward->n_ports; i++) {
+        if (check_port(forward->ports[i], forward, arena, err) != STATUS_OK ||
+            check_target(forward->ports[i]->target_address, listen.family, network, err) != STATUS_OK) {
+            return error_prefix(err, "Invalid port specification %zu", i);
+        }
+        if (!claim_ports(str_eq(forward->ports[i]->protocol, "tcp") ? tcp : udp, forward->ports[i],
+                         (uint16_t)(i + 1))) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Duplicate listen port \"%s\" for protocol \"%s\"",
+                             forward->ports[i]->listen_port, forward->ports[i]->protocol);
+        }
+    }
+    return STATUS_OK;
+}
