@@ -8,12 +8,12 @@
 
 enum { SCHEMA_BUMP_MAX = 100 };
 
-/* Steps of tests, beyond the real ones. */
+/* Steps of tests, beyond the real ones. A negative number imitates an older version. */
 static int bump(void)
 {
     int64_t count = 0;
     const char *text = getenv("COVEY_TEST_SCHEMA_LEVEL_BUMP");
-    return text && parse_i64(text, 0, SCHEMA_BUMP_MAX, &count) == 0 ? (int)count : 0;
+    return text && parse_i64(text, 1 - (int64_t)schema__step_count, SCHEMA_BUMP_MAX, &count) == 0 ? (int)count : 0;
 }
 
 struct schema_step schema_step(int version)

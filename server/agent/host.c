@@ -113,6 +113,7 @@ static int start_parts(struct host *host, struct error *err)
     if (networks__start(host, err) != STATUS_OK || instances__load(host, err) != STATUS_OK) {
         return (int)err->code;
     }
+    networks__watch_forwards(host, hairpin__apply_all);
     return watcher__start(host, transfers__tick, err);
 }
 

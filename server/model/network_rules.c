@@ -5,8 +5,6 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { MTU_IPV6_MIN = 1280 };
-
 /* ---- subnets ---- */
 
 static unsigned bits_of(int family)
@@ -123,48 +121,4 @@ bool network_get_bool(const struct device_option *config, size_t count, const ch
     bool flag = false;
     const char *value = network_get(config, count, key);
     return value && parse_bool(value, &flag) == 0 && flag;
-}
-
-/* Whether the bridge has an address of its own in this family. */
-static bool own_subnet(const struct device_option *config, size_t count, const char *family, struct subnet *out)
-{
-    char key[32];
-    snprintf(key, sizeof(key), "%s.address", family);
-    const char *value = network_get(config, count, key);
-    return value && subnet_parse(value, out) == 0;
-}
-
-static int family_check(const struct device_option *config, size_t count, const char *family, struct error *err)
-{
-    struct subnet subnet, first, last;
-    char key[40];
-    const bool own = own_subnet(config, count, family, &subnet); /* without an address, the DHCP keys have no effect */
-    snprintf(key, sizeof(key), "%s.dhcp.ranges", family);
-    const char *ranges = network_get(config, count, key);
-    for (const char *at = ranges; own && at && *at; at += strcspn(at, ","), at += *at == ',') {
-        char item[128];
-        at += strspn(at, " ");
-        snprintf(item, sizeof(item), "%.*s", (int)strcspn(at, ", "), at);
-        if (range_parse(item, &first, &last) || !subnet_contains(&subnet, &first) || !subnet_contains(&subnet, &last))
-            return error_set(err, STATUS_INVALID_ARGUMENT, "IP range \"%s\" of \"%s\" does not fall within any of the allowed networks", item, key);
-    }
-    return STATUS_OK;
-}
-
-int network_config_check(int64_t type, const struct device_option *config, size_t count, bool complete, struct error *err)
-{
-    if (count > NETWORK_KEYS_MAX)
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d config keys of a network", NETWORK_KEYS_MAX);
-    if (type != NETWORK_BRIDGE) {
-        bool missing = complete && !network_get(config, count, "parent");
-        return missing ? error_set(err, STATUS_INVALID_ARGUMENT, "Config key \"parent\" is required for networks of type \"%s\"", network_type_name(type)) : STATUS_OK;
-    }
-    struct subnet subnet;
-    int64_t mtu = 0;
-    int rc = family_check(config, count, "ipv4", err);
-    if (!rc)
-        rc = family_check(config, count, "ipv6", err);
-    if (!rc && own_subnet(config, count, "ipv6", &subnet) && parse_i64(network_get(config, count, "bridge.mtu"), 0, NETWORK_MTU_MAX, &mtu) == 0 && mtu < MTU_IPV6_MIN)
-        rc = error_set(err, STATUS_INVALID_ARGUMENT, "The minimum MTU for an interface with an IPv6 address is %d", MTU_IPV6_MIN);
-    return rc;
 }

@@ -17,8 +17,6 @@ int network_name_check(const char *name, struct error *err);
 bool network_key_member(const char *key); /* may differ per member (spec/cluster.md 4.6) */
 /* One key by itself; "" (removes it) is always fine for a known key. Keys that promise what is not built are refused by name. */
 int network_key_check(int64_t type, const char *network, const char *key, const char *value, struct error *err);
-/* Keys against each other, each checked before; `complete`: with the member's keys. */
-int network_config_check(int64_t type, const struct device_option *config, size_t count, bool complete, struct error *err);
 
 /* The value of a key, or what holds without it; NULL when there is none. */
 const char *network_get(const struct device_option *config, size_t count, const char *key);

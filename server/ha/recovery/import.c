@@ -5,6 +5,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/ask.h"
 #include "server/core/base/timestamp.h"
+#include "server/services/instances/nics.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -111,7 +112,10 @@ static int insert_instance(struct sql *sql, const struct found *one, int64_t poo
             return (int)err->code;
         }
     }
-    return spec_store(sql, "instance", *id, &own, arena, err);
+    if (spec_store(sql, "instance", *id, &own, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return instance_nics_hook(sql, NIC_COPY, *id, err);
 }
 
 static int import_instance(struct sql *sql, const struct found *one, int64_t pool, struct arena *arena,

@@ -6,6 +6,7 @@
 #include "server/core/base/quota.h"
 #include "server/services/instances/copy_source.h"
 #include "server/services/instances/guest_changes.h"
+#include "server/services/instances/nics.h"
 #include "server/services/instances/relocate.h"
 #include <stdlib.h>
 #include <string.h>
@@ -122,7 +123,10 @@ static int store_settings(struct sql *sql, const struct work *work, int64_t left
         instance_fill_volatile(sql, &own, &expanded.devices, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return spec_store(sql, "instance", left, &own, arena, err);
+    if (spec_store(sql, "instance", left, &own, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return instance_nics_hook(sql, NIC_COPY, left, err);
 }
 
 static int leave_behind(struct sql *sql, const struct work *work, struct error *err)
@@ -190,6 +194,7 @@ static int go_on(struct sql *sql, struct work *work, struct error *err)
         sql_exec(sql, err, "UPDATE instances SET node_id = ?2, volume = ?3, operation = ?4 WHERE id = ?1", "iiss",
                  now->id, (int64_t)chosen->member, chosen->volume,
                  work->in->operation != NULL ? work->in->operation : "") != STATUS_OK ||
+        instance_nics_hook(sql, NIC_MOVE, now->id, err) != STATUS_OK ||
         sql_exec(sql, err, "DELETE FROM instances_replicas WHERE id = ?1", "i", chosen->id) != STATUS_OK ||
         placement_record(sql, now->id, "", &work->place, work->in->arena, err) != STATUS_OK) {
         return (int)err->code;

@@ -3,6 +3,7 @@
 #include "replicas.h"
 
 #include "server/cluster/members.h"
+#include "server/services/instances/nics.h"
 #include "server/services/pools/pools.h"
 #include "server/services/pools/remote.h"
 #include <string.h>
@@ -132,8 +133,11 @@ int shared_take_blocked(uint64_t member, struct arena *arena, struct error *err)
 /* No member may take it by the rules, but it must not go with its member. */
 static int write_kept(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    return sql_exec(sql, err, "UPDATE instances SET node_id = ?2 WHERE id = ?1", "ii", *(const int64_t *)ud,
-                    (int64_t)daemon_id(the_daemon));
+    if (sql_exec(sql, err, "UPDATE instances SET node_id = ?2 WHERE id = ?1", "ii", *(const int64_t *)ud,
+                 (int64_t)daemon_id(the_daemon)) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return instance_nics_hook(sql, NIC_MOVE, *(const int64_t *)ud, err);
 }
 
 static int take_held(const struct taking *in, struct held *held, struct error *err)

@@ -5,11 +5,11 @@
 #include "guest_changes.h"
 #include "nics.h"
 #include "relocate.h"
+#include "server/cluster/cluster.h"
 #include "server/core/base/instance_types.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/levels.h"
 #include "server/core/base/project.h"
-#include "server/cluster/cluster.h"
 #include <string.h>
 
 void creation_note_members(struct creation *work)
@@ -288,6 +288,9 @@ static int insert(struct sql *sql, struct creation *work, const char *uuid, stru
         const struct copy_owner owner = {settings_get(&work->own.config, "volatile.uuid"), work->project, work->name,
                                          work->pool_id};
         status = backup_source_rows(sql, work->backup, id, owner, uuid, err);
+    }
+    if (status == STATUS_OK) {
+        status = instance_nics_hook(sql, has_original(work) ? NIC_COPY : NIC_CREATE, id, err);
     }
     status = status == STATUS_OK ? placement_record(sql, id, "", &work->place, work->arena, err) : status;
     return status == STATUS_OK ? sql_exec(sql, err, "UPDATE operations SET node_id = ?2 WHERE uuid = ?1", "si", uuid,

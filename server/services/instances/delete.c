@@ -1,13 +1,14 @@
 /* Deleting an instance: its member removes the volume, then the row goes. A run may begin again at a new leader. */
 #include "copy_source.h"
 #include "lifecycle.h"
+#include "nics.h"
 #include "snapshots.h"
 
 #include "server/cluster/members.h"
+#include "server/core/warnings/warnings.h"
 #include "server/services/volumes/backup_rows.h"
 #include "server/services/volumes/replica_rows.h"
 #include "server/services/volumes/volumes.h"
-#include "server/core/warnings/warnings.h"
 
 #include <string.h>
 
@@ -28,8 +29,10 @@ static int write_removed(struct sql *sql, void *ud, struct buf *result, struct e
     arena_init(&arena);
     status = warnings_drop(sql, instance_url(&arena, "instances", in->instance->project, in->instance->name), err);
     arena_clear(&arena);
-    return status == STATUS_OK ? sql_exec(sql, err, "DELETE FROM instances WHERE id = ?1", "i", in->instance->id)
-                               : status;
+    if (status != STATUS_OK || instance_nics_hook(sql, NIC_DELETE, in->instance->id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "DELETE FROM instances WHERE id = ?1", "i", in->instance->id);
 }
 
 bool instance_is_gone(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct error *err)

@@ -4,6 +4,7 @@
 
 #include "admission.h"
 #include "guest_changes.h"
+#include "nics.h"
 #include "server/core/base/project.h"
 #include "server/core/warnings/warnings.h"
 #include "snapshots.h"
@@ -159,7 +160,10 @@ int destination_store(struct sql *sql, const struct instance *now, const struct 
             return err->code;
         }
     }
-    if (warnings_follow(sql, instance_url(arena, "instances", now->project, now->name),
+    const bool renamed = strcmp(there->name, now->name) != 0 || there->project_id != now->project_id;
+    const enum nic_event event = renamed ? NIC_RENAME : there->profile_ids != now->profile_ids ? NIC_CHANGE : NIC_MOVE;
+    if (instance_nics_hook(sql, event, now->id, err) != STATUS_OK ||
+        warnings_follow(sql, instance_url(arena, "instances", now->project, now->name),
                         instance_url(arena, "instances", there->project, there->name), there->project_id,
                         err) != STATUS_OK) {
         return err->code;

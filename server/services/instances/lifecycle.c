@@ -138,7 +138,7 @@ int instance_start(struct op *op, const struct instance *instance, const Covey__
 {
     struct steps in = {.instance = instance};
     struct remote_volumes volumes;
-    if (instance_check_start_addresses(instance, err) != STATUS_OK) {
+    if (instance_nics_prepare_start(instance, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* Before the start, because the new guest may declare itself ready before the start is recorded. */

@@ -127,6 +127,7 @@ static int write_restored(struct sql *sql, void *ud, struct buf *result, struct 
         instance_fill_volatile(sql, &next.own, &next.expanded.devices, arena, err) != STATUS_OK ||
         spec_store(sql, "instance", now->id, &next.own, arena, err) != STATUS_OK ||
         instance_store_profiles(sql, now, next.profiles, next.profile_count, err) != STATUS_OK ||
+        instance_nics_hook(sql, NIC_COPY, now->id, err) != STATUS_OK ||
         volume_settings_restore(sql, now->id, in->snapshot_id, err) != STATUS_OK) {
         return err->code;
     }

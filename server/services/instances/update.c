@@ -188,7 +188,8 @@ static int update(struct sql *sql, struct work *work, struct error *err)
     if (instance_fill_volatile(sql, &plan->next, &plan->expanded.devices, work->arena, err) != STATUS_OK ||
         store_row(sql, work, plan->instance, err) != STATUS_OK ||
         instance_store_profiles(sql, plan->instance, plan->profiles, plan->profile_count, err) != STATUS_OK ||
-        spec_store(sql, "instance", plan->instance->id, &plan->next, work->arena, err) != STATUS_OK) {
+        spec_store(sql, "instance", plan->instance->id, &plan->next, work->arena, err) != STATUS_OK ||
+        instance_nics_hook(sql, NIC_CHANGE, plan->instance->id, err) != STATUS_OK) {
         return err->code;
     }
     work->before = &plan->instance->expanded;
@@ -330,17 +331,21 @@ static atomic_bool follows_noted;
 void instance_follow_profiles(const struct instance *instance, struct arena *arena)
 {
     /* In this order: a start that has not begun yet reads the changed profile, and one that has ended shows as running. */
-    if (!instance_busy(instance->id) &&
-        !code_alive(instance_status(the_daemon, instance->member, instance->project, instance->name, NULL))) {
+    const bool busy = instance_busy(instance->id);
+    const int64_t code = instance_status(the_daemon, instance->member, instance->project, instance->name, NULL);
+    if (!busy && !code_alive(code) && code != CODE_ERROR) {
         return;
     }
     struct error err = ERROR_INIT;
     int64_t id = instance->id;
-    int status = instance_enter(id, "update", false, &err);
-    if (status == STATUS_OK) {
+    int status = STATUS_UNAVAILABLE;
+    if (code != CODE_ERROR && instance_enter(id, "update", false, ERROR_IGNORED) == STATUS_OK) {
         status = instance_follow_devices(instance->project, instance->name, arena, &err);
         instance_leave(id);
-    } else if ((status = daemon_write(the_daemon, NULL, note_follows, &id, NULL, NULL, NULL, &err)) == STATUS_OK) {
+    }
+    /* The instance is busy or its member is unreachable, so the sweep gives it the devices later. */
+    if ((status == STATUS_UNAVAILABLE || status == STATUS_DEADLINE_EXCEEDED) &&
+        (status = daemon_write(the_daemon, NULL, note_follows, &id, NULL, NULL, NULL, &err)) == STATUS_OK) {
         atomic_store(&follows_noted, true);
     }
     if (status != STATUS_OK) {

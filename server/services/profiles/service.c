@@ -13,6 +13,7 @@
 #include "server/services/instances/rules.h"
 #include "server/core/base/settings.h"
 #include "server/cluster/noun.h"
+#include "server/services/instances/nics.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -283,7 +284,10 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (other_words && sql_exec(sql, err, "UPDATE profiles SET description = ?2 WHERE id = ?1", "is", id, work->description) != STATUS_OK) {
         return err->code;
     }
-    return spec_replace(sql, "profile", id, &now, &next, err);
+    if (spec_replace(sql, "profile", id, &now, &next, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return used && !devices_same(&now.devices, &next.devices) ? instance_nics_hook_profile(sql, id, err) : STATUS_OK;
 }
 
 struct planning {

@@ -150,7 +150,7 @@ def check_interfaces(one, other):
 
     # A refused change leaves no interface and no record.
     now, devices = one.interfaces(), one.rest.get("/1.0/instances/c1")["devices"]
-    for options, error in ((f"nictype=p2p host_name={link}", f'has an interface "{link}" already'),
+    for options, error in ((f"nictype=p2p host_name={link}", f'already has an interface "{link}"'),
                            ("nictype=p2p name=lo", "loopback interface"),
                            ("nictype=bridged parent=nope", "doesn't exist"),
                            ("network=br0", 'Instance DNS name "c1" already used on network'),
@@ -172,7 +172,7 @@ def check_interfaces(one, other):
     one.lxc("delete", "twin")
     one.lxc("config", "device", "add", "taker", "bad", "nic", "nictype=p2p", "host_name=br0")
     result = one.lxc("start", "taker", check=False)
-    assert result.returncode == 1 and 'has an interface "br0" already' in result.stderr, result.stderr
+    assert result.returncode == 1 and 'already has an interface "br0"' in result.stderr, result.stderr
     assert one.interfaces() == now, "an interface of the host went with a start that failed"
     one.lxc("delete", "taker")
 
@@ -332,7 +332,7 @@ def check_rules(one, other):
     os.remove(kept)
     os.mkdir(kept)
     result = one.lxc("network", "acl", "create", "web", check=False)
-    assert result.returncode == 1 and f"not in force on member {other.name}" in result.stderr, result.stderr
+    assert result.returncode == 1 and f"not be applied on member {other.name}" in result.stderr, result.stderr
     os.rmdir(kept)
     one.lxc("network", "set", "br0", "security.acls=web")
     assert not served()
