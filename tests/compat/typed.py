@@ -432,8 +432,8 @@ def errors_name_what_is_missing(member):
                            ("storage create fast btrsf", 'Unknown driver "btrsf"; there are btrfs, ceph, dir, lvm'),
                            ("init c9 --empty --project bare", "a profile gets one by"),
                            ("launch busybx c9 --project none", 'Project "none" not found'),
-                           ("exec c1 ls -l", "unknown flag: -l; flags of the command itself stand behind --"),
-                           ("cluster list", 'part of a cluster; "covey cluster enable <name>" begins one'),
+                           ("exec c1 ls -l", "unknown flag: -l; put -- before a command that has flags of its own"),
+                           ("cluster list", 'part of a cluster; "covey cluster enable <name>" creates one'),
                            ("info busybx", 'Instance "busybx" not found'),
                            ("profile show busybx", 'Profile "busybx" not found')):
         result = member.covey(*command.split(), check=False)

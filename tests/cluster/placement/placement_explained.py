@@ -198,7 +198,7 @@ def rebalance(fleet):
     placement, reasons = fleet.why(moved)
     assert (placement["reason"], placement["decided_by"]) == ("rebalance", "balance"), placement
     assert reasons[placement["member"]] == "chosen by a rebalance", reasons
-    assert "members are even" in asked.covey("cluster", "rebalance", "--dry-run").stdout
+    assert "members are balanced" in asked.covey("cluster", "rebalance", "--dry-run").stdout
 
 
 @test(300)

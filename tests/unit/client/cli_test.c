@@ -310,7 +310,7 @@ static void launch_with_input(void **state)
     expect(run_input(text, "$COMPAT/lxc init -q a c1 -c user.a=flag"), 0, "", "");
     logged("\"config\":{\"user.a\":\"flag\",\"user.b\":\"2\"},\"devices\":{\"d\":{\"type\":\"none\"}}");
     expect(run_input("- x\n", "$COMPAT/lxc init -q a c1"), 1, "", "Error: yaml: expected a map\n");
-    expect(run_input("config: x\n", "$COMPAT/lxc init -q a c1"), 1, "", "Error: yaml: \"config\" is no map\n");
+    expect(run_input("config: x\n", "$COMPAT/lxc init -q a c1"), 1, "", "Error: yaml: \"config\" must be a map\n");
     expect(run_input("c2\nc3\n", "$C init -q a c1; cat"), 0, "c2\nc3\n", "");
 }
 
