@@ -1,4 +1,4 @@
-/* Requests that the daemon sends to its own API. They pass the same checks as a client's and reach the current leader. */
+/* The daemon's requests to its own API. They pass the same checks as a client's and reach the current leader. */
 #ifndef COVEY_SERVER_SCHEDULER_SELF_REQUEST_H
 #define COVEY_SERVER_SCHEDULER_SELF_REQUEST_H
 

@@ -1,6 +1,6 @@
 /* Work that objects request with a cron schedule, such as snapshots.schedule. Schedules are read in the zone of
  * core.timezone. A minute that was missed, because no member led or the job was busy, is made up for once within
- * TIMETABLE_CATCH_UP_MINUTES. Each request's ID is derived from the object and the minute, so a new leader that looks at
+ * TIMETABLE_CATCH_UP_MINUTES. Each request's ID is derived from the object and the minute, so a new leader that checks
  * the same minutes again repeats nothing. A timetable belongs to one scheduler job. */
 #ifndef COVEY_SERVER_SCHEDULER_TIMETABLE_H
 #define COVEY_SERVER_SCHEDULER_TIMETABLE_H
@@ -54,7 +54,7 @@ void timetable_run(struct timetable *timetable, int64_t now_ns);
  * advances that. */
 struct timetable_round timetable_advance(int64_t *last_minute, int64_t now_ns);
 
-/* Returns the latest minute for which the object is due in this round, or 0. Minutes before its creation do not count. */
+/* Returns the latest minute of the round for which the object is due, or 0. Minutes before it existed do not count. */
 int64_t timetable_due(const struct timetable_round *round, const char *schedule, int64_t object, int64_t created_ns);
 
 /* What the entry points to must live in round->arena. */

@@ -14,25 +14,27 @@ enum { MEASURE_MS = 1000, USAGE_MS = 3000 };
 
 /* ---- from the database ---- */
 
-/* Who may take an instance, rules between instances left aside: the same for all of one kind. */
-struct kind {
+/* The members that may take an instance, ignoring rules between instances. All instances with the same project,
+ * architecture and cluster group share one. */
+struct eligibility {
     int64_t project, architecture;
     const char *group;
     bool *may;
-    struct kind *next;
+    struct eligibility *next;
 };
 
-struct loading {
+struct fleet_loading {
     struct fleet *fleet;
     struct arena *arena;
     struct online_members online;
-    struct kind *kinds;
+    struct eligibility *kinds;
 };
 
-static const bool *kind_of(struct sql *sql, struct loading *in, const struct instance *instance, struct error *err)
+static const bool *eligible_members(struct sql *sql, struct fleet_loading *in, const struct instance *instance,
+                                    struct error *err)
 {
     const char *group = settings_get(&instance->own.config, "volatile.cluster.group");
-    for (struct kind *one = in->kinds; one != NULL; one = one->next) {
+    for (struct eligibility *one = in->kinds; one != NULL; one = one->next) {
         if (one->project == instance->project_id && one->architecture == instance->architecture &&
             str_eq(one->group, group)) {
             return one->may;
@@ -46,12 +48,12 @@ static const bool *kind_of(struct sql *sql, struct loading *in, const struct ins
         return NULL;
     }
     placement_decide(&query);
-    struct kind *made = arena_alloc(in->arena, sizeof *made);
-    *made = (struct kind){.project = instance->project_id,
-                          .architecture = instance->architecture,
-                          .group = group,
-                          .may = arena_alloc(in->arena, query.count + 1),
-                          .next = in->kinds};
+    struct eligibility *made = arena_alloc(in->arena, sizeof *made);
+    *made = (struct eligibility){.project = instance->project_id,
+                                 .architecture = instance->architecture,
+                                 .group = group,
+                                 .may = arena_alloc(in->arena, query.count + 1),
+                                 .next = in->kinds};
     for (size_t i = 0; i < query.count; i++) {
         made->may[i] = query.members[i].verdict < VERDICT_REFUSED;
     }
@@ -59,7 +61,7 @@ static const bool *kind_of(struct sql *sql, struct loading *in, const struct ins
     return made->may;
 }
 
-static int load_members(struct sql *sql, struct loading *in, struct error *err)
+static int load_members(struct sql *sql, struct fleet_loading *in, struct error *err)
 {
     struct placement_query all = {.online = in->online};
     int status = placement_load(sql, &all, in->arena, err);
@@ -83,8 +85,8 @@ static size_t index_of(const struct fleet *fleet, uint64_t member)
     return i;
 }
 
-/* What an evacuation would leave where it is, and what is away from home for one, stays. */
-static bool movable(const struct instance *instance, const struct balance_member *member, const char *remote)
+/* An instance stays if an evacuation would not move it, or if an evacuation has moved it away from its home member. */
+static bool is_movable(const struct instance *instance, const struct balance_member *member, const char *remote)
 {
     const char *blocking = NULL;
     return instance->phase == PHASE_CREATED && member->place.state == MEMBER_CREATED && member->place.online &&
@@ -94,24 +96,22 @@ static bool movable(const struct instance *instance, const struct balance_member
 
 static int read_fleet(struct sql *sql, void *ud, struct error *err)
 {
-    struct loading *in = ud;
+    struct fleet_loading *in = ud;
     struct fleet *fleet = in->fleet;
     const struct instance_filter everything = {0};
     struct instance *list = NULL;
     size_t count = 0;
     const char *remote = "";
     in->kinds = NULL;
-    int status = pools_remote(sql, in->arena, &remote, err);
-    status = status == STATUS_OK ? load_members(sql, in, err) : status;
-    if (status != STATUS_OK ||
-        (status = instances_load(sql, &everything, true, in->arena, &list, &count, err)) != STATUS_OK) {
-        return status;
+    if (pools_remote(sql, in->arena, &remote, err) != STATUS_OK || load_members(sql, in, err) != STATUS_OK ||
+        instances_load(sql, &everything, true, in->arena, &list, &count, err) != STATUS_OK) {
+        return (int)err->code;
     }
     fleet->instances = arena_alloc(in->arena, (count + 1) * sizeof *fleet->instances);
     fleet->instance_count = 0;
     for (size_t i = 0; i < count; i++) {
         size_t member = index_of(fleet, list[i].member);
-        const bool *may = kind_of(sql, in, &list[i], err);
+        const bool *may = eligible_members(sql, in, &list[i], err);
         if (may == NULL) {
             return (int)err->code;
         }
@@ -124,23 +124,23 @@ static int read_fleet(struct sql *sql, void *ud, struct error *err)
                                          .name = list[i].name,
                                          .project_name = list[i].project,
                                          .member = member,
-                                         .movable = movable(&list[i], &fleet->members[member], remote),
+                                         .movable = is_movable(&list[i], &fleet->members[member], remote),
                                          .may = may};
         placement_rules_read(&list[i].expanded.config, &one->rules);
     }
     return STATUS_OK;
 }
 
-/* ---- measured ---- */
+/* ---- measuring ---- */
 
 struct measuring {
     struct fleet *fleet;
-    struct arena *arenas; /* one for each member: they answer at the same time */
+    struct arena *arenas; /* one for each member, as they answer concurrently */
     Covey__Internal__V1__HostUsage **first, **second;
     Covey__Internal__V1__HostUsage **now;
 };
 
-static void ask_member(void *ud, size_t index, struct arena *arena)
+static void read_usage(void *ud, size_t index, struct arena *arena)
 {
     struct measuring *in = ud;
     const Covey__Internal__V1__ListInstancesRequest request = COVEY__INTERNAL__V1__LIST_INSTANCES_REQUEST__INIT;
@@ -171,23 +171,23 @@ static const Covey__Internal__V1__InstanceUsage *usage_of(const Covey__Internal_
     return found != NULL ? *found : NULL;
 }
 
-static double rate(uint64_t before, uint64_t after, int64_t ns)
+static double cpu_rate(uint64_t before, uint64_t after, int64_t ns)
 {
     return ns > 0 && after > before ? (double)(after - before) / (double)ns : 0;
 }
 
-static void take_figures(struct measuring *in)
+static void store_figures(struct measuring *in)
 {
     struct fleet *fleet = in->fleet;
     for (size_t i = 0; i < fleet->member_count; i++) {
         const Covey__Internal__V1__HostUsage *first = in->first[i], *second = in->second[i];
         if (first == NULL || second == NULL) {
-            continue; /* gone, or older than these figures: its instances count, nothing else */
+            continue; /* unreachable or an earlier version: only its instance count is used */
         }
         fleet->members[i].memory = (double)second->memory;
         fleet->members[i].memory_used = (double)second->memory_used;
         fleet->members[i].cpus = second->cpus;
-        fleet->members[i].cpus_used = rate(first->cpu_ns, second->cpu_ns, second->taken_ns - first->taken_ns);
+        fleet->members[i].cpus_used = cpu_rate(first->cpu_ns, second->cpu_ns, second->taken_ns - first->taken_ns);
         qsort(first->instances, first->n_instances, sizeof(void *), by_name);
         qsort(second->instances, second->n_instances, sizeof(void *), by_name);
     }
@@ -201,12 +201,13 @@ static void take_figures(struct measuring *in)
         const Covey__Internal__V1__InstanceUsage *before = usage_of(first, instance), *now = usage_of(second, instance);
         if (now != NULL) {
             instance->memory = (double)now->memory;
-            instance->cpus = before != NULL ? rate(before->cpu_ns, now->cpu_ns, second->taken_ns - first->taken_ns) : 0;
+            instance->cpus =
+                before != NULL ? cpu_rate(before->cpu_ns, now->cpu_ns, second->taken_ns - first->taken_ns) : 0;
         }
     }
 }
 
-static void measure(struct fleet *fleet, struct arena *arena)
+static void measure_usage(struct fleet *fleet, struct arena *arena)
 {
     struct measuring in = {.fleet = fleet};
     in.arenas = arena_alloc(arena, (fleet->member_count + 1) * sizeof *in.arenas);
@@ -216,11 +217,11 @@ static void measure(struct fleet *fleet, struct arena *arena)
         arena_init(&in.arenas[i]);
     }
     in.now = in.first;
-    members_each(fleet->member_count, ask_member, &in);
+    members_each(fleet->member_count, read_usage, &in);
     usleep(MEASURE_MS * 1000);
     in.now = in.second;
-    members_each(fleet->member_count, ask_member, &in);
-    take_figures(&in);
+    members_each(fleet->member_count, read_usage, &in);
+    store_figures(&in);
     for (size_t i = 0; i < fleet->member_count; i++) {
         arena_clear(&in.arenas[i]);
     }
@@ -228,14 +229,14 @@ static void measure(struct fleet *fleet, struct arena *arena)
 
 int fleet_plan(struct fleet *out, struct arena *arena, struct error *err)
 {
-    struct loading in = {.fleet = out, .arena = arena};
+    struct fleet_loading in = {.fleet = out, .arena = arena};
     *out = (struct fleet){0};
     online_members(&in.online, arena);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_fleet, &in, NULL, err);
     if (status != STATUS_OK) {
         return status;
     }
-    measure(out, arena);
+    measure_usage(out, arena);
     out->before = arena_alloc(arena, (out->member_count + 1) * sizeof *out->before);
     memcpy(out->before, out->members, out->member_count * sizeof *out->before);
     out->move_count =
@@ -257,8 +258,8 @@ static double percent(double part, double whole)
     return whole > 0 ? 100 * part / whole : 0;
 }
 
-int get_rebalance_plan(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                       struct error *err, void *ud)
+int get_rebalance_plan(struct rpc_call *call, const Covey__V1__GetRebalancePlanRequest *request,
+                       Covey__V1__RebalancePlan **response, struct error *err, void *ud)
 {
     struct arena *arena = rpc_arena(call);
     struct fleet fleet;
@@ -298,6 +299,6 @@ int get_rebalance_plan(struct rpc_call *call, const ProtobufCMessage *message, P
         one->cpu_after = percent(after->cpus_used, after->cpus);
         out->members[out->n_members++] = one;
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }

@@ -6,7 +6,7 @@
  * other's host does not answer an ICMP echo. The controller thread watches; a short-lived thread asks and decides. */
 #include "steps.h"
 
-#include "covey/internal/v1/healing.pb-c.h"
+#include "covey/internal/v1/healing.rpc.h"
 #include "ping.h"
 #include "server/cluster/members.h"
 #include "server/core/base/keys.h"
@@ -51,7 +51,7 @@ static bool is_silent(const struct attempt *attempt, size_t index)
     bool answers = true;
     int status = host_answers(attempt->addresses[index], &answers, &err);
     if (status != STATUS_OK || answers) {
-        log_warn("healing.spared", "member=%s why=\"%s\"", attempt->names[index], status != STATUS_OK ? err.text : "its host answers");
+        log_warn("healing.spared", "member=%s why=\"%s\"", attempt->names[index], status != STATUS_OK ? err.text : "its host answers a ping");
     }
     return status == STATUS_OK && !answers;
 }
@@ -178,7 +178,7 @@ static int write_dead(struct sql *sql, void *ud, const char *uuid, struct error 
             (int64_t)MEMBER_CREATED);
         changed += status == STATUS_OK && sql_changes(sql) > 0;
     }
-    return status == STATUS_OK && changed == 0 ? error_set(err, STATUS_FAILED_PRECONDITION, "The members are evacuated or removed by now") : status;
+    return status == STATUS_OK && changed == 0 ? error_set(err, STATUS_FAILED_PRECONDITION, "The cluster members have already been evacuated or removed") : status;
 }
 
 /* The state is changed with the birth of the operation; what is left is to tell. */
@@ -204,23 +204,22 @@ static int heal_run(struct op *op, struct error *err)
 
 static const struct op_kind heal_kind = {.type = KIND_HEAL, .description = "Healing cluster", .class = OP_TASK, .run = heal_run};
 
-static int heal(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int heal(struct rpc_call *call, const Covey__Internal__V1__HealRequest *request, Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__HealRequest *request = (const Covey__Internal__V1__HealRequest *)message;
     Covey__V1__Operation *operation = NULL;
     if (request->leader != daemon_id(the_daemon) || request->term != daemon_term(the_daemon)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Another member leads since these members were watched");
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The leader has changed since these cluster members were watched");
     }
     for (size_t i = 0; i < request->n_members; i++) {
         if (member_online(the_daemon, request->members[i])) {
-            return error_set(err, STATUS_FAILED_PRECONDITION, "A member came back in the last moment");
+            return error_set(err, STATUS_FAILED_PRECONDITION, "A cluster member is online again");
         }
     }
-    struct op_spec spec = {.kind = &heal_kind, .request = message, .prepare = write_dead, .ud = (void *)request};
+    struct op_spec spec = {.kind = &heal_kind, .request = &request->base, .prepare = write_dead, .ud = (void *)request};
     return op_create(call, &spec, &operation, err);
 }
 
-static const struct rpc_binding bindings[] = {{"Heal", heal}};
+static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_Healing, Heal, heal)};
 
 void healing_bind(void)
 {

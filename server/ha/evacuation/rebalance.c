@@ -1,28 +1,26 @@
-/*
- * Evening out the members: the moves of a plan, one after another. A new leader first ends the move that the former one
- * was in, which the kept decisions name, and plans anew. Thread: the operation's worker.
- */
+/* Rebalances the cluster by making the moves of a plan one after another. A new leader first completes the interrupted
+ * move, which it finds in the stored decisions, and then plans again. Thread: the operation's worker. */
 #include "fleet.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/relocate.h"
 #include "steps.h"
 #include <string.h>
 
-struct leftover {
+struct interrupted_move {
     struct instance_name name;
     uint64_t target;
 };
 
-struct listing {
+struct interrupted_moves {
     const char *operation;
     struct arena *arena;
-    struct leftover *items;
+    struct interrupted_move *items;
     size_t count;
 };
 
-static int read_leftovers(struct sql *sql, void *ud, struct error *err)
+static int read_interrupted(struct sql *sql, void *ud, struct error *err)
 {
-    struct listing *in = ud;
+    struct interrupted_moves *in = ud;
     in->items = NULL;
     in->count = 0;
     struct sql_stmt *s = sql_query(sql,
@@ -32,42 +30,43 @@ static int read_leftovers(struct sql *sql, void *ud, struct error *err)
                                    "s", in->operation);
     while (sql_next(s)) {
         in->items = arena_grow(in->arena, in->items, in->count, sizeof *in->items);
-        in->items[in->count++] = (struct leftover){
+        in->items[in->count++] = (struct interrupted_move){
             .name = {arena_strdup(in->arena, sql_text(s, 0)), arena_strdup(in->arena, sql_text(s, 1))},
             .target = (uint64_t)sql_int(s, 2)};
     }
     return sql_done(s, err);
 }
 
-struct choice {
+struct move_decision {
     struct relocation relocation;
     const char *operation;
 };
 
 static int write_choice(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    struct choice *in = ud;
+    struct move_decision *in = ud;
     return relocation_decide(sql, &in->relocation, in->operation, err);
 }
 
 static int write_forget(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct choice *in = ud;
+    const struct move_decision *in = ud;
     return placement_forget(sql, in->relocation.instance->id, in->operation, err);
 }
 
-/* Whether the member may still take it, and the user's scriptlet has no other place for it; then the decision is kept. */
-static int confirm(struct transfer *transfer, struct held *held, uint64_t target, struct choice *out, struct error *err)
+/* Stores the decision if the target may still take the instance and the user's scriptlet names no other member. */
+static int confirm_target(struct transfer *transfer, struct held *held, uint64_t target, struct move_decision *out,
+                          struct error *err)
 {
     struct placement_query *query = &out->relocation.query;
-    *out = (struct choice){.relocation = {.instance = held->instance, .arena = &held->arena},
-                           .operation = op_uuid(transfer->op)};
+    *out = (struct move_decision){.relocation = {.instance = held->instance, .arena = &held->arena},
+                                  .operation = op_uuid(transfer->op)};
     query->reason = REASON_REBALANCE;
     query->group = settings_get(&held->instance->own.config, "volatile.cluster.group");
     online_members(&query->online, &held->arena);
     int status = relocation_consult(&out->relocation, NULL, err);
     if (status == STATUS_OK && query->named != 0 && query->named != target) {
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "The scriptlet names another member");
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "The placement scriptlet chose another cluster member");
     }
     if (status != STATUS_OK) {
         return status;
@@ -76,12 +75,12 @@ static int confirm(struct transfer *transfer, struct held *held, uint64_t target
     return daemon_write(the_daemon, NULL, write_choice, out, NULL, NULL, NULL, err);
 }
 
-/* Stops and moves it if the target is confirmed. *ran: it was running. */
+/* Stops and moves the instance if the target is confirmed. *ran says whether it was running. */
 static int stop_and_move(struct transfer *transfer, struct held *held, uint64_t target, bool *ran, bool *moved,
                          struct error *err)
 {
-    struct choice choice;
-    int status = confirm(transfer, held, target, &choice, err);
+    struct move_decision choice;
+    int status = confirm_target(transfer, held, target, &choice, err);
     if (status != STATUS_OK || choice.relocation.query.member == 0) {
         return status;
     }
@@ -95,12 +94,13 @@ static int stop_and_move(struct transfer *transfer, struct held *held, uint64_t 
     return status;
 }
 
-/* Stops, moves and starts it. When the move fails or is not confirmed any more, it runs again where it is, also if an
- * earlier leader stopped it. */
-static int carry(struct transfer *transfer, struct held *held, uint64_t target, bool *moved, struct error *err)
+/* Stops, moves and starts the instance. If the move fails or is no longer confirmed, the instance is started again
+ * where it is, even if an earlier leader stopped it. */
+static int relocate_instance(struct transfer *transfer, struct held *held, uint64_t target, bool *moved,
+                             struct error *err)
 {
     bool ran = false, rested = transfer->again && held_rests(held);
-    struct choice undo = {.relocation = {.instance = held->instance}, .operation = op_uuid(transfer->op)};
+    struct move_decision undo = {.relocation = {.instance = held->instance}, .operation = op_uuid(transfer->op)};
     int status = held->instance->member != target ? stop_and_move(transfer, held, target, &ran, moved, err) : STATUS_OK;
     if (status != STATUS_OK && transfer_continues(err)) {
         return status;
@@ -111,15 +111,15 @@ static int carry(struct transfer *transfer, struct held *held, uint64_t target, 
         *err = start;
         status = (int)start.code;
     }
-    /* After the start: the kept decision is how the next leader finds the instance. */
+    /* Delete the decision only after the start, because the next leader finds the instance through it. */
     if (!*moved && !transfer_continues(&start)) {
         daemon_write(the_daemon, NULL, write_forget, &undo, NULL, NULL, NULL, ERROR_IGNORED);
     }
     return status;
 }
 
-/* `from` 0: wherever it is. What cannot be moved is left out; only what the next run must go on with ends this one.
- * *moved: it is there now. */
+/* Moves the instance if it is still on `from` (0: any member), and sets *moved. An instance that cannot be moved is
+ * skipped; only errors after which the next run continues are returned. */
 static int move_one(struct transfer *transfer, const struct instance_name *name, uint64_t from, uint64_t target,
                     bool *moved, struct error *err)
 {
@@ -127,7 +127,7 @@ static int move_one(struct transfer *transfer, const struct instance_name *name,
     *moved = false;
     int status = held_take(transfer, name, &held, err);
     if (status == STATUS_OK && (from == 0 || held.instance->member == from)) {
-        status = carry(transfer, &held, target, moved, err);
+        status = relocate_instance(transfer, &held, target, moved, err);
     }
     held_release(&held);
     if (status != STATUS_OK && !transfer_continues(err)) {
@@ -137,10 +137,10 @@ static int move_one(struct transfer *transfer, const struct instance_name *name,
     return status;
 }
 
-static int finish_earlier(struct transfer *transfer, struct error *err)
+static int finish_interrupted(struct transfer *transfer, struct error *err)
 {
-    struct listing in = {.operation = op_uuid(transfer->op), .arena = op_arena(transfer->op)};
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_leftovers, &in, NULL, err);
+    struct interrupted_moves in = {.operation = op_uuid(transfer->op), .arena = op_arena(transfer->op)};
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_interrupted, &in, NULL, err);
     transfer->again = true;
     for (size_t i = 0; i < in.count && status == STATUS_OK; i++) {
         bool moved = false;
@@ -150,15 +150,15 @@ static int finish_earlier(struct transfer *transfer, struct error *err)
     return status;
 }
 
-/* The moves of one plan, and those that were tried in vain: they are not stopped again for the next one. */
-struct round {
+/* The state of a run across plans. An instance whose move has failed is not stopped again for a later plan. */
+struct rebalance_state {
     struct transfer transfer;
     struct instance_name *stayed;
     size_t stayed_count, moved;
-    bool more; /* the plan was full */
+    bool more; /* the plan reached BALANCE_MOVES_MAX */
 };
 
-static bool has_stayed(const struct round *round, const struct instance_name *name)
+static bool has_stayed(const struct rebalance_state *round, const struct instance_name *name)
 {
     for (size_t i = 0; i < round->stayed_count; i++) {
         if (strcmp(round->stayed[i].name, name->name) == 0 && strcmp(round->stayed[i].project, name->project) == 0) {
@@ -168,7 +168,7 @@ static bool has_stayed(const struct round *round, const struct instance_name *na
     return false;
 }
 
-static int carry_out(struct round *round, const struct fleet *fleet, struct error *err)
+static int execute_plan(struct rebalance_state *round, const struct fleet *fleet, struct error *err)
 {
     struct arena *arena = op_arena(round->transfer.op);
     int status = STATUS_OK;
@@ -197,7 +197,7 @@ static int carry_out(struct round *round, const struct fleet *fleet, struct erro
     return status;
 }
 
-static int plan_and_carry_out(struct round *round, struct error *err)
+static int plan_and_execute(struct rebalance_state *round, struct error *err)
 {
     struct arena arena;
     struct fleet fleet;
@@ -205,17 +205,22 @@ static int plan_and_carry_out(struct round *round, struct error *err)
     int status = fleet_plan(&fleet, &arena, err);
     round->moved = 0;
     round->more = status == STATUS_OK && fleet.move_count == BALANCE_MOVES_MAX;
-    status = status == STATUS_OK ? carry_out(round, &fleet, err) : status;
+    if (status == STATUS_OK) {
+        status = execute_plan(round, &fleet, err);
+    }
     arena_clear(&arena);
     return status;
 }
 
 static int rebalance_run(struct op *op, struct error *err)
 {
-    struct round round = {.transfer = {.op = op, .name = "", .mode = "", .progress = "rebalance_progress"}};
-    int status = finish_earlier(&round.transfer, err);
+    struct rebalance_state round = {.transfer = {.op = op, .name = "", .mode = "", .progress = "rebalance_progress"}};
+    int status = finish_interrupted(&round.transfer, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
     do {
-        status = status == STATUS_OK ? plan_and_carry_out(&round, err) : status;
+        status = plan_and_execute(&round, err);
     } while (status == STATUS_OK && round.more && round.moved > 0);
     return status;
 }
@@ -226,7 +231,7 @@ static const struct op_kind rebalance_kind = {.type = KIND_REBALANCE,
                                               .may_cancel = true,
                                               .run = rebalance_run};
 
-/* One at a time: two would undo each other's work. */
+/* Two rebalances at once would undo each other's work. */
 static int check_alone(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     int64_t others = 0;
@@ -238,23 +243,24 @@ static int check_alone(struct sql *sql, void *ud, const char *uuid, struct error
                : status;
 }
 
-static int rebalance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                     struct error *err, void *ud)
+static int rebalance_cluster(struct rpc_call *call, const Covey__V1__RebalanceClusterRequest *request,
+                             Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    if (((const Covey__V1__RebalanceClusterRequest *)message)->dry_run) {
-        ProtobufCMessage *plan = NULL;
-        int planned = get_rebalance_plan(call, NULL, &plan, err, NULL);
-        return planned == STATUS_OK ? op_dry_run(plan, rpc_arena(call), response, err) : planned;
+    if (request->dry_run) {
+        Covey__V1__RebalancePlan *plan = NULL;
+        if (get_rebalance_plan(call, NULL, &plan, err, NULL) != STATUS_OK) {
+            return (int)err->code;
+        }
+        return op_dry_run(&plan->base, rpc_arena(call), (ProtobufCMessage **)response, err);
     }
-    const struct op_spec spec = {.kind = &rebalance_kind, .request = message, .prepare = check_alone};
-    Covey__V1__Operation *operation = NULL;
-    int status = op_create(call, &spec, &operation, err);
-    *response = operation != NULL ? &operation->base : NULL;
-    return status;
+    const struct op_spec spec = {.kind = &rebalance_kind, .request = &request->base, .prepare = check_alone};
+    return op_create(call, &spec, response, err);
 }
 
-static const struct rpc_binding bindings[] = {{"GetRebalancePlan", get_rebalance_plan},
-                                              {"RebalanceCluster", rebalance}};
+static const struct rpc_binding bindings[] = {
+    RPC_METHOD(Api_Cluster, GetRebalancePlan, get_rebalance_plan),
+    RPC_METHOD(Api_Cluster, RebalanceCluster, rebalance_cluster),
+};
 
 void rebalance_bind(void)
 {

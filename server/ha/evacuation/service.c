@@ -1,6 +1,7 @@
 /* POST /1.0/cluster/members/NAME/state: what is judged before there is an operation. */
 #include "steps.h"
 
+#include "covey/v1/cluster.rpc.h"
 #include "server/cluster/members.h"
 #include "server/cluster/noun.h"
 
@@ -8,10 +9,8 @@ static const struct op_kind evacuate_kind = {.type = KIND_EVACUATE, .description
 static const struct op_kind restore_kind = {.type = KIND_RESTORE, .description = "Restoring cluster member", .class = OP_TASK, .run = restore_run};
 
 /* covey.v1.Cluster.UpdateMemberState */
-static int member_state_update(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int member_state_update(struct rpc_call *call, const Covey__V1__UpdateMemberStateRequest *request, Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    const Covey__V1__UpdateMemberStateRequest *request = (const Covey__V1__UpdateMemberStateRequest *)message;
-    Covey__V1__Operation *operation = NULL;
     uint64_t member = 0;
     bool evacuate = str_eq(request->action, "evacuate");
     if (!evacuate && !str_eq(request->action, "restore")) {
@@ -23,12 +22,10 @@ static int member_state_update(struct rpc_call *call, const ProtobufCMessage *me
     }
     int checks = member_find(request->name, &member, err); /* who is down cannot be evacuated by hand: its instances may still run */
     struct op_spec spec = {.kind = evacuate ? &evacuate_kind : &restore_kind, .member = member, .request = &request->base};
-    status = instance_op(call, &spec, checks, &operation, err);
-    *response = operation != NULL ? &operation->base : NULL;
-    return status;
+    return instance_op(call, &spec, checks, response, err);
 }
 
-static const struct rpc_binding bindings[] = {{"UpdateMemberState", member_state_update}};
+static const struct rpc_binding bindings[] = {RPC_METHOD(Api_Cluster, UpdateMemberState, member_state_update)};
 
 static void bind(struct daemon *daemon)
 {

@@ -8,6 +8,7 @@
 #include "server/core/scheduler/self_request.h"
 #include "server/core/scheduler/timetable.h"
 #include "server/core/warnings/warnings.h"
+#include "server/model/key_table.h"
 #include <inttypes.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -24,8 +25,6 @@ enum {
 };
 
 #define NS_PER_MINUTE (INT64_C(60) * 1000000000)
-
-#define DEFAULT_SCHEDULE "*/15 * * * *"
 
 /* ---- replicas that are due ---- */
 
@@ -104,7 +103,7 @@ static void check_instance(struct sweep *in, const struct instance *one, const s
         return;
     }
     int64_t minute =
-        timetable_due(&in->round, str_empty(schedule) ? DEFAULT_SCHEDULE : schedule, one->id, one->created_ns);
+        timetable_due(&in->round, key_value(&instance_keys, REPLICA_SCHEDULE, schedule), one->id, one->created_ns);
     if (minute == 0 && have < wanted && now_minute - newest / NS_PER_MINUTE >= MISSING_MINUTES) {
         minute = now_minute; /* a second request in the same minute has the same key and does nothing */
     }

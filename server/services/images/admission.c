@@ -27,8 +27,9 @@ struct image_admission image_admission_of(const Covey__V1__CreateImageRequest *r
 
 static int check_count(size_t count, int max, const char *what, struct error *err)
 {
-    return count <= (size_t)max ? STATUS_OK
-                                : error_set(err, STATUS_INVALID_ARGUMENT, "more than %d %s of an image", max, what);
+    return count <= (size_t)max
+               ? STATUS_OK
+               : error_set(err, STATUS_INVALID_ARGUMENT, "An image cannot have more than %d %s", max, what);
 }
 
 static int check_properties(const struct image_admission *in, struct error *err)
@@ -38,9 +39,10 @@ static int check_properties(const struct image_admission *in, struct error *err)
         const struct map_entry *one = entries[i];
         if (str_empty(one->key) || strlen(one->key) > IMAGE_ALIAS_BYTES_MAX ||
             strlen(one->value) > IMAGE_TEXT_BYTES_MAX) {
-            return error_set(err, STATUS_INVALID_ARGUMENT,
-                             "Invalid image property \"%.64s\": a key of 1 to %d bytes, a value of at most %d",
-                             one->key, IMAGE_ALIAS_BYTES_MAX, IMAGE_TEXT_BYTES_MAX);
+            return error_set(
+                err, STATUS_INVALID_ARGUMENT,
+                "Invalid image property \"%.64s\": the key must be 1 to %d bytes, and the value at most %d", one->key,
+                IMAGE_ALIAS_BYTES_MAX, IMAGE_TEXT_BYTES_MAX);
         }
     }
     return STATUS_OK;
@@ -56,8 +58,8 @@ int image_admit_values(const struct image_admission *in, struct error *err)
         return (int)err->code;
     }
     if (in->filename != NULL && (strlen(in->filename) > IMAGE_ALIAS_BYTES_MAX || strchr(in->filename, '/') != NULL)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid image filename: at most %d bytes without \"/\"",
-                         IMAGE_ALIAS_BYTES_MAX);
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Invalid image filename: it must be at most %d bytes, without \"/\"", IMAGE_ALIAS_BYTES_MAX);
     }
     for (size_t i = 0; i < in->alias_count; i++) {
         if (image_alias_check(in->aliases[i]->name, in->aliases[i]->description, err) != STATUS_OK) {
@@ -92,7 +94,7 @@ int image_check_fits(int64_t size, int64_t bytes_left, struct error *err)
         return STATUS_OK;
     }
     return error_set(err, STATUS_FAILED_PRECONDITION,
-                     "Image with size %lld exceeds the %lld bytes that limits.disk leaves to the project",
+                     "Image with size %lld exceeds the %lld bytes that remain of the project's limits.disk",
                      (long long)size, (long long)bytes_left);
 }
 

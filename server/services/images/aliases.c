@@ -46,9 +46,8 @@ static int read_aliases(struct sql *sql, void *ud, struct error *err)
     return sql_done(s, err);
 }
 
-int alias_list(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int alias_list(struct rpc_call *call, const Covey__V1__ListImageAliasesRequest *request, Covey__V1__ListImageAliasesResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListImageAliasesRequest *request = (const Covey__V1__ListImageAliasesRequest *)message;
     struct alias_work in = {.arena = rpc_arena(call), .project = project_or_default(request->project)};
     in.public_only = !rpc_sees(rpc_caller(call), in.project);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_aliases, &in, NULL, err);
@@ -66,7 +65,7 @@ int alias_list(struct rpc_call *call, const ProtobufCMessage *message, ProtobufC
             out->urls[out->n_urls++] = image_url(in.arena, "images/aliases", in.aliases[i]->name, in.project);
         }
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
@@ -75,9 +74,8 @@ static int alias_missing(struct error *err)
     return error_set(err, STATUS_NOT_FOUND, "Image alias not found");
 }
 
-int alias_get(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int alias_get(struct rpc_call *call, const Covey__V1__GetImageAliasRequest *request, Covey__V1__ImageAliasEntry **response, struct error *err, void *ud)
 {
-    const Covey__V1__GetImageAliasRequest *request = (const Covey__V1__GetImageAliasRequest *)message;
     struct alias_work in = {.arena = rpc_arena(call), .project = project_or_default(request->project), .name = request->name};
     in.public_only = !rpc_sees(rpc_caller(call), in.project);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_aliases, &in, NULL, err);
@@ -85,7 +83,7 @@ int alias_get(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCM
         status = alias_missing(err);
     }
     if (status == STATUS_OK) {
-        *response = &in.aliases[0]->base;
+        *response = in.aliases[0];
     }
     return status;
 }
@@ -119,9 +117,8 @@ static void created(struct rpc_call *call, const void *ud, const struct buf *res
     lifecycle(call, "image-alias-created", in, in->name, json_pack("{s:s}", "target", in->target));
 }
 
-int alias_create(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int alias_create(struct rpc_call *call, const Covey__V1__CreateImageAliasRequest *request, Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__CreateImageAliasRequest *request = (const Covey__V1__CreateImageAliasRequest *)message;
     struct alias_work in = {.arena = rpc_arena(call), .project = project_or_default(request->project), .name = request->name, .target = request->target,
         .description = request->description};
     if (image_alias_check(in.name, in.description, err) != STATUS_OK) {
@@ -169,9 +166,8 @@ static void updated(struct rpc_call *call, const void *ud, const struct buf *res
     lifecycle(call, "image-alias-updated", in, in->name, NULL);
 }
 
-int alias_update(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int alias_update(struct rpc_call *call, const Covey__V1__UpdateImageAliasRequest *request, Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__UpdateImageAliasRequest *request = (const Covey__V1__UpdateImageAliasRequest *)message;
     struct alias_work in = {.arena = rpc_arena(call), .project = project_or_default(request->project), .name = request->name, .if_match = request->if_match,
         .target = mask_has(request->update_mask, "target") ? request->target : NULL,
         .description = mask_has(request->update_mask, "description") ? request->description : NULL};
@@ -200,9 +196,8 @@ static void renamed(struct rpc_call *call, const void *ud, const struct buf *res
     lifecycle(call, "image-alias-renamed", in, in->new_name, json_pack("{s:s}", "old_name", in->name));
 }
 
-int alias_rename(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int alias_rename(struct rpc_call *call, const Covey__V1__RenameImageAliasRequest *request, Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__RenameImageAliasRequest *request = (const Covey__V1__RenameImageAliasRequest *)message;
     struct alias_work in = {.arena = rpc_arena(call), .project = project_or_default(request->project), .name = request->old_name, .new_name = request->name};
     if (image_alias_check(in.new_name, "", err) != STATUS_OK) {
         return err->code;
@@ -225,9 +220,8 @@ static void deleted(struct rpc_call *call, const void *ud, const struct buf *res
     lifecycle(call, "image-alias-deleted", in, in->name, NULL);
 }
 
-int alias_delete(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int alias_delete(struct rpc_call *call, const Covey__V1__DeleteImageAliasRequest *request, Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__DeleteImageAliasRequest *request = (const Covey__V1__DeleteImageAliasRequest *)message;
     struct alias_work in = {.arena = rpc_arena(call), .project = project_or_default(request->project), .name = request->name};
     static const struct change_kind deletion = {.step = "delete", .write = delete_write, .tell = deleted};
     return change_start(call, &deletion, &in, sizeof in, err);

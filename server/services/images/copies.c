@@ -214,10 +214,10 @@ static int sync_prepare(struct sql *sql, void *ud, const char *uuid, struct erro
     int64_t running = 0;
     int status = sql_get_int(sql, &running, err, "SELECT count(*) FROM operations WHERE type = ?1 AND status IN (?2, ?3) AND uuid <> ?4", "iiis", (int64_t)KIND_IMAGE_SYNC,
         (int64_t)OP_PENDING, (int64_t)OP_RUNNING, uuid);
-    return status == STATUS_OK && running > 0 ? error_set(err, STATUS_ALREADY_EXISTS, "Images are being synchronized already") : status;
+    return status == STATUS_OK && running > 0 ? error_set(err, STATUS_ALREADY_EXISTS, "Images are already being synchronized") : status;
 }
 
-static int synchronize_images(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int synchronize_images(struct rpc_call *call, const Covey__V1__Empty *request, Covey__V1__Empty **response, struct error *err, void *ud)
 {
     struct op_spec spec = {.kind = &sync_kind, .prepare = sync_prepare};
     Covey__V1__Operation *operation = NULL;
@@ -260,9 +260,9 @@ static int read_bytes_left(struct sql *sql, void *ud, struct error *err)
     return quota_left(sql, project, &in->bytes_left, err);
 }
 
-static int check_upload(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int check_upload(struct rpc_call *call, const Covey__Internal__V1__CheckUploadRequest *request, Covey__Internal__V1__CheckUploadResponse **response, struct error *err, void *ud)
 {
-    struct upload_check in = {project_or_default(((const Covey__Internal__V1__CheckUploadRequest *)message)->project)};
+    struct upload_check in = {project_or_default(request->project)};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_bytes_left, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -270,15 +270,15 @@ static int check_upload(struct rpc_call *call, const ProtobufCMessage *message, 
     covey__internal__v1__check_upload_response__init(out);
     out->limited = in.bytes_left != QUOTA_NONE;
     out->bytes_left = in.bytes_left;
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
-static int locate_image(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+static int locate_image(struct rpc_call *call, const Covey__Internal__V1__LocateImageRequest *request, Covey__Internal__V1__LocateImageResponse **response, struct error *err, void *ud)
 {
     struct arena *arena = rpc_arena(call);
     struct holders *holders = arena_alloc(arena, sizeof *holders);
-    int status = image_holders_read(((const Covey__Internal__V1__LocateImageRequest *)message)->fingerprint, holders, err);
+    int status = image_holders_read(request->fingerprint, holders, err);
     if (status != STATUS_OK) {
         return status;
     }
@@ -291,13 +291,17 @@ static int locate_image(struct rpc_call *call, const ProtobufCMessage *message, 
             out->members[out->n_members++] = holders->members[i];
         }
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
 static const struct rpc_binding bindings[] = {
-    {"CheckUpload", check_upload}, {"RegisterImage", image_record}, {"LocateImage", locate_image}, {"SynchronizeImages", synchronize_images}, {"MaintainImages", image_maintain},
-    {"UseImageSecret", image_secret_use},
+    RPC_METHOD(Internal_Images, CheckUpload, check_upload),
+    RPC_METHOD(Internal_Images, RegisterImage, image_record),
+    RPC_METHOD(Internal_Images, LocateImage, locate_image),
+    RPC_METHOD(Internal_Images, SynchronizeImages, synchronize_images),
+    RPC_METHOD(Internal_Images, MaintainImages, image_maintain),
+    RPC_METHOD(Internal_Images, UseImageSecret, image_secret_use),
 };
 
 void image_copies_bind(void)

@@ -1,16 +1,17 @@
-/* Images that this cluster makes or fetches: POST /1.0/images with a JSON body. The leader decides, the member that has or gets the bytes works, and then
- * the record and the copies are made as after an upload. An operation that the next leader takes up begins anew: the same work gives the same file. */
+/* Images that this cluster publishes or downloads (POST /1.0/images with a JSON body). The leader chooses a member,
+ * which produces the file. The record and the copies then follow as after an upload. A new leader starts the operation
+ * again from the beginning; the same work produces the same file. */
 #include "admission.h"
 
+#include "server/cluster/members.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
-#include "server/cluster/members.h"
 #include "server/model/compression.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { MAKE_MS_MAX = 24 * 3600 * 1000, LOOK_MS = 500 };
+enum { MAKE_MS_MAX = 24 * 3600 * 1000, CANCEL_CHECK_MS = 500 };
 
 static const struct image_publisher *the_publisher;
 
@@ -19,9 +20,9 @@ void image_publisher_register(const struct image_publisher *publisher)
     the_publisher = publisher;
 }
 
-/* ---- the work of a member ---- */
+/* ---- work on a member ---- */
 
-static void tell_progress(struct op *op, const struct image_work *work, int64_t bytes, int64_t began_ms)
+static void report_progress(struct op *op, const struct image_work *work, int64_t bytes, int64_t began_ms)
 {
     const int64_t ms = time_mono_ms() - began_ms;
     const double rate = ms > 0 ? (double)bytes / 1e3 / (double)ms : 0; /* MB/s */
@@ -36,9 +37,9 @@ static void tell_progress(struct op *op, const struct image_work *work, int64_t 
     op_set_metadata(op, "download_progress", json_string(text));
 }
 
-/* Until the image is there, the member gives up, or nobody wants it any more. */
-static int follow(struct op *op, struct rpc_call *stream, const struct image_work *work,
-                  const Covey__Internal__V1__ImageFacts **facts, struct error *err)
+/* Reads progress until the image is complete, the member fails, or the operation is cancelled or loses its leader. */
+static int follow_progress(struct op *op, struct rpc_call *stream, const struct image_work *work,
+                           const Covey__Internal__V1__ImageFacts **facts, struct error *err)
 {
     struct arena arena;
     int64_t began_ms = time_mono_ms();
@@ -55,7 +56,7 @@ static int follow(struct op *op, struct rpc_call *stream, const struct image_wor
         if (progress->made != NULL) {
             *facts = (const Covey__Internal__V1__ImageFacts *)codec_copy(&progress->made->base, op_arena(op));
         } else if (progress->bytes > 0) {
-            tell_progress(op, work, progress->bytes, began_ms);
+            report_progress(op, work, progress->bytes, began_ms);
         }
         if (op_cancelled(op)) {
             status = error_set(err, STATUS_CANCELLED, "Operation was cancelled");
@@ -68,8 +69,9 @@ static int follow(struct op *op, struct rpc_call *stream, const struct image_wor
         return status;
     }
     status = rpc_status(stream, err);
-    return status == STATUS_OK && *facts == NULL ? error_set(err, STATUS_DATA_LOSS, "The member made no image")
-                                                 : status;
+    return status == STATUS_OK && *facts == NULL
+               ? error_set(err, STATUS_DATA_LOSS, "The cluster member did not produce an image")
+               : status;
 }
 
 int image_make(struct op *op, uint64_t member, const struct image_work *work, const ProtobufCMessage *request,
@@ -77,7 +79,7 @@ int image_make(struct op *op, uint64_t member, const struct image_work *work, co
 {
     *facts = NULL;
     if (!member_online(the_daemon, member)) {
-        return error_set(err, STATUS_UNAVAILABLE, "The cluster member that is to make the image is offline");
+        return error_set(err, STATUS_UNAVAILABLE, "The cluster member that has to create the image is offline");
     }
     struct rpc_channel *channel = member_channel(the_daemon, member, err);
     if (channel == NULL) {
@@ -85,16 +87,16 @@ int image_make(struct op *op, uint64_t member, const struct image_work *work, co
     }
     struct rpc_options options = {.timeout_ms = MAKE_MS_MAX};
     struct rpc_call *stream = rpc_open(channel, "covey.internal.v1.Agent", work->method, request, &options, err);
-    int status = stream != NULL ? follow(op, stream, work, facts, err) : (int)err->code;
+    int status = stream != NULL ? follow_progress(op, stream, work, facts, err) : (int)err->code;
     if (stream != NULL) {
-        rpc_cancel(stream); /* nothing happens when it has ended */
+        rpc_cancel(stream); /* does nothing if the stream has ended */
         rpc_call_unref(stream);
     }
     rpc_channel_unref(channel);
     return status;
 }
 
-struct asking { /* lives as long as the function that waits */
+struct pending_call { /* lives on the stack of the waiting function */
     pthread_mutex_t lock;
     pthread_cond_t changed; /* CLOCK_MONOTONIC */
     struct arena *arena;
@@ -103,9 +105,9 @@ struct asking { /* lives as long as the function that waits */
     struct error err;
 };
 
-static void answered(int status, const ProtobufCMessage *response, const struct error *err, void *ud)
+static void store_answer(int status, const ProtobufCMessage *response, const struct error *err, void *ud)
 {
-    struct asking *in = ud;
+    struct pending_call *in = ud;
     pthread_mutex_lock(&in->lock);
     in->answer = status == STATUS_OK && response != NULL ? codec_copy(response, in->arena) : NULL;
     in->err = status == STATUS_OK ? (struct error)ERROR_INIT : *err;
@@ -114,15 +116,15 @@ static void answered(int status, const ProtobufCMessage *response, const struct 
     pthread_mutex_unlock(&in->lock);
 }
 
-static void wait_for_answer(struct op *op, struct asking *in, struct rpc_unary *call)
+static void wait_for_answer(struct op *op, struct pending_call *in, struct rpc_unary *call)
 {
     pthread_mutex_lock(&in->lock);
     while (!in->done) {
         struct timespec until;
-        time_deadline(&until, LOOK_MS);
+        time_deadline(&until, CANCEL_CHECK_MS);
         pthread_cond_timedwait(&in->changed, &in->lock, &until);
         if (!in->done && (op_cancelled(op) || !daemon_leads(the_daemon))) {
-            pthread_mutex_unlock(&in->lock); /* the answer to this comes on another thread */
+            pthread_mutex_unlock(&in->lock); /* the callback for the cancellation takes the lock */
             rpc_unary_cancel(call);
             pthread_mutex_lock(&in->lock);
         }
@@ -133,7 +135,7 @@ static void wait_for_answer(struct op *op, struct asking *in, struct rpc_unary *
 int image_ask(struct op *op, uint64_t member, const char *method, const ProtobufCMessage *request,
               ProtobufCMessage **answer, struct error *err)
 {
-    struct asking in = {.lock = PTHREAD_MUTEX_INITIALIZER, .arena = op_arena(op)};
+    struct pending_call in = {.lock = PTHREAD_MUTEX_INITIALIZER, .arena = op_arena(op)};
     pthread_condattr_t monotonic;
     struct rpc_channel *channel = member_channel(the_daemon, member, err);
     if (channel == NULL) {
@@ -144,7 +146,7 @@ int image_ask(struct op *op, uint64_t member, const char *method, const Protobuf
     pthread_cond_init(&in.changed, &monotonic);
     struct rpc_options options = {.timeout_ms = MAKE_MS_MAX};
     struct rpc_unary *call = rpc_unary_start(channel, registry_method_by_name("covey.internal.v1.Agent", method),
-                                             request, &options, answered, &in);
+                                             request, &options, store_answer, &in);
     wait_for_answer(op, &in, call);
     rpc_unary_free(call);
     rpc_channel_unref(channel);
@@ -202,7 +204,7 @@ static bool is_remote(const Covey__V1__ImageSource *source)
     return strcmp(source->type, "image") == 0 || strcmp(source->type, "url") == 0;
 }
 
-static int bring(struct op *op, const Covey__V1__CreateImageRequest *request, struct error *err)
+static int download_image(struct op *op, const Covey__V1__CreateImageRequest *request, struct error *err)
 {
     struct image_wish wish = {
         .project = request->project, .source = request->source, .member = op_member(op), .options = request};
@@ -221,11 +223,13 @@ static int create_run(struct op *op, struct error *err)
         return (int)err->code;
     }
     if (is_remote(request->source)) {
-        return bring(op, request, err);
+        return download_image(op, request, err);
     }
-    int status = the_publisher->publish(op, request, &member, &facts, err);
-    status = status == STATUS_OK ? register_request(op, request, member, facts, &record, err) : status;
-    return status == STATUS_OK ? image_keep(op, "record", &record, err) : status;
+    if (the_publisher->publish(op, request, &member, &facts, err) != STATUS_OK ||
+        register_request(op, request, member, facts, &record, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return image_keep(op, "record", &record, err);
 }
 
 static const struct op_kind create_kind = {.type = KIND_IMAGE_CREATE,
@@ -236,14 +240,14 @@ static const struct op_kind create_kind = {.type = KIND_IMAGE_CREATE,
 
 /* ---- the handler ---- */
 
-struct creation {
+struct image_creation {
     const Covey__V1__CreateImageRequest *request;
     struct op_spec *op;
 };
 
-static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
+static int prepare_creation(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
-    const struct creation *in = ud;
+    const struct image_creation *in = ud;
     const struct image_admission admission = image_admission_of(in->request);
     int status = image_admit(sql, &admission, err);
     if (status == STATUS_OK && !is_remote(in->request->source)) {
@@ -280,42 +284,41 @@ static int check_request(const Covey__V1__CreateImageRequest *request, struct er
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid images JSON");
     }
     if (request->auto_update && !remote) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "auto_update: only images of other servers can be updated");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "auto_update: only images from other servers can be updated");
     }
     const struct image_admission admission = image_admission_of(request);
     return image_admit_values(&admission, err);
 }
 
-int image_create(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-                 void *ud)
+int image_create(struct rpc_call *call, const Covey__V1__CreateImageRequest *original, Covey__V1__Operation **response,
+                 struct error *err, void *ud)
 {
-    Covey__V1__CreateImageRequest request = *(const Covey__V1__CreateImageRequest *)message;
+    Covey__V1__CreateImageRequest request = *original;
     struct compression compression;
-    Covey__V1__Operation *operation = NULL;
     char configured[256];
     request.project = (char *)(uintptr_t)project_or_default(request.project);
     if (request.source != NULL && strcmp(request.source->mode, "push") == 0) {
-        const int expected = image_expect(call, &request, &operation, err);
-        *response = operation != NULL ? &operation->base : NULL;
-        return expected;
+        return image_expect(call, &request, response, err);
     }
-    int status = check_request(&request, err);
-    if (status == STATUS_OK && str_empty(request.compression_algorithm)) {
-        status = project_setting(request.project, "images.compression_algorithm", configured, sizeof configured, err);
+    if (check_request(&request, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (str_empty(request.compression_algorithm)) {
+        if (project_setting(request.project, "images.compression_algorithm", configured, sizeof configured, err) !=
+            STATUS_OK) {
+            return (int)err->code;
+        }
         request.compression_algorithm = configured;
     }
-    if (status != STATUS_OK ||
-        (status = compression_read(request.compression_algorithm, &compression, err)) != STATUS_OK) {
-        return status;
+    if (compression_read(request.compression_algorithm, &compression, err) != STATUS_OK) {
+        return (int)err->code;
     }
     struct op_spec spec = {
-        .kind = &create_kind, .project = request.project, .request = &request.base, .prepare = prepare};
-    struct creation creation = {.request = &request, .op = &spec};
+        .kind = &create_kind, .project = request.project, .request = &request.base, .prepare = prepare_creation};
+    struct image_creation creation = {.request = &request, .op = &spec};
     spec.member = image_member(member_asked(call));
     spec.ud = &creation;
-    status = op_create(call, &spec, &operation, err);
-    *response = operation != NULL ? &operation->base : NULL;
-    return status;
+    return op_create(call, &spec, response, err);
 }
 
 void image_create_register(void)

@@ -1,3 +1,4 @@
+/* See holders.h. */
 #include "holders.h"
 
 #include "server/cluster/members.h"
@@ -12,21 +13,22 @@ static int read_holders(struct sql *sql, void *ud, struct error *err)
 {
     struct holders *in = ud;
     in->count = 0;
-    int status =
-        sql_get_int(sql, &in->records, err, "SELECT count(*) FROM images WHERE fingerprint = ?1", "s", in->fingerprint);
+    if (sql_get_int(sql, &in->records, err, "SELECT count(*) FROM images WHERE fingerprint = ?1", "s",
+                    in->fingerprint) != STATUS_OK) {
+        return (int)err->code;
+    }
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT DISTINCT node_id FROM images_nodes JOIN images ON images.id = image_id"
                                    " WHERE images.fingerprint = ?1 ORDER BY 1",
                                    "s", in->fingerprint);
-    while (status == STATUS_OK && sql_next(s)) {
+    while (sql_next(s)) {
         if (in->count == IMAGE_HOLDERS_MAX) {
-            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d members hold an image", IMAGE_HOLDERS_MAX);
-            break;
+            sql_done(s, ERROR_IGNORED);
+            return error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d members hold the image", IMAGE_HOLDERS_MAX);
         }
         in->members[in->count++] = (uint64_t)sql_int(s, 0);
     }
-    int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
-    return status == STATUS_OK ? done : status;
+    return sql_done(s, err);
 }
 
 int image_holders_read(const char *fingerprint, struct holders *out, struct error *err)
@@ -58,15 +60,15 @@ bool image_holds(const struct holders *in, uint64_t member)
     return false;
 }
 
-struct hold {
+struct new_holder {
     const char *fingerprint;
     uint64_t member;
 };
 
-/* The member holds the file for every project's record. */
+/* The file serves the records of all projects. */
 static int hold_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct hold *in = ud;
+    const struct new_holder *in = ud;
     int64_t records = 0;
     int status =
         sql_get_int(sql, &records, err, "SELECT count(*) FROM images WHERE fingerprint = ?1", "s", in->fingerprint);
@@ -127,7 +129,7 @@ int image_unpacked_remove(const char *fingerprint, struct error *err)
 
 int image_hold(const char *fingerprint, uint64_t member, struct error *err)
 {
-    struct hold hold = {.fingerprint = fingerprint, .member = member};
+    struct new_holder hold = {.fingerprint = fingerprint, .member = member};
     return daemon_write(the_daemon, NULL, hold_write, &hold, NULL, NULL, NULL, err);
 }
 

@@ -3,8 +3,8 @@
 #define COVEY_SERVER_IMAGES_IMAGES_H
 
 #include "covey/internal/v1/agent.pb-c.h"
-#include "covey/internal/v1/image.pb-c.h"
-#include "covey/v1/image.pb-c.h"
+#include "covey/internal/v1/image.rpc.h"
+#include "covey/v1/image.rpc.h"
 #include "server/core/base/daemon.h"
 #include "server/core/base/timestamp.h"
 #include "server/core/operations/operations.h"
@@ -95,18 +95,18 @@ int image_resolve(struct op *op, const char *project, const Covey__V1__ImageSour
 void image_secret_register(void);
 /* Mode push of CreateImage. */
 int image_expect(struct rpc_call *call, const Covey__V1__CreateImageRequest *request, Covey__V1__Operation **out, struct error *err);
-int image_secret_create(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int image_secret_use(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int image_send(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+Api_Images_CreateImageSecret image_secret_create;
+Internal_Images_UseImageSecret image_secret_use;
+Api_Images_SendImage image_send;
 /* Whether a secret opens this image for reading; it stays good. Inside a transaction. */
 int image_secret_check(struct sql *sql, const char *fingerprint, const char *secret, bool *good, struct error *err);
 
 /* ---- refresh.c ---- */
 void image_refresh_register(void);
-int image_maintain(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int images_refresh_all(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int image_refresh(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int image_create(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+Internal_Images_MaintainImages image_maintain;
+Api_Images_RefreshImages images_refresh_all;
+Api_Images_RefreshImage image_refresh;
+Api_Images_CreateImage image_create;
 /* keep.c: the record of a file that a member has, and its copies. A refused one leaves no file. */
 int image_keep(struct op *op, const char *step, const Covey__Internal__V1__RegisterImageRequest *request, struct error *err);
 /* copies.c: copies on as many members as cluster.images_minimal_replica says. */
@@ -121,16 +121,16 @@ int image_remove_expired(struct op *op, const char *step, const char *project, c
 int image_has_expired(struct sql *sql, int64_t image, int64_t cache_days, bool *expired, struct error *err);
 
 /* ---- upload.c, aliases.c, keep.c, copies.c ---- */
-rpc_handler image_upload_handler(void);
-rpc_handler image_export_handler(void);
+Api_Images_UploadImage upload_image;
+Api_Images_ExportImage export_image;
 int image_register(struct rpc_call *call, const Covey__Internal__V1__RegisterImageRequest *request, Covey__V1__Operation **out, struct error *err);
-int image_delete(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+Api_Images_DeleteImage image_delete;
 void image_copies_bind(void); /* covey.internal.v1.Images and the operation kinds */
-int alias_list(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int alias_get(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int alias_create(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int alias_update(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int alias_rename(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int alias_delete(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
+Api_Images_ListImageAliases alias_list;
+Api_Images_GetImageAlias alias_get;
+Api_Images_CreateImageAlias alias_create;
+Api_Images_UpdateImageAlias alias_update;
+Api_Images_RenameImageAlias alias_rename;
+Api_Images_DeleteImageAlias alias_delete;
 
 #endif

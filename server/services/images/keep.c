@@ -1,14 +1,12 @@
-/*
- * The leader's operations "Downloading image" and "Deleting image": the record of a file that a member has, its
- * copies, and the end of both. Every step may be repeated by a next leader.
- */
+/* The leader's operations "Downloading image" and "Deleting image". The first records a file that a member holds and
+ * has it copied; the second removes record and files. A new leader may repeat any step. */
 #include "admission.h"
 #include "holders.h"
 
+#include "server/cluster/members.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/names.h"
 #include "server/core/base/project.h"
-#include "server/cluster/members.h"
 #include "server/core/events/events.h"
 #include <inttypes.h>
 #include <stdlib.h>
@@ -16,7 +14,7 @@
 
 /* ---- upload: record, then copies ---- */
 
-struct record {
+struct new_record {
     const Covey__Internal__V1__RegisterImageRequest *request;
     int64_t now;
 };
@@ -57,7 +55,7 @@ static int insert_parts(struct sql *sql, const Covey__Internal__V1__RegisterImag
 
 static int record_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct record *in = ud;
+    const struct new_record *in = ud;
     const Covey__Internal__V1__RegisterImageRequest *request = in->request;
     int64_t project = 0, taken = 0;
     if (project_using(sql, request->project, "features.images", &project, err) != STATUS_OK ||
@@ -82,7 +80,7 @@ static int record_write(struct sql *sql, void *ud, struct buf *result, struct er
         insert_parts(sql, request, project, sql_last_id(sql), err) != STATUS_OK) {
         return (int)err->code;
     }
-    /* Files are shared by projects: who holds one holds it for this record, too. */
+    /* Projects share files, so every member that holds the file holds it for the new record too. */
     return sql_exec(
         sql, err,
         "INSERT OR IGNORE INTO images_nodes (image_id, node_id) SELECT i.id, n.id FROM images AS i, nodes AS n"
@@ -91,23 +89,26 @@ static int record_write(struct sql *sql, void *ud, struct buf *result, struct er
         "si", request->fingerprint, request->member);
 }
 
-/* With the lock: row and file together. sql_last_id is of the image because nothing was inserted after it. */
+/* The caller holds IMAGE_LOCK, so that the row and the file change together. */
 static int record_locked(struct op *op, const char *step, const Covey__Internal__V1__RegisterImageRequest *request,
                          struct error *err)
 {
-    struct record in = {.request = request, .now = time_unix_ns()};
-    int status = image_file_fetch(request->fingerprint, request->member, NULL, 0,
-                                  err); /* still there? A deletion may have been quicker. */
-    status = status == STATUS_OK ? op_write(op, step, record_write, &in, NULL, err) : status;
+    struct new_record in = {.request = request, .now = time_unix_ns()};
+    /* A deletion may have removed the file meanwhile. */
+    int status = image_file_fetch(request->fingerprint, request->member, NULL, 0, err);
+    if (status == STATUS_OK) {
+        status = op_write(op, step, record_write, &in, NULL, err);
+    }
     if (status == STATUS_OK || status == STATUS_UNAVAILABLE || status == STATUS_UNKNOWN) {
         return status;
     }
     struct error ignored = ERROR_INIT;
     struct holders *holders = xcalloc(1, sizeof *holders);
     if (image_holders_read(request->fingerprint, holders, &ignored) == STATUS_OK && holders->records == 0) {
-        image_file_remove(request->fingerprint, request->member, &ignored); /* nobody's: a failure is only logged */
+        /* no record uses it; a failure is only logged */
+        image_file_remove(request->fingerprint, request->member, &ignored);
     } else if (ignored.code == STATUS_OK && !image_holds(holders, request->member)) {
-        image_hold(request->fingerprint, request->member, &ignored); /* the known image is on one more member now */
+        image_hold(request->fingerprint, request->member, &ignored); /* one more member holds the existing image */
     }
     if (ignored.code != STATUS_OK) {
         log_warn("image.orphan", "fingerprint=%.12s member=%" PRIu64 " error=\"%s\"", request->fingerprint,
@@ -177,13 +178,10 @@ int image_register(struct rpc_call *call, const Covey__Internal__V1__RegisterIma
     return op_create(call, &spec, out, err);
 }
 
-int image_record(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-                 void *ud)
+int image_record(struct rpc_call *call, const Covey__Internal__V1__RegisterImageRequest *request,
+                 Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    Covey__V1__Operation *operation = NULL;
-    int status = image_register(call, (const Covey__Internal__V1__RegisterImageRequest *)message, &operation, err);
-    *response = operation != NULL ? &operation->base : NULL;
-    return status;
+    return image_register(call, request, response, err);
 }
 
 /* ---- delete ---- */
@@ -221,7 +219,7 @@ static int removal_read(struct sql *sql, void *ud, struct error *err)
     return removal_find(sql, ud, &id, err);
 }
 
-/* The result is the list of members whose files go: a repeated step must know it after the rows went. */
+/* The result lists the members whose files are to be removed. A repeated step needs it after the rows are gone. */
 static int removal_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct removal *in = ud;
@@ -233,8 +231,10 @@ static int removal_write(struct sql *sql, void *ud, struct buf *result, struct e
     while (in->last && sql_next(s)) {
         buf_printf(result, "%" PRId64 " ", sql_int(s, 0));
     }
-    int status = sql_done(s, err);
-    return status == STATUS_OK ? sql_exec(sql, err, "DELETE FROM images WHERE id = ?1", "i", id) : status;
+    if (sql_done(s, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "DELETE FROM images WHERE id = ?1", "i", id);
 }
 
 static int holders_online(const char *fingerprint, struct error *err)
@@ -263,15 +263,14 @@ static int delete_locked(struct op *op, const char *step, struct removal *in, st
     if (status == STATUS_OK && in->last) {
         status = holders_online(in->fingerprint, err);
     }
-    if (status == STATUS_OK ||
-        status == STATUS_NOT_FOUND) { /* not found: unless this operation itself removed the rows before */
+    if (status == STATUS_OK || status == STATUS_NOT_FOUND) { /* this operation may have removed the rows earlier */
         status = op_write(op, step, removal_write, in, &members, err);
     }
     for (char *at = members.data; status == STATUS_OK && at != NULL && *at != '\0';) {
         uint64_t member = strtoull(at, &at, 10);
         struct holders *now = xcalloc(1, sizeof *now);
         status = image_holders_read(in->fingerprint, now, err);
-        if (status == STATUS_OK && now->records == 0) { /* after an interruption it may have been uploaded again */
+        if (status == STATUS_OK && now->records == 0) { /* it may have been uploaded again since */
             status = image_file_remove(in->fingerprint, member, err);
             gone = true;
         }
@@ -329,10 +328,9 @@ static int delete_run(struct op *op, struct error *err)
 static const struct op_kind delete_kind = {
     .type = KIND_IMAGE_DELETE, .description = "Deleting image", .class = OP_TASK, .run = delete_run};
 
-int image_delete(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-                 void *ud)
+int image_delete(struct rpc_call *call, const Covey__V1__DeleteImageRequest *request, Covey__V1__Operation **response,
+                 struct error *err, void *ud)
 {
-    const Covey__V1__DeleteImageRequest *request = (const Covey__V1__DeleteImageRequest *)message;
     struct removal in = {
         .arena = rpc_arena(call), .project = project_or_default(request->project), .fingerprint = request->fingerprint};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, removal_read, &in, NULL, err);
@@ -346,10 +344,7 @@ int image_delete(struct rpc_call *call, const ProtobufCMessage *message, Protobu
         arena_printf(in.arena, "{\"images\":[\"%s\"]}", image_url(in.arena, "images", full.fingerprint, in.project));
     struct op_spec spec = {
         .kind = &delete_kind, .project = in.project, .resources_json = resources, .request = &full.base};
-    Covey__V1__Operation *operation = NULL;
-    status = op_create(call, &spec, &operation, err);
-    *response = operation != NULL ? &operation->base : NULL;
-    return status;
+    return op_create(call, &spec, response, err);
 }
 
 void image_keep_register(void)

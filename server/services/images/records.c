@@ -83,7 +83,7 @@ int image_check_property_count(struct sql *sql, int64_t image, struct error *err
         count <= IMAGE_PROPERTIES_COUNT_MAX) {
         return (int)err->code;
     }
-    return error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d properties of an image", IMAGE_PROPERTIES_COUNT_MAX);
+    return error_set(err, STATUS_RESOURCE_EXHAUSTED, "An image cannot have more than %d properties", IMAGE_PROPERTIES_COUNT_MAX);
 }
 
 int image_store_property(struct sql *sql, int64_t image, const char *key, const char *value, struct error *err)
@@ -104,7 +104,7 @@ int image_alias_check(const char *name, const char *description, struct error *e
         return error_set(err, STATUS_INVALID_ARGUMENT, "Alias names may not contain control characters");
     }
     if (strlen(name) > IMAGE_ALIAS_BYTES_MAX || strlen(description) > IMAGE_TEXT_BYTES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid alias \"%.64s\": a name of at most %d bytes, a description of at most %d", name, IMAGE_ALIAS_BYTES_MAX,
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid alias \"%.64s\": the name must be at most %d bytes, and the description at most %d", name, IMAGE_ALIAS_BYTES_MAX,
             IMAGE_TEXT_BYTES_MAX);
     }
     return STATUS_OK;

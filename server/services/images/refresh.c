@@ -1,5 +1,5 @@
-/* Images that are kept up to date, and those that go by themselves. Both are operations of the leader over all projects, begun when something is due and
- * there is something to do: an idle cluster writes nothing. One image's failure does not keep the others from their turn. */
+/* Updates and expires images. Both are operations of the leader over all projects. They start only when there is an
+ * image to work on, so an idle cluster writes nothing. A failure with one image does not stop the others. */
 #include "images.h"
 
 #include "server/cluster/members.h"
@@ -15,24 +15,24 @@
 enum { HOUR_MS = 3600 * 1000, WAIT_PAUSE_MS = 100 };
 #define DAY_NS (INT64_C(24) * 3600 * 1000000000)
 
-struct named {
+struct image_name {
     char *project, *fingerprint;
 };
-struct list {
+struct image_list {
     struct arena *arena;
     int64_t now_ns, cache_days;
-    struct named *items;
+    struct image_name *items;
     size_t count;
 };
 
-static int read_named(struct sql_stmt *s, struct list *out, struct error *err)
+static int read_named(struct sql_stmt *s, struct image_list *out, struct error *err)
 {
     out->items = NULL;
     out->count = 0;
     while (sql_next(s)) {
         out->items = arena_grow(out->arena, out->items, out->count, sizeof *out->items);
         out->items[out->count++] =
-            (struct named){arena_strdup(out->arena, sql_text(s, 0)), arena_strdup(out->arena, sql_text(s, 1))};
+            (struct image_name){arena_strdup(out->arena, sql_text(s, 0)), arena_strdup(out->arena, sql_text(s, 1))};
     }
     return sql_done(s, err);
 }
@@ -53,7 +53,8 @@ static int read_updatable(struct sql *sql, void *ud, struct error *err)
                       ud, err);
 }
 
-/* Cached ones that no instance was made of for so long, and those whose own time is over; not what was over before it came. */
+/* Cached images that no instance has been created from for too long, and images past their expiry date. A date that had
+ * already passed at the upload does not count. */
 #define EXPIRED_IMAGES                                                                                                 \
     " FROM images JOIN projects ON projects.id = images.project_id"                                                    \
     " LEFT JOIN projects_config AS own ON own.project_id = images.project_id"                                          \
@@ -65,7 +66,7 @@ static int read_updatable(struct sql *sql, void *ud, struct error *err)
 
 static int read_expired(struct sql *sql, void *ud, struct error *err)
 {
-    struct list *in = ud;
+    struct image_list *in = ud;
     return read_named(sql_query(sql, "SELECT projects.name, fingerprint" EXPIRED_IMAGES " ORDER BY images.id", "iii",
                                 in->now_ns, in->cache_days, DAY_NS),
                       ud, err);
@@ -80,56 +81,55 @@ int image_has_expired(struct sql *sql, int64_t image, int64_t cache_days, bool *
     return status;
 }
 
-static void prepare_list(struct list *out, struct arena *arena)
+static void prepare_list(struct image_list *out, struct arena *arena)
 {
-    *out =
-        (struct list){.arena = arena, .now_ns = time_unix_ns(), .cache_days = config_int("images.remote_cache_expiry")};
+    *out = (struct image_list){
+        .arena = arena, .now_ns = time_unix_ns(), .cache_days = config_int("images.remote_cache_expiry")};
 }
 
 /* ---- one image ---- */
 
-struct change {
+struct image_replacement {
     struct arena *arena;
     const char *project, *fingerprint;
-    const char *next; /* fingerprint of the newer one */
+    const char *next; /* the fingerprint of the newer image */
     Covey__V1__Image *image;
 };
 
 static int read_image(struct sql *sql, void *ud, struct error *err)
 {
-    struct change *in = ud;
+    struct image_replacement *in = ud;
     int64_t project = 0, id = 0;
-    int status = project_using(sql, in->project, "features.images", &project, err);
-    status = status == STATUS_OK ? image_row_find(sql, project, in->fingerprint, false, &id, err) : status;
-    return status == STATUS_OK ? image_load(sql, id, &in->image, in->arena, err) : status;
+    if (project_using(sql, in->project, "features.images", &project, err) != STATUS_OK ||
+        image_row_find(sql, project, in->fingerprint, false, &id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return image_load(sql, id, &in->image, in->arena, err);
 }
 
-/* The newer image takes the place of the former one. If the project had it already as a user's copy, it does not become
- * a cached image, nor one that is updated, and so removed, because of a cached one. */
+/* The newer image replaces the former one. If a user had already copied the newer image to the project, it inherits
+ * neither `cached` nor `auto_update` from a cached image, since either could get it removed. */
 static int change_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct change *in = ud;
+    const struct image_replacement *in = ud;
     int64_t project = 0, former = 0, next = 0;
-    int status = project_using(sql, in->project, "features.images", &project, err);
-    status = status == STATUS_OK ? image_row_find(sql, project, in->fingerprint, false, &former, err) : status;
-    status = status == STATUS_OK ? image_row_find(sql, project, in->next, false, &next, err) : status;
-    status = status == STATUS_OK
-                 ? sql_exec(sql, err, "UPDATE images_aliases SET image_id = ?2 WHERE image_id = ?1", "ii", former, next)
-                 : status;
-    status = status == STATUS_OK
-                 ? sql_exec(sql, err,
-                            "UPDATE images SET cached = images.cached AND f.cached,"
-                            " auto_update = images.auto_update OR (f.auto_update AND (images.cached OR NOT f.cached)),"
-                            " last_use_date = max(images.last_use_date, f.last_use_date)"
-                            " FROM (SELECT * FROM images WHERE id = ?1) AS f WHERE images.id = ?2",
-                            "ii", former, next)
-                 : status;
-    return status == STATUS_OK
-               ? sql_exec(sql, err,
-                          "INSERT OR IGNORE INTO images_source (image_id, server, protocol, certificate, alias)"
-                          " SELECT ?2, server, protocol, certificate, alias FROM images_source WHERE image_id = ?1",
-                          "ii", former, next)
-               : status;
+    if (project_using(sql, in->project, "features.images", &project, err) != STATUS_OK ||
+        image_row_find(sql, project, in->fingerprint, false, &former, err) != STATUS_OK ||
+        image_row_find(sql, project, in->next, false, &next, err) != STATUS_OK ||
+        sql_exec(sql, err, "UPDATE images_aliases SET image_id = ?2 WHERE image_id = ?1", "ii", former, next) !=
+            STATUS_OK ||
+        sql_exec(sql, err,
+                 "UPDATE images SET cached = images.cached AND f.cached,"
+                 " auto_update = images.auto_update OR (f.auto_update AND (images.cached OR NOT f.cached)),"
+                 " last_use_date = max(images.last_use_date, f.last_use_date)"
+                 " FROM (SELECT * FROM images WHERE id = ?1) AS f WHERE images.id = ?2",
+                 "ii", former, next) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err,
+                    "INSERT OR IGNORE INTO images_source (image_id, server, protocol, certificate, alias)"
+                    " SELECT ?2, server, protocol, certificate, alias FROM images_source WHERE image_id = ?1",
+                    "ii", former, next);
 }
 
 static Covey__V1__ImageSource *source_of(const Covey__V1__ImageUpdateSource *from, struct arena *arena)
@@ -144,7 +144,7 @@ static Covey__V1__ImageSource *source_of(const Covey__V1__ImageUpdateSource *fro
     return out;
 }
 
-/* What the record of the newer one gets of the former one's. */
+/* Sets the options that the newer image inherits from the former one. */
 static void keep_options(const Covey__V1__Image *image, Covey__V1__CreateImageRequest *out, struct arena *arena)
 {
     Covey__V1__StringList *profiles = arena_alloc(arena, sizeof *profiles);
@@ -169,7 +169,7 @@ static void make_step(char out[17], const char *project, const char *fingerprint
 static int update_one(struct op *op, const char *project, const char *fingerprint, bool *updated, struct error *err)
 {
     struct arena *arena = op_arena(op);
-    struct change change = {.arena = arena, .project = project, .fingerprint = fingerprint};
+    struct image_replacement change = {.arena = arena, .project = project, .fingerprint = fingerprint};
     char step[17], next[65], write[32], removal[32];
     uint64_t holder = 0;
     int64_t records = 0;
@@ -180,7 +180,7 @@ static int update_one(struct op *op, const char *project, const char *fingerprin
     }
     if (change.image->update_source == NULL) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "The image was not fetched by a name: nothing tells whether there is a newer one");
+                         "The image cannot be refreshed: it was not downloaded by an alias");
     }
     if ((status = image_holder(fingerprint, &holder, &records, err)) != STATUS_OK) {
         return status;
@@ -200,13 +200,13 @@ static int update_one(struct op *op, const char *project, const char *fingerprin
     change.next = next;
     snprintf(write, sizeof write, "change-%s", step);
     snprintf(removal, sizeof removal, "remove-%s", step);
-    status = op_write(op, write, change_write, &change, NULL, err);
-    *updated = status == STATUS_OK;
-    if (*updated) {
-        events_lifecycle("image-refreshed", image_url(arena, "images", fingerprint, project), project, op_requestor(op),
-                         NULL, NULL);
+    if (op_write(op, write, change_write, &change, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status == STATUS_OK ? image_remove(op, removal, project, fingerprint, err) : status;
+    *updated = true;
+    events_lifecycle("image-refreshed", image_url(arena, "images", fingerprint, project), project, op_requestor(op),
+                     NULL, NULL);
+    return image_remove(op, removal, project, fingerprint, err);
 }
 
 /* ---- on request ---- */
@@ -230,14 +230,12 @@ static const struct op_kind refresh_kind = {.type = KIND_IMAGE_REFRESH,
                                             .may_cancel = true,
                                             .run = refresh_run};
 
-int image_refresh(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+int image_refresh(struct rpc_call *call, const Covey__V1__RefreshImageRequest *request, Covey__V1__Operation **response,
                   struct error *err, void *ud)
 {
-    const Covey__V1__RefreshImageRequest *request = (const Covey__V1__RefreshImageRequest *)message;
-    struct change in = {
+    struct image_replacement in = {
         .arena = rpc_arena(call), .project = project_or_default(request->project), .fingerprint = request->fingerprint};
     Covey__V1__RefreshImageRequest full = COVEY__V1__REFRESH_IMAGE_REQUEST__INIT;
-    Covey__V1__Operation *operation = NULL;
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_image, &in, NULL, err);
     if (status != STATUS_OK) {
         return status;
@@ -248,17 +246,16 @@ int image_refresh(struct rpc_call *call, const ProtobufCMessage *message, Protob
         arena_printf(in.arena, "{\"images\":[\"%s\"]}", image_url(in.arena, "images", full.fingerprint, in.project));
     struct op_spec spec = {
         .kind = &refresh_kind, .project = in.project, .resources_json = resources, .request = &full.base};
-    status = op_create(call, &spec, &operation, err);
-    *response = operation != NULL ? &operation->base : NULL;
-    return status;
+    return op_create(call, &spec, response, err);
 }
 
 /* ---- all that are due ---- */
 
-static int for_each(struct op *op, db_read_fn find,
-                    int (*work)(struct op *op, const struct named *image, struct error *err), struct error *err)
+static int for_each_image(struct op *op, db_read_fn find,
+                          int (*work)(struct op *op, const struct image_name *image, struct error *err),
+                          struct error *err)
 {
-    struct list list;
+    struct image_list list;
     prepare_list(&list, op_arena(op));
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, find, &list, NULL, err);
     for (size_t i = 0; i < list.count && status == STATUS_OK && !op_cancelled(op); i++) {
@@ -276,13 +273,13 @@ static int for_each(struct op *op, db_read_fn find,
     return status;
 }
 
-static int update_due(struct op *op, const struct named *image, struct error *err)
+static int update_due(struct op *op, const struct image_name *image, struct error *err)
 {
     bool updated = false;
     return update_one(op, image->project, image->fingerprint, &updated, err);
 }
 
-static int remove_due(struct op *op, const struct named *image, struct error *err)
+static int remove_due(struct op *op, const struct image_name *image, struct error *err)
 {
     char suffix[17], step[32];
     make_step(suffix, image->project, image->fingerprint);
@@ -292,12 +289,12 @@ static int remove_due(struct op *op, const struct named *image, struct error *er
 
 static int update_run(struct op *op, struct error *err)
 {
-    return for_each(op, read_updatable, update_due, err);
+    return for_each_image(op, read_updatable, update_due, err);
 }
 
 static int expire_run(struct op *op, struct error *err)
 {
-    return for_each(op, read_expired, remove_due, err);
+    return for_each_image(op, read_expired, remove_due, err);
 }
 
 static const struct op_kind update_kind = {.type = KIND_IMAGES_UPDATE,
@@ -319,27 +316,27 @@ static int count_running(struct sql *sql, const struct op_kind *kind, const char
                        (int64_t)kind->type, (int64_t)OP_PENDING, (int64_t)OP_RUNNING, but);
 }
 
-static int alone(struct sql *sql, void *ud, const char *uuid, struct error *err)
+static int check_not_running(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     int64_t running = 0;
     const int status = count_running(sql, ud, uuid, &running, err);
-    return status == STATUS_OK && running > 0 ? error_set(err, STATUS_ALREADY_EXISTS, "It runs already") : status;
+    return status == STATUS_OK && running > 0
+               ? error_set(err, STATUS_ALREADY_EXISTS, "The operation is already running")
+               : status;
 }
 
-static int begin(struct rpc_call *call, const struct op_kind *kind, struct error *err)
+static int start_operation(struct rpc_call *call, const struct op_kind *kind, struct error *err)
 {
-    struct op_spec spec = {.kind = kind, .prepare = alone, .ud = (void *)(uintptr_t)kind};
+    struct op_spec spec = {.kind = kind, .prepare = check_not_running, .ud = (void *)(uintptr_t)kind};
     Covey__V1__Operation *operation = NULL;
     const int status = op_create(call, &spec, &operation, err);
     return status == STATUS_ALREADY_EXISTS ? STATUS_OK : status;
 }
 
-int image_maintain(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                   struct error *err, void *ud)
+int image_maintain(struct rpc_call *call, const Covey__Internal__V1__MaintainImagesRequest *request,
+                   Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__MaintainImagesRequest *request =
-        (const Covey__Internal__V1__MaintainImagesRequest *)message;
-    return begin(call, request->expire ? &expire_kind : &update_kind, err);
+    return start_operation(call, request->expire ? &expire_kind : &update_kind, err);
 }
 
 static int read_running(struct sql *sql, void *ud, struct error *err)
@@ -347,11 +344,11 @@ static int read_running(struct sql *sql, void *ud, struct error *err)
     return count_running(sql, &update_kind, "", ud, err);
 }
 
-int images_refresh_all(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+int images_refresh_all(struct rpc_call *call, const Covey__V1__Empty *request, Covey__V1__Empty **response,
                        struct error *err, void *ud)
 {
     int64_t running = 1;
-    int status = begin(call, &update_kind, err);
+    int status = start_operation(call, &update_kind, err);
     while (status == STATUS_OK && running > 0 && !rpc_call_cancelled(call) && background_pause(WAIT_PAUSE_MS)) {
         status = daemon_read(the_daemon, DB_LOCAL, read_running, &running, NULL, err);
     }
@@ -367,7 +364,7 @@ static void start_maintenance(bool expire)
     struct error err = ERROR_INIT;
     ProtobufCMessage *response = NULL;
     Covey__Internal__V1__MaintainImagesRequest request = COVEY__INTERNAL__V1__MAINTAIN_IMAGES_REQUEST__INIT;
-    struct list list;
+    struct image_list list;
     arena_init(&arena);
     prepare_list(&list, &arena);
     request.expire = expire;

@@ -1,11 +1,12 @@
-/* Images of other servers. The leader decides which member asks and keeps the file; that member does so (server/agent/images/download.c), the others get their copies
- * from it. What is here already is not fetched again, whichever project has it. In operations; every step may be repeated. */
+/* Images of other servers. The leader chooses the member that downloads and holds the file
+ * (server/agent/images/download.c); other members copy it from there. A file that any project already has is not
+ * downloaded again. This runs in operations, and every step can be repeated. */
 #include "admission.h"
 
+#include "server/cluster/members.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/names.h"
 #include "server/core/base/project.h"
-#include "server/cluster/members.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -24,8 +25,8 @@ int image_source_check(const Covey__V1__ImageSource *source, struct error *err)
     const bool url = strcmp(source->type, "url") == 0;
     const char *protocol = protocol_of(source), *server = url ? source->url : source->server;
     if (!str_empty(source->mode) && strcmp(source->mode, "pull") != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid mode \"%.64s\" of an image of another server",
-                         source->mode);
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Invalid mode \"%.64s\": an image from another server needs \"pull\"", source->mode);
     }
     if (!str_empty(source->image_type) && strcmp(source->image_type, "container") != 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid image type \"%.32s\": only \"container\" is supported",
@@ -50,7 +51,7 @@ static const char *name_of(const Covey__V1__ImageSource *source)
     return !str_empty(source->fingerprint) ? source->fingerprint : source->alias;
 }
 
-static char *configured(const struct view *view, const char *key, struct arena *arena)
+static char *copy_config(const struct view *view, const char *key, struct arena *arena)
 {
     const char *value = view_config(view, key);
     return arena_strdup(arena, value != NULL ? value : "");
@@ -65,8 +66,8 @@ Covey__Internal__V1__RemoteServer *image_server(const Covey__V1__ImageSource *so
     out->url = url ? source->url : source->server;
     out->protocol = url ? "direct" : protocol_of(source);
     out->certificate = source->certificate;
-    out->proxy = configured(view, "core.proxy_https", arena);
-    out->proxy_ignore = configured(view, "core.proxy_ignore_hosts", arena);
+    out->proxy = copy_config(view, "core.proxy_https", arena);
+    out->proxy_ignore = copy_config(view, "core.proxy_ignore_hosts", arena);
     view_unref(view);
     return out;
 }
@@ -92,16 +93,16 @@ int image_resolve(struct op *op, const char *project, const Covey__V1__ImageSour
     return status == STATUS_OK ? STATUS_OK : error_prefix(err, "Failed getting remote image info");
 }
 
-/* ---- what is here ---- */
+/* ---- local images ---- */
 
-struct lookup {
+struct local_lookup {
     const struct image_wish *wish;
-    const char *fingerprint; /* NULL: by the name that it was fetched by */
-    char found[65];          /* "" = the project has none */
+    const char *fingerprint; /* NULL: search by the name that the image was downloaded by */
+    char found[65];          /* "" if the project has no such image */
 };
 
-/* Of those that came by the same name and are kept up to date, the newest one. */
-static int read_cached(struct sql *sql, int64_t project, struct lookup *in, struct error *err)
+/* Finds the newest image that was downloaded by the same name and is updated automatically. */
+static int read_cached(struct sql *sql, int64_t project, struct local_lookup *in, struct error *err)
 {
     const Covey__V1__ImageSource *source = in->wish->source;
     bool known = false;
@@ -120,17 +121,20 @@ static int read_cached(struct sql *sql, int64_t project, struct lookup *in, stru
     return sql_done(s, err);
 }
 
-static int read_here(struct sql *sql, void *ud, struct error *err)
+static int read_local(struct sql *sql, void *ud, struct error *err)
 {
-    struct lookup *in = ud;
+    struct local_lookup *in = ud;
     int64_t project = 0, count = 0;
-    int status = project_using(sql, in->wish->project, "features.images", &project, err);
     in->found[0] = '\0';
-    if (status != STATUS_OK || in->fingerprint == NULL) {
-        return status == STATUS_OK ? read_cached(sql, project, in, err) : status;
+    if (project_using(sql, in->wish->project, "features.images", &project, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    status = sql_get_int(sql, &count, err, "SELECT count(*) FROM images WHERE project_id = ?1 AND fingerprint = ?2",
-                         "is", project, in->fingerprint);
+    if (in->fingerprint == NULL) {
+        return read_cached(sql, project, in, err);
+    }
+    const int status =
+        sql_get_int(sql, &count, err, "SELECT count(*) FROM images WHERE project_id = ?1 AND fingerprint = ?2", "is",
+                    project, in->fingerprint);
     if (status == STATUS_OK && count > 0) {
         snprintf(in->found, sizeof in->found, "%s", in->fingerprint);
     }
@@ -161,16 +165,18 @@ struct adoption {
     const Covey__V1__ImageUpdateSource *source;
 };
 
-/* The project has the image already: it gets what was asked for, and stays when it was only cached. */
+/* The project already has the image. Applies the request's options to it, and keeps it even if it was only cached. */
 static int adopt_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct adoption *in = ud;
     const Covey__V1__CreateImageRequest *options = in->wish->options;
     int64_t project = 0, image = 0;
-    int status = project_using(sql, in->wish->project, "features.images", &project, err);
-    status = status == STATUS_OK ? image_row_find(sql, project, in->fingerprint, false, &image, err) : status;
-    if (status != STATUS_OK || options == NULL) {
-        return status;
+    if (project_using(sql, in->wish->project, "features.images", &project, err) != STATUS_OK ||
+        image_row_find(sql, project, in->fingerprint, false, &image, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (options == NULL) {
+        return STATUS_OK;
     }
     const struct image_admission admission = image_admission_of(options);
     if (image_admit(sql, &admission, err) != STATUS_OK ||
@@ -178,28 +184,33 @@ static int adopt_write(struct sql *sql, void *ud, struct buf *result, struct err
                                                            admission.profile_count, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    status = sql_exec(
-        sql, err, "UPDATE images SET cached = 0, public = public OR ?2, auto_update = auto_update OR ?3 WHERE id = ?1",
-        "ioo", image, options->public_, options->auto_update && in->source != NULL);
-    status = status == STATUS_OK ? image_store_source(sql, image, in->source, err) : status;
+    if (sql_exec(sql, err,
+                 "UPDATE images SET cached = 0, public = public OR ?2, auto_update = auto_update OR ?3 WHERE id = ?1",
+                 "ioo", image, options->public_, options->auto_update && in->source != NULL) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = image_store_source(sql, image, in->source, err);
     for (size_t i = 0; i < options->n_properties && status == STATUS_OK; i++) {
         status = image_store_property(sql, image, options->properties[i]->key, options->properties[i]->value, err);
     }
     for (size_t i = 0; i < options->n_aliases && status == STATUS_OK; i++) {
         const char *name = options->aliases[i]->name;
-        int64_t own = 0; /* an earlier run has recorded the image with it */
+        int64_t own = 0; /* an earlier run may have created the alias */
         status = sql_get_int(sql, &own, err, "SELECT count(*) FROM images_aliases WHERE name = ?1 AND image_id = ?2",
                              "si", name, image);
         if (status == STATUS_OK && own == 0) {
             status = image_alias_insert(sql, project, image, name, options->aliases[i]->description, err);
         }
     }
-    return status == STATUS_OK ? image_check_property_count(sql, image, err) : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return image_check_property_count(sql, image, err);
 }
 
 typedef Covey__Internal__V1__RegisterImageRequest__PropertiesEntry Property;
 
-/* `out->properties` has room for it. */
+/* The caller has allocated space for it in `out->properties`. */
 static void set_property(Covey__Internal__V1__RegisterImageRequest *out, char *key, char *value, struct arena *arena)
 {
     for (size_t i = 0; i < out->n_properties; i++) {
@@ -215,10 +226,10 @@ static void set_property(Covey__Internal__V1__RegisterImageRequest *out, char *k
     out->properties[out->n_properties++] = entry;
 }
 
-/* `told`: by the other server; `made`: what the file itself says, of an image that came from there. */
-static int describe(struct op *op, const struct image_wish *wish, const Covey__Internal__V1__ImageFacts *told,
-                    const Covey__Internal__V1__ImageFacts *made, Covey__Internal__V1__RegisterImageRequest *out,
-                    struct error *err)
+/* `told` is what the other server reported; `made` was read from the downloaded file. */
+static int build_record(struct op *op, const struct image_wish *wish, const Covey__Internal__V1__ImageFacts *told,
+                        const Covey__Internal__V1__ImageFacts *made, Covey__Internal__V1__RegisterImageRequest *out,
+                        struct error *err)
 {
     const Covey__V1__CreateImageRequest *options = wish->options;
     const Covey__Internal__V1__ImageFacts *from = told->n_properties > 0 ? told : made;
@@ -257,7 +268,7 @@ static int describe(struct op *op, const struct image_wish *wish, const Covey__I
     return STATUS_OK;
 }
 
-/* What a later look at the same name needs; NULL when the name is a fingerprint, or works once only. */
+/* Returns what an update needs to resolve the name again, or NULL if the name is a fingerprint or works only once. */
 static Covey__V1__ImageUpdateSource *update_source(const struct image_wish *wish, const char *fingerprint,
                                                    struct arena *arena)
 {
@@ -287,7 +298,7 @@ static int read_admitted(struct sql *sql, void *ud, struct error *err)
     return image_admit(sql, ud, err);
 }
 
-/* By what the other server says about the image, so that one that would be refused is not downloaded. */
+/* Uses what the other server reported, so that an image that would be refused is not downloaded. */
 static int admit_download(const struct image_wish *wish, const Covey__Internal__V1__ImageFacts *told, struct error *err)
 {
     struct image_admission admission = {.project = wish->project,
@@ -301,12 +312,12 @@ static int admit_download(const struct image_wish *wish, const Covey__Internal__
     return daemon_read(the_daemon, DB_LINEARIZABLE, read_admitted, &admission, NULL, err);
 }
 
-/* With the lock of this download. */
-static int bring_locked(struct op *op, const struct image_wish *wish, const Covey__Internal__V1__RemoteImage *remote,
-                        struct error *err)
+/* The caller holds the lock of this download. */
+static int download_locked(struct op *op, const struct image_wish *wish, const Covey__Internal__V1__RemoteImage *remote,
+                           struct error *err)
 {
     struct arena *arena = op_arena(op);
-    struct lookup here = {.wish = wish, .fingerprint = remote->facts->fingerprint};
+    struct local_lookup here = {.wish = wish, .fingerprint = remote->facts->fingerprint};
     struct adoption adoption = {
         .wish = wish, .fingerprint = here.fingerprint, .source = update_source(wish, here.fingerprint, arena)};
     Covey__Internal__V1__DownloadImageRequest request = COVEY__INTERNAL__V1__DOWNLOAD_IMAGE_REQUEST__INIT;
@@ -315,31 +326,29 @@ static int bring_locked(struct op *op, const struct image_wish *wish, const Cove
     char step[32];
     uint64_t holder = 0;
     int64_t records = 0;
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_here, &here, NULL, err);
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_local, &here, NULL, err);
     if (status != STATUS_OK || here.found[0] != '\0') {
         op_set_metadata(op, "fingerprint", json_string(here.fingerprint));
-        if (wish->step != NULL) { /* a look for a newer one: there is none, or it takes over what the former one had */
+        /* In an update, the caller transfers the options of the former image. */
+        if (status != STATUS_OK || wish->step != NULL) {
             return status;
         }
-        return status == STATUS_OK ? op_write(op, step_of(wish, "adopt", step), adopt_write, &adoption, NULL, err)
-                                   : status;
+        return op_write(op, step_of(wish, "adopt", step), adopt_write, &adoption, NULL, err);
     }
     if (admit_download(wish, remote->facts, err) != STATUS_OK) {
         return (int)err->code;
     }
-    status = image_holder(here.fingerprint, &holder, &records,
-                          err); /* of another project: that member only tells what it has */
-    if (status != STATUS_OK) {
-        return status;
+    /* If another project has the image, its holder only reads the file and downloads nothing. */
+    if (image_holder(here.fingerprint, &holder, &records, err) != STATUS_OK) {
+        return (int)err->code;
     }
     holder = holder != 0 ? holder : wish->member;
     request.server = image_server(wish->source, arena);
     request.image = (Covey__Internal__V1__RemoteImage *)(uintptr_t)remote;
     const struct image_work work = {.method = "DownloadImage", .label = "rootfs", .size = remote->facts->size};
-    status = image_make(op, holder, &work, &request.base, &made, err);
-    status = status == STATUS_OK ? describe(op, wish, remote->facts, made, &record, err) : status;
-    if (status != STATUS_OK) {
-        return status;
+    if (image_make(op, holder, &work, &request.base, &made, err) != STATUS_OK ||
+        build_record(op, wish, remote->facts, made, &record, err) != STATUS_OK) {
+        return (int)err->code;
     }
     record.member = holder;
     record.source = (Covey__V1__ImageUpdateSource *)(uintptr_t)adoption.source;
@@ -350,10 +359,10 @@ static int bring_locked(struct op *op, const struct image_wish *wish, const Cove
 
 int image_bring(struct op *op, const struct image_wish *wish, char fingerprint[65], struct error *err)
 {
-    struct lookup cached = {.wish = wish};
+    struct local_lookup cached = {.wish = wish};
     Covey__Internal__V1__RemoteImage *remote = NULL;
     if (wish->cached && str_empty(wish->source->secret) && keeps_up_to_date(wish->project)) {
-        int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_here, &cached, NULL, err);
+        int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_local, &cached, NULL, err);
         if (status != STATUS_OK || cached.found[0] != '\0') {
             memcpy(fingerprint, cached.found, sizeof cached.found);
             return status;
@@ -364,7 +373,7 @@ int image_bring(struct op *op, const struct image_wish *wish, char fingerprint[6
         return status;
     }
     snprintf(fingerprint, 65, "%s", remote->facts->fingerprint);
-    /* Who wants the same image meanwhile waits for it. */
+    /* Other operations that need the same image wait here. */
     while ((status = name_lock(LOCK_NOUN, fingerprint, err)) == STATUS_UNAVAILABLE && !op_cancelled(op) &&
            daemon_leads(the_daemon)) {
         *err = (struct error)ERROR_INIT;
@@ -372,7 +381,7 @@ int image_bring(struct op *op, const struct image_wish *wish, char fingerprint[6
     if (status != STATUS_OK) {
         return status;
     }
-    status = bring_locked(op, wish, remote, err);
+    status = download_locked(op, wish, remote, err);
     name_unlock(LOCK_NOUN, fingerprint);
     return status;
 }

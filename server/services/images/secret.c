@@ -1,24 +1,25 @@
-/* Images for those who have no certificate here: a secret opens one image for one export, or lets one image be uploaded. Each is a token with an operation,
- * which shows it to whoever made it; the database keeps its hash. Also the other side: sending an image to a server that has given such a secret. */
+/* Image access for untrusted clients: a secret allows one export or one upload of one image. Each secret is a token
+ * whose operation shows it to its creator; the database stores its hash. This file also sends an image to another
+ * server that has issued such a secret. */
 #include "admission.h"
 
-#include "server/core/base/project.h"
 #include "server/cluster/members.h"
+#include "server/core/base/project.h"
 #include "server/core/events/events.h"
 #include "server/core/operations/tokens.h"
 #include <stdlib.h>
 #include <string.h>
 
-#define SECRET_LIFE_NS (INT64_C(24) * 3600 * 1000000000) /* for an image that waits for others to be copied */
+#define SECRET_LIFE_NS (INT64_C(24) * 3600 * 1000000000) /* an image may have to wait while others are copied */
 
 static const struct op_kind export_kind = {
     .type = KIND_IMAGE_SECRET, .description = "Image download token", .class = OP_TOKEN, .may_cancel = true};
 static const struct op_kind upload_kind = {
     .type = KIND_IMAGE_UPLOAD_SECRET, .description = "Image upload token", .class = OP_TOKEN, .may_cancel = true};
 
-/* ---- giving one ---- */
+/* ---- issuing a secret ---- */
 
-struct giving {
+struct new_secret {
     struct arena *arena;
     const char *project, *prefix, *secret, *options;
     enum token_kind kind;
@@ -26,7 +27,7 @@ struct giving {
     char fingerprint[65];
 };
 
-static int find_image(struct sql *sql, struct giving *in, struct error *err)
+static int find_image(struct sql *sql, struct new_secret *in, struct error *err)
 {
     int64_t project = 0, id = 0;
     Covey__V1__Image *image = NULL;
@@ -37,12 +38,12 @@ static int find_image(struct sql *sql, struct giving *in, struct error *err)
     if (status != STATUS_OK) {
         return status;
     }
-    status = image_row_find(sql, project, in->prefix, false, &id, err);
-    status = status == STATUS_OK ? image_load(sql, id, &image, in->arena, err) : status;
-    if (status == STATUS_OK) {
-        snprintf(in->fingerprint, sizeof in->fingerprint, "%s", image->fingerprint);
+    if (image_row_find(sql, project, in->prefix, false, &id, err) != STATUS_OK ||
+        image_load(sql, id, &image, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status;
+    snprintf(in->fingerprint, sizeof in->fingerprint, "%s", image->fingerprint);
+    return STATUS_OK;
 }
 
 static int read_image(struct sql *sql, void *ud, struct error *err)
@@ -50,17 +51,18 @@ static int read_image(struct sql *sql, void *ud, struct error *err)
     return find_image(sql, ud, err);
 }
 
-static int give_write(struct sql *sql, void *ud, const char *uuid, struct error *err)
+static int write_secret(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
-    struct giving *in = ud;
-    const int status = find_image(sql, in, err);
-    return status == STATUS_OK ? token_insert(sql, uuid, in->kind, in->fingerprint, in->secret,
-                                              time_unix_ns() + SECRET_LIFE_NS, in->options, NULL, err)
-                               : status;
+    struct new_secret *in = ud;
+    if (find_image(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return token_insert(sql, uuid, in->kind, in->fingerprint, in->secret, time_unix_ns() + SECRET_LIFE_NS, in->options,
+                        NULL, err);
 }
 
-static int give(struct rpc_call *call, struct giving *in, const struct op_kind *kind, Covey__V1__Operation **out,
-                struct error *err)
+static int issue_secret(struct rpc_call *call, struct new_secret *in, const struct op_kind *kind,
+                        Covey__V1__Operation **out, struct error *err)
 {
     char secret[2 * TOKEN_SECRET_BYTES + 1];
     random_hex(secret, TOKEN_SECRET_BYTES);
@@ -72,7 +74,7 @@ static int give(struct rpc_call *call, struct giving *in, const struct op_kind *
                            .project = in->project,
                            .resources_json = in->kind == TOKEN_IMAGE_EXPORT ? resources : NULL,
                            .metadata_json = metadata,
-                           .prepare = give_write,
+                           .prepare = write_secret,
                            .ud = in};
     const int status = op_create(call, &spec, out, err);
     if (status == STATUS_OK) {
@@ -81,19 +83,17 @@ static int give(struct rpc_call *call, struct giving *in, const struct op_kind *
     return status;
 }
 
-int image_secret_create(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                        struct error *err, void *ud)
+int image_secret_create(struct rpc_call *call, const Covey__V1__CreateImageSecretRequest *request,
+                        Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    const Covey__V1__CreateImageSecretRequest *request = (const Covey__V1__CreateImageSecretRequest *)message;
-    struct giving in = {.arena = rpc_arena(call),
-                        .project = project_or_default(request->project),
-                        .prefix = request->fingerprint,
-                        .kind = TOKEN_IMAGE_EXPORT};
-    Covey__V1__Operation *operation = NULL;
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_image, &in, NULL, err);
-    status = status == STATUS_OK ? give(call, &in, &export_kind, &operation, err) : status;
-    *response = operation != NULL ? &operation->base : NULL;
-    return status;
+    struct new_secret in = {.arena = rpc_arena(call),
+                            .project = project_or_default(request->project),
+                            .prefix = request->fingerprint,
+                            .kind = TOKEN_IMAGE_EXPORT};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_image, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return issue_secret(call, &in, &export_kind, response, err);
 }
 
 int image_expect(struct rpc_call *call, const Covey__V1__CreateImageRequest *request, Covey__V1__Operation **out,
@@ -101,9 +101,10 @@ int image_expect(struct rpc_call *call, const Covey__V1__CreateImageRequest *req
 {
     struct buf options = {0};
     const char *fingerprint = request->source->fingerprint;
-    struct giving in = {.arena = rpc_arena(call), .project = request->project, .kind = TOKEN_IMAGE_UPLOAD};
+    struct new_secret in = {.arena = rpc_arena(call), .project = request->project, .kind = TOKEN_IMAGE_UPLOAD};
     if (strlen(fingerprint) != 64 || strspn(fingerprint, "0123456789abcdef") != 64) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "An image that is pushed needs its whole fingerprint");
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "source.fingerprint must be the full fingerprint in mode \"push\"");
     }
     in.admission = image_admission_of(request);
     if (image_admit_values(&in.admission, err) != STATUS_OK) {
@@ -112,12 +113,12 @@ int image_expect(struct rpc_call *call, const Covey__V1__CreateImageRequest *req
     snprintf(in.fingerprint, sizeof in.fingerprint, "%s", fingerprint);
     codec_to_json(&request->base, &options);
     in.options = options.data;
-    const int status = give(call, &in, &upload_kind, out, err);
+    const int status = issue_secret(call, &in, &upload_kind, out, err);
     buf_free(&options);
     return status;
 }
 
-/* ---- using one ---- */
+/* ---- using a secret ---- */
 
 int image_secret_check(struct sql *sql, const char *fingerprint, const char *secret, bool *good, struct error *err)
 {
@@ -132,17 +133,17 @@ int image_secret_check(struct sql *sql, const char *fingerprint, const char *sec
     return status;
 }
 
-struct using
-{
+struct secret_use {
     const Covey__Internal__V1__UseImageSecretRequest *request;
     int64_t now_ns;
     char uuid[37];
 };
 
-/* The result: the token's uuid and NUL, then its options. Nothing: there is none, or it was too old. */
+/* The result is the token's UUID with its NUL, followed by its options. It is empty if the token is unknown or expired.
+ */
 static int use_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    struct using *in = ud;
+    struct secret_use *in = ud;
     char *options = NULL;
     struct error why = ERROR_INIT;
     const int status = token_take(sql, in->request->upload ? TOKEN_IMAGE_UPLOAD : TOKEN_IMAGE_EXPORT,
@@ -163,7 +164,7 @@ static int read_options(const char *text, struct arena *arena, Covey__V1__Create
 {
     json_t *object = json_loads(text, 0, NULL);
     if (object == NULL) {
-        return error_set(err, STATUS_INTERNAL, "The secret's request makes no sense");
+        return error_set(err, STATUS_INTERNAL, "The request that is stored with the secret is invalid");
     }
     *out = (Covey__V1__CreateImageRequest *)codec_from_json(&covey__v1__create_image_request__descriptor, object, arena,
                                                             err);
@@ -171,11 +172,10 @@ static int read_options(const char *text, struct arena *arena, Covey__V1__Create
     return *out != NULL ? STATUS_OK : (int)err->code;
 }
 
-int image_secret_use(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                     struct error *err, void *ud)
+int image_secret_use(struct rpc_call *call, const Covey__Internal__V1__UseImageSecretRequest *request,
+                     Covey__Internal__V1__UseImageSecretResponse **response, struct error *err, void *ud)
 {
-    struct using in = {.request = (const Covey__Internal__V1__UseImageSecretRequest *)message,
-                       .now_ns = time_unix_ns()};
+    struct secret_use in = {.request = request, .now_ns = time_unix_ns()};
     Covey__Internal__V1__UseImageSecretResponse *out = arena_alloc(rpc_arena(call), sizeof *out);
     struct buf result = {0};
     covey__internal__v1__use_image_secret_response__init(out);
@@ -185,7 +185,7 @@ int image_secret_use(struct rpc_call *call, const ProtobufCMessage *message, Pro
     }
     out->used = status == STATUS_OK && result.len >= 37;
     buf_free(&result);
-    *response = &out->base;
+    *response = out;
     return status;
 }
 
@@ -225,18 +225,17 @@ static int send_run(struct op *op, struct error *err)
 static const struct op_kind send_kind = {
     .type = KIND_IMAGE_SEND, .description = "Uploading image", .class = OP_TASK, .may_cancel = true, .run = send_run};
 
-int image_send(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-               void *ud)
+int image_send(struct rpc_call *call, const Covey__V1__SendImageRequest *original, Covey__V1__Operation **response,
+               struct error *err, void *ud)
 {
-    Covey__V1__SendImageRequest request = *(const Covey__V1__SendImageRequest *)message;
-    struct giving in = {.arena = rpc_arena(call),
-                        .project = project_or_default(request.project),
-                        .prefix = request.fingerprint,
-                        .kind = TOKEN_IMAGE_EXPORT};
-    Covey__V1__Operation *operation = NULL;
+    Covey__V1__SendImageRequest request = *original;
+    struct new_secret in = {.arena = rpc_arena(call),
+                            .project = project_or_default(request.project),
+                            .prefix = request.fingerprint,
+                            .kind = TOKEN_IMAGE_EXPORT};
     if (request.to == NULL || !str_prefix(request.to->target, "https://") || str_empty(request.to->secret)) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "An image is sent to a `target` with https://, by the `secret` that it has given");
+                         "Sending an image needs an https:// URL in \"target\" and that server's \"secret\"");
     }
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_image, &in, NULL, err);
     if (status != STATUS_OK) {
@@ -245,9 +244,7 @@ int image_send(struct rpc_call *call, const ProtobufCMessage *message, ProtobufC
     request.project = (char *)(uintptr_t)in.project;
     request.fingerprint = in.fingerprint;
     struct op_spec spec = {.kind = &send_kind, .project = in.project, .request = &request.base};
-    status = op_create(call, &spec, &operation, err);
-    *response = operation != NULL ? &operation->base : NULL;
-    return status;
+    return op_create(call, &spec, response, err);
 }
 
 void image_secret_register(void)

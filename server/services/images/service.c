@@ -99,17 +99,16 @@ static int read_all(struct sql *sql, void *ud, struct error *err)
     return status == STATUS_OK ? read_project(sql, in, project, err) : status;
 }
 
-static int list_images(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+static int list_images(struct rpc_call *call, const Covey__V1__ListImagesRequest *request, Covey__V1__ListImagesResponse **response,
                        struct error *err, void *ud)
 {
-    const Covey__V1__ListImagesRequest *request = (const Covey__V1__ListImagesRequest *)message;
     struct lookup in = {.arena = rpc_arena(call),
                         .project = project_or_default(request->project),
                         .caller = rpc_caller(call),
                         .full = request->recursion != 0 || !str_empty(request->filter),
                         .everywhere = request->all_projects};
     if (in.everywhere && in.caller->class == CALLER_NONE) {
-        return error_set(err, STATUS_PERMISSION_DENIED, "Untrusted callers see the public images of one project");
+        return error_set(err, STATUS_PERMISSION_DENIED, "Untrusted callers can list the public images of only one project");
     }
     in.public_only = !in.everywhere && !rpc_sees(in.caller, in.project);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_all, &in, NULL, err);
@@ -129,20 +128,19 @@ static int list_images(struct rpc_call *call, const ProtobufCMessage *message, P
                                                   in.everywhere ? in.images[i]->project : in.project);
         }
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
-static int get_image(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+static int get_image(struct rpc_call *call, const Covey__V1__GetImageRequest *request, Covey__V1__Image **response,
                      struct error *err, void *ud)
 {
-    const Covey__V1__GetImageRequest *request = (const Covey__V1__GetImageRequest *)message;
     struct lookup in = {
         .arena = rpc_arena(call), .project = project_or_default(request->project), .prefix = request->fingerprint, .secret = request->secret};
     in.public_only = !rpc_sees(rpc_caller(call), in.project);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_one, &in, NULL, err);
     if (status == STATUS_OK) {
-        *response = &in.images[0]->base;
+        *response = in.images[0];
     }
     return status;
 }
@@ -229,10 +227,9 @@ static void updated(struct rpc_call *call, const void *ud, const struct buf *res
         rpc_caller(call), NULL, NULL);
 }
 
-static int update_image(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+static int update_image(struct rpc_call *call, const Covey__V1__UpdateImageRequest *request, Covey__V1__Empty **response,
                         struct error *err, void *ud)
 {
-    const Covey__V1__UpdateImageRequest *request = (const Covey__V1__UpdateImageRequest *)message;
     struct update in = {.request = request,
                         .arena = rpc_arena(call),
                         .project = project_or_default(request->project),
@@ -246,31 +243,28 @@ static int update_image(struct rpc_call *call, const ProtobufCMessage *message, 
     return change_start(call, &change, &in, sizeof in, err);
 }
 
-static struct rpc_binding bindings[] = {
-    {"ListImages", list_images},
-    {"GetImage", get_image},
-    {"UploadImage", NULL},
-    {"CreateImage", image_create},
-    {"RefreshImage", image_refresh},
-    {"RefreshImages", images_refresh_all},
-    {"UpdateImage", update_image, .brief = true},
-    {"DeleteImage", image_delete},
-    {"ExportImage", NULL},
-    {"CreateImageSecret", image_secret_create},
-    {"SendImage", image_send},
-    {"ListImageAliases", alias_list},
-    {"GetImageAlias", alias_get},
-    {"CreateImageAlias", alias_create, .brief = true},
-    {"UpdateImageAlias", alias_update, .brief = true},
-    {"RenameImageAlias", alias_rename, .brief = true},
-    {"DeleteImageAlias", alias_delete, .brief = true},
+static const struct rpc_binding bindings[] = {
+    RPC_METHOD(Api_Images, ListImages, list_images),
+    RPC_METHOD(Api_Images, GetImage, get_image),
+    RPC_METHOD(Api_Images, UploadImage, upload_image),
+    RPC_METHOD(Api_Images, CreateImage, image_create),
+    RPC_METHOD(Api_Images, RefreshImage, image_refresh),
+    RPC_METHOD(Api_Images, RefreshImages, images_refresh_all),
+    RPC_METHOD(Api_Images, UpdateImage, update_image, .brief = true),
+    RPC_METHOD(Api_Images, DeleteImage, image_delete),
+    RPC_METHOD(Api_Images, ExportImage, export_image),
+    RPC_METHOD(Api_Images, CreateImageSecret, image_secret_create),
+    RPC_METHOD(Api_Images, SendImage, image_send),
+    RPC_METHOD(Api_Images, ListImageAliases, alias_list),
+    RPC_METHOD(Api_Images, GetImageAlias, alias_get),
+    RPC_METHOD(Api_Images, CreateImageAlias, alias_create, .brief = true),
+    RPC_METHOD(Api_Images, UpdateImageAlias, alias_update, .brief = true),
+    RPC_METHOD(Api_Images, RenameImageAlias, alias_rename, .brief = true),
+    RPC_METHOD(Api_Images, DeleteImageAlias, alias_delete, .brief = true),
 };
 
 static void bind(struct daemon *daemon)
 {
-    enum { UPLOAD = 2, EXPORT = 8 };
-    bindings[UPLOAD].handler = image_upload_handler();
-    bindings[EXPORT].handler = image_export_handler();
     rpc_bind("covey.v1.Images", bindings, sizeof bindings / sizeof *bindings, NULL);
     image_copies_bind();
     image_create_register();

@@ -1,10 +1,11 @@
-/* Files on members that no record names, as a leader has died before it could write one. On a thread of the leader's own. */
+/* Removes files from members that no record names, as when a leader died before it could write the record. Runs as a
+ * periodic job of the leader. */
 #include "images.h"
 
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
 
-struct known {
+struct known_files {
     struct arena *arena;
     Covey__Internal__V1__RemoveUnknownRequest request;
 };
@@ -24,20 +25,20 @@ static int read_texts(struct sql *sql, const char *query, struct arena *arena, c
 
 static int read_known(struct sql *sql, void *ud, struct error *err)
 {
-    struct known *in = ud;
+    struct known_files *in = ud;
     Covey__Internal__V1__RemoveUnknownRequest *request = &in->request;
-    int status = read_texts(sql, "SELECT DISTINCT fingerprint FROM images", in->arena, &request->images,
-                            &request->n_images, err);
-    return status == STATUS_OK
-               ? read_texts(sql, "SELECT name FROM storage_pools", in->arena, &request->pools, &request->n_pools, err)
-               : status;
+    if (read_texts(sql, "SELECT DISTINCT fingerprint FROM images", in->arena, &request->images, &request->n_images,
+                   err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return read_texts(sql, "SELECT name FROM storage_pools", in->arena, &request->pools, &request->n_pools, err);
 }
 
 void images_remove_unknown(struct daemon *daemon)
 {
     struct arena arena;
     struct error err = ERROR_INIT;
-    struct known known = {.arena = &arena, .request = COVEY__INTERNAL__V1__REMOVE_UNKNOWN_REQUEST__INIT};
+    struct known_files known = {.arena = &arena, .request = COVEY__INTERNAL__V1__REMOVE_UNKNOWN_REQUEST__INIT};
     arena_init(&arena);
     int status = daemon_read(daemon, DB_LINEARIZABLE, read_known, &known, NULL, &err);
     const struct view *view = view_get();
@@ -48,7 +49,7 @@ void images_remove_unknown(struct daemon *daemon)
         if (member->state != MEMBER_PENDING && member_online(daemon, member->id) &&
             agent_call_leading(daemon, member->id, "RemoveUnknown", &known.request.base, &answer, &arena, 0,
                                &refused) != STATUS_OK &&
-            refused.code != STATUS_UNIMPLEMENTED) { /* an older version's */
+            refused.code != STATUS_UNIMPLEMENTED) { /* earlier versions lack the method */
             log_warn("images.unknown", "member=%s error=\"%s\"", member->name, refused.text);
         }
     }

@@ -122,9 +122,9 @@ static int receive(struct rpc_call *call, const Covey__V1__UploadImageHeader *he
         const Covey__V1__UploadImageRequest *chunk = (const Covey__V1__UploadImageRequest *)message;
         size += (int64_t)chunk->data.len;
         if (chunk->header != NULL) {
-            status = error_set(err, STATUS_INVALID_ARGUMENT, "header is for the first message of an upload only");
+            status = error_set(err, STATUS_INVALID_ARGUMENT, "Only the first message of an upload may have a header");
         } else if (chunk->data.len > IMAGE_CHUNK_BYTES_MAX) {
-            status = error_set(err, STATUS_INVALID_ARGUMENT, "data is more than %d bytes", IMAGE_CHUNK_BYTES_MAX);
+            status = error_set(err, STATUS_INVALID_ARGUMENT, "The data of an upload message must be at most %d bytes", IMAGE_CHUNK_BYTES_MAX);
         } else if (chunk->data.len > 0 && image_check_fits(size, bytes_left, &too_large) == STATUS_OK) {
             status = host_image_write(upload, chunk->rootfs ? HOST_IMAGE_ROOTFS : HOST_IMAGE_METADATA, chunk->data.data,
                                       chunk->data.len, err);
@@ -136,7 +136,7 @@ static int receive(struct rpc_call *call, const Covey__V1__UploadImageHeader *he
         if (upload != NULL) {
             host_image_abort(upload);
         }
-        return status != STATUS_OUT_OF_RANGE ? status : error_set(err, STATUS_CANCELLED, "the upload was broken off");
+        return status != STATUS_OUT_OF_RANGE ? status : error_set(err, STATUS_CANCELLED, "The upload was interrupted");
     }
     if (too_large.code != STATUS_OK) {
         host_image_abort(upload);
@@ -265,7 +265,7 @@ static void drop(const char *fingerprint)
     }
 }
 
-static int upload_image(struct rpc_call *call, const ProtobufCMessage *unused, ProtobufCMessage **response,
+int upload_image(struct rpc_call *call, const Covey__V1__UploadImageRequest *unused, Covey__V1__Operation **response,
                         struct error *err, void *ud)
 {
     ProtobufCMessage *first = NULL;
@@ -275,11 +275,11 @@ static int upload_image(struct rpc_call *call, const ProtobufCMessage *unused, P
         status == STATUS_OK ? ((const Covey__V1__UploadImageRequest *)first)->header : NULL;
     if (header == NULL) {
         return status == STATUS_OK || status == STATUS_OUT_OF_RANGE
-                   ? error_set(err, STATUS_INVALID_ARGUMENT, "the first message of an upload must be its header")
+                   ? error_set(err, STATUS_INVALID_ARGUMENT, "The first message of an upload must have the header")
                    : status;
     }
     if (((const Covey__V1__UploadImageRequest *)first)->data.len > 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "the first message of an upload has no data");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The first message of an upload must not have data");
     }
     struct host_image_info info = {0};
     status = admit(call, header, err);
@@ -289,14 +289,12 @@ static int upload_image(struct rpc_call *call, const ProtobufCMessage *unused, P
         return status;
     }
     Covey__Internal__V1__RegisterImageRequest request;
-    Covey__V1__Operation *operation = NULL;
     status = build_request(call, header, &info, expires_ns, &request, err);
-    status = status == STATUS_OK ? register_image(call, &request, &operation, err) : status;
+    status = status == STATUS_OK ? register_image(call, &request, response, err) : status;
     if (status != STATUS_OK && status != STATUS_UNKNOWN && status != STATUS_DEADLINE_EXCEEDED) {
         drop(info.fingerprint);
     }
     host_image_info_free(&info);
-    *response = operation != NULL ? &operation->base : NULL;
     return status;
 }
 
@@ -360,10 +358,9 @@ static int forward(struct rpc_call *call, const char *fingerprint, struct error 
     return status == STATUS_OK ? error_set(err, STATUS_UNAVAILABLE, "Image not available on any online node") : status;
 }
 
-static int export_image(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+int export_image(struct rpc_call *call, const Covey__V1__ExportImageRequest *request, Covey__V1__ExportImageResponse **response,
                         struct error *err, void *ud)
 {
-    const Covey__V1__ExportImageRequest *request = (const Covey__V1__ExportImageRequest *)message;
     Covey__V1__GetImageRequest get = COVEY__V1__GET_IMAGE_REQUEST__INIT;
     ProtobufCMessage *image = NULL;
     get.fingerprint = request->fingerprint;
@@ -388,14 +385,4 @@ static int export_image(struct rpc_call *call, const ProtobufCMessage *message, 
     }
     return host_image_has(the_daemon->host, fingerprint) ? send_files(call, fingerprint, err)
                                                          : forward(call, fingerprint, err);
-}
-
-rpc_handler image_upload_handler(void)
-{
-    return upload_image;
-}
-
-rpc_handler image_export_handler(void)
-{
-    return export_image;
 }

@@ -20,7 +20,7 @@ struct restored { /* the instance after the restore */
     size_t profile_count;
 };
 
-/* Chooses the profiles of the snapshot. If one of them has been deleted or renamed, the instance keeps its current ones. */
+/* Chooses the snapshot's profiles. If one has been deleted or renamed, the instance keeps its current ones. */
 static int choose_profiles(struct sql *sql, const struct instance *now, const Covey__V1__InstanceSnapshot *was,
                            struct restored *out, struct error *err)
 {
@@ -152,7 +152,7 @@ static int stop_instance(struct restoring *in, struct error *err)
     return status;
 }
 
-/* Returns the admitted size, or 0 for no limit. The snapshot can have another if it was imported or a profile changed. */
+/* Returns the admitted size, or 0 for no limit. The snapshot's can differ if it was imported or a profile changed. */
 static int64_t root_size(const struct spec *expanded)
 {
     int64_t bytes = 0;

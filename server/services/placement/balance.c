@@ -1,8 +1,6 @@
-/*
- * The plan of a rebalance. Each member has three figures: instances as a share of the average, memory and processors as
- * shares of what it has. Unevenness is the sum of the squares of their distances to the average, so the farthest count
- * most; every move must lower it. Thread: any.
- */
+/* Plans a rebalance. Each member has three figures: its instances relative to the average, and the used shares of its
+ * memory and its CPUs. Unevenness is the sum of their squared distances from the average, so outliers count most. Every
+ * move must lower it. Thread: any. */
 #include "balance.h"
 
 #include "server/core/base/daemon.h"
@@ -10,9 +8,9 @@
 
 enum { FIGURES = 3 }; /* count, memory, CPU: in the order of enum balance_why */
 
-static const double GAIN_MIN = 0.0005; /* a move restarts an instance: less is not worth it */
+static const double GAIN_MIN = 0.0005; /* a smaller gain does not justify restarting an instance */
 
-struct stand;
+struct member_position;
 
 struct plan {
     struct balance_member *members;
@@ -23,15 +21,15 @@ struct plan {
     bool *moved;
     struct balance_move *moves;
     size_t move_count;
-    /* for one instance with rules */
+    /* scratch space for one instance with rules */
     struct placement_member *places;
     struct placement_peer *peers;
-    struct stand *stands;
-    const bool **idle; /* for each member: `may` of the last instance without figures */
+    struct member_position *positions;
+    const bool **idle; /* for each member: `may` of the last idle instance that was considered */
 };
 
-/* Who takes instances by hand only is left out. */
-static bool there(const struct balance_member *member)
+/* Members with scheduler.instance=manual do not take part. */
+static bool takes_part(const struct balance_member *member)
 {
     return member->place.state == MEMBER_CREATED && member->place.online && member->place.mode != PLACEMENT_MANUAL;
 }
@@ -51,12 +49,13 @@ static void figures_of(const struct balance_member *member, double count, double
     out[2] = member->cpus > 0 ? cpus / member->cpus : 0;
 }
 
-static void average(const struct balance_member *members, size_t count, struct averages *out, double *average_count)
+static void compute_averages(const struct balance_member *members, size_t count, struct averages *out,
+                             double *average_count)
 {
     double instances = 0;
     *out = (struct averages){0};
     for (size_t i = 0; i < count; i++) {
-        if (there(&members[i])) {
+        if (takes_part(&members[i])) {
             out->members++;
             instances += (double)members[i].place.instances;
         }
@@ -64,7 +63,7 @@ static void average(const struct balance_member *members, size_t count, struct a
     *average_count = out->members > 0 ? instances / out->members : 0;
     for (size_t i = 0; i < count; i++) {
         double figures[FIGURES];
-        if (!there(&members[i])) {
+        if (!takes_part(&members[i])) {
             continue;
         }
         figures_of(&members[i], (double)members[i].place.instances, members[i].memory_used, members[i].cpus_used,
@@ -79,10 +78,10 @@ double balance_unevenness(const struct balance_member *members, size_t count)
 {
     struct averages averages;
     double average_count = 0, sum = 0;
-    average(members, count, &averages, &average_count);
+    compute_averages(members, count, &averages, &average_count);
     for (size_t i = 0; i < count; i++) {
         double figures[FIGURES];
-        if (!there(&members[i])) {
+        if (!takes_part(&members[i])) {
             continue;
         }
         figures_of(&members[i], (double)members[i].place.instances, members[i].memory_used, members[i].cpus_used,
@@ -94,41 +93,41 @@ double balance_unevenness(const struct balance_member *members, size_t count)
     return sum;
 }
 
-/* A member in one step of the plan. */
-struct stand {
-    double distance[FIGURES]; /* of its figures to the average */
-    double unit[FIGURES];     /* what one instance, one byte, one processor adds to them */
+/* A member's figures in one step of the plan. */
+struct member_position {
+    double distance[FIGURES]; /* from the average */
+    double unit[FIGURES];     /* what one instance, one byte or one CPU adds */
 };
 
-static void take_stands(const struct plan *plan)
+static void compute_positions(const struct plan *plan)
 {
     struct averages averages;
     double average_count = 0;
-    average(plan->members, plan->member_count, &averages, &average_count);
+    compute_averages(plan->members, plan->member_count, &averages, &average_count);
     for (size_t i = 0; i < plan->member_count; i++) {
         const struct balance_member *member = &plan->members[i];
-        struct stand *stand = &plan->stands[i];
-        figures_of(member, 1, 1, 1, average_count, stand->unit);
+        struct member_position *position = &plan->positions[i];
+        figures_of(member, 1, 1, 1, average_count, position->unit);
         figures_of(member, (double)member->place.instances, member->memory_used, member->cpus_used, average_count,
-                   stand->distance);
+                   position->distance);
         for (size_t k = 0; k < FIGURES; k++) {
-            stand->distance[k] -= averages.of[k];
+            position->distance[k] -= averages.of[k];
         }
     }
 }
 
-/* How much each figure gains when the member gets the instance (sign 1) or gives it away (-1): was * was - is * is. */
-static void gains_of(const struct stand *stand, const struct balance_instance *instance, double sign,
+/* Computes how much each squared distance falls if the member gains (sign 1) or loses (-1) the instance. */
+static void gains_of(const struct member_position *position, const struct balance_instance *instance, double sign,
                      double out[FIGURES])
 {
-    const double adds[FIGURES] = {sign * stand->unit[0], sign * stand->unit[1] * instance->memory,
-                                  sign * stand->unit[2] * instance->cpus};
+    const double adds[FIGURES] = {sign * position->unit[0], sign * position->unit[1] * instance->memory,
+                                  sign * position->unit[2] * instance->cpus};
     for (size_t k = 0; k < FIGURES; k++) {
-        out[k] = -adds[k] * (2 * stand->distance[k] + adds[k]);
+        out[k] = -adds[k] * (2 * position->distance[k] + adds[k]);
     }
 }
 
-static enum balance_why most_of(const double leaving[FIGURES], const double coming[FIGURES])
+static enum balance_why largest_gain(const double leaving[FIGURES], const double coming[FIGURES])
 {
     size_t most = 0;
     for (size_t k = 1; k < FIGURES; k++) {
@@ -139,8 +138,8 @@ static enum balance_why most_of(const double leaving[FIGURES], const double comi
 
 /* ---- rules between instances ---- */
 
-/* What the members mean to an instance as things would stand now. */
-static void relate(struct plan *plan, const struct balance_instance *instance)
+/* Fills plan->places with the effect of the rules on this instance, after the moves planned so far. */
+static void apply_rules(struct plan *plan, const struct balance_instance *instance)
 {
     size_t count = 0;
     for (size_t i = 0; i < plan->member_count; i++) {
@@ -174,7 +173,7 @@ static int compare_rules(const struct placement_member *a, const struct placemen
     return a->neighbours == b->neighbours ? 0 : a->neighbours < b->neighbours ? -1 : 1;
 }
 
-static void move(struct plan *plan, size_t index, size_t to, enum balance_why why)
+static void add_move(struct plan *plan, size_t index, size_t to, enum balance_why why)
 {
     struct balance_instance *instance = &plan->instances[index];
     struct balance_member *source = &plan->members[instance->member], *target = &plan->members[to];
@@ -191,15 +190,15 @@ static void move(struct plan *plan, size_t index, size_t to, enum balance_why wh
     instance->member = to;
 }
 
-/* Where a rule is broken, or would be kept better elsewhere. */
-static void mend_rules(struct plan *plan)
+/* Moves instances whose rules are broken, or would be satisfied better on another member. */
+static void plan_rule_moves(struct plan *plan)
 {
     for (size_t i = 0; i < plan->instance_count && plan->move_count < BALANCE_MOVES_MAX; i++) {
         const struct balance_instance *instance = &plan->instances[i];
         if (!instance->movable || !placement_rules_any(&instance->rules)) {
             continue;
         }
-        relate(plan, instance);
+        apply_rules(plan, instance);
         size_t best = instance->member;
         for (size_t k = 0; k < plan->member_count; k++) {
             int order = instance->may[k] ? compare_rules(&plan->places[k], &plan->places[best]) : 1;
@@ -209,14 +208,14 @@ static void mend_rules(struct plan *plan)
             }
         }
         if (best != instance->member) {
-            move(plan, i, best, BALANCE_RULES);
+            add_move(plan, i, best, BALANCE_RULES);
         }
     }
 }
 
-/* ---- evening out ---- */
+/* ---- balancing ---- */
 
-/* Instances that use nothing and have no rules are alike: one of each member and kind is looked at. */
+/* Idle instances without rules are interchangeable, so only one of each member and kind is considered. */
 static bool same_as_before(struct plan *plan, const struct balance_instance *instance)
 {
     const bool **seen = &plan->idle[instance->member];
@@ -228,14 +227,15 @@ static bool same_as_before(struct plan *plan, const struct balance_instance *ins
     return same;
 }
 
-/* No rule is broken, or kept worse than now. *related: the places are those of this instance already. */
+/* Whether the move breaks no rule and satisfies none less well. *related says whether plan->places is already filled
+ * for this instance. */
 static bool rules_allow(struct plan *plan, const struct balance_instance *instance, size_t to, bool *related)
 {
     if (!placement_rules_any(&instance->rules)) {
         return true;
     }
     if (!*related) {
-        relate(plan, instance);
+        apply_rules(plan, instance);
         *related = true;
     }
     const struct placement_member *there = &plan->places[to];
@@ -243,13 +243,13 @@ static bool rules_allow(struct plan *plan, const struct balance_instance *instan
            !there->together_forbids;
 }
 
-/* The best move there is; false: none is worth it. */
-static bool step(struct plan *plan)
+/* Plans the best move. Returns false if no move gains enough. */
+static bool plan_best_move(struct plan *plan)
 {
     double best_gain = GAIN_MIN;
     size_t best = 0, best_to = 0;
     enum balance_why why = BALANCE_COUNT;
-    take_stands(plan);
+    compute_positions(plan);
     memset(plan->idle, 0, plan->member_count * sizeof(void *));
     for (size_t i = 0; i < plan->instance_count; i++) {
         const struct balance_instance *instance = &plan->instances[i];
@@ -258,12 +258,12 @@ static bool step(struct plan *plan)
         }
         bool related = false;
         double leaving[FIGURES], coming[FIGURES];
-        gains_of(&plan->stands[instance->member], instance, -1, leaving);
+        gains_of(&plan->positions[instance->member], instance, -1, leaving);
         for (size_t k = 0; k < plan->member_count; k++) {
             if (k == instance->member || !instance->may[k]) {
                 continue;
             }
-            gains_of(&plan->stands[k], instance, 1, coming);
+            gains_of(&plan->positions[k], instance, 1, coming);
             double gain = leaving[0] + leaving[1] + leaving[2] + coming[0] + coming[1] + coming[2];
             if (gain <= best_gain || !rules_allow(plan, instance, k, &related)) {
                 continue;
@@ -271,11 +271,11 @@ static bool step(struct plan *plan)
             best_gain = gain;
             best = i;
             best_to = k;
-            why = most_of(leaving, coming);
+            why = largest_gain(leaving, coming);
         }
     }
     if (best_gain > GAIN_MIN) {
-        move(plan, best, best_to, why);
+        add_move(plan, best, best_to, why);
     }
     return best_gain > GAIN_MIN;
 }
@@ -292,9 +292,9 @@ size_t balance_plan(struct balance_member *members, size_t member_count, struct 
     plan.places = arena_alloc(arena, (member_count + 1) * sizeof *plan.places);
     plan.peers = arena_alloc(arena, (instance_count + 1) * sizeof *plan.peers);
     plan.idle = arena_alloc(arena, (member_count + 1) * sizeof(void *));
-    plan.stands = arena_alloc(arena, (member_count + 1) * sizeof *plan.stands);
-    mend_rules(&plan);
-    while (plan.move_count < BALANCE_MOVES_MAX && step(&plan)) {
+    plan.positions = arena_alloc(arena, (member_count + 1) * sizeof *plan.positions);
+    plan_rule_moves(&plan);
+    while (plan.move_count < BALANCE_MOVES_MAX && plan_best_move(&plan)) {
     }
     *out = plan.moves;
     return plan.move_count;

@@ -1,17 +1,18 @@
-/* Loads what placement chooses from. Thread: any; inside a transaction but for online_members and placement_consult. */
+/* Loads the facts for a placement. Thread: any; inside a transaction, except for online_members() and
+ * placement_consult(). */
 #include "candidates.h"
 
+#include "server/cluster/cluster.h"
+#include "server/cluster/members.h"
 #include "server/core/base/levels.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
-#include "server/cluster/cluster.h"
-#include "server/cluster/members.h"
 #include "server/core/operations/operations.h"
 #include "server/services/volumes/devices.h"
 #include <stdlib.h>
 #include <string.h>
 
-enum { ATTACH_MS = 2000 }; /* the time in which living members find a new leader */
+enum { ATTACH_MS = 2000 }; /* live members attach to a new leader within this time */
 
 static bool is_lost(uint64_t id)
 {
@@ -144,7 +145,7 @@ static int load_groups(struct sql *sql, struct placement_query *query, struct er
     return sql_done(s, err);
 }
 
-/* What is on its way to a member counts there. */
+/* An instance that is being moved counts on its target. */
 static int load_arrivals(struct sql *sql, struct placement_query *query, struct error *err)
 {
     struct sql_stmt *s = sql_query(sql,
@@ -174,11 +175,11 @@ struct placement_member *placement_member_of(const struct placement_query *query
 
 /* ---- rules between instances ---- */
 
-/* Those of the project that have any, the instance itself left out. */
+/* Loads the other instances of the project that have placement rules. */
 static int load_peers(struct sql *sql, const struct placement_query *query, struct placement_peer **out, size_t *count,
                       struct arena *arena, struct error *err)
 {
-    /* In the order in which settings come over each other: profiles, then the instance's own. */
+    /* The rows are in the order in which settings override each other: profiles first, then the instance's own. */
     static const char text[] =
         "SELECT i.id, i.name, CASE WHEN EXISTS (SELECT 1 FROM instances_config h JOIN nodes n ON n.name = h.value"
         "  WHERE h.instance_id = i.id AND h.key = 'volatile.evacuate.origin' AND n.id = ?4) THEN ?4"
@@ -255,7 +256,7 @@ int placement_load(struct sql *sql, struct placement_query *query, struct arena 
 
 void placement_decide(struct placement_query *query)
 {
-    static _Atomic uint64_t last; /* that had its turn; a new leader begins with the lowest id */
+    static _Atomic uint64_t last; /* the member chosen last; a new leader starts at the lowest ID */
     const struct placement_wish wish = {.group = query->group != NULL,
                                         .architecture = query->architecture,
                                         .named = query->target != 0 ? query->target : query->named,
@@ -265,7 +266,7 @@ void placement_decide(struct placement_query *query)
         last = query->member;
     }
     struct placement_member *target = query->target != 0 ? placement_member_of(query, query->target) : NULL;
-    if (target != NULL) { /* a user's choice stands above what guides the automatic one */
+    if (target != NULL) { /* a user's choice overrides the automatic one */
         target->verdict = VERDICT_CHOSEN;
         query->member = target->id;
     }
@@ -279,7 +280,7 @@ int placement_check_rules(const struct placement_member *member, struct error *e
     }
     if (member->together_forbids) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Cluster member \"%s\" is refused by placement.together.strict: \"%s\" is on another one",
+                         "Cluster member \"%s\" is refused by placement.together.strict: \"%s\" is on another member",
                          member->name, member->peer);
     }
     return member->spread_forbids

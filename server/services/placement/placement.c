@@ -34,8 +34,8 @@ int placement_mode_parse(const char *text, enum placement_mode *out)
     return strcmp(text, "manual") == 0 ? 0 : -1;
 }
 
-/* Why it may not take the instance; VERDICT_CHOSEN when it may. */
-static enum placement_verdict refusal(const struct placement_member *member, const struct placement_wish *wish)
+/* Returns why the member may not take the instance, or VERDICT_CHOSEN if it may. */
+static enum placement_verdict find_refusal(const struct placement_member *member, const struct placement_wish *wish)
 {
     if (member->state != MEMBER_CREATED) {
         return member->state == MEMBER_PENDING ? VERDICT_PENDING : VERDICT_EVACUATED;
@@ -70,8 +70,8 @@ static enum placement_verdict refusal(const struct placement_member *member, con
     return member->spread_forbids ? VERDICT_SPREAD : VERDICT_CHOSEN;
 }
 
-/* What makes `a` worse than `b`: VERDICT_EQUAL when nothing does, VERDICT_CHOSEN when it is better. */
-static enum placement_verdict compare(const struct placement_member *a, const struct placement_member *b)
+/* Returns why `a` is worse than `b`, VERDICT_EQUAL if they are equal, or VERDICT_CHOSEN if `a` is better. */
+static enum placement_verdict compare_members(const struct placement_member *a, const struct placement_member *b)
 {
     if (a->lost != b->lost) {
         return a->lost ? VERDICT_OFFLINE : VERDICT_CHOSEN;
@@ -91,8 +91,8 @@ static enum placement_verdict compare(const struct placement_member *a, const st
     return VERDICT_EQUAL;
 }
 
-/* Whose turn comes first: those above the last one that had its turn, then the others, each by id. */
-static bool sooner(uint64_t a, uint64_t b, uint64_t last)
+/* Round robin: IDs above the last chosen one come first, then the others, each in ascending order. */
+static bool has_earlier_turn(uint64_t a, uint64_t b, uint64_t last)
 {
     return (a > last) != (b > last) ? a > last : a < b;
 }
@@ -102,13 +102,14 @@ uint64_t placement_choose(struct placement_member *members, size_t count, const 
     struct placement_member *best = NULL;
     bool named = false;
     for (size_t i = 0; i < count; i++) {
-        members[i].verdict = refusal(&members[i], wish);
+        members[i].verdict = find_refusal(&members[i], wish);
         if (members[i].verdict != VERDICT_CHOSEN) {
             continue;
         }
         named = named || members[i].id == wish->named;
-        enum placement_verdict order = best != NULL ? compare(&members[i], best) : VERDICT_CHOSEN;
-        if (order == VERDICT_CHOSEN || (order == VERDICT_EQUAL && sooner(members[i].id, best->id, wish->last))) {
+        enum placement_verdict order = best != NULL ? compare_members(&members[i], best) : VERDICT_CHOSEN;
+        if (order == VERDICT_CHOSEN ||
+            (order == VERDICT_EQUAL && has_earlier_turn(members[i].id, best->id, wish->last))) {
             best = &members[i];
         }
     }
@@ -120,7 +121,7 @@ uint64_t placement_choose(struct placement_member *members, size_t count, const 
         if (members[i].verdict != VERDICT_CHOSEN || members[i].id == chosen) {
             continue;
         }
-        members[i].verdict = wish->named != 0 ? VERDICT_NOT_NAMED : compare(&members[i], best);
+        members[i].verdict = wish->named != 0 ? VERDICT_NOT_NAMED : compare_members(&members[i], best);
     }
     return chosen;
 }

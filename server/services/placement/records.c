@@ -6,10 +6,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* What type() calls a message, and the fields of LXD's and Incus' objects that the message has not: they are never known here. */
+/* The name that type() returns for a message, and the fields of LXD's and Incus' objects that the message lacks. Those
+ * fields are always empty. */
 struct record {
     const char *message, *type;
-    const char *texts, *lists, *unset; /* names with a blank behind each */
+    const char *texts, *lists, *unset; /* field names, each followed by a space */
 };
 
 static const struct record records[] = {
@@ -75,7 +76,7 @@ static void write_time(struct buf *out, const Google__Protobuf__Timestamp *time)
     value_text(out, text);
 }
 
-/* One value: of a field, or of an element of a repeated one. */
+/* Writes the value of a field, or one element of a repeated field. */
 static void write_one(struct buf *out, const ProtobufCFieldDescriptor *field, const struct field_info *info,
                       const void *at)
 {
@@ -144,7 +145,7 @@ static int compare_entries(const void *a, const void *b)
     return strcmp(key_of(*(ProtobufCMessage *const *)a), key_of(*(ProtobufCMessage *const *)b));
 }
 
-/* A map with text keys, which all maps of these objects have. */
+/* All maps of these objects have string keys. */
 static void write_map(struct buf *out, const ProtobufCMessage *message, const struct field_info *info)
 {
     covey_assert(info->message != NULL);
@@ -213,7 +214,7 @@ void record_write(struct buf *out, const ProtobufCMessage *message)
         value_none(out);
         return;
     }
-    if (registry_message(message->descriptor)->json_list) { /* the list or dict that it holds */
+    if (registry_message(message->descriptor)->json_list) { /* a wrapper around a list or dict */
         write_field(out, message, &registry_message(message->descriptor)->fields[0]);
         return;
     }

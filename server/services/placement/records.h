@@ -1,13 +1,14 @@
-/* Objects of the API as scriptlets see them: every field by its name in JSON, those that JSON would leave out too. Pure. */
+/* Converts API objects to values for scriptlets. Every field appears under its JSON name, even if JSON would omit it.
+ * Pure. */
 #ifndef COVEY_SERVER_PLACEMENT_RECORDS_H
 #define COVEY_SERVER_PLACEMENT_RECORDS_H
 
 #include "proto/core/core.h"
 #include "server/core/base/settings.h"
 
-/* As a value of server/helpers/scriptlet/values.h: an object; None for NULL. */
+/* Writes an object (server/helpers/scriptlet/values.h), or None for NULL. */
 void record_write(struct buf *out, const ProtobufCMessage *message);
-/* The same, but with its end left open, so that more fields can follow: value_end() closes it. */
+/* Like record_write(), but leaves the object open for more fields; value_end() closes it. */
 void record_begin(struct buf *out, const ProtobufCMessage *message);
 
 void record_settings(struct buf *out, const struct settings *settings); /* a dict */

@@ -1,10 +1,10 @@
-/* Instances that keep away from each other or stay together: placement.spread, placement.together. Pure; thread: any. */
+/* Anti-affinity (placement.spread) and affinity (placement.together) between instances. Pure; thread: any. */
 #include "placement.h"
 
 #include "server/core/base/daemon.h"
 #include <string.h>
 
-static bool flag(const struct settings *config, const char *key)
+static bool config_is_true(const struct settings *config, const char *key)
 {
     const char *text = settings_get(config, key);
     bool value = false;
@@ -17,9 +17,9 @@ void placement_rules_read(const struct settings *expanded, struct placement_rule
     const char *among = settings_get(expanded, "placement.spread.among");
     *out = (struct placement_rules){
         .among = among != NULL ? among : "",
-        .spread_strict = flag(expanded, "placement.spread.strict"),
+        .spread_strict = config_is_true(expanded, "placement.spread.strict"),
         .together = settings_get(expanded, "placement.together"),
-        .together_strict = flag(expanded, "placement.together.strict"),
+        .together_strict = config_is_true(expanded, "placement.together.strict"),
     };
     if (spread != NULL) {
         out->spread = strcmp(spread, "failure-domain") == 0 ? DISTANCE_DOMAIN : DISTANCE_MEMBER;
@@ -31,10 +31,10 @@ bool placement_rules_any(const struct placement_rules *rules)
     return rules->spread != DISTANCE_NONE || rules->together != NULL;
 }
 
-static struct placement_member *find(struct placement_member *members, size_t count, uint64_t id)
+static struct placement_member *find_member(struct placement_member *members, size_t count, uint64_t id)
 {
     size_t low = 0;
-    while (low < count) { /* they are in order of ids */
+    while (low < count) { /* the members are sorted by ID */
         size_t middle = low + (count - low) / 2;
         if (members[middle].id == id) {
             return &members[middle];
@@ -48,9 +48,9 @@ static struct placement_member *find(struct placement_member *members, size_t co
     return NULL;
 }
 
-/* Both want the longer of the two distances, and one that insists is enough. */
-static void keep_away(struct placement_member *members, size_t count, struct placement_member *there,
-                      const struct placement_rules *rules, const struct placement_peer *peer)
+/* The larger of the two distances applies, and it is strict if either instance's rule is. */
+static void apply_spread(struct placement_member *members, size_t count, struct placement_member *there,
+                         const struct placement_rules *rules, const struct placement_peer *peer)
 {
     bool strict = rules->spread_strict || peer->rules.spread_strict;
     there->neighbours++;
@@ -80,15 +80,15 @@ void placement_relate(struct placement_member *members, size_t count, const stru
     bool strict = rules->together_strict;
     for (size_t i = 0; i < peer_count; i++) {
         const struct placement_peer *peer = &peers[i];
-        struct placement_member *there = find(members, count, peer->member);
+        struct placement_member *there = find_member(members, count, peer->member);
         if (there == NULL) {
             continue;
         }
         if (rules->spread != DISTANCE_NONE && peer->rules.spread != DISTANCE_NONE &&
             strcmp(rules->among, peer->rules.among) == 0) {
-            keep_away(members, count, there, rules, peer);
+            apply_spread(members, count, there, rules, peer);
         }
-        /* Who is on an evacuated member leaves it, or waits there: the others do not wait for that one. */
+        /* An instance on an evacuated member is leaving it or stopped there, so it attracts no others. */
         if (rules->together != NULL && str_eq(rules->together, peer->rules.together) &&
             there->state != MEMBER_EVACUATED) {
             there->companions++;

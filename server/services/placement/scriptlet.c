@@ -6,8 +6,8 @@
 #include "covey/v1/server.pb-c.h"
 #include "records.h"
 #include "scriptlet_turn.h"
-#include "server/core/base/project.h"
 #include "server/cluster/noun.h"
+#include "server/core/base/project.h"
 #include "server/core/events/events.h"
 #include "server/core/operations/operations.h"
 #include "server/helpers/scriptlet/runner.h"
@@ -20,8 +20,8 @@
 #define SCRIPTLET_KEY "instances.placement.scriptlet"
 
 enum {
-    LIVE_MS = 1000,    /* for a question to a member */
-    SERVED_MAX = 1024, /* calls that wait for a scriptlet: each has a thread */
+    LIVE_MS = 1000,    /* the time limit for a request to a member */
+    SERVED_MAX = 1024, /* calls that wait for a scriptlet; each has a thread */
 };
 
 /* One decision. */
@@ -29,12 +29,12 @@ struct decision {
     const struct placement_ask *ask;
     struct arena *arena;
     Covey__V1__ListMembersResponse *members;
-    const Covey__V1__ListInstancesResponse *instances; /* as it asked last: scriptlets ask once for each member */
-    const char *instances_of;                          /* their project, "" = all */
+    const Covey__V1__ListInstancesResponse *instances; /* cached, as scriptlets query once for each member */
+    const char *instances_of;                          /* the project of that query; "" = all */
     uint64_t chosen;
 };
 
-/* ---- what it is told ---- */
+/* ---- the scriptlet's arguments ---- */
 
 static const Covey__V1__Member *member_named(const struct decision *decision, const char *name)
 {
@@ -52,7 +52,7 @@ static void write_members(struct buf *out, const struct decision *decision, cons
     value_list_begin(out);
     for (size_t i = 0; i < count; i++) {
         const Covey__V1__Member *member = member_named(decision, members[i].name);
-        if (member != NULL) { /* it may have left meanwhile */
+        if (member != NULL) { /* the member may have left meanwhile */
             record_write(out, &member->base);
         }
     }
@@ -71,7 +71,7 @@ static void write_flag(struct buf *out, const char *name, bool truth)
     value_bool(out, truth);
 }
 
-/* Secrets are left blank: scriptlets like to log the whole request. */
+/* Secrets are left blank, because scriptlets often log the whole request. */
 static void write_source(struct buf *out, const Covey__V1__InstanceSource *source)
 {
     static const Covey__V1__InstanceSource nothing = COVEY__V1__INSTANCE_SOURCE__INIT;
@@ -140,7 +140,7 @@ static void write_request(struct buf *out, const struct placement_ask *ask)
     value_end(out);
 }
 
-/* ---- what it asks ---- */
+/* ---- functions that the scriptlet calls ---- */
 
 static int set_target(struct decision *decision, const char *name, struct buf *value, struct error *err)
 {
@@ -154,7 +154,7 @@ static int set_target(struct decision *decision, const char *name, struct buf *v
     return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid member name: %s", name);
 }
 
-/* A candidate, or this member. */
+/* Accepts the name of a candidate or of this member. */
 static int find_member(const struct decision *decision, const char *name, uint64_t *id, struct error *err)
 {
     char self[256];
@@ -170,9 +170,9 @@ static int find_member(const struct decision *decision, const char *name, uint64
                                    : error_set(err, STATUS_INVALID_ARGUMENT, "Invalid member name: %s", name);
 }
 
-/* A read of the API that this member may answer by itself. */
-static int ask_here(const struct decision *decision, const char *service, const char *method,
-                    const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err)
+/* Runs a read of the API on this member and thread. */
+static int call_locally(const struct decision *decision, const char *service, const char *method,
+                        const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err)
 {
     return rpc_here(service, method, request, response, decision->arena, LIVE_MS, err);
 }
@@ -181,7 +181,7 @@ static int load_state(const struct decision *decision, const char *name, Protobu
 {
     Covey__V1__GetMemberStateRequest request = COVEY__V1__GET_MEMBER_STATE_REQUEST__INIT;
     request.name = (char *)name;
-    return ask_here(decision, "covey.v1.Cluster", "GetMemberState", &request.base, state, err);
+    return call_locally(decision, "covey.v1.Cluster", "GetMemberState", &request.base, state, err);
 }
 
 static int get_state(const struct decision *decision, const char *name, struct buf *value, struct error *err)
@@ -200,7 +200,7 @@ static int load_resources(const struct decision *decision, uint64_t id, Protobuf
     const Covey__V1__GetResourcesRequest request = COVEY__V1__GET_RESOURCES_REQUEST__INIT;
     const struct rpc_options options = {.timeout_ms = LIVE_MS};
     if (id == daemon_id(the_daemon)) {
-        return ask_here(decision, "covey.v1.Server", "GetResources", &request.base, found, err);
+        return call_locally(decision, "covey.v1.Server", "GetResources", &request.base, found, err);
     }
     struct rpc_channel *channel = member_channel(the_daemon, id, err);
     if (channel == NULL) {
@@ -253,7 +253,7 @@ static int get_instance_resources(const struct decision *decision, struct buf *v
     return STATUS_OK;
 }
 
-/* Those of a project, "" = all; none for an unknown one. */
+/* Loads the instances of a project, or of all ("") projects. An unknown project has none. */
 static int load_instances(struct decision *decision, const char *project, struct error *err)
 {
     Covey__V1__ListInstancesRequest request = COVEY__V1__LIST_INSTANCES_REQUEST__INIT;
@@ -265,7 +265,7 @@ static int load_instances(struct decision *decision, const char *project, struct
     request.recursion = 1;
     request.project = (char *)project;
     request.all_projects = project[0] == '\0';
-    int status = ask_here(decision, "covey.v1.Instances", "ListInstances", &request.base, &response, err);
+    int status = call_locally(decision, "covey.v1.Instances", "ListInstances", &request.base, &response, err);
     if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
         return status;
     }
@@ -291,14 +291,14 @@ static int get_instances(struct decision *decision, const char *project, const c
     return STATUS_OK;
 }
 
-struct count {
+struct instance_count {
     const char *project, *location; /* "" = all */
     bool pending;
     int64_t count;
 };
 
 /* Adds the instances for which a move to the member has been decided and has not ended. */
-static int add_arrivals(struct sql *sql, struct count *in, int64_t member, struct error *err)
+static int add_arrivals(struct sql *sql, struct instance_count *in, int64_t member, struct error *err)
 {
     bool kept = false;
     int64_t arrivals = 0;
@@ -318,7 +318,7 @@ static int add_arrivals(struct sql *sql, struct count *in, int64_t member, struc
 
 static int read_count(struct sql *sql, void *ud, struct error *err)
 {
-    struct count *in = ud;
+    struct instance_count *in = ud;
     int64_t id = 0;
     if (!str_empty(in->project) && project_id(sql, in->project, &id, err) != STATUS_OK) {
         return (int)err->code;
@@ -340,7 +340,7 @@ static int read_count(struct sql *sql, void *ud, struct error *err)
     return add_arrivals(sql, in, id, err);
 }
 
-static int get_count(struct count count, struct buf *value, struct error *err)
+static int get_count(struct instance_count count, struct buf *value, struct error *err)
 {
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_count, &count, NULL, err);
     if (status == STATUS_OK) {
@@ -349,25 +349,25 @@ static int get_count(struct count count, struct buf *value, struct error *err)
     return status;
 }
 
-struct offer {
+struct group_query {
     struct placement_query query;
     struct arena *arena;
 };
 
-static int read_offer(struct sql *sql, void *ud, struct error *err)
+static int read_group(struct sql *sql, void *ud, struct error *err)
 {
-    struct offer *in = ud;
+    struct group_query *in = ud;
     return placement_load(sql, &in->query, in->arena, err);
 }
 
-/* As the candidates of a new instance for that group would be. */
+/* Lists the members that would be candidates for a new instance in this cluster group. */
 static int get_members(const struct decision *decision, const char *group, struct buf *value, struct error *err)
 {
     static const struct settings none = {0};
-    struct offer offer = {.query = {.group = str_empty(group) ? NULL : group, .config = &none},
-                          .arena = decision->arena};
+    struct group_query offer = {.query = {.group = str_empty(group) ? NULL : group, .config = &none},
+                                .arena = decision->arena};
     online_members(&offer.query.online, decision->arena);
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_offer, &offer, NULL, err) != STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_group, &offer, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     placement_decide(&offer.query);
@@ -382,15 +382,15 @@ static int get_project(const struct decision *decision, const char *name, struct
     Covey__V1__GetProjectRequest request = COVEY__V1__GET_PROJECT_REQUEST__INIT;
     ProtobufCMessage *project = NULL;
     request.name = (char *)project_or_default(name);
-    int status = ask_here(decision, "covey.v1.Projects", "GetProject", &request.base, &project, err);
+    int status = call_locally(decision, "covey.v1.Projects", "GetProject", &request.base, &project, err);
     if (status == STATUS_OK) {
         record_write(value, project);
     }
     return status;
 }
 
-static int answer(void *payload, enum scriptlet_function function, const struct scriptlet_argument *arguments,
-                  struct buf *value, struct error *err)
+static int call_function(void *payload, enum scriptlet_function function, const struct scriptlet_argument *arguments,
+                         struct buf *value, struct error *err)
 {
     struct decision *decision = payload;
     const char *first = arguments[0].text;
@@ -407,7 +407,8 @@ static int answer(void *payload, enum scriptlet_function function, const struct 
     case GET_INSTANCES:
         return get_instances(decision, first, arguments[1].text, value, err);
     case GET_INSTANCES_COUNT:
-        return get_count((struct count){first, arguments[1].text, arguments[2].given == GIVEN_TRUE, 0}, value, err);
+        return get_count((struct instance_count){first, arguments[1].text, arguments[2].given == GIVEN_TRUE, 0}, value,
+                         err);
     case GET_CLUSTER_MEMBERS:
         return get_members(decision, first, value, err);
     case GET_PROJECT:
@@ -415,12 +416,12 @@ static int answer(void *payload, enum scriptlet_function function, const struct 
     case SCRIPTLET_FUNCTIONS:
         break;
     }
-    return error_set(err, STATUS_INTERNAL, "unknown function");
+    return error_set(err, STATUS_INTERNAL, "Unknown scriptlet function");
 }
 
-/* ---- what it says ---- */
+/* ---- the scriptlet's output ---- */
 
-static void take_line(void *payload, enum scriptlet_level level, const char *text)
+static void log_line(void *payload, enum scriptlet_level level, const char *text)
 {
     static const char *const names[] = {"DEBUG", "INFO", "WARN", "ERROR"};
     static const enum log_level levels[] = {LOG_LEVEL_DEBUG, LOG_LEVEL_INFO, LOG_LEVEL_WARN, LOG_LEVEL_ERROR};
@@ -436,7 +437,7 @@ static void take_line(void *payload, enum scriptlet_level level, const char *tex
     free(line);
 }
 
-static bool nobody_waits(void *payload)
+static bool is_cancelled(void *payload)
 {
     const struct decision *decision = payload;
     return decision->ask->call != NULL && rpc_call_cancelled(decision->ask->call);
@@ -452,7 +453,7 @@ bool scriptlet_configured(void)
     return configured;
 }
 
-static int refuse(const struct placement_ask *ask, struct error *err)
+static int prefix_failure(const struct placement_ask *ask, struct error *err)
 {
     return ask->reason == REASON_EVACUATION
                ? error_prefix(err, "Failed instance placement scriptlet for instance \"%s\" in project \"%s\"",
@@ -460,21 +461,21 @@ static int refuse(const struct placement_ask *ask, struct error *err)
                : error_prefix(err, "Failed instance placement scriptlet");
 }
 
-/* Completes the text of a failure. `where` are the calls that led to it, NULL: none. */
-static void explain(struct decision *decision, const char *where, struct error *err)
+/* Completes the text of a failure. `where` is the backtrace, or NULL. */
+static void explain_failure(struct decision *decision, const char *where, struct error *err)
 {
     const struct placement_ask *ask = decision->ask;
     const bool tried = ask->trial != NULL;
-    if (err->code == STATUS_FAILED_PRECONDITION && !tried) { /* stored by a version that took it */
-        take_line(decision, LEVEL_WARN, err->text);
+    if (err->code == STATUS_FAILED_PRECONDITION && !tried) { /* an earlier version accepted this source */
+        log_line(decision, LEVEL_WARN, err->text);
         error_set(err, STATUS_INVALID_ARGUMENT, "Instance placement scriptlet not loaded");
     }
-    refuse(ask, err);
-    if (where != NULL && tried) { /* who tries it has no log to look into */
+    prefix_failure(ask, err);
+    if (where != NULL && tried) { /* a trial writes no log */
         const struct error why = *err;
         error_set(err, why.code, "%.600s\n%.400s", why.text, where);
     } else if (where != NULL) {
-        take_line(decision, LEVEL_WARN, where);
+        log_line(decision, LEVEL_WARN, where);
     }
 }
 
@@ -494,8 +495,8 @@ int scriptlet_choose(const struct placement_ask *ask, struct arena *arena, uint6
         return STATUS_OK;
     }
     request.recursion = 1;
-    if (ask_here(&decision, "covey.v1.Cluster", "ListMembers", &request.base, &members, err) != STATUS_OK) {
-        return refuse(ask, err);
+    if (call_locally(&decision, "covey.v1.Cluster", "ListMembers", &request.base, &members, err) != STATUS_OK) {
+        return prefix_failure(ask, err);
     }
     decision.members = (Covey__V1__ListMembersResponse *)members;
     write_request(&arguments, ask);
@@ -503,13 +504,13 @@ int scriptlet_choose(const struct placement_ask *ask, struct arena *arena, uint6
     const struct scriptlet_run run = {.source = source,
                                       .arguments = &arguments,
                                       .payload = &decision,
-                                      .answer = answer,
-                                      .line = take_line,
-                                      .gone = nobody_waits};
+                                      .answer = call_function,
+                                      .line = log_line,
+                                      .gone = is_cancelled};
     int status = scriptlet_run(&run, &where, err);
     buf_free(&arguments);
     if (status != STATUS_OK) {
-        explain(&decision, where, err);
+        explain_failure(&decision, where, err);
         free(where);
         return (int)err->code;
     }
@@ -517,7 +518,7 @@ int scriptlet_choose(const struct placement_ask *ask, struct arena *arena, uint6
     return STATUS_OK;
 }
 
-/* ---- calls that wait for one ---- */
+/* ---- calls that wait for a scriptlet ---- */
 
 struct served {
     rpc_handler handler;
@@ -564,9 +565,9 @@ int scriptlet_serve(rpc_handler handler, struct rpc_call *call, const ProtobufCM
     return error_set(err, STATUS_RESOURCE_EXHAUSTED, "Too many instances wait for the placement scriptlet");
 }
 
-/* ---- at start ---- */
+/* ---- at startup ---- */
 
-/* One that an older version stored may be refused by this one. */
+/* This version may refuse a scriptlet that an earlier one has stored. */
 static void *check_stored(void *ud)
 {
     struct error err = ERROR_INIT;

@@ -1,7 +1,5 @@
-/*
- * The user's own placement: the program in `instances.placement.scriptlet` is asked where an instance is to go, in a
- * process of its own (server/helpers/scriptlet). What it may ask in turn is answered from here.
- */
+/* Runs the user's program in `instances.placement.scriptlet`, which chooses the member for an instance, in a separate
+ * process (server/helpers/scriptlet). This module implements the functions that the program can call. */
 #ifndef COVEY_SERVER_PLACEMENT_SCRIPTLET_H
 #define COVEY_SERVER_PLACEMENT_SCRIPTLET_H
 
@@ -9,7 +7,7 @@
 #include "server/core/base/daemon.h"
 #include "server/core/base/settings.h"
 
-/* Stored: numbers never change. No scriptlet is asked for a restoration. */
+/* These numbers are stored and never change. The scriptlet does not run when a member is restored. */
 enum placement_reason { REASON_NEW, REASON_EVACUATION, REASON_RELOCATION, REASON_REBALANCE, REASON_RESTORATION };
 
 struct scriptlet_candidate {
@@ -20,36 +18,35 @@ struct scriptlet_candidate {
 /* A program that is tried in place of the configured one. */
 struct scriptlet_trial {
     const char *source;
-    char **lines; /* out: what it logged and printed, "LEVEL: TEXT"; in the arena, and not in the daemon's log */
+    char **lines; /* its output as "LEVEL: TEXT", in the arena; not written to the daemon's log */
     size_t line_count;
 };
 
-/* Pointers are borrowed for the call; text may be NULL where nothing is known. */
+/* Pointers are borrowed for the call. Unknown texts may be NULL. */
 struct placement_ask {
     enum placement_reason reason;
     const char *project, *name, *architecture, *description;
     bool ephemeral, stateful;
-    const struct spec *expanded; /* configuration and devices with those of the profiles */
+    const struct spec *expanded; /* including the profiles' configuration and devices */
     char *const *profiles;       /* names, in order */
     size_t profile_count;
-    /* Of a new instance; else NULL. */
+    /* These two are NULL except for a new instance. */
     const Covey__V1__InstanceSource *source;
     const char *instance_type;
 
-    const struct scriptlet_candidate *candidates; /* fewest instances first, then by id; may be none */
+    const struct scriptlet_candidate *candidates; /* by instance count, then by ID; may be empty */
     size_t candidate_count;
 
-    const struct rpc_call *call;   /* who waits for the answer: the scriptlet ends when it is cancelled. NULL: nobody */
-    struct scriptlet_trial *trial; /* NULL: the configured scriptlet is asked */
+    const struct rpc_call *call;   /* cancelling this call ends the scriptlet; may be NULL */
+    struct scriptlet_trial *trial; /* NULL: run the configured scriptlet */
 };
 
-/*
- * *member is one of the candidates, or 0 when no scriptlet is configured or it named none: then the built-in choice
- * decides. An error (of the scriptlet, or a limit that it reached) refuses the placement, the built-in choice does not
- * replace it; the text is complete, with the instance's name for an evacuation.
+/* Sets *member to one of the candidates, or to 0 if no scriptlet is configured or it named no member; the built-in
+ * rules then decide. If the scriptlet fails or reaches a limit, the placement is refused with no fallback. The error
+ * text is complete, and names the instance in an evacuation.
  *
- * On the leader, outside of a transaction: takes up to 5 seconds, and reads the database. Thread: any that may block.
- */
+ * Call this on the leader, outside a transaction. It takes up to 5 seconds and reads the database. Thread: any that may
+ * block. */
 int scriptlet_choose(const struct placement_ask *ask, struct arena *arena, uint64_t *member, struct error *err);
 
 /*
@@ -58,7 +55,8 @@ int scriptlet_choose(const struct placement_ask *ask, struct arena *arena, uint6
  */
 int scriptlet_serve(rpc_handler handler, struct rpc_call *call, const ProtobufCMessage *request, struct error *err);
 
-/* Whether one is to be asked: there is no choice on a server that is alone; cheap, so that callers without one need not gather the facts. */
+/* Whether a scriptlet has to run; never on a standalone server. This is cheap, so callers can skip gathering the facts.
+ */
 bool scriptlet_configured(void);
 
 #endif

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* CPUs in a list like "0-3,5", which has been checked. */
+/* Counts the CPUs in a validated list such as "0-3,5". */
 static int64_t count_cpus(const char *list)
 {
     cpu_set_t set;
@@ -33,10 +33,11 @@ int wanted_resources(const struct spec *expanded, struct wanted_resources *out, 
         out->cpu_cores = count_cpus(cpus);
     }
     if (!str_empty(size) && size_parse(size, &out->root_disk_bytes) != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The size of the root disk is no size in bytes: %s", size);
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The size of the root disk must be a size in bytes, not \"%s\"",
+                         size);
     }
     if (!str_empty(memory) && size_parse(memory, &out->memory_bytes) != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "limits.memory is no size in bytes: %s", memory);
+        return error_set(err, STATUS_INVALID_ARGUMENT, "limits.memory must be a size in bytes, not \"%s\"", memory);
     }
     return STATUS_OK;
 }

@@ -1,4 +1,4 @@
-/* What an instance asks of its host. Pure. */
+/* The resources that an instance requests from its host. Pure. */
 #ifndef COVEY_SERVER_PLACEMENT_WANTED_H
 #define COVEY_SERVER_PLACEMENT_WANTED_H
 
@@ -8,7 +8,7 @@ struct wanted_resources { /* 0: no limit */
     int64_t cpu_cores, memory_bytes, root_disk_bytes;
 };
 
-/* From expanded settings. INVALID_ARGUMENT for a memory limit that is a part of the host's, since there is no host yet. */
+/* Reads expanded settings. A memory limit in percent is INVALID_ARGUMENT, because no host has been chosen yet. */
 int wanted_resources(const struct spec *expanded, struct wanted_resources *out, struct error *err);
 
 #endif

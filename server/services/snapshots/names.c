@@ -3,6 +3,7 @@
 
 #include "server/core/base/keys.h"
 #include "server/core/base/local_time.h"
+#include "server/model/key_table.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -42,7 +43,8 @@ int snapshot_name_new(struct sql *sql, const struct snapshot_table *table, int64
 {
     char base[SNAPSHOT_NAME_BYTES_MAX + 1];
     size_t index = 0;
-    if (snapshot_pattern(str_empty(pattern) ? "snap%d" : pattern, now_ns, base, &index, err) != STATUS_OK) {
+    if (snapshot_pattern(key_value(&instance_keys, "snapshots.pattern", pattern), now_ns, base, &index, err) !=
+        STATUS_OK) {
         return (int)err->code;
     }
     const bool numbered = index != SIZE_MAX;

@@ -12,7 +12,7 @@ enum { SNAPSHOTS_MAX = 10000 }; /* of one instance or volume */
 int snapshot_pattern(const char *pattern, int64_t now_ns, char out[SNAPSHOT_NAME_BYTES_MAX + 1], size_t *index,
                      struct error *err);
 
-/* Inside a transaction: chooses a name that no snapshot of `object` has. An empty or NULL pattern means "snap%d". */
+/* Inside a transaction: chooses a name that no snapshot of `object` has. An empty or NULL pattern means the default. */
 int snapshot_name_new(struct sql *sql, const struct snapshot_table *table, int64_t object, const char *pattern,
                       int64_t now_ns, struct arena *arena, const char **out, struct error *err);
 

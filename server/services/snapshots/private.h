@@ -20,7 +20,7 @@ struct snapshot_change {
     int (*write)(struct sql *sql, struct snapshot_change *change, const char *operation, struct error *err);
 };
 
-/* Runs change->write in the transaction that creates an operation of this kind, or in a plain write if `kind` is NULL. */
+/* Runs change->write in the transaction that creates an operation of this kind, or (NULL) in a plain write. */
 int snapshot__submit(struct rpc_call *call, struct snapshot_change *change, const struct op_kind *kind,
                      Covey__V1__Operation **out, struct error *err);
 

@@ -1,4 +1,4 @@
-/* Custom volumes as owners of snapshots (server/services/snapshots): the hooks, and the handlers that change snapshots. */
+/* Custom volumes as owners of snapshots (server/services/snapshots): the hooks, and the handlers for changes. */
 #include "admission.h"
 #include "snapshots.h"
 

@@ -1,4 +1,4 @@
-/* Custom volumes as owners of snapshots (server/services/snapshots). volumes.h declares the functions for their rows. */
+/* Custom volumes as owners of snapshots (server/services/snapshots). volumes.h has the functions for their rows. */
 #ifndef COVEY_SERVER_VOLUMES_SNAPSHOTS_H
 #define COVEY_SERVER_VOLUMES_SNAPSHOTS_H
 

@@ -1,7 +1,5 @@
-/*
- * Decisions that are kept with their instances. Of each at most two rows are there: by one it is where it is, by the
- * other an operation is moving it. Inside transactions; thread: any.
- */
+/* Stores and explains placement decisions. An instance has at most two rows: one for its current member, and one for
+ * the target of a move in progress. Inside transactions; thread: any. */
 #include "candidates.h"
 
 #include "covey/internal/v1/placement.pb-c.h"
@@ -15,14 +13,14 @@ int placements_kept(struct sql *sql, bool *kept, struct error *err)
     return db_schema_has(sql, STEP, kept, err);
 }
 
-/* ---- stored ---- */
+/* ---- storing ---- */
 
-static enum placement_judge judge_of(const struct placement_query *query)
+static enum placement_decider decider_of(const struct placement_query *query)
 {
     if (query->reason == REASON_REBALANCE || query->reason == REASON_RESTORATION) {
-        return query->reason == REASON_REBALANCE ? JUDGE_BALANCE : JUDGE_HOME;
+        return query->reason == REASON_REBALANCE ? DECIDER_BALANCE : DECIDER_HOME;
     }
-    return query->target != 0 ? JUDGE_USER : query->named != 0 ? JUDGE_SCRIPTLET : JUDGE_RULES;
+    return query->target != 0 ? DECIDER_USER : query->named != 0 ? DECIDER_SCRIPTLET : DECIDER_RULES;
 }
 
 static Decision *decision_of(const struct placement_query *query, struct arena *arena)
@@ -31,7 +29,7 @@ static Decision *decision_of(const struct placement_query *query, struct arena *
     covey__internal__v1__placement_decision__init(out);
     bool peers = false;
     out->reason = query->reason;
-    out->decided_by = judge_of(query);
+    out->decided_by = decider_of(query);
     out->decided_ns = time_unix_ns();
     out->member = query->member;
     out->group = query->group != NULL ? arena_strdup(arena, query->group) : out->group;
@@ -65,7 +63,7 @@ int placement_record(struct sql *sql, int64_t instance, const char *operation, c
     size_t len = protobuf_c_message_get_packed_size(&decision->base);
     uint8_t *bytes = arena_alloc(arena, len + 1);
     protobuf_c_message_pack(&decision->base, bytes);
-    /* What an earlier operation wanted and did not do. */
+    /* Delete the decision for an earlier move that never happened. */
     status = sql_exec(sql, err,
                       "DELETE FROM instances_placements WHERE instance_id = ?1"
                       " AND node_id <> (SELECT node_id FROM instances WHERE id = ?1)",
@@ -114,7 +112,7 @@ int placement_forget(struct sql *sql, int64_t instance, const char *operation, s
                     "is", instance, operation);
 }
 
-/* ---- shown ---- */
+/* ---- explaining ---- */
 
 static const char *reason_text(uint32_t reason)
 {
@@ -126,21 +124,21 @@ static const char *reason_text(uint32_t reason)
     return reason < sizeof texts / sizeof *texts ? texts[reason] : "";
 }
 
-/* Who decides without comparing the members leaves the others without a reason of their own. */
+/* `others` explains the members that were not chosen when the choice was made without comparing them. */
 static const struct {
     const char *name, *chosen, *others;
-} judges[] = {
-    [JUDGE_RULES] = {"rules", "chosen", ""},
-    [JUDGE_SCRIPTLET] = {"scriptlet", "chosen by the scriptlet", "the scriptlet named another member"},
-    [JUDGE_USER] = {"user", "chosen by the user", "the user named another member"},
-    [JUDGE_BALANCE] = {"balance", "chosen by a rebalance", "the rebalance chose another member"},
-    [JUDGE_HOME] = {"home", "the instance belongs there", "the instance belongs to another member"},
+} deciders[] = {
+    [DECIDER_RULES] = {"rules", "chosen", ""},
+    [DECIDER_SCRIPTLET] = {"scriptlet", "chosen by the scriptlet", "the scriptlet named another member"},
+    [DECIDER_USER] = {"user", "chosen by the user", "the user named another member"},
+    [DECIDER_BALANCE] = {"balance", "chosen by a rebalance", "the rebalance chose another member"},
+    [DECIDER_HOME] = {"home", "the instance belongs there", "the instance belongs to another member"},
 };
 
-/* A later version may know more of them. */
-static size_t judge_index(const Decision *decision)
+/* A later version may have stored a value that this one does not know. */
+static size_t decider_index(const Decision *decision)
 {
-    return decision->decided_by < sizeof judges / sizeof *judges ? decision->decided_by : JUDGE_RULES;
+    return decision->decided_by < sizeof deciders / sizeof *deciders ? decision->decided_by : DECIDER_RULES;
 }
 
 static const char busier_text[] = "has more instances";
@@ -149,30 +147,30 @@ static const char equal_text[] = "equally good; it was another member's turn";
 static char *verdict_text(const Decision *decision, size_t i, struct arena *arena)
 {
     const char *peer = i < decision->n_peers ? decision->peers[i] : "";
-    const size_t judge = judge_index(decision);
+    const size_t decider = decider_index(decision);
     switch ((enum placement_verdict)decision->verdicts[i]) {
     case VERDICT_CHOSEN:
-        return (char *)judges[judge].chosen;
+        return (char *)deciders[decider].chosen;
     case VERDICT_APART:
-        return "another member has more of the instances that it is to be together with";
+        return "another member has more instances of its placement.together group";
     case VERDICT_CROWDED:
-        return "more of the instances that it is to keep away from are near";
+        return "is near more instances of its placement.spread group";
     case VERDICT_BUSIER:
         return (char *)busier_text;
     case VERDICT_EQUAL:
         return (char *)equal_text;
     case VERDICT_NOT_NAMED:
-        return (char *)judges[judge].others;
+        return (char *)deciders[decider].others;
     case VERDICT_PENDING:
         return "is still joining the cluster";
     case VERDICT_EVACUATED:
         return "is evacuated";
     case VERDICT_OFFLINE:
-        return "is offline, or waits for an upgrade";
+        return "is offline, or waiting for an upgrade";
     case VERDICT_MANUAL:
         return "scheduler.instance is manual";
     case VERDICT_GROUP_ONLY:
-        return "scheduler.instance is group, and no cluster group was asked for";
+        return "scheduler.instance is group, and no cluster group was requested";
     case VERDICT_OTHER_GROUP:
         return arena_printf(arena, "is not in cluster group \"%s\"", decision->group);
     case VERDICT_PROJECT:
@@ -191,13 +189,13 @@ static char *verdict_text(const Decision *decision, size_t i, struct arena *aren
     return "";
 }
 
-static int render(struct sql *sql, const Decision *decision, struct arena *arena, Covey__V1__Placement **out,
-                  struct error *err)
+static int explain_decision(struct sql *sql, const Decision *decision, struct arena *arena, Covey__V1__Placement **out,
+                            struct error *err)
 {
     Covey__V1__Placement *made = arena_alloc(arena, sizeof *made);
     covey__v1__placement__init(made);
     made->reason = (char *)reason_text(decision->reason);
-    made->decided_by = (char *)judges[judge_index(decision)].name;
+    made->decided_by = (char *)deciders[decider_index(decision)].name;
     made->decided_at = arena_alloc(arena, sizeof *made->decided_at);
     google__protobuf__timestamp__init(made->decided_at);
     made->decided_at->seconds = decision->decided_ns / 1000000000;
@@ -207,7 +205,7 @@ static int render(struct sql *sql, const Decision *decision, struct arena *arena
     count = decision->n_verdicts < count ? decision->n_verdicts : count;
     count = decision->n_instances < count ? decision->n_instances : count;
     struct sql_stmt *s = sql_query(sql, "SELECT id, name FROM nodes ORDER BY id", "");
-    while (sql_next(s)) { /* those that were removed since are left out */
+    while (sql_next(s)) { /* members that have been removed since are left out */
         uint64_t id = (uint64_t)sql_int(s, 0);
         while (at < count && decision->members[at] < id) {
             at++;
@@ -231,7 +229,7 @@ static int render(struct sql *sql, const Decision *decision, struct arena *arena
 int placement_show(struct sql *sql, const struct placement_query *query, struct arena *arena,
                    Covey__V1__Placement **out, struct error *err)
 {
-    return render(sql, decision_of(query, arena), arena, out, err);
+    return explain_decision(sql, decision_of(query, arena), arena, out, err);
 }
 
 int placement_kept(struct sql *sql, int64_t instance, struct arena *arena, Covey__V1__Placement **out,
@@ -259,8 +257,8 @@ int placement_kept(struct sql *sql, int64_t instance, struct arena *arena, Covey
     if (status != STATUS_OK || (found && decision == NULL)) {
         return (int)err->code;
     }
-    return found ? render(sql, decision, arena, out, err)
-                 : error_set(err, STATUS_NOT_FOUND, "No decision about the instance's place is known");
+    return found ? explain_decision(sql, decision, arena, out, err)
+                 : error_set(err, STATUS_NOT_FOUND, "No placement decision is stored for the instance");
 }
 
 void placement_conceal(Covey__V1__Placement *placement, const struct caller *caller)
