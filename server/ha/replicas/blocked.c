@@ -4,7 +4,7 @@
  *
  * The record of a takeover stands in the database meanwhile: it keeps the member from getting a lease. It goes with the
  * member; should the removal fail, the first leader that serves runs it. */
-#include "replicas.h"
+#include "takeover.h"
 
 #include "server/cluster/members.h"
 

@@ -1,7 +1,7 @@
 /* The write by which an instance is its replica from then on, on another member. What the lost member holds of it becomes an
  * instance of its own there, stopped, with the snapshots and backups that only that member has: nothing is thrown away, and
  * nothing starts it by itself. */
-#include "replicas.h"
+#include "takeover.h"
 
 #include "server/core/base/quota.h"
 #include "server/services/instances/copy_source.h"
@@ -109,9 +109,7 @@ static int store_settings(struct sql *sql, const struct work *work, int64_t left
 {
     struct arena *arena = work->in->arena;
     struct spec own = {0}, expanded = {0};
-    const struct copy_source source = {.instance = work->now};
-    const char *image = "";
-    copy_source_settings(&source, &own, &image, arena);
+    const char *image = copy_source_settings(&work->now->own, &own, arena);
     guest_renew_id(&own.config, arena);
     settings_set(&own.config, "volatile.base_image", image, arena);
     settings_set(&own.config, EVACUATION_POWER, "STOPPED", arena);

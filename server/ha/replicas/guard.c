@@ -6,6 +6,7 @@
 #include "server/agent/registry/statuses.h"
 #include "server/core/base/ask.h"
 #include "server/cluster/members.h"
+#include "server/core/base/ask.h"
 #include "server/services/pools/rules.h"
 #include "watchdog.h"
 #include <stdio.h>
@@ -499,10 +500,9 @@ static int check_seen(const struct guarded *one, struct error *err)
                : status;
 }
 
-int guard_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                   struct error *err, void *ud)
+int guard_instance(struct rpc_call *call, const Covey__Internal__V1__ReplicatedInstance *request,
+                   Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__ReplicatedInstance *request = (const Covey__Internal__V1__ReplicatedInstance *)message;
     pthread_mutex_lock(&guard.lock);
     int status = hold(request->project, request->name, err);
     const struct guarded *one = find(request->project, request->name);

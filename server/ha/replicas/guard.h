@@ -2,13 +2,13 @@
 #ifndef COVEY_SERVER_REPLICAS_GUARD_H
 #define COVEY_SERVER_REPLICAS_GUARD_H
 
+#include "covey/internal/v1/replica.rpc.h"
 #include "server/core/base/daemon.h"
 
 /* host_config.before_start: refuses a replicated instance while there is no lease. */
 int guard_before_start(void *ud, const Covey__Internal__V1__InstanceSpec *spec, struct error *err);
-/* covey.internal.v1.Replicas.GuardInstance */
-int guard_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                   struct error *err, void *ud);
+/* Puts an instance that is getting its first replica under the lease. */
+Internal_Replicas_GuardInstance guard_instance;
 /* At start: renews the lease of what runs since before. */
 void guard_begin(struct daemon *daemon);
 

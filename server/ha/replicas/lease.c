@@ -65,8 +65,24 @@ struct renewal {
     int64_t barred, longest_ms; /* as it stands; -1 = nothing stands there */
 };
 
-/* An operation that takes over from the member: from its birth to its end. */
-#define BARRED "SELECT count(*) FROM operations WHERE type = ?2 AND node_id = ?1 AND status < 200"
+/* A member gets no lease while a takeover from it exists, or while a move has this metadata in its row. */
+#define FENCING_METADATA "'{\"fencing\":' || ?1 || '}'"
+
+static int count_bars(struct sql *sql, int64_t member, int64_t *count, struct error *err)
+{
+    return sql_get_int(sql, count, err,
+                       "SELECT count(*) FROM operations WHERE status < ?4 AND ((type = ?2 AND node_id = ?1)"
+                       " OR (type = ?3 AND metadata = " FENCING_METADATA "))",
+                       "iiii", member, (int64_t)KIND_TAKEOVER, (int64_t)KIND_MIGRATE, (int64_t)OP_SUCCESS);
+}
+
+int lease_bar(struct sql *sql, const char *operation, uint64_t member, struct error *err)
+{
+    return sql_exec(sql, err,
+                    "UPDATE operations SET metadata = CASE ?1 WHEN 0 THEN '' ELSE " FENCING_METADATA
+                    " END WHERE uuid = ?2",
+                    "is", (int64_t)member, operation);
+}
 
 /* A device names a pool that all members see. */
 #define REMOTE_DEVICE " c.key = 'pool' AND c.value IN (SELECT o.name FROM storage_pools o WHERE o." POOL_REMOTE ")"
@@ -104,7 +120,7 @@ static int read_state(struct sql *sql, void *ud, struct error *err)
     if (replicas_known(sql, &in->known, err) != STATUS_OK || !in->known) {
         return (int)err->code;
     }
-    if (sql_get_int(sql, &in->barred, err, BARRED, "ii", member, (int64_t)KIND_TAKEOVER) != STATUS_OK ||
+    if (count_bars(sql, member, &in->barred, err) != STATUS_OK ||
         sql_get_int(sql, &in->longest_ms, err,
                     "SELECT coalesce((SELECT longest_ms FROM nodes_leases WHERE node_id = ?1), -1)", "i",
                     member) != STATUS_OK) {
@@ -140,7 +156,7 @@ static int write_longest(struct sql *sql, void *ud, struct buf *result, struct e
     const struct renewal *in = ud;
     const int64_t member = (int64_t)in->request->member;
     int64_t barred = 0;
-    if (sql_get_int(sql, &barred, err, BARRED, "ii", member, (int64_t)KIND_TAKEOVER) != STATUS_OK) {
+    if (count_bars(sql, member, &barred, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (barred > 0) {
@@ -181,10 +197,10 @@ static int renew(struct renewal *in, struct error *err)
     return daemon_write(the_daemon, NULL, write_longest, in, NULL, NULL, NULL, err);
 }
 
-int renew_lease(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-                void *ud)
+int renew_lease(struct rpc_call *call, const Covey__Internal__V1__RenewLeaseRequest *request,
+                Covey__Internal__V1__RenewLeaseResponse **response, struct error *err, void *ud)
 {
-    struct renewal in = {.request = (const Covey__Internal__V1__RenewLeaseRequest *)message, .arena = rpc_arena(call)};
+    struct renewal in = {.request = request, .arena = rpc_arena(call)};
     const int64_t asked_ms = time_mono_ms();
     in.answer = arena_alloc(in.arena, sizeof *in.answer);
     covey__internal__v1__renew_lease_response__init(in.answer);
@@ -201,7 +217,7 @@ int renew_lease(struct rpc_call *call, const ProtobufCMessage *message, Protobuf
     given->asking--;
     pthread_cond_broadcast(&leases.answered);
     pthread_mutex_unlock(&leases.lock);
-    *response = &in.answer->base;
+    *response = in.answer;
     return status;
 }
 

@@ -1,12 +1,12 @@
-/* Making replicas. The instance's member takes a snapshot that no user sees; each member that is to have a replica fetches
- * it, as a difference to the one that it has, with the instance's own snapshots that it lacks. One write for each member
- * puts the new replica in the former one's place. A run that begins anew leaves what the one before it fetched to
- * copies.h. Thread: an operation's. */
+/* Creates replicas. The instance's member takes a hidden snapshot. Each member that is to have a replica fetches it as a
+ * difference to its former replica, together with the instance's snapshots that it lacks. One write per member replaces
+ * the former replica. A repeated run discards what the earlier one has fetched. Thread: an operation's. */
 #include "replicas.h"
 
-#include "server/core/base/names.h"
 #include "server/cluster/members.h"
+#include "server/core/base/names.h"
 #include "server/core/warnings/warnings.h"
+#include "server/services/instances/root_transfer.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -32,19 +32,12 @@ struct sending {
     int64_t taken_ns;
 };
 
-struct arriving { /* at one member */
+/* The transfer to one member. */
+struct arriving {
+    struct transfer transfer;
     struct sending *in;
-    uint64_t member;
     struct instance there;
-    InstanceSpec *spec;
-    struct volume_way way;
-    const struct replica *former; /* of the instance itself; NULL */
-    char volume[37];
-    struct fetched { /* snapshots that it lacks */
-        const struct snapshot *snapshot;
-        char *volume;
-    } * fetched;
-    size_t fetched_count;
+    const struct replica *former; /* of the root volume, or NULL */
 };
 
 size_t replicas_wanted(const struct instance *instance)
@@ -73,7 +66,7 @@ static void choose_targets(struct sending *in)
     in->target_count = replicas_choose(offered, count, holders, in->replica_count, in->wanted, in->targets);
 }
 
-static int read_all(struct sql *sql, void *ud, struct error *err)
+static int read_state(struct sql *sql, void *ud, struct error *err)
 {
     struct sending *in = ud;
     struct arena *arena = op_arena(in->op);
@@ -104,7 +97,7 @@ static int read_all(struct sql *sql, void *ud, struct error *err)
 /* ---- the source ---- */
 
 /* From now on its member runs it by a lease only, which others may wait for. */
-static int guard_there(const struct sending *in, struct error *err)
+static int require_lease(const struct sending *in, struct error *err)
 {
     const struct rpc_options options = {.timeout_ms = GUARD_MS};
     Covey__Internal__V1__ReplicatedInstance request = COVEY__INTERNAL__V1__REPLICATED_INSTANCE__INIT;
@@ -136,12 +129,10 @@ static int write_source(struct sql *sql, void *ud, struct buf *result, struct er
                : (int)err->code;
 }
 
-/* Steps have an id in their names that is used once: each run does its own. */
-static int step(const struct sending *in, const char *what, const char *id, db_write_fn fn, void *ud, struct error *err)
+/* The key contains the snapshot's ID, so every run performs the step again. */
+static int write_step(struct sending *in, const char *step, db_write_fn fn, struct error *err)
 {
-    char name[56];
-    snprintf(name, sizeof name, "%s-%s", what, id);
-    return op_write(in->op, name, fn, ud, NULL, err);
+    return op_write(in->op, arena_printf(op_arena(in->op), "%s-%s", step, in->source), fn, in, NULL, err);
 }
 
 /* Whoever held the instance may have given it another root. */
@@ -161,7 +152,7 @@ static int read_root(struct sql *sql, void *ud, struct error *err)
     return instance_agent_spec(sql, now, arena, &in->spec, err);
 }
 
-static int take_held(struct sending *in, struct error *err)
+static int snapshot_locked(struct sending *in, struct error *err)
 {
     struct arena *arena = op_arena(in->op);
     ProtobufCMessage *answer = NULL;
@@ -179,14 +170,14 @@ static int take_held(struct sending *in, struct error *err)
                               INSTANCE_CREATE_MS, err);
 }
 
-static int take_source(struct sending *in, struct error *err)
+static int snapshot_source(struct sending *in, struct error *err)
 {
     const int64_t id = in->instance->id;
-    if (step(in, "source", in->source, write_source, in, err) != STATUS_OK ||
+    if (write_step(in, "source", write_source, err) != STATUS_OK ||
         instance_enter(id, "replicate", false, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = take_held(in, err);
+    const int status = snapshot_locked(in, err);
     instance_leave(id);
     return status;
 }
@@ -203,139 +194,114 @@ static const struct replica *replica_on(const struct sending *in, uint64_t membe
     return NULL;
 }
 
-/* What its host knows the volume by: no name of an instance. */
-static struct copy_owner owner_of(const struct arriving *to)
-{
-    return (struct copy_owner){instance_uuid(&to->there), default_project, to->spec->name, to->there.pool_id};
-}
-
-static int read_there(struct sql *sql, void *ud, struct error *err)
-{
-    struct arriving *to = ud;
-    struct arena *arena = op_arena(to->in->op);
-    if (instance_agent_spec(sql, &to->there, arena, &to->spec, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    to->spec->project = (char *)default_project;
-    to->spec->name = arena_printf(arena, REPLICA_NAME_PREFIX "%s", to->volume);
-    return volume_way_find(sql, to->in->instance->member, to->member, arena, &to->way, err);
-}
-
-static int write_coming(struct sql *sql, void *ud, struct buf *result, struct error *err)
-{
-    const struct arriving *to = ud;
-    const char *operation = op_uuid(to->in->op);
-    int status = copy_add(sql, owner_of(to), VOLUME_ROOT, to->member, to->volume, operation, err);
-    for (size_t i = 0; i < to->fetched_count && status == STATUS_OK; i++) {
-        status = copy_add(sql, owner_of(to), VOLUME_SNAPSHOT, to->member, to->fetched[i].volume, operation, err);
-    }
-    return status;
-}
-
-/* It is no copy of an operation any more, but a replica. */
-static int settle(struct sql *sql, const struct arriving *to, const char *volume, int64_t snapshot, struct error *err)
-{
-    int status = sql_exec(sql, err, "DELETE FROM volume_copies WHERE volume = ?1 AND operation = ?2", "ss", volume,
-                          op_uuid(to->in->op));
-    if (status == STATUS_OK && sql_changes(sql) != 1) {
-        return error_set(err, STATUS_ABORTED, "The replica was given up meanwhile");
-    }
-    return status == STATUS_OK
-               ? sql_exec(sql, err,
-                          "INSERT INTO instances_replicas (instance_id, snapshot_id, node_id, storage_pool_id, volume,"
-                          " taken_date) VALUES (?1, ?2, ?3, ?4, ?5, ?6)",
-                          "iiiisi", to->there.id, snapshot, (int64_t)to->member, to->there.pool_id, volume,
-                          to->in->taken_ns)
-               : status;
-}
-
-static int write_arrived(struct sql *sql, void *ud, struct buf *result, struct error *err)
-{
-    const struct arriving *to = ud;
-    struct instance *now = NULL;
-    if (instance_load_id(sql, to->there.id, op_arena(to->in->op), &now, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (replicas_wanted(now) == 0 || now->member != to->in->instance->member || now->pool_id != to->there.pool_id) {
-        return error_set(err, STATUS_ABORTED, "The instance was changed meanwhile");
-    }
-    int status =
-        to->former != NULL ? replicas_drop(sql, &(struct replica_filter){.id = to->former->id}, err) : STATUS_OK;
-    status = status == STATUS_OK ? settle(sql, to, to->volume, 0, err) : status;
-    for (size_t i = 0; i < to->fetched_count && status == STATUS_OK; i++) {
-        status = settle(sql, to, to->fetched[i].volume, to->fetched[i].snapshot->id, err);
-    }
-    return status;
-}
-
 static VolumeSpec *former_volume(const struct arriving *to, struct arena *arena)
 {
     if (to->former == NULL || to->former->pool_id != to->there.pool_id) {
         return NULL;
     }
-    VolumeSpec *like = root_volume(to->spec, arena);
+    VolumeSpec *like = root_volume(to->transfer.instance, arena);
     like->id = (char *)to->former->volume;
     like->instance = arena_printf(arena, REPLICA_NAME_PREFIX "%s", to->former->volume);
     return like;
 }
 
-static int fetch_root(const struct arriving *to, struct error *err)
+static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    struct arena *arena = op_arena(to->in->op);
-    ProtobufCMessage *answer = NULL;
-    Covey__Internal__V1__PullInstanceRequest request = COVEY__INTERNAL__V1__PULL_INSTANCE_REQUEST__INIT;
-    request.spec = to->spec;
-    request.volume = snapshot_volume(to->in->source, to->in->spec, arena);
-    request.address = (char *)to->way.address;
-    request.like = former_volume(to, arena);
-    int status = agent_call_leading(the_daemon, to->member, "PullInstance", &request.base, &answer, arena,
-                                    INSTANCE_MOVE_MS, err);
-    return status == STATUS_OK && request.like == NULL /* there is no container by that name */
-               ? agent_call_leading(the_daemon, to->member, "ForgetInstance", &to->spec->base, &answer, arena, 0, err)
-               : status;
-}
-
-static void list_lacking(struct arriving *to)
-{
+    struct arriving *to = ud;
     const struct sending *in = to->in;
+    struct transfer *transfer = &to->transfer;
     struct arena *arena = op_arena(in->op);
-    to->fetched = arena_alloc(arena, (in->snapshot_count + 1) * sizeof *to->fetched);
+    InstanceSpec *spec = NULL;
+    if (instance_agent_spec(sql, &to->there, arena, &spec, err) != STATUS_OK ||
+        transfer_from_member(sql, transfer, in->instance->member, snapshot_volume(in->source, in->spec, arena), err) !=
+            STATUS_OK) {
+        return (int)err->code;
+    }
+    /* The host knows a replica by a name that no instance can have. */
+    spec->project = (char *)default_project;
+    spec->name = arena_printf(arena, REPLICA_NAME_PREFIX "%s", transfer->id);
+    const struct copy_owner owner = {instance_uuid(&to->there), spec->project, spec->name, to->there.pool_id};
+    transfer_to_root(transfer, to->there.member, owner, spec, root_volume(spec, arena));
+    transfer->like = former_volume(to, arena);
     for (size_t i = 0; i < in->snapshot_count; i++) {
-        if (replica_on(in, to->member, in->snapshots[i].id) == NULL) {
-            char *volume = arena_alloc(arena, 37);
-            uuid_new(volume);
-            to->fetched[to->fetched_count++] = (struct fetched){&in->snapshots[i], volume};
+        if (replica_on(in, to->there.member, in->snapshots[i].id) == NULL) {
+            transfer_add_snapshot(transfer, root_transfer_snapshot(&in->snapshots[i], in->spec, arena));
         }
     }
+    return transfer_record(sql, transfer, err);
+}
+
+static int insert_replica(struct sql *sql, const struct arriving *to, const struct transfer_part *part,
+                          struct error *err)
+{
+    return sql_exec(sql, err,
+                    "INSERT INTO instances_replicas (instance_id, snapshot_id, node_id, storage_pool_id, volume,"
+                    " taken_date) VALUES (?1, ?2, ?3, ?4, ?5, ?6)",
+                    "iiiisi", to->there.id, part->row, (int64_t)to->there.member, to->there.pool_id, part->target->id,
+                    to->in->taken_ns);
+}
+
+static int write_arrived(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct arriving *to = ud;
+    const struct transfer *transfer = &to->transfer;
+    struct instance *now = NULL;
+    if (instance_load_id(sql, to->there.id, op_arena(transfer->op), &now, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (replicas_wanted(now) == 0 || now->member != transfer->from || now->pool_id != to->there.pool_id) {
+        return error_set(err, STATUS_ABORTED, "The instance was changed meanwhile");
+    }
+    if ((to->former != NULL && replicas_drop(sql, &(struct replica_filter){.id = to->former->id}, err) != STATUS_OK) ||
+        transfer_claim(sql, transfer, err) != STATUS_OK ||
+        insert_replica(sql, to, &transfer->volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        if (insert_replica(sql, to, &transfer->snapshots[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* The root comes first, so that the snapshots can travel as differences to it. */
+static int fetch_volumes(struct transfer *transfer, struct error *err)
+{
+    ProtobufCMessage *answer = NULL;
+    if (transfer_run_volume(transfer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* Without a former root the host has prepared a container, which a replica must not have. */
+    if (transfer->like == NULL &&
+        agent_call_leading(the_daemon, transfer->member, "ForgetInstance", &transfer->instance->base, &answer,
+                           op_arena(transfer->op), 0, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    transfer->like = transfer->volume.target;
+    return transfer_run_snapshots(transfer, err);
 }
 
 static int send_to(struct sending *in, uint64_t member, struct error *err)
 {
-    struct arena *arena = op_arena(in->op);
-    struct arriving to = {.in = in, .member = member, .there = *in->instance, .former = replica_on(in, member, 0)};
-    uuid_new(to.volume);
+    struct arriving to = {.in = in, .there = *in->instance, .former = replica_on(in, member, 0)};
+    transfer_init(&to.transfer, in->op);
     to.there.member = member;
-    to.there.volume = to.volume;
-    list_lacking(&to);
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_there, &to, NULL, err) != STATUS_OK ||
-        step(in, "coming", to.volume, write_coming, &to, err) != STATUS_OK || fetch_root(&to, err) != STATUS_OK) {
+    to.there.volume = to.transfer.id;
+    if (transfer_write(&to.transfer, "coming", write_begin, &to, err) != STATUS_OK ||
+        fetch_volumes(&to.transfer, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < to.fetched_count; i++) {
-        const struct fetched *one = &to.fetched[i];
-        if (volume_bring_like(&to.way, snapshot_volume(one->snapshot->volume, in->spec, arena),
-                              snapshot_volume(one->volume, to.spec, arena), root_volume(to.spec, arena), arena,
-                              err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
     crash_point("replica:fetched");
-    return guard_there(in, err) == STATUS_OK ? step(in, "arrived", to.volume, write_arrived, &to, err) : (int)err->code;
+    if (require_lease(in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return transfer_write(&to.transfer, "arrived", write_arrived, &to, err);
 }
 
 /* ---- all of them ---- */
 
-static int write_rest(struct sql *sql, void *ud, struct buf *result, struct error *err)
+static int write_surplus_dropped(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct sending *in = ud;
     int status = write_forget(sql, ud, result, err);
@@ -352,7 +318,7 @@ static int write_rest(struct sql *sql, void *ud, struct buf *result, struct erro
     return status;
 }
 
-static void tell(const struct sending *in, const struct error *failure)
+static void update_warning(const struct sending *in, const struct error *failure)
 {
     struct arena *arena = op_arena(in->op);
     const struct instance *instance = in->instance;
@@ -376,7 +342,7 @@ static void tell(const struct sending *in, const struct error *failure)
 static int send_all(struct sending *in, struct error *err)
 {
     struct error first = ERROR_INIT;
-    if (in->target_count > 0 && (guard_there(in, err) != STATUS_OK || take_source(in, err) != STATUS_OK)) {
+    if (in->target_count > 0 && (require_lease(in, err) != STATUS_OK || snapshot_source(in, err) != STATUS_OK)) {
         first = *err;
     }
     for (size_t i = 0; i < in->target_count && in->taken_ns != 0 && first.code == STATUS_OK; i++) {
@@ -385,15 +351,15 @@ static int send_all(struct sending *in, struct error *err)
             first = why; /* one member's full pool does not keep the others from having theirs */
         }
     }
-    if (first.not_leader || first.code == STATUS_UNKNOWN) {
+    if (transfer_will_resume(&first)) {
         *err = first;
         return (int)first.code; /* the next run begins anew */
     }
-    int status = step(in, first.code == STATUS_OK ? "sent" : "not-sent", in->source,
-                      first.code == STATUS_OK ? write_rest : write_forget, in, err);
+    int status = first.code == STATUS_OK ? write_step(in, "sent", write_surplus_dropped, err)
+                                         : write_step(in, "not-sent", write_forget, err);
     copies_remove_later(instance_uuid(in->instance));
     if (status == STATUS_OK) {
-        tell(in, &first);
+        update_warning(in, &first);
         *err = first;
     }
     return (int)err->code;
@@ -416,7 +382,7 @@ static int replicate_run(struct op *op, struct error *err)
     }
     uuid_new(in.source);
     online_members(&in.place.online, op_arena(op));
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_all, &in, NULL, err) == STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_state, &in, NULL, err) == STATUS_OK) {
         send_all(&in, err);
     }
     name_unlock(lock_kind, url);
@@ -431,16 +397,16 @@ static const struct op_kind replicate_kind = {.type = KIND_REPLICATE,
 
 /* ---- the request ---- */
 
-struct question {
+struct replication_request {
     const Covey__V1__InstanceReplicasRequest *request;
     const char *project;
     struct arena *arena;
     struct instance *instance;
 };
 
-static int look(struct sql *sql, void *ud, struct error *err)
+static int check_request(struct sql *sql, void *ud, struct error *err)
 {
-    struct question *in = ud;
+    struct replication_request *in = ud;
     bool known = false;
     if (instance_load(sql, in->project, in->request->instance, in->arena, &in->instance, err) != STATUS_OK ||
         replicas_known(sql, &known, err) != STATUS_OK) {
@@ -458,23 +424,19 @@ static int look(struct sql *sql, void *ud, struct error *err)
                            "The instance has no replicas: " REPLICA_MEMBERS " is not set");
 }
 
-int update_instance_replicas(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                             struct error *err, void *ud)
+int update_instance_replicas(struct rpc_call *call, const Covey__V1__InstanceReplicasRequest *request,
+                             Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    const Covey__V1__InstanceReplicasRequest *request = (const Covey__V1__InstanceReplicasRequest *)message;
-    struct question in = {
+    struct replication_request in = {
         .request = request, .project = project_or_default(request->project), .arena = rpc_arena(call)};
-    Covey__V1__Operation *operation = NULL;
-    int checks = daemon_read(the_daemon, DB_LINEARIZABLE, look, &in, NULL, err);
+    int checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_request, &in, NULL, err);
     checks = checks == STATUS_OK ? instance_reachable(in.instance, err) : checks;
     const struct op_spec op = {.kind = &replicate_kind,
                                .project = in.project,
                                .member = in.instance != NULL ? in.instance->member : 0,
                                .resources_json = instance_resources(in.arena, in.project, request->instance),
-                               .request = message};
-    const int status = instance_op(call, &op, checks, &operation, err);
-    *response = operation != NULL ? &operation->base : NULL;
-    return status;
+                               .request = &request->base};
+    return op_create_checked(call, &op, checks, response, err);
 }
 
 void replicas_send_register(void)

@@ -1,5 +1,5 @@
 /* covey.v1.Replicas and its counterpart between members: what is bound where. */
-#include "replicas.h"
+#include "takeover.h"
 
 #include "server/cluster/noun.h"
 #include "server/core/base/timestamp.h"
@@ -22,10 +22,10 @@ static int look(struct sql *sql, void *ud, struct error *err)
                          err);
 }
 
-static int list_instance_replicas(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                                  struct error *err, void *ud)
+static int list_instance_replicas(struct rpc_call *call, const Covey__V1__InstanceReplicasRequest *request,
+                                  Covey__V1__ListInstanceReplicasResponse **response, struct error *err, void *ud)
 {
-    struct question in = {.request = (const Covey__V1__InstanceReplicasRequest *)message, .arena = rpc_arena(call)};
+    struct question in = {.request = request, .arena = rpc_arena(call)};
     Covey__V1__ListInstanceReplicasResponse *answer = arena_alloc(in.arena, sizeof *answer);
     covey__v1__list_instance_replicas_response__init(answer);
     if (daemon_read(the_daemon, DB_LINEARIZABLE, look, &in, NULL, err) != STATUS_OK) {
@@ -41,18 +41,18 @@ static int list_instance_replicas(struct rpc_call *call, const ProtobufCMessage 
             answer->replicas[answer->n_replicas++] = one;
         }
     }
-    *response = &answer->base;
+    *response = answer;
     return STATUS_OK;
 }
 
 static const struct rpc_binding bindings[] = {
-    {"ListInstanceReplicas", list_instance_replicas},
-    {"UpdateInstanceReplicas", update_instance_replicas},
+    RPC_METHOD(Api_Replicas, ListInstanceReplicas, list_instance_replicas),
+    RPC_METHOD(Api_Replicas, UpdateInstanceReplicas, update_instance_replicas),
 };
 static const struct rpc_binding between_members[] = {
-    {"RenewLease", renew_lease},
-    {"GuardInstance", guard_instance},
-    {"TakeOver", take_over},
+    RPC_METHOD(Internal_Replicas, RenewLease, renew_lease),
+    RPC_METHOD(Internal_Replicas, GuardInstance, guard_instance),
+    RPC_METHOD(Internal_Replicas, TakeOver, take_over),
 };
 
 static void bind(struct daemon *daemon)

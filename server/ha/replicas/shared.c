@@ -1,6 +1,6 @@
 /* What a dead member has in pools that all members see: nothing of it is lost, so others take it as it is. In a takeover, after the end of the member's last
  * lease: first the pools hear that the member is gone, which lets others break its locks and keeps what it has mapped from writing; then rows change. */
-#include "replicas.h"
+#include "takeover.h"
 
 #include "server/cluster/members.h"
 #include "server/services/instances/nics.h"
@@ -112,6 +112,11 @@ static int bar(struct taking *in, struct error *err)
         return (int)err->code;
     }
     return daemon_write(the_daemon, NULL, write_adopted, in, NULL, NULL, NULL, err);
+}
+
+int shared_fence(uint64_t member, struct arena *arena, struct error *err)
+{
+    return bar(&(struct taking){.arena = arena, .member = member}, err);
 }
 
 static int write_all_kept(struct sql *sql, void *ud, struct buf *result, struct error *err)

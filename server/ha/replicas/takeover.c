@@ -1,7 +1,7 @@
 /* A dead member's replicated instances go on elsewhere. The operation's birth keeps the member from getting a lease; when
  * its last one is over, each instance becomes its newest replica by one write (change_over.c) and is started if it ran.
  * Whatever step a leader dies at, the next one goes on: what was changed over and does not run is started then. */
-#include "replicas.h"
+#include "takeover.h"
 
 #include "server/cluster/members.h"
 #include "server/core/base/phase.h"
@@ -204,11 +204,9 @@ static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *er
                : status;
 }
 
-int take_over(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-              void *ud)
+int take_over(struct rpc_call *call, const Covey__Internal__V1__TakeOverRequest *request,
+              Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__TakeOverRequest *request = (const Covey__Internal__V1__TakeOverRequest *)message;
-    Covey__V1__Operation *operation = NULL;
     if (request->leader != daemon_id(the_daemon) || request->term != daemon_term(the_daemon)) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Another member leads since this member was watched");
     }
@@ -217,12 +215,43 @@ int take_over(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCM
     }
     const struct op_spec spec = {.kind = &takeover_kind,
                                  .member = request->member,
-                                 .request = message,
+                                 .request = &request->base,
                                  .prepare = prepare,
                                  .ud = (void *)(uintptr_t)request};
-    const int status = op_create(call, &spec, &operation, err);
-    *response = operation != NULL ? &operation->base : NULL;
-    return status;
+    return op_create(call, &spec, response, err);
+}
+
+/* ---- for a move from an offline member ---- */
+
+struct fence {
+    const char *operation;
+    uint64_t member; /* 0 lifts the bar */
+};
+
+static int write_fence(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct fence *fence = ud;
+    return lease_bar(sql, fence->operation, fence->member, err);
+}
+
+static int set_fence(struct op *op, uint64_t member, struct error *err)
+{
+    char id[37];
+    uuid_new(id); /* every run performs the step again */
+    return op_write(op, arena_printf(op_arena(op), "fence-%s", id), write_fence, &(struct fence){op_uuid(op), member},
+                    NULL, err);
+}
+
+static int fence_for_move(struct op *op, uint64_t member, struct error *err)
+{
+    if (member_online(the_daemon, member)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The member came back in the last moment");
+    }
+    if (set_fence(op, member, err) != STATUS_OK || lease_await_end(member, false, err) != STATUS_OK ||
+        shared_fence(member, op_arena(op), err) != STATUS_OK) {
+        return (int)err->code; /* the bar ends with the operation */
+    }
+    return set_fence(op, 0, err);
 }
 
 /* ---- before a member is removed by force ---- */
@@ -322,4 +351,5 @@ int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct e
 void takeover_register(void)
 {
     op_register(&takeover_kind);
+    instance_moves_fenced_by(fence_for_move);
 }

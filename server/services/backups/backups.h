@@ -2,8 +2,8 @@
 #ifndef COVEY_SERVER_BACKUPS_BACKUPS_H
 #define COVEY_SERVER_BACKUPS_BACKUPS_H
 
-#include "covey/internal/v1/backup.pb-c.h"
-#include "covey/v1/backup.pb-c.h"
+#include "covey/internal/v1/backup.rpc.h"
+#include "covey/v1/backup.rpc.h"
 #include "server/services/instances/snapshots.h"
 #include "server/services/volumes/backup_rows.h"
 #include "server/services/volumes/volumes.h"
@@ -52,34 +52,35 @@ int backup_volume_index(struct sql *sql, const struct volume *volume, const stru
 /* ---- create.c ---- */
 int backup_name_check(const char *name, struct error *err);
 
+/* ---- restore.c ---- */
+/* A string in a backup's index, or "". */
+const char *backup_text(const json_t *object, const char *key);
+/* Inside a transaction: checks that the pool exists, and has the driver `needed` unless that is NULL. */
+int backup_check_driver(struct sql *sql, const char *pool, const char *needed, struct error *err);
+
 /* ---- schedule.c ---- */
 void backups_scheduled(void); /* each round of the sweep */
 /* Of those that a schedule has made; the others' files are for copies_remove(). Inside of a transaction. */
 int backups_keep_newest(struct sql *sql, const struct instance *instance, struct arena *arena, struct error *err);
 
 /* ---- handlers ---- */
-int list_backups(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-                 void *ud);
-int get_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-               void *ud);
-int create_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                  struct error *err, void *ud);
-int rename_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                  struct error *err, void *ud);
-int delete_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                  struct error *err, void *ud);
-int export_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                  struct error *err, void *ud);
-int import_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                  struct error *err, void *ud);
-int restore_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                   struct error *err, void *ud);
-int import_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                    struct error *err, void *ud);
-int locate_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                  struct error *err, void *ud);
-int restore_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                     struct error *err, void *ud);
+Api_Backups_ListInstanceBackups list_instance_backups;
+Api_Backups_GetInstanceBackup get_instance_backup;
+Api_Backups_CreateInstanceBackup create_instance_backup;
+Api_Backups_RenameInstanceBackup rename_instance_backup;
+Api_Backups_DeleteInstanceBackup delete_instance_backup;
+Api_Backups_ExportInstanceBackup export_instance_backup;
+Api_Backups_ImportInstance import_instance;
+Api_Backups_ListVolumeBackups list_volume_backups;
+Api_Backups_GetVolumeBackup get_volume_backup;
+Api_Backups_CreateVolumeBackup create_volume_backup;
+Api_Backups_RenameVolumeBackup rename_volume_backup;
+Api_Backups_DeleteVolumeBackup delete_volume_backup;
+Api_Backups_ExportVolumeBackup export_volume_backup;
+Api_Backups_ImportVolume import_volume;
+Internal_Backups_LocateBackup locate_backup;
+Internal_Backups_RestoreInstance restore_instance;
+Internal_Backups_RestoreVolume restore_volume;
 
 /* ---- at start ---- */
 void backup_create_register(void);

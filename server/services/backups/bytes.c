@@ -3,10 +3,10 @@
 #include "backups.h"
 
 #include "server/agent/transfer/backup_files.h"
+#include "server/cluster/members.h"
 #include "server/core/base/ask.h"
 #include "server/core/base/bytes.h"
 #include "server/core/base/project.h"
-#include "server/cluster/members.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -30,11 +30,10 @@ static int read_place(struct sql *sql, void *ud, struct error *err)
 }
 
 /* On the leader. */
-int locate_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                  struct error *err, void *ud)
+int locate_backup(struct rpc_call *call, const Covey__Internal__V1__LocateBackupRequest *request,
+                  Covey__Internal__V1__LocateBackupResponse **response, struct error *err, void *ud)
 {
-    struct locating in = {.request = (const Covey__Internal__V1__LocateBackupRequest *)message,
-                          .arena = rpc_arena(call)};
+    struct locating in = {.request = request, .arena = rpc_arena(call)};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_place, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -45,7 +44,7 @@ int locate_backup(struct rpc_call *call, const ProtobufCMessage *message, Protob
     covey__internal__v1__locate_backup_response__init(out);
     out->member = in.backup->member;
     out->file = (char *)in.backup->file;
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
@@ -84,8 +83,7 @@ void backup_holder_register(void)
 
 /* ---- out ---- */
 
-int export_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                  struct error *err, void *ud)
+static int export_backup(struct rpc_call *call, struct error *err)
 {
     const Covey__Internal__V1__LocateBackupResponse *found = rpc_call_object(call);
     Covey__V1__ExportImageResponse head = COVEY__V1__EXPORT_IMAGE_RESPONSE__INIT;
@@ -102,6 +100,18 @@ int export_backup(struct rpc_call *call, const ProtobufCMessage *message, Protob
     status = status == STATUS_OK ? bytes_send(call, fd, file.size, 0, err) : status;
     close(fd);
     return status;
+}
+
+int export_instance_backup(struct rpc_call *call, const Covey__V1__InstanceBackupRequest *request,
+                           Covey__V1__ExportImageResponse **response, struct error *err, void *ud)
+{
+    return export_backup(call, err);
+}
+
+int export_volume_backup(struct rpc_call *call, const Covey__V1__VolumeBackupRequest *request,
+                         Covey__V1__ExportImageResponse **response, struct error *err, void *ud)
+{
+    return export_backup(call, err);
 }
 
 /* ---- in ---- */
@@ -140,10 +150,11 @@ static int receive(struct rpc_call *call, const ProtobufCMessage *first, struct 
 
 /* Everything is here: the leader makes something of it. */
 static int restore(struct rpc_call *call, const char *method, const ProtobufCMessage *request, const char *file,
-                   ProtobufCMessage **response, struct error *err)
+                   Covey__V1__Operation **response, struct error *err)
 {
     Covey__Internal__V1__RestoreInstanceRequest restore = COVEY__INTERNAL__V1__RESTORE_INSTANCE_REQUEST__INIT;
     json_t *index = NULL;
+    ProtobufCMessage *answer = NULL;
     int status = host_backup_index(the_daemon->host, file, &index, err);
     if (status != STATUS_OK) {
         return status;
@@ -152,17 +163,19 @@ static int restore(struct rpc_call *call, const char *method, const ProtobufCMes
     json_object_del(index, "layout");
     restore.project = (char *)project_or_default(codec_get_string(request, "project"));
     restore.member = daemon_id(the_daemon);
+    restore.targeted = !str_empty(codec_get_string(request, "target"));
     restore.file = (char *)file;
     restore.pool = (char *)codec_get_string(request, "pool");
     restore.name = (char *)codec_get_string(request, "name");
     restore.index = json_dumps(index, JSON_COMPACT);
     json_decref(index);
-    status = ask_cluster(call, "covey.internal.v1.Backups", method, &restore.base, response, rpc_arena(call), err);
+    status = ask_cluster(call, "covey.internal.v1.Backups", method, &restore.base, &answer, rpc_arena(call), err);
+    *response = (Covey__V1__Operation *)answer;
     free(restore.index);
     return status;
 }
 
-static int import_file(struct rpc_call *call, const char *method, ProtobufCMessage **response, struct error *err)
+static int import_file(struct rpc_call *call, const char *method, Covey__V1__Operation **response, struct error *err)
 {
     ProtobufCMessage *first = NULL;
     struct host_backup_upload upload;
@@ -182,13 +195,13 @@ static int import_file(struct rpc_call *call, const char *method, ProtobufCMessa
     return status;
 }
 
-int import_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                    struct error *err, void *ud)
+int import_instance(struct rpc_call *call, const Covey__V1__ImportInstanceRequest *request,
+                    Covey__V1__Operation **response, struct error *err, void *ud)
 {
     return import_file(call, "RestoreInstance", response, err);
 }
 
-int import_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+int import_volume(struct rpc_call *call, const Covey__V1__ImportVolumeRequest *request, Covey__V1__Operation **response,
                   struct error *err, void *ud)
 {
     return import_file(call, "RestoreVolume", response, err);

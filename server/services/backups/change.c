@@ -132,10 +132,9 @@ static int read_member(struct sql *sql, void *ud, struct error *err)
     return backup_owner_load(sql, in->request, in->arena, &in->owner, err);
 }
 
-static int start(struct rpc_call *call, const struct op_kind *kinds, struct change *in, ProtobufCMessage **response,
+static int start(struct rpc_call *call, const struct op_kind *kinds, struct change *in, Covey__V1__Operation **response,
                  int (*prepare)(struct sql *sql, void *ud, const char *uuid, struct error *err), struct error *err)
 {
-    Covey__V1__Operation *operation = NULL;
     int checks = daemon_read(the_daemon, DB_LINEARIZABLE, read_member, in, NULL, err);
     struct op_spec op = {.kind = &kinds[backup_of_volume(in->request)],
                          .project = project_or_default(codec_get_string(in->request, "project")),
@@ -144,13 +143,11 @@ static int start(struct rpc_call *call, const struct op_kind *kinds, struct chan
                          .request = in->request,
                          .prepare = prepare,
                          .ud = in};
-    int status = instance_op(call, &op, checks, &operation, err);
-    *response = operation != NULL ? &operation->base : NULL;
-    return status;
+    return op_create_checked(call, &op, checks, response, err);
 }
 
-int rename_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                  struct error *err, void *ud)
+static int rename_backup(struct rpc_call *call, const ProtobufCMessage *message, Covey__V1__Operation **response,
+                         struct error *err)
 {
     struct change in = {.request = message,
                         .arena = rpc_arena(call),
@@ -161,11 +158,35 @@ int rename_backup(struct rpc_call *call, const ProtobufCMessage *message, Protob
     return status == STATUS_OK ? start(call, rename_kinds, &in, response, rename_prepare, err) : status;
 }
 
-int delete_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                  struct error *err, void *ud)
+int rename_instance_backup(struct rpc_call *call, const Covey__V1__RenameInstanceBackupRequest *request,
+                           Covey__V1__Operation **response, struct error *err, void *ud)
+{
+    return rename_backup(call, &request->base, response, err);
+}
+
+int rename_volume_backup(struct rpc_call *call, const Covey__V1__RenameVolumeBackupRequest *request,
+                         Covey__V1__Operation **response, struct error *err, void *ud)
+{
+    return rename_backup(call, &request->base, response, err);
+}
+
+static int delete_backup(struct rpc_call *call, const ProtobufCMessage *message, Covey__V1__Operation **response,
+                         struct error *err)
 {
     struct change in = {.request = message, .arena = rpc_arena(call), .name = codec_get_string(message, "name")};
     return start(call, delete_kinds, &in, response, delete_prepare, err);
+}
+
+int delete_instance_backup(struct rpc_call *call, const Covey__V1__InstanceBackupRequest *request,
+                           Covey__V1__Operation **response, struct error *err, void *ud)
+{
+    return delete_backup(call, &request->base, response, err);
+}
+
+int delete_volume_backup(struct rpc_call *call, const Covey__V1__VolumeBackupRequest *request,
+                         Covey__V1__Operation **response, struct error *err, void *ud)
+{
+    return delete_backup(call, &request->base, response, err);
 }
 
 void backup_change_register(void)

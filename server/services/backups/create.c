@@ -2,10 +2,10 @@
  * run asks for the same file, or the sweep removes it. */
 #include "backups.h"
 
+#include "server/cluster/members.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
 #include "server/core/base/timestamp.h"
-#include "server/cluster/members.h"
 #include "server/model/compression.h"
 #include "server/services/pools/pools.h"
 #include "server/services/volumes/serving.h"
@@ -417,16 +417,13 @@ static int judge(struct making *in, ProtobufCMessage *stored, struct error *err)
     return codec_set_text(stored, "compression_algorithm", in->compression, in->arena, err);
 }
 
-int create_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                  struct error *err, void *ud)
+static int create_backup(struct rpc_call *call, const ProtobufCMessage *message,
+                         const Google__Protobuf__Timestamp *expires, Covey__V1__Operation **response, struct error *err)
 {
     struct arena *arena = rpc_arena(call);
     ProtobufCMessage *stored = codec_copy(message, arena);
     const bool volume = backup_of_volume(message);
     const char *name = codec_get_string(message, "name");
-    const Google__Protobuf__Timestamp *expires =
-        volume ? ((const Covey__V1__CreateVolumeBackupRequest *)message)->expires_at
-               : ((const Covey__V1__CreateInstanceBackupRequest *)message)->expires_at;
     struct making in = {.request = message,
                         .arena = arena,
                         .now_ns = time_unix_ns(),
@@ -435,7 +432,6 @@ int create_backup(struct rpc_call *call, const ProtobufCMessage *message, Protob
                                              codec_get_int(message, "volume_only") != 0,
                         .optimized = codec_get_int(message, "optimized_storage") != 0,
                         .scheduled = codec_get_int(message, "scheduled") != 0};
-    Covey__V1__Operation *operation = NULL;
     if (timestamp_read(expires, "expires_at", &in.expires_ns, err) != STATUS_OK ||
         backup_name_check(name, err) != STATUS_OK) {
         return (int)err->code;
@@ -455,10 +451,21 @@ int create_backup(struct rpc_call *call, const ProtobufCMessage *message, Protob
                              .prepare = prepare,
                              .ud = &in};
         in.name_taken = false;
-        status = instance_op(call, &op, checks, &operation, err);
+        status = op_create_checked(call, &op, checks, response, err);
     } while (in.name_taken && name[0] == '\0' && ++tries < NAME_TRIES_MAX);
-    *response = operation != NULL ? &operation->base : NULL;
     return status;
+}
+
+int create_instance_backup(struct rpc_call *call, const Covey__V1__CreateInstanceBackupRequest *request,
+                           Covey__V1__Operation **response, struct error *err, void *ud)
+{
+    return create_backup(call, &request->base, request->expires_at, response, err);
+}
+
+int create_volume_backup(struct rpc_call *call, const Covey__V1__CreateVolumeBackupRequest *request,
+                         Covey__V1__Operation **response, struct error *err, void *ud)
+{
+    return create_backup(call, &request->base, request->expires_at, response, err);
 }
 
 void backup_create_register(void)

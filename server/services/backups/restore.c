@@ -18,7 +18,7 @@ struct restoring {
     struct backup_source from;
 };
 
-static const char *text_of(const json_t *object, const char *key)
+const char *backup_text(const json_t *object, const char *key)
 {
     const char *text = json_string_value(json_object_get(object, key));
     return text != NULL ? text : "";
@@ -41,46 +41,53 @@ static ProtobufCMessage *read_message(const ProtobufCMessageDescriptor *descript
 
 /* ---- the pool ---- */
 
-/* Of the root disk that the project's default profile has. */
-static int default_pool(struct sql *sql, struct restoring *in, struct error *err)
+/* Uses the pool of the root disk in the project's default profile. */
+static int use_default_pool(struct sql *sql, struct restoring *in, struct error *err)
 {
     int64_t project = 0, profile = 0;
     struct spec spec = {0};
-    int status = project_using(sql, in->request->project, "features.profiles", &project, err);
-    status = status == STATUS_OK
-                 ? sql_get_int(sql, &profile, err, "SELECT id FROM profiles WHERE project_id = ?1 AND name = 'default'",
-                               "i", project)
-                 : status;
-    status = status == STATUS_OK ? spec_load(sql, "profile", profile, &spec, in->arena, err) : status;
-    const struct device_settings *root = status == STATUS_OK ? root_device(&spec.devices) : NULL;
+    if (project_using(sql, in->request->project, "features.profiles", &project, err) != STATUS_OK ||
+        sql_get_int(sql, &profile, err, "SELECT id FROM profiles WHERE project_id = ?1 AND name = 'default'", "i",
+                    project) != STATUS_OK ||
+        spec_load(sql, "profile", profile, &spec, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct device_settings *root = root_device(&spec.devices);
     in->from.pool = root != NULL ? settings_get(&root->options, "pool") : NULL;
-    return status != STATUS_OK || in->from.pool != NULL
-               ? status
-               : error_set(err, STATUS_FAILED_PRECONDITION,
-                           "Storage pool \"%.128s\" of the backup not found, and the default profile has no root disk",
-                           in->pool);
+    if (in->from.pool == NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Storage pool \"%.128s\" of the backup not found, and the default profile has no root disk",
+                         in->pool);
+    }
+    return STATUS_OK;
+}
+
+int backup_check_driver(struct sql *sql, const char *pool, const char *needed, struct error *err)
+{
+    char *driver = NULL;
+    int status = sql_get_text(sql, &driver, err, "SELECT driver FROM storage_pools WHERE name = ?1", "s", pool);
+    if (status == STATUS_NOT_FOUND) {
+        status = error_set(err, STATUS_NOT_FOUND, "Storage pool not found: \"%.128s\"", pool);
+    } else if (status == STATUS_OK && needed != NULL && !str_eq(driver, needed)) {
+        status =
+            error_set(err, STATUS_FAILED_PRECONDITION,
+                      "Optimized backup storage driver \"%.64s\" differs from the target storage pool driver \"%s\"",
+                      needed, driver);
+    }
+    free(driver);
+    return status;
 }
 
 static int read_pool(struct sql *sql, void *ud, struct error *err)
 {
     struct restoring *in = ud;
-    char *driver = NULL;
     in->from.pool = !str_empty(in->request->pool) ? in->request->pool : in->pool;
-    int status =
-        sql_get_text(sql, &driver, err, "SELECT driver FROM storage_pools WHERE name = ?1", "s", in->from.pool);
-    bool differs = status == STATUS_OK && in->optimized && !str_eq(driver, in->backend);
-    if (differs) {
-        error_set(err, STATUS_FAILED_PRECONDITION,
-                  "Optimized backup storage driver \"%.64s\" differs from the target storage pool driver \"%s\"",
-                  in->backend, driver);
+    const int status = backup_check_driver(sql, in->from.pool, in->optimized ? in->backend : NULL, err);
+    if (status == STATUS_NOT_FOUND && !in->optimized && str_empty(in->request->pool)) {
+        *err = (struct error)ERROR_INIT;
+        return use_default_pool(sql, in, err);
     }
-    free(driver);
-    if (status == STATUS_NOT_FOUND) {
-        return in->optimized || !str_empty(in->request->pool)
-                   ? error_set(err, STATUS_NOT_FOUND, "Storage pool not found: \"%.128s\"", in->from.pool)
-                   : default_pool(sql, in, err);
-    }
-    return differs ? (int)err->code : status;
+    return status;
 }
 
 /* ---- the instance ---- */
@@ -151,7 +158,7 @@ static void read_volume(struct restoring *in, const json_t *volume, const char *
     json_t *value;
     const char *key;
     struct backup_volume_settings one = {.snapshot = snapshot,
-                                         .description = arena_strdup(in->arena, text_of(volume, "description"))};
+                                         .description = arena_strdup(in->arena, backup_text(volume, "description"))};
     json_object_foreach(json_object_get(volume, "config"), key, value)
     {
         if (str_prefix(key, "user.") && json_is_string(value) && one.config.count <= SETTINGS_MAX) {
@@ -171,7 +178,7 @@ static void read_volumes(struct restoring *in, const json_t *config)
     read_volume(in, json_object_get(config, "volume"), NULL);
     json_array_foreach(json_object_get(config, "volume_snapshots"), i, one)
     {
-        const char *name = text_of(one, "name");
+        const char *name = backup_text(one, "name");
         for (size_t k = 0; k < in->from.count; k++) {
             if (str_eq(in->from.snapshots[k]->name, name)) {
                 read_volume(in, one, in->from.snapshots[k]->name);
@@ -180,20 +187,20 @@ static void read_volumes(struct restoring *in, const json_t *config)
     }
 }
 
-static int restore(struct rpc_call *call, struct restoring *in, json_t *index, Covey__V1__Operation **out,
-                   struct error *err)
+static int restore_from_index(struct rpc_call *call, struct restoring *in, json_t *index, Covey__V1__Operation **out,
+                              struct error *err)
 {
     Covey__V1__InstanceSource source = COVEY__V1__INSTANCE_SOURCE__INIT;
     Covey__V1__StringList profiles = COVEY__V1__STRING_LIST__INIT;
     Covey__V1__CreateInstanceRequest create = COVEY__V1__CREATE_INSTANCE_REQUEST__INIT;
     struct settings config = {0};
-    const char *type = text_of(index, "type");
+    const char *type = backup_text(index, "type");
     if (type[0] != '\0' && strcmp(type, "container") != 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The backup is of type \"%.64s\", not of a container", type);
     }
-    in->pool = text_of(index, "pool");
-    in->backend = text_of(index, "backend");
-    in->optimized = strcmp(text_of(index, "optimized"), "true") == 0;
+    in->pool = backup_text(index, "pool");
+    in->backend = backup_text(index, "backend");
+    in->optimized = strcmp(backup_text(index, "optimized"), "true") == 0;
     Covey__V1__Instance *was = (Covey__V1__Instance *)read_message(
         &covey__v1__instance__descriptor, json_object_get(json_object_get(index, "config"), "container"), in->arena,
         err);
@@ -214,7 +221,7 @@ static int restore(struct rpc_call *call, struct restoring *in, json_t *index, C
     source.type = "none";
     profiles.values = was->profiles;
     profiles.n_values = was->n_profiles;
-    create.name = !str_empty(in->request->name) ? in->request->name : (char *)text_of(index, "name");
+    create.name = !str_empty(in->request->name) ? in->request->name : (char *)backup_text(index, "name");
     create.project = in->request->project;
     create.architecture = was->architecture;
     create.description = was->description;
@@ -229,18 +236,17 @@ static int restore(struct rpc_call *call, struct restoring *in, json_t *index, C
     return create_from_backup(call, &create, &in->from, out, err);
 }
 
-int restore_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                     struct error *err, void *ud)
+int restore_instance(struct rpc_call *call, const Covey__Internal__V1__RestoreInstanceRequest *request,
+                     Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    struct restoring in = {.request = (const Request *)message, .arena = rpc_arena(call)};
-    Covey__V1__Operation *operation = NULL;
+    struct restoring in = {.request = request, .arena = rpc_arena(call)};
     json_t *index = json_loads(in.request->index, 0, NULL);
     in.from.file = in.request->file;
     in.from.member = in.request->member;
+    in.from.targeted = in.request->targeted;
     int status = json_is_object(index)
-                     ? restore(call, &in, index, &operation, err)
+                     ? restore_from_index(call, &in, index, response, err)
                      : error_set(err, STATUS_INVALID_ARGUMENT, "The backup's index.yaml is not a map");
     json_decref(index);
-    *response = operation != NULL ? &operation->base : NULL;
     return status;
 }

@@ -4,18 +4,25 @@
 #include "server/cluster/noun.h"
 
 static const struct rpc_binding bindings[] = {
-    {"ListInstanceBackups", list_backups},   {"GetInstanceBackup", get_backup},
-    {"CreateInstanceBackup", create_backup}, {"RenameInstanceBackup", rename_backup},
-    {"DeleteInstanceBackup", delete_backup}, {"ExportInstanceBackup", export_backup},
-    {"ImportInstance", import_instance},     {"ListVolumeBackups", list_backups},
-    {"GetVolumeBackup", get_backup},         {"CreateVolumeBackup", create_backup},
-    {"RenameVolumeBackup", rename_backup},   {"DeleteVolumeBackup", delete_backup},
-    {"ExportVolumeBackup", export_backup},   {"ImportVolume", import_volume},
+    RPC_METHOD(Api_Backups, ListInstanceBackups, list_instance_backups),
+    RPC_METHOD(Api_Backups, GetInstanceBackup, get_instance_backup),
+    RPC_METHOD(Api_Backups, CreateInstanceBackup, create_instance_backup),
+    RPC_METHOD(Api_Backups, RenameInstanceBackup, rename_instance_backup),
+    RPC_METHOD(Api_Backups, DeleteInstanceBackup, delete_instance_backup),
+    RPC_METHOD(Api_Backups, ExportInstanceBackup, export_instance_backup),
+    RPC_METHOD(Api_Backups, ImportInstance, import_instance),
+    RPC_METHOD(Api_Backups, ListVolumeBackups, list_volume_backups),
+    RPC_METHOD(Api_Backups, GetVolumeBackup, get_volume_backup),
+    RPC_METHOD(Api_Backups, CreateVolumeBackup, create_volume_backup),
+    RPC_METHOD(Api_Backups, RenameVolumeBackup, rename_volume_backup),
+    RPC_METHOD(Api_Backups, DeleteVolumeBackup, delete_volume_backup),
+    RPC_METHOD(Api_Backups, ExportVolumeBackup, export_volume_backup),
+    RPC_METHOD(Api_Backups, ImportVolume, import_volume),
 };
 static const struct rpc_binding between_members[] = {
-    {"LocateBackup", locate_backup},
-    {"RestoreInstance", restore_instance},
-    {"RestoreVolume", restore_volume},
+    RPC_METHOD(Internal_Backups, LocateBackup, locate_backup),
+    RPC_METHOD(Internal_Backups, RestoreInstance, restore_instance),
+    RPC_METHOD(Internal_Backups, RestoreVolume, restore_volume),
 };
 
 static void bind(struct daemon *daemon)

@@ -1,9 +1,9 @@
 /* What callers see of backups, and what requests are about. */
 #include "backups.h"
 
+#include "server/cluster/members.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
-#include "server/cluster/members.h"
 #include <string.h>
 
 bool backup_of_volume(const ProtobufCMessage *request)
@@ -155,8 +155,8 @@ static int read_all(struct sql *sql, void *ud, struct error *err)
     return backups_load(sql, &filter, in->arena, &in->list, &in->count, err);
 }
 
-int list_backups(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-                 void *ud)
+static int list_backups(struct rpc_call *call, const ProtobufCMessage *message,
+                        Covey__V1__ListBackupsResponse **response, struct error *err)
 {
     struct lookup in = {.request = message, .arena = rpc_arena(call)};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_all, &in, NULL, err) != STATUS_OK) {
@@ -173,8 +173,20 @@ int list_backups(struct rpc_call *call, const ProtobufCMessage *message, Protobu
             out->urls[out->n_urls++] = url_of(&in.owner, in.list[i].name, in.arena);
         }
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
+}
+
+int list_instance_backups(struct rpc_call *call, const Covey__V1__ListInstanceBackupsRequest *request,
+                          Covey__V1__ListBackupsResponse **response, struct error *err, void *ud)
+{
+    return list_backups(call, &request->base, response, err);
+}
+
+int list_volume_backups(struct rpc_call *call, const Covey__V1__ListVolumeBackupsRequest *request,
+                        Covey__V1__ListBackupsResponse **response, struct error *err, void *ud)
+{
+    return list_backups(call, &request->base, response, err);
 }
 
 static int read_one(struct sql *sql, void *ud, struct error *err)
@@ -186,13 +198,25 @@ static int read_one(struct sql *sql, void *ud, struct error *err)
                : status;
 }
 
-int get_backup(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-               void *ud)
+static int get_backup(struct rpc_call *call, const ProtobufCMessage *message, Covey__V1__Backup **response,
+                      struct error *err)
 {
     struct lookup in = {.request = message, .arena = rpc_arena(call)};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_one, &in, NULL, err);
     if (status == STATUS_OK) {
-        *response = &show(in.list, in.arena)->base;
+        *response = show(in.list, in.arena);
     }
     return status;
+}
+
+int get_instance_backup(struct rpc_call *call, const Covey__V1__InstanceBackupRequest *request,
+                        Covey__V1__Backup **response, struct error *err, void *ud)
+{
+    return get_backup(call, &request->base, response, err);
+}
+
+int get_volume_backup(struct rpc_call *call, const Covey__V1__VolumeBackupRequest *request,
+                      Covey__V1__Backup **response, struct error *err, void *ud)
+{
+    return get_backup(call, &request->base, response, err);
 }

@@ -4,10 +4,11 @@
 
 #include "nics.h"
 #include "restricted.h"
+#include "server/cluster/members.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
-#include "server/cluster/members.h"
 #include "server/core/warnings/warnings.h"
+#include "server/services/volumes/admission.h"
 #include <stdatomic.h>
 #include <string.h>
 
@@ -153,17 +154,34 @@ static int audit_projects(struct sql *sql, struct audit *audit, struct error *er
     return sql_done(s, err);
 }
 
+static int audit_volumes(struct sql *sql, struct audit *audit, struct error *err)
+{
+    struct volume *list = NULL;
+    size_t count = 0;
+    if (volumes_load_all(sql, &audit->arena, &list, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        struct error refusal = ERROR_INIT;
+        if (volume_audit(sql, &list[i], &audit->arena, &refusal) != STATUS_OK) {
+            add_finding(audit, volume_url(&list[i], "custom", &audit->arena), list[i].project, &refusal);
+        }
+    }
+    return STATUS_OK;
+}
+
 static int read_audit(struct sql *sql, void *ud, struct error *err)
 {
     struct audit *audit = ud;
     if (audit_instances(sql, audit, err) != STATUS_OK || audit_profiles(sql, audit, err) != STATUS_OK ||
-        audit_projects(sql, audit, err) != STATUS_OK) {
+        audit_projects(sql, audit, err) != STATUS_OK || audit_volumes(sql, audit, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT entity, last_message FROM warnings WHERE type_code = ?1 AND status <> ?2 AND"
                                    " (entity GLOB '/1.0/instances/*' OR entity GLOB '/1.0/profiles/*' OR"
-                                   " entity GLOB '/1.0/projects/*') ORDER BY entity",
+                                   " entity GLOB '/1.0/projects/*' OR entity GLOB '/1.0/storage-pools/*/volumes/*')"
+                                   " ORDER BY entity",
                                    "ii", (int64_t)WARNING_STORED_VALUE, (int64_t)WARNING_RESOLVED);
     while (sql_next(s)) {
         settings_set(&audit->stored, sql_text(s, 0), sql_text(s, 1), &audit->arena);
@@ -226,6 +244,10 @@ void admission_audit_sweep(void)
     static uint64_t audited_term; /* these two belong to the sweep's thread */
     static int64_t audited_ms;
     const uint64_t term = daemon_leading_term(the_daemon);
+    bool waived = false;
+    if ((volume_take_changes(&waived) && atomic_load(&has_warnings)) || waived) {
+        atomic_store(&rounds_due, AUDIT_ROUNDS);
+    }
     const bool noted = atomic_load(&rounds_due) > 0;
     const bool repeats = atomic_load(&has_warnings) && time_mono_ms() - audited_ms >= AUDIT_REPEAT_MS;
     if (term == 0 || (term == audited_term && !noted && !repeats)) {

@@ -1,21 +1,14 @@
-/* The upload is noted with the rows, as a volume that the operation makes (server/services/transfer/copies.h): so it goes when the
- * instance is there, when it has failed, and when nobody remembers. */
+/* An uploaded backup as the source of a new instance. The upload is recorded like a volume that the operation creates
+ * (server/services/transfer/copies.h), so it is removed however the operation ends. */
 #include "backup_source.h"
 
+#include "create.h"
 #include "guest_changes.h"
 #include "nics.h"
 #include "rules.h"
 #include "server/core/base/timestamp.h"
-#include "server/cluster/members.h"
 #include "server/model/device_options.h"
-#include "server/services/volumes/backup_rows.h"
 #include "server/services/volumes/volumes.h"
-#include <string.h>
-
-bool source_is_backup(const Covey__V1__InstanceSource *source)
-{
-    return source != NULL && strcmp(source->type, SOURCE_BACKUP) == 0;
-}
 
 static void set_pool(struct device_set *devices, const char *name, const struct settings *options, const char *pool,
                      struct arena *arena)
@@ -27,129 +20,107 @@ static void set_pool(struct device_set *devices, const char *name, const struct 
     settings_set(&device->options, "pool", pool, arena);
 }
 
-void backup_source_root(const struct backup_source *from, struct spec *own, struct spec *expanded, struct arena *arena)
+/* Puts the root disk into the backup's pool, with a device of the instance's own if the profiles say otherwise. */
+static int place_root_disk(struct sql *sql, struct creation *creation, struct error *err)
 {
-    const struct device_settings *root = root_device(&expanded->devices);
-    struct settings options = {0};
-    const char *name = root != NULL ? root->name : "root";
-    if (root != NULL && str_eq(settings_get(&root->options, "pool"), from->pool)) {
-        return;
+    const struct backup_source *from = creation->backup;
+    struct arena *arena = creation->arena;
+    struct spec expanded = {0};
+    creation->snapshot_count = from->count;
+    creation->created_ns = from->created_ns;
+    if (instance_expand(sql, creation->profile_ids, creation->profile_count, &creation->own, &expanded, arena, err) !=
+        STATUS_OK) {
+        return (int)err->code;
     }
-    if (root != NULL) {
-        options = root->options;
-    } else {
+    const struct device_settings *root = root_device(&expanded.devices);
+    if (root == NULL) {
+        struct settings options = {0};
         settings_set(&options, "type", "disk", arena);
         settings_set(&options, "path", "/", arena);
+        set_pool(&creation->own.devices, "root", &options, from->pool, arena);
+    } else if (!str_eq(settings_get(&root->options, "pool"), from->pool)) {
+        const struct settings options = root->options;
+        set_pool(&creation->own.devices, root->name, &options, from->pool, arena);
     }
-    set_pool(&own->devices, name, &options, from->pool, arena);
-    set_pool(&expanded->devices, name, &options, from->pool, arena);
+    return STATUS_OK;
 }
 
-void backup_source_volatile(struct sql *sql, const struct backup_source *from, struct spec *own, struct arena *arena)
+static void keep_identity(struct sql *sql, struct creation *creation)
 {
+    const struct backup_source *from = creation->backup;
+    struct settings *config = &creation->own.config;
     const char *guest = settings_get(&from->was, GUEST_ID_KEY);
     for (size_t i = 0; i < from->was.count; i++) {
         const struct setting *one = &from->was.items[i];
-        if (config_is_mac_key(one->key) && device_is_mac(one->value) &&
-            !instance_mac_taken(sql, one->value)) { /* else the original is still there */
-            settings_set(&own->config, one->key, one->value, arena);
+        /* A MAC address that is in use belongs to the original, which still exists. */
+        if (config_is_mac_key(one->key) && device_is_mac(one->value) && !instance_mac_taken(sql, one->value)) {
+            settings_set(config, one->key, one->value, creation->arena);
         }
     }
-    if (!from->renamed && guest != NULL) { /* the same machine: cloud-init does not begin anew */
-        settings_set(&own->config, GUEST_ID_KEY, guest, arena);
+    if (!from->renamed && guest != NULL) { /* it is the same machine, so cloud-init must not run again */
+        settings_set(config, GUEST_ID_KEY, guest, creation->arena);
     }
-    settings_set(&own->config, "volatile.apply_template", NULL, arena);
-    settings_set(&own->config, "volatile.base_image", settings_get(&from->was, "volatile.base_image"), arena);
+    settings_set(config, "volatile.base_image", settings_get(&from->was, "volatile.base_image"), creation->arena);
 }
 
-int backup_source_rows(struct sql *sql, const struct backup_source *from, int64_t instance, struct copy_owner owner,
-                       const char *operation, struct error *err)
+static int insert_snapshot(struct sql *sql, Covey__V1__InstanceSnapshot *was, int64_t id, const char *operation,
+                           struct error *err)
 {
-    int status = copy_add(sql, owner, VOLUME_BACKUP, from->member, from->file, operation, err);
-    if (status == STATUS_OK && from->count > 0) {
-        status = snapshots_ready(sql, err);
+    struct snapshot row = {.name = was->name, .instance_id = id, .was = was};
+    if (snapshots_ready(sql, err) != STATUS_OK ||
+        timestamp_read(was->created_at, "created_at", &row.created_ns, err) != STATUS_OK ||
+        timestamp_read(was->expires_at, "expires_at", &row.expires_ns, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    for (size_t i = 0; i < from->count && status == STATUS_OK; i++) {
-        const Covey__V1__InstanceSnapshot *was = from->snapshots[i];
-        struct snapshot one = {.name = was->name, .instance_id = instance, .was = (Covey__V1__InstanceSnapshot *)was};
-        if (timestamp_read(was->created_at, "created_at", &one.created_ns, err) != STATUS_OK ||
-            timestamp_read(was->expires_at, "expires_at", &one.expires_ns, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        status = snapshot_insert(sql, &one, operation, err);
-        if (status == STATUS_ALREADY_EXISTS) {
-            status = error_set(err, STATUS_INVALID_ARGUMENT, "The backup's index.yaml names snapshot \"%s\" twice",
-                               one.name);
-        }
-    }
-    for (size_t i = 0; i < from->volume_count && status == STATUS_OK; i++) {
-        const struct backup_volume_settings *one = &from->volumes[i];
-        status = volume_settings_write(sql, instance, one->snapshot, &one->config, one->description, err);
+    const int status = snapshot_insert(sql, &row, operation, err);
+    if (status == STATUS_ALREADY_EXISTS) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The backup's index.yaml names snapshot \"%s\" twice", row.name);
     }
     return status;
 }
 
-/* The first request names all snapshots, so that the file is read once. A member of an earlier version unpacks only
- * one; it is known by the last volume being absent, and is asked for each of the others. */
-int backup_unpack_snapshots(uint64_t member, const char *file, bool custom, const char *const *names,
-                            Covey__Internal__V1__VolumeSpec *const *targets, size_t count, struct arena *arena,
-                            struct error *err)
+static int insert_rows(struct sql *sql, struct creation *creation, int64_t id, const char *operation, struct error *err)
 {
-    Covey__Internal__V1__UnpackBackupRequest **requests = arena_alloc(arena, (count + 1) * sizeof(void *));
-    ProtobufCMessage *answer = NULL;
-    if (count == 0) {
-        return STATUS_OK;
+    const struct backup_source *from = creation->backup;
+    const struct copy_owner owner = {settings_get(&creation->own.config, "volatile.uuid"), creation->project,
+                                     creation->name, creation->pool_id};
+    if (copy_add(sql, owner, VOLUME_BACKUP, from->member, from->file, operation, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    for (size_t i = 0; i < count; i++) {
-        requests[i] = arena_alloc(arena, sizeof *requests[i]);
-        covey__internal__v1__unpack_backup_request__init(requests[i]);
-        requests[i]->id = (char *)file;
-        requests[i]->custom = custom;
-        requests[i]->snapshot = (char *)names[i];
-        requests[i]->target = targets[i];
-    }
-    requests[0]->others = requests + 1;
-    requests[0]->n_others = count - 1;
-    for (size_t i = 0; i < count; i++) {
-        if (agent_call_leading(the_daemon, member, "UnpackBackup", &requests[i]->base, &answer, arena, INSTANCE_MOVE_MS,
-                               err) != STATUS_OK) {
+    for (size_t i = 0; i < from->count; i++) {
+        if (insert_snapshot(sql, from->snapshots[i], id, operation, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (i == 0 && agent_call_leading(the_daemon, member, "GetVolumeUsage", &targets[count - 1]->base, &answer,
-                                         arena, 0, ERROR_IGNORED) == STATUS_OK) {
-            break;
+    }
+    for (size_t i = 0; i < from->volume_count; i++) {
+        const struct backup_volume_settings *one = &from->volumes[i];
+        if (volume_settings_write(sql, id, one->snapshot, &one->config, one->description, err) != STATUS_OK) {
+            return (int)err->code;
         }
     }
     return STATUS_OK;
 }
 
-struct rows {
-    struct op *op;
-    int64_t instance;
-    struct snapshot *list;
-    size_t count;
-};
-
-static int read_rows(struct sql *sql, void *ud, struct error *err)
+static int unpack_volumes(struct transfer *transfer, const struct instance *instance,
+                          const Covey__V1__InstanceSource *source, struct error *err)
 {
-    struct rows *in = ud;
-    struct snapshot_filter filter = {.instance = in->instance};
-    return snapshots_load(sql, &filter, op_arena(in->op), &in->list, &in->count, err);
-}
-
-int backup_source_bring(struct op *op, const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
-                        const char *file, struct error *err)
-{
-    struct rows in = {.op = op, .instance = instance->id};
-    struct arena *arena = op_arena(op);
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_rows, &in, NULL, err) != STATUS_OK) {
+    struct snapshot *rows = NULL;
+    size_t count = 0;
+    if (creation_load_snapshots(transfer->op, instance, &rows, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char **names = arena_alloc(arena, (in.count + 1) * sizeof *names);
-    Covey__Internal__V1__VolumeSpec **targets = arena_alloc(arena, (in.count + 1) * sizeof(void *));
-    for (size_t i = 0; i < in.count; i++) {
-        names[i] = in.list[i].name;
-        targets[i] = snapshot_volume(in.list[i].volume, spec, arena);
+    transfer_from_backup(transfer, source->source);
+    for (size_t i = 0; i < count; i++) {
+        Covey__Internal__V1__VolumeSpec *target =
+            snapshot_volume(rows[i].volume, transfer->instance, op_arena(transfer->op));
+        transfer_add_snapshot(transfer, (struct transfer_part){.name = rows[i].name, .target = target});
     }
-    return backup_unpack_snapshots(instance->member, file, false, names, targets, in.count, arena, err);
+    return transfer_run(transfer, err);
 }
+
+const struct instance_source source_backup = {.has_original = true,
+                                              .leaves_files = true,
+                                              .adjust = place_root_disk,
+                                              .keep_volatile = keep_identity,
+                                              .insert = insert_rows,
+                                              .fill = unpack_volumes};

@@ -1,12 +1,13 @@
 /* The console of a container: attached to by an operation whose streams clients open, as those of a command; its log is
  * given and emptied by the member that has it (ROUTE_HOLDER). */
+#include "handlers.h"
 #include "holder.h"
 #include "session.h"
 
 #include "server/agent/instance/logs.h"
+#include "server/cluster/members.h"
 #include "server/core/base/bytes.h"
 #include "server/core/base/project.h"
-#include "server/cluster/members.h"
 
 enum { SESSION_ERROR_MAX = 512 };
 
@@ -64,16 +65,14 @@ static int check(const Covey__V1__ConsoleInstanceRequest *request, struct error 
     return fits ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Invalid width or height");
 }
 
-int console_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                     struct error *err, void *ud)
+int console_instance(struct rpc_call *call, const Covey__V1__ConsoleInstanceRequest *request,
+                     Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    const Covey__V1__ConsoleInstanceRequest *request = (const Covey__V1__ConsoleInstanceRequest *)message;
     struct arena *arena = rpc_arena(call);
     struct instance *instance = NULL;
     struct settings secrets = {0};
     Covey__Internal__V1__InstanceSpec *spec = NULL, short_spec = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
     Covey__Internal__V1__ConsoleRequest stored = COVEY__INTERNAL__V1__CONSOLE_REQUEST__INIT;
-    Covey__V1__Operation *operation = NULL;
     const char *project = project_or_default(request->project);
     if (check(request, err) != STATUS_OK ||
         instance_find(project, request->name, arena, &instance, &spec, err) != STATUS_OK ||
@@ -99,9 +98,8 @@ int console_instance(struct rpc_call *call, const ProtobufCMessage *message, Pro
                                .resources_json = instance_resources(arena, project, request->name),
                                .request = &stored.base,
                                .metadata_json = text};
-    int status = instance_op(call, &op, checks, &operation, err);
+    int status = op_create_checked(call, &op, checks, response, err);
     free(text);
-    *response = operation != NULL ? &operation->base : NULL;
     return status;
 }
 
@@ -112,8 +110,8 @@ void console_register(void)
 
 /* ---- its log ---- */
 
-int get_instance_console_log(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                             struct error *err, void *ud)
+int get_instance_console_log(struct rpc_call *call, const Covey__V1__InstanceConsoleLogRequest *request,
+                             Covey__V1__ExportImageResponse **response, struct error *err, void *ud)
 {
     struct host_console_log log;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
@@ -132,8 +130,8 @@ int get_instance_console_log(struct rpc_call *call, const ProtobufCMessage *mess
     return status;
 }
 
-int delete_instance_console_log(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                                struct error *err, void *ud)
+int delete_instance_console_log(struct rpc_call *call, const Covey__V1__InstanceConsoleLogRequest *request,
+                                Covey__V1__Empty **response, struct error *err, void *ud)
 {
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     if (instance_held_here(call, &spec, err) != STATUS_OK ||

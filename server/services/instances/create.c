@@ -1,25 +1,24 @@
-/* Requests for new instances. Everything that can be judged is judged in the transaction that inserts the operation and the row (phase 1), the choice of
- * the member too (create_plan.c): so concurrent requests see each other and spread. The rest is the operation's run (create_run.c). */
+/* Requests for new instances. The transaction that inserts the operation also validates the instance, chooses its
+ * member and inserts its row (create_plan.c), so concurrent requests see each other. create_run.c does the rest. */
 #include "create.h"
 #include "admission.h"
 #include "backup_source.h"
-
-#include "migration.h"
+#include "handlers.h"
 #include "refresh.h"
 #include "rules.h"
-#include "server/core/base/project.h"
 #include "server/cluster/cluster.h"
+#include "server/core/base/project.h"
 #include <stdlib.h>
 #include <string.h>
 
-enum { SCRIPTLET_TRIES_MAX = 3 }; /* when the member that it names takes no instances a moment later */
+enum { SCRIPTLET_TRIES_MAX = 3 }; /* if the member that the scriptlet chose is unsuitable a moment later */
 
-/* ---- before there is an operation: a dry run, the user's scriptlet ---- */
+/* ---- before the operation: dry runs and the placement scriptlet ---- */
 
 struct preview {
     struct creation *work;
     char **profiles;              /* names, in order */
-    Covey__V1__Placement *answer; /* made when `show` */
+    Covey__V1__Placement *answer; /* set if `show` is */
     bool show;
 };
 
@@ -27,7 +26,7 @@ static int read_preview(struct sql *sql, void *ud, struct error *err)
 {
     struct preview *in = ud;
     struct creation *work = in->work;
-    int status = creation_judge(sql, work, err);
+    int status = creation_plan(sql, work, err);
     if (status != STATUS_OK) {
         return status;
     }
@@ -44,8 +43,8 @@ static int read_preview(struct sql *sql, void *ud, struct error *err)
     return in->show ? placement_show(sql, &work->place, work->arena, &in->answer, err) : STATUS_OK;
 }
 
-/* Outside of the write: a scriptlet may take its time. The member that it names is judged again inside. */
-static int ask_scriptlet(struct rpc_call *call, struct creation *work, struct error *err)
+/* A scriptlet may be slow, so it runs before the write, which validates its choice again. */
+static int run_scriptlet(struct rpc_call *call, struct creation *work, struct error *err)
 {
     struct preview preview = {.work = work};
     const Covey__V1__CreateInstanceRequest *request = work->request;
@@ -75,10 +74,11 @@ static int ask_scriptlet(struct rpc_call *call, struct creation *work, struct er
     return placement_consult(&work->place, &ask, work->arena, err);
 }
 
-static int answer_dry_run(struct rpc_call *call, struct creation *work, ProtobufCMessage **response, struct error *err)
+static int answer_dry_run(struct rpc_call *call, struct creation *work, Covey__V1__Operation **response,
+                          struct error *err)
 {
     struct preview preview = {.work = work, .show = true};
-    int status = ask_scriptlet(call, work, err);
+    int status = run_scriptlet(call, work, err);
     if (status != STATUS_OK ||
         (status = daemon_read(the_daemon, DB_LINEARIZABLE, read_preview, &preview, NULL, err)) != STATUS_OK) {
         return status;
@@ -86,12 +86,12 @@ static int answer_dry_run(struct rpc_call *call, struct creation *work, Protobuf
     preview.answer->scriptlet_lines = work->trial.lines;
     preview.answer->n_scriptlet_lines = work->trial.line_count;
     placement_conceal(preview.answer, rpc_caller(call));
-    return op_dry_run(&preview.answer->base, work->arena, response, err);
+    return op_dry_run(&preview.answer->base, work->arena, (ProtobufCMessage **)response, err);
 }
 
 /* ---- the handler ---- */
 
-static int read_taken(struct sql *sql, void *ud, struct error *err)
+static int read_name_taken(struct sql *sql, void *ud, struct error *err)
 {
     struct creation *work = ud;
     int64_t count = 0;
@@ -113,11 +113,12 @@ static int pick_name(struct creation *work, struct error *err)
     unsigned tries = 0;
     do {
         name_make(work->name, sizeof work->name);
-        status = daemon_read(the_daemon, DB_LINEARIZABLE, read_taken, work, NULL, err);
+        status = daemon_read(the_daemon, DB_LINEARIZABLE, read_name_taken, work, NULL, err);
     } while (status == STATUS_OK && work->name_taken && ++tries < NAME_TRIES_MAX);
-    return status == STATUS_OK && work->name_taken
-               ? error_set(err, STATUS_RESOURCE_EXHAUSTED, "No free name was found in %d tries", NAME_TRIES_MAX)
-               : status;
+    if (status == STATUS_OK && work->name_taken) {
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "No free name was found in %d tries", NAME_TRIES_MAX);
+    }
+    return status;
 }
 
 static int check_request(const Covey__V1__CreateInstanceRequest *request, struct error *err)
@@ -142,119 +143,115 @@ static int check_request(const Covey__V1__CreateInstanceRequest *request, struct
     return source_check(request->source, err);
 }
 
-static int create_now(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                      struct error *err, void *ud)
+static int check_placement_request(struct creation *work, struct error *err)
 {
-    const Covey__V1__CreateInstanceRequest *request = (const Covey__V1__CreateInstanceRequest *)message;
-    struct arena *arena = rpc_arena(call);
-    struct creation work = {.arena = arena,
-                            .request = request,
-                            .project = project_or_default(request->project),
-                            .clustered = daemon_clustered(the_daemon),
-                            .admin = !rpc_caller(call)->restricted};
-    int status = check_request(request, err);
-    status = status == STATUS_OK ? pick_name(&work, err) : status;
-    if (status == STATUS_OK && !str_empty(request->target) && !work.clustered) {
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "Target only allowed when clustered");
+    const Covey__V1__CreateInstanceRequest *request = work->request;
+    if (!str_empty(request->target) && !work->clustered) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Target only allowed when clustered");
     }
-    if (status == STATUS_OK && request->target[0] == '@') {
-        work.place.group = request->target + 1;
-    } else if (status == STATUS_OK) {
-        status = target_resolve(the_daemon, request->target, &work.place.target, err);
+    if (creation_set_target(work, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    if (status != STATUS_OK) {
-        return status;
+    if (!str_empty(request->scriptlet) && !work->admin) {
+        return error_set(err, STATUS_PERMISSION_DENIED, "scriptlet: only administrators can try one");
     }
-    if (!str_empty(request->scriptlet) && !(request->dry_run && work.admin)) {
-        return work.admin ? error_set(err, STATUS_INVALID_ARGUMENT, "scriptlet: only a dry run can try one")
-                          : error_set(err, STATUS_PERMISSION_DENIED, "scriptlet: only administrators can try one");
+    if (!str_empty(request->scriptlet) && !request->dry_run) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "scriptlet: only a dry run can try one");
     }
-    work.trial.source = request->scriptlet;
-    creation_note_members(&work);
-    if (request->source->refresh && !request->dry_run) {
-        Covey__V1__Operation *refreshing = NULL;
-        bool done = false;
-        status = instance_refresh(call, request, &done, &refreshing, err);
-        if (status != STATUS_OK || done) {
-            *response = refreshing != NULL ? &refreshing->base : NULL;
-            return status;
-        }
-    }
-    if (request->dry_run) {
-        return answer_dry_run(call, &work, response, err);
-    }
-    Covey__V1__InstanceSource source = source_stored(request->source, arena);
+    return STATUS_OK;
+}
+
+static struct creation creation_of(struct rpc_call *call, const Covey__V1__CreateInstanceRequest *request)
+{
+    return (struct creation){.arena = rpc_arena(call),
+                             .request = request,
+                             .source = source_find(request->source),
+                             .project = project_or_default(request->project),
+                             .clustered = daemon_clustered(the_daemon),
+                             .admin = !rpc_caller(call)->restricted,
+                             .trial.source = request->scriptlet};
+}
+
+/* `source` is what the operation stores. */
+static int start_creation(struct rpc_call *call, struct creation *work, const struct op_kind *kind,
+                          const Covey__V1__InstanceSource *source, Covey__V1__Operation **out, struct error *err)
+{
     Covey__V1__CreateInstanceRequest stored = COVEY__V1__CREATE_INSTANCE_REQUEST__INIT;
-    Covey__V1__Operation *operation = NULL;
-    if (source_is_remote(request->source)) { /* all of it is needed when the image is here */
-        stored = *request;
-        source = *request->source;
-        stored.source = &source;
-    }
-    stored.name = work.name;
-    stored.project = (char *)work.project;
-    stored.source = &source;
-    stored.start = request->start;
-    struct op_spec op = {.kind = &instance_create_kind,
-                         .project = work.project,
-                         .member = work.place.target,
-                         .resources_json = instance_resources(arena, work.project, work.name),
+    struct op_spec op = {.kind = kind,
+                         .project = work->project,
+                         .member = work->place.target,
+                         .resources_json = instance_resources(work->arena, work->project, work->name),
                          .request = &stored.base,
                          .prepare = creation_prepare,
-                         .ud = &work};
-    work.op = &op;
-    if (source_is_pushed(request->source)) {
-        op.kind = &instance_pushed_kind;
-        op.metadata_json = migration_metadata(&source, arena);
+                         .ud = work};
+    if (work->source->download != NULL) { /* the operation inserts the instance, and needs the whole request */
+        stored = *work->request;
+    } else {
+        stored.source = source_stored(source, &op.metadata_json, work->arena);
     }
+    stored.name = work->name;
+    stored.project = (char *)work->project;
+    stored.start = work->request->start;
+    work->op = &op;
+    int status = STATUS_OK;
     unsigned tries = 0;
     do {
-        status = instance_op(call, &op, ask_scriptlet(call, &work, err), &operation, err);
-    } while (status != STATUS_OK && work.unsuitable && ++tries < SCRIPTLET_TRIES_MAX);
-    *response = operation != NULL ? &operation->base : NULL;
+        status = op_create_checked(call, &op, run_scriptlet(call, work, err), out, err);
+    } while (status != STATUS_OK && work->unsuitable && ++tries < SCRIPTLET_TRIES_MAX);
+    work->op = NULL;
     return status;
 }
 
-int create_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                    struct error *err, void *ud)
+static int create_now(struct rpc_call *call, const Covey__V1__CreateInstanceRequest *request,
+                      Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    const Covey__V1__CreateInstanceRequest *request = (const Covey__V1__CreateInstanceRequest *)message;
+    struct creation work = creation_of(call, request);
+    if (check_request(request, err) != STATUS_OK || pick_name(&work, err) != STATUS_OK ||
+        check_placement_request(&work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    creation_note_members(&work);
+    if (request->dry_run) {
+        return answer_dry_run(call, &work, response, err);
+    }
+    if (request->source->refresh) {
+        bool done = false;
+        const int status = instance_refresh(call, request, &done, response, err);
+        if (status != STATUS_OK || done) {
+            return status;
+        }
+    }
+    const struct op_kind *kind = source_is_pushed(request->source) ? &instance_pushed_kind : &instance_create_kind;
+    return start_creation(call, &work, kind, request->source, response, err);
+}
+
+int create_instance(struct rpc_call *call, const Covey__V1__CreateInstanceRequest *request,
+                    Covey__V1__Operation **response, struct error *err, void *ud)
+{
+    static const struct rpc_binding later = RPC_METHOD(Api_Instances, CreateInstance, create_now);
     const bool targeted = !str_empty(request->target) && request->target[0] != '@';
-    return !targeted && (scriptlet_configured() || !str_empty(request->scriptlet))
-               ? scriptlet_serve(create_now, call, message, err)
-               : create_now(call, message, response, err, ud);
+    if (!targeted && (scriptlet_configured() || !str_empty(request->scriptlet))) {
+        return scriptlet_serve(&later, call, &request->base, err);
+    }
+    return create_now(call, request, response, err, ud);
 }
 
 int create_from_backup(struct rpc_call *call, const Covey__V1__CreateInstanceRequest *request,
                        const struct backup_source *from, Covey__V1__Operation **out, struct error *err)
 {
-    struct creation work = {.arena = rpc_arena(call),
-                            .request = request,
-                            .project = project_or_default(request->project),
-                            .clustered = daemon_clustered(the_daemon),
-                            .admin = !rpc_caller(call)->restricted,
-                            .backup = from,
-                            .place.target = from->member};
+    Covey__V1__InstanceSource source = COVEY__V1__INSTANCE_SOURCE__INIT;
+    struct creation work = creation_of(call, request);
+    work.source = &source_backup;
+    work.backup = from;
+    work.place.target = from->member;
+    work.target_implied = !from->targeted;
     if (check_request(request, err) != STATUS_OK || pick_name(&work, err) != STATUS_OK) {
-        return err->code;
+        return (int)err->code;
     }
     creation_note_members(&work);
-    Covey__V1__InstanceSource source = COVEY__V1__INSTANCE_SOURCE__INIT;
-    Covey__V1__CreateInstanceRequest stored = COVEY__V1__CREATE_INSTANCE_REQUEST__INIT;
     source.type = SOURCE_BACKUP;
     source.source = (char *)from->file;
-    stored.name = work.name;
-    stored.project = (char *)work.project;
-    stored.source = &source;
-    struct op_spec op = {.kind = &instance_restore_kind,
-                         .project = work.project,
-                         .member = from->member,
-                         .resources_json = instance_resources(work.arena, work.project, work.name),
-                         .request = &stored.base,
-                         .prepare = creation_prepare,
-                         .ud = &work};
-    work.op = &op;
-    return op_create(call, &op, out, err);
+    return start_creation(call, &work, &instance_restore_kind, &source, out, err);
 }
 
 void create_register(void)

@@ -1,16 +1,17 @@
-/* What the making of an instance has in files of its own. */
+/* Creating an instance: what create.c, create_plan.c, create_run.c and the sources (source_table.h) share. */
 #ifndef COVEY_SERVER_INSTANCES_CREATE_H
 #define COVEY_SERVER_INSTANCES_CREATE_H
 
 #include "copy_source.h"
-#include "instance.h"
 #include "server/services/placement/candidates.h"
 #include "source.h"
+#include "source_table.h"
 
-/* ---- create_plan.c ---- */
 struct creation {
     struct arena *arena;
     const Covey__V1__CreateInstanceRequest *request;
+    const struct instance_source *source;
+    const struct backup_source *backup; /* NULL unless that is the source */
     const char *project;
     char name[64];
     bool name_taken;
@@ -18,35 +19,47 @@ struct creation {
     const char *default_architecture;
     struct placement_query place;
     struct scriptlet_trial trial;
-    bool unsuitable;     /* the member that the scriptlet named, since then */
+    bool unsuitable;     /* the member that the scriptlet chose has become unsuitable */
     bool target_blocked; /* by an upgrade */
-    struct op_spec *op;  /* its member is set when it is chosen */
+    bool target_implied; /* the caller did not choose place.target, so restricted.cluster.target does not apply */
+    struct op_spec *op;  /* its member is set once it is chosen */
 
-    /* found in the transaction */
-    int64_t project_id, pool_id;
-    struct image_record image;
-    struct copy_source from;            /* of a copy */
-    const struct backup_source *backup; /* NULL: it is not made of one */
-    const char *architecture;           /* NULL = the member's */
-    int64_t *profile_ids;
+    /* The transaction sets the rest. The source may change the defaults. */
+    int64_t project_id, pool_id, created_ns;
+    const char *architecture; /* empty: that of the member */
+    const char *base_image;
+    char **profiles;      /* names; ignored if the source sets `profile_ids` */
+    int64_t *profile_ids; /* the request's own list overrides both */
     size_t profile_count;
+    size_t snapshot_count;
+    const struct spec *inherited; /* see struct admission */
+    struct copy_source original;  /* of a copy */
     struct spec own, expanded;
 };
-/* Before the transaction: what the view says of the members. */
+
+/* ---- create_plan.c ---- */
+
+/* Before the transaction: resolves the request's target, a member or "@GROUP". */
+int creation_set_target(struct creation *work, struct error *err);
+/* Before the transaction: reads the members' states from the view. */
 void creation_note_members(struct creation *work);
-/* In a transaction: everything that can be judged before there is a row, the place included; place.member is 0 when nobody may take it. */
-int creation_judge(struct sql *sql, struct creation *work, struct error *err);
-/* For op_spec.prepare, `ud` is a struct creation: judges, and makes the row. */
+/* Inside a transaction: admits and places the instance without writing. place.member is 0 if no member is suitable. */
+int creation_plan(struct sql *sql, struct creation *work, struct error *err);
+/* An op_spec.prepare function whose `ud` is a struct creation: plans the instance and inserts its row. */
 int creation_prepare(struct sql *sql, void *ud, const char *uuid, struct error *err);
 
 /* ---- create_run.c ---- */
-extern const struct op_kind instance_create_kind, instance_restore_kind, instance_pushed_kind;
 
-/* ---- remote_image.c: instances of images that other servers have ---- */
-int remote_image_check(const Covey__V1__InstanceSource *source, struct error *err);
-/* In the operation, which may begin anew: the project has the image afterwards. *source: what names it here. *made: an earlier run has made the instance's
- * row already. */
-int remote_image_bring(struct op *op, const Covey__V1__CreateInstanceRequest *request,
-                       Covey__V1__InstanceSource *source, bool *made, struct error *err);
+extern const struct op_kind instance_create_kind, instance_restore_kind, instance_pushed_kind;
+/* Loads the snapshot rows that were inserted with the new instance. Blocks. */
+int creation_load_snapshots(struct op *op, const struct instance *instance, struct snapshot **list, size_t *count,
+                            struct error *err);
+/* Inside the write that completes the instance: these rows become visible, and an upload is marked for removal. */
+int creation_keep_snapshots(struct sql *sql, const struct instance *instance, struct error *err);
+
+/* ---- image_source.c ---- */
+
+/* Has the instance's member pull the image, unless it has it. Blocks. */
+int instance_fetch_image(struct op *op, const struct instance *instance, const char *fingerprint, struct error *err);
 
 #endif

@@ -1,6 +1,5 @@
-/* What a new instance will be, and where: judged in the transaction that inserts the operation and its row. */
+/* Decides the settings and the member of a new instance, in the transaction that inserts its operation and its row. */
 #include "admission.h"
-#include "backup_source.h"
 #include "create.h"
 #include "guest_changes.h"
 #include "nics.h"
@@ -20,6 +19,16 @@ void creation_note_members(struct creation *work)
     const char *architecture = view_config(view, "images.default_architecture");
     work->default_architecture = arena_strdup(work->arena, architecture != NULL ? architecture : "");
     view_unref(view);
+}
+
+int creation_set_target(struct creation *work, struct error *err)
+{
+    const char *target = work->request->target;
+    if (target[0] == '@') {
+        work->place.group = target + 1;
+        return STATUS_OK;
+    }
+    return target_resolve(the_daemon, target, &work->place.target, err);
 }
 
 /* ---- placement ---- */
@@ -44,8 +53,8 @@ static int check_target(const struct creation *work, const struct placement_memb
     return placement_check_rules(target, err);
 }
 
-/* Loads what is known of the members, and chooses. Nobody may take it: query->member is 0. */
-static int place(struct sql *sql, struct creation *work, struct error *err)
+/* Sets query->member, to 0 if no member is suitable. */
+static int choose_member(struct sql *sql, struct creation *work, struct error *err)
 {
     struct placement_query *query = &work->place;
     query->project = work->project_id;
@@ -56,70 +65,49 @@ static int place(struct sql *sql, struct creation *work, struct error *err)
     }
     query->config = &work->expanded.config;
     query->devices = &work->expanded.devices;
-    int status = placement_load(sql, query, work->arena, err);
     const struct instance who = {
         .project_id = work->project_id, .name = work->name, .expanded.devices = work->expanded.devices};
-    status = status == STATUS_OK ? instance_avoid_namesakes(sql, &who, query, work->arena, err) : status;
-    if (status != STATUS_OK) {
-        return status;
+    if (placement_load(sql, query, work->arena, err) != STATUS_OK ||
+        instance_avoid_namesakes(sql, &who, query, work->arena, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    if (query->group != NULL || query->target != 0) {
-        /* The member that holds an uploaded backup was not the caller's choice. */
-        status = restriction_check_target(sql, &query->limits, query->group, work->admin || work->backup != NULL, err);
+    if ((query->group != NULL || query->target != 0) &&
+        restriction_check_target(sql, &query->limits, query->group, work->admin || work->target_implied, err) !=
+            STATUS_OK) {
+        return (int)err->code;
     }
-    if (status == STATUS_OK && query->target != 0) {
-        status = check_target(work, placement_member_of(query, query->target), err);
+    if (query->target != 0 && check_target(work, placement_member_of(query, query->target), err) != STATUS_OK) {
+        return (int)err->code;
     }
-    if (status == STATUS_OK) {
-        placement_decide(query);
-    }
-    return status;
+    placement_decide(query);
+    return STATUS_OK;
 }
 
-/* ---- what it will be ---- */
+/* ---- the settings ---- */
 
-static int resolve_copy(struct sql *sql, struct creation *work, struct error *err)
+/* Starts from the source's defaults, and finds the profiles. A transaction may repeat this. */
+static int resolve_source(struct sql *sql, struct creation *work, struct error *err)
 {
-    const Covey__V1__CreateInstanceRequest *request = work->request;
-    char **names = NULL;
-    int status = copy_source_load(sql, work->project, request->source, work->arena, &work->from, err);
-    if (status != STATUS_OK) {
-        return status;
+    static char *default_profiles[] = {"default"};
+    const Covey__V1__StringList *requested = work->request->profiles;
+    work->own = work->expanded = (struct spec){0};
+    work->architecture = work->request->architecture;
+    work->base_image = "";
+    work->created_ns = time_unix_ns();
+    work->profiles = default_profiles;
+    work->profile_count = 1;
+    work->profile_ids = NULL;
+    if (work->source->resolve != NULL && work->source->resolve(sql, work, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    work->architecture = architecture_name((int)work->from.instance->architecture);
-    work->profile_ids = arena_alloc(work->arena, (INSTANCE_PROFILES_MAX + 1) * sizeof *work->profile_ids);
-    copy_source_profiles(&work->from, &names, &work->profile_count);
-    if (request->profiles != NULL) {
-        names = request->profiles->values;
-        work->profile_count = request->profiles->n_values;
-    }
-    return profiles_resolve(sql, work->project_id, names, work->profile_count, work->profile_ids, err);
-}
-
-static int resolve(struct sql *sql, struct creation *work, struct error *err)
-{
-    const Covey__V1__CreateInstanceRequest *request = work->request;
-    bool from_image = source_is_image(request->source) &&
-                      !source_is_remote(request->source); /* what is not here yet is judged when it is */
-    int status =
-        from_image ? image_find(sql, work->project_id, request->source, work->arena, &work->image, err) : STATUS_OK;
-    if (status != STATUS_OK) {
-        return status;
-    }
-    if (source_is_copy(request->source)) {
-        return resolve_copy(sql, work, err);
-    }
-    work->architecture = from_image ? work->image.architecture : request->architecture;
-    work->profile_ids = arena_alloc(work->arena, (INSTANCE_PROFILES_MAX + 1) * sizeof *work->profile_ids);
-    if (request->profiles == NULL && from_image && work->image.has_profiles) {
-        work->profile_ids = work->image.profile_ids;
-        work->profile_count = work->image.profile_count;
+    if (requested != NULL) {
+        work->profiles = requested->values;
+        work->profile_count = requested->n_values;
+    } else if (work->profile_ids != NULL) {
         return STATUS_OK;
     }
-    char *fallback[] = {"default"};
-    char **names = request->profiles != NULL ? request->profiles->values : fallback;
-    work->profile_count = request->profiles != NULL ? request->profiles->n_values : 1;
-    return profiles_resolve(sql, work->project_id, names, work->profile_count, work->profile_ids, err);
+    work->profile_ids = arena_alloc(work->arena, (INSTANCE_PROFILES_MAX + 1) * sizeof *work->profile_ids);
+    return profiles_resolve(sql, work->project_id, work->profiles, work->profile_count, work->profile_ids, err);
 }
 
 int instance_fill_volatile(struct sql *sql, struct spec *own, const struct device_set *expanded, struct arena *arena,
@@ -151,25 +139,7 @@ int instance_fill_volatile(struct sql *sql, struct spec *own, const struct devic
     return STATUS_OK;
 }
 
-/* What the other server has decided for the instance there: here it is decided anew. The answer: its image. */
-static const char *leave_behind(struct settings *config, struct arena *arena)
-{
-    static const char *const keys[] = {"volatile.last_state.idmap", "volatile.idmap.base", "volatile.idmap.current",
-                                       "volatile.idmap.next", "volatile.last_state.power"};
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
-        settings_set(config, keys[i], NULL, arena);
-    }
-    const char *image = settings_get(config, "volatile.base_image");
-    return image != NULL ? image : "";
-}
-
-/* Whether the settings come from another instance, here or elsewhere, or from its backup. */
-static bool has_original(const struct creation *work)
-{
-    return source_is_copy(work->request->source) || source_is_migration(work->request->source) || work->backup != NULL;
-}
-
-static int admit(struct sql *sql, struct creation *work, struct error *err)
+static int admit_settings(struct sql *sql, struct creation *work, struct error *err)
 {
     struct instance next = {.project = work->project,
                             .project_id = work->project_id,
@@ -177,20 +147,14 @@ static int admit(struct sql *sql, struct creation *work, struct error *err)
                             .profile_ids = work->profile_ids,
                             .profile_count = work->profile_count,
                             .own = work->own};
-    struct admission admission = {.change = "instance creation",
-                                  .next = &next,
-                                  .admin = work->admin,
-                                  .drops_volatile = has_original(work),
-                                  .is_copy = has_original(work),
-                                  .from_backup = work->backup != NULL};
-    if (work->backup != NULL) {
-        admission.snapshots = work->backup->count;
-        admission.inherited = &next.expanded;
-    } else if (source_is_copy(work->request->source)) {
-        admission.snapshots = work->from.other_count;
-        admission.inherited =
-            work->from.instance->project_id == work->project_id ? &work->from.instance->expanded : NULL;
-    }
+    const struct admission admission = {.change = "instance creation",
+                                        .next = &next,
+                                        .admin = work->admin,
+                                        .drops_volatile = work->source->has_original,
+                                        .is_copy = work->source->has_original,
+                                        .snapshots = work->snapshot_count,
+                                        .from_backup = work->backup != NULL,
+                                        .inherited = work->backup != NULL ? &next.expanded : work->inherited};
     if (admission_check(sql, &admission, work->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -199,127 +163,102 @@ static int admit(struct sql *sql, struct creation *work, struct error *err)
     return STATUS_OK;
 }
 
-static int compose(struct sql *sql, struct creation *work, struct error *err)
+static int apply_request(struct sql *sql, struct creation *work, struct error *err)
 {
     const Covey__V1__CreateInstanceRequest *request = work->request;
     struct arena *arena = work->arena;
-    work->own = (struct spec){0};
-    work->expanded = (struct spec){0};
-    for (size_t i = 0; i < work->image.properties.count; i++) {
-        const struct setting *property = &work->image.properties.items[i];
-        char *key = arena_printf(arena, "image.%s", property->key);
-        if (strlen(key) <= SETTING_KEY_MAX) {
-            settings_set(&work->own.config, key, property->value, arena);
-        }
-    }
-    const bool copy = source_is_copy(request->source);
-    const char *base_image = work->image.fingerprint;
-    if (copy) {
-        copy_source_settings(&work->from, &work->own, &base_image, arena);
-    }
     struct settings limits = {0};
     char *types = arena_alloc(arena, INSTANCE_TYPES_BYTES_MAX);
     config_text("instances.types", types, INSTANCE_TYPES_BYTES_MAX);
-    int status = instance_type_limits(request->instance_type, types, &limits, arena, err);
+    if (instance_type_limits(request->instance_type, types, &limits, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     for (size_t i = 0; i < limits.count; i++) {
         settings_set(&work->own.config, limits.items[i].key, limits.items[i].value, arena);
     }
-    if (status != STATUS_OK) {
-        return status;
-    }
     settings_from_map(&work->own.config, request->config, request->n_config, arena);
     devices_from_map(&work->own.devices, request->devices, request->n_devices, arena);
-    if (source_is_migration(request->source)) {
-        base_image = leave_behind(&work->own.config, arena);
+    if (!request->source->refresh) {
+        return STATUS_OK;
     }
-    /* A client that asks for a refresh sends the MAC addresses of the original, which stays. */
-    if (request->source->refresh &&
-        instance_keep_own_macs(sql, 0, &(struct settings){0}, &work->own.config, arena, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (work->backup != NULL) {
-        if (instance_expand(sql, work->profile_ids, work->profile_count, &work->own, &work->expanded, arena, err) !=
-            STATUS_OK) {
-            return (int)err->code;
-        }
-        backup_source_root(work->backup, &work->own, &work->expanded, arena);
-    }
-    if (admit(sql, work, err) != STATUS_OK ||
+    /* A client that requests a refresh sends the MAC addresses of the original, which keeps them. */
+    return instance_keep_own_macs(sql, 0, &(struct settings){0}, &work->own.config, arena, err);
+}
+
+static int compose_settings(struct sql *sql, struct creation *work, struct error *err)
+{
+    const struct instance_source *source = work->source;
+    struct settings *config = &work->own.config;
+    if (apply_request(sql, work, err) != STATUS_OK ||
+        (source->adjust != NULL && source->adjust(sql, work, err) != STATUS_OK) ||
+        admit_settings(sql, work, err) != STATUS_OK ||
         instance_find_pool(sql, &work->expanded.devices, &work->pool_id, err) != STATUS_OK) {
         return (int)err->code;
     }
-    settings_set(&work->own.config, "volatile.uuid", NULL, arena);
-    guest_renew_id(&work->own.config, arena);
-    settings_set(&work->own.config, "volatile.base_image", base_image, arena);
-    settings_set(&work->own.config, "volatile.last_state.power", "STOPPED", arena);
-    settings_set(&work->own.config, "volatile.apply_template",
-                 copy || source_is_migration(request->source) ? "copy" : "create", arena);
-    settings_set(&work->own.config, "volatile.cluster.group", work->place.group,
-                 arena); /* an evacuation stays inside it */
-    if (work->backup != NULL) {
-        backup_source_volatile(sql, work->backup, &work->own, arena);
+    settings_set(config, "volatile.uuid", NULL, work->arena);
+    guest_renew_id(config, work->arena);
+    settings_set(config, "volatile.base_image", work->base_image, work->arena);
+    settings_set(config, "volatile.last_state.power", "STOPPED", work->arena);
+    settings_set(config, TEMPLATE_TRIGGER, source->trigger, work->arena);
+    settings_set(config, "volatile.cluster.group", work->place.group, work->arena); /* evacuations stay inside it */
+    if (source->keep_volatile != NULL) {
+        source->keep_volatile(sql, work);
     }
-    return instance_fill_volatile(sql, &work->own, &work->expanded.devices, arena, err);
+    return instance_fill_volatile(sql, &work->own, &work->expanded.devices, work->arena, err);
 }
 
-static int insert(struct sql *sql, struct creation *work, const char *uuid, struct error *err)
+/* ---- the transaction ---- */
+
+static int insert_instance(struct sql *sql, struct creation *work, const char *uuid, struct error *err)
 {
     const struct placement_member *member = placement_member_of(&work->place, work->place.member);
     int64_t architecture = architecture_id(!str_empty(work->architecture) ? work->architecture : member->architecture);
-    int status =
-        sql_exec(sql, err,
+    if (sql_exec(sql, err,
                  "INSERT INTO instances (node_id, project_id, name, architecture, ephemeral, creation_date, "
                  "description, storage_pool_id, phase, operation)"
-                 " VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, 1, ?9)",
-                 "iisiiisis", (int64_t)member->id, work->project_id, work->name, architecture,
-                 (int64_t)work->request->ephemeral, work->backup != NULL ? work->backup->created_ns : time_unix_ns(),
-                 work->request->description, work->pool_id, uuid);
-    int64_t id = status == STATUS_OK ? sql_last_id(sql) : 0;
-    for (size_t i = 0; i < work->profile_count && status == STATUS_OK; i++) {
-        status = sql_exec(sql, err,
-                          "INSERT INTO instances_profiles (instance_id, profile_id, apply_order) VALUES (?1, ?2, ?3)",
-                          "iii", id, work->profile_ids[i], (int64_t)i + 1);
-    }
-    status = status == STATUS_OK ? spec_store(sql, "instance", id, &work->own, work->arena, err) : status;
-    if (status == STATUS_OK && source_is_copy(work->request->source)) {
-        status = copy_source_rows(sql, &work->from, id, uuid, err);
-    }
-    if (status == STATUS_OK && work->backup != NULL) {
-        const struct copy_owner owner = {settings_get(&work->own.config, "volatile.uuid"), work->project, work->name,
-                                         work->pool_id};
-        status = backup_source_rows(sql, work->backup, id, owner, uuid, err);
-    }
-    if (status == STATUS_OK) {
-        status = instance_nics_hook(sql, has_original(work) ? NIC_COPY : NIC_CREATE, id, err);
-    }
-    status = status == STATUS_OK ? placement_record(sql, id, "", &work->place, work->arena, err) : status;
-    return status == STATUS_OK ? sql_exec(sql, err, "UPDATE operations SET node_id = ?2 WHERE uuid = ?1", "si", uuid,
-                                          (int64_t)member->id)
-                               : status;
-}
-
-static int check_name(struct sql *sql, const struct creation *work, struct error *err)
-{
-    int64_t taken = 0;
-    int status = sql_get_int(sql, &taken, err, "SELECT count(*) FROM instances WHERE project_id = ?1 AND name = ?2",
-                             "is", work->project_id, work->name);
-    return status == STATUS_OK && taken > 0
-               ? error_set(err, STATUS_ALREADY_EXISTS, "Instance \"%s\" already exists", work->name)
-               : status;
-}
-
-/* Everything that can be judged before there is a row, the place included. */
-int creation_judge(struct sql *sql, struct creation *work, struct error *err)
-{
-    if (project_id(sql, work->project, &work->project_id, err) != STATUS_OK || resolve(sql, work, err) != STATUS_OK ||
-        check_name(sql, work, err) != STATUS_OK || compose(sql, work, err) != STATUS_OK ||
-        place(sql, work, err) != STATUS_OK) {
+                 " VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)",
+                 "iisiiisiis", (int64_t)member->id, work->project_id, work->name, architecture,
+                 (int64_t)work->request->ephemeral, work->created_ns, work->request->description, work->pool_id,
+                 (int64_t)PHASE_CREATING, uuid) != STATUS_OK) {
         return (int)err->code;
     }
-    if (has_original(work) || work->place.member == 0) {
+    const int64_t id = sql_last_id(sql);
+    for (size_t i = 0; i < work->profile_count; i++) {
+        if (sql_exec(sql, err,
+                     "INSERT INTO instances_profiles (instance_id, profile_id, apply_order) VALUES (?1, ?2, ?3)", "iii",
+                     id, work->profile_ids[i], (int64_t)i + 1) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (spec_store(sql, "instance", id, &work->own, work->arena, err) != STATUS_OK ||
+        (work->source->insert != NULL && work->source->insert(sql, work, id, uuid, err) != STATUS_OK) ||
+        instance_nics_hook(sql, work->source->has_original ? NIC_COPY : NIC_CREATE, id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return placement_record(sql, id, "", &work->place, work->arena, err);
+}
+
+static int check_name_free(struct sql *sql, const struct creation *work, struct error *err)
+{
+    int64_t taken = 0;
+    if (sql_get_int(sql, &taken, err, "SELECT count(*) FROM instances WHERE project_id = ?1 AND name = ?2", "is",
+                    work->project_id, work->name) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return taken > 0 ? error_set(err, STATUS_ALREADY_EXISTS, "Instance \"%s\" already exists", work->name) : STATUS_OK;
+}
+
+int creation_plan(struct sql *sql, struct creation *work, struct error *err)
+{
+    if (project_id(sql, work->project, &work->project_id, err) != STATUS_OK ||
+        resolve_source(sql, work, err) != STATUS_OK || check_name_free(sql, work, err) != STATUS_OK ||
+        compose_settings(sql, work, err) != STATUS_OK || choose_member(sql, work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (work->source->has_original || work->place.member == 0) {
         return STATUS_OK;
     }
-    /* Admission did not know the member, and so not the instances beside which this one will be. */
+    /* The admission did not know the member yet, so it could not compare the NICs with those of its instances. */
     const struct instance who = {.project = work->project,
                                  .project_id = work->project_id,
                                  .name = work->name,
@@ -332,22 +271,17 @@ int creation_judge(struct sql *sql, struct creation *work, struct error *err)
 int creation_prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     struct creation *work = ud;
-    int status = creation_judge(sql, work, err);
-    if (status != STATUS_OK) {
-        return status;
+    if (creation_plan(sql, work, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (work->place.member == 0) {
         work->unsuitable = work->place.named != 0;
         return placement_none(&work->place, err);
     }
-    if (source_is_remote(work->request->source)) {
-        work->op->member = work->place.member; /* it gets the image */
-        return sql_exec(sql, err, "UPDATE operations SET node_id = ?2 WHERE uuid = ?1", "si", uuid,
-                        (int64_t)work->place.member);
-    }
-    if (insert(sql, work, uuid, err) != STATUS_OK) {
+    if (work->source->download == NULL && insert_instance(sql, work, uuid, err) != STATUS_OK) {
         return (int)err->code;
     }
     work->op->member = work->place.member;
-    return STATUS_OK;
+    return sql_exec(sql, err, "UPDATE operations SET node_id = ?2 WHERE uuid = ?1", "si", uuid,
+                    (int64_t)work->place.member);
 }

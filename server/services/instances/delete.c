@@ -1,5 +1,6 @@
 /* Deleting an instance: its member removes the volume, then the row goes. A run may begin again at a new leader. */
-#include "copy_source.h"
+#include "create.h"
+#include "handlers.h"
 #include "lifecycle.h"
 #include "nics.h"
 #include "snapshots.h"
@@ -72,7 +73,7 @@ static int write_stays(struct sql *sql, void *ud, struct buf *result, struct err
     const struct steps *in = ud;
     int status = sql_exec(sql, err, "UPDATE instances SET phase = 0, operation = '' WHERE id = ?1 AND phase = 2", "i",
                           in->instance->id);
-    return status == STATUS_OK ? copy_source_done(sql, in->instance, err) : status;
+    return status == STATUS_OK ? creation_keep_snapshots(sql, in->instance, err) : status;
 }
 
 int instance_remove_failed(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
@@ -191,14 +192,12 @@ static int delete_run(struct op *op, struct error *err)
 static const struct op_kind delete_kind = {
     .type = KIND_DELETE, .description = "Deleting instance", .class = OP_TASK, .run = delete_run};
 
-int delete_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                    struct error *err, void *ud)
+int delete_instance(struct rpc_call *call, const Covey__V1__DeleteInstanceRequest *request,
+                    Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    const Covey__V1__DeleteInstanceRequest *request = (const Covey__V1__DeleteInstanceRequest *)message;
     struct arena *arena = rpc_arena(call);
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
-    Covey__V1__Operation *operation = NULL;
     struct deletion in = {0};
     const char *project = project_or_default(request->project);
     int checks = instance_find(project, request->name, arena, &instance, &spec, err);
@@ -217,9 +216,7 @@ int delete_instance(struct rpc_call *call, const ProtobufCMessage *message, Prot
                          .request = &request->base,
                          .prepare = delete_prepare,
                          .ud = &in};
-    int status = instance_op(call, &op, checks, &operation, err);
-    *response = operation != NULL ? &operation->base : NULL;
-    return status;
+    return op_create_checked(call, &op, checks, response, err);
 }
 
 void delete_register(void)

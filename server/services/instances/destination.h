@@ -3,7 +3,7 @@
 #define COVEY_SERVER_INSTANCES_DESTINATION_H
 
 #include "covey/internal/v1/move.pb-c.h"
-#include "instance.h"
+#include "move.h"
 
 struct destination {
     uint64_t member; /* 0 = where it is */

@@ -1,5 +1,6 @@
 /* Running a command inside. The operation's metadata tells clients the secrets of the streams; the stored request is what the member's agent gets, so that
  * a new leader asks for the same session again and finds its result. */
+#include "handlers.h"
 #include "instance.h"
 #include "session.h"
 #include "server/core/base/project.h"
@@ -138,14 +139,13 @@ static int check(const Covey__V1__ExecInstanceRequest *request, struct error *er
     return STATUS_OK;
 }
 
-int exec_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int exec_instance(struct rpc_call *call, const Covey__V1__ExecInstanceRequest *request,
+                  Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    const Covey__V1__ExecInstanceRequest *request = (const Covey__V1__ExecInstanceRequest *)message;
     struct arena *arena = rpc_arena(call);
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL, short_spec = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
     Covey__Internal__V1__ExecRequest stored = COVEY__INTERNAL__V1__EXEC_REQUEST__INIT;
-    Covey__V1__Operation *operation = NULL;
     const char *project = project_or_default(request->project);
     int status = check(request, err);
     status = status == STATUS_OK ? instance_find(project, request->name, arena, &instance, &spec, err) : status;
@@ -177,8 +177,7 @@ int exec_instance(struct rpc_call *call, const ProtobufCMessage *message, Protob
     struct op_spec op = {.kind = request->wait_for_websocket ? &stream_kind : &task_kind, .project = project, .member = instance->member,
         .resources_json = instance_resources(arena, project, request->name), .request = &stored.base,
         .metadata_json = request->wait_for_websocket ? metadata_of(&stored, &environment, &secrets, arena) : NULL};
-    status = instance_op(call, &op, checks, &operation, err);
-    *response = operation != NULL ? &operation->base : NULL;
+    status = op_create_checked(call, &op, checks, response, err);
     return status;
 }
 

@@ -1,5 +1,6 @@
 /* Files of a container, sent and received by the member that it is on (ROUTE_HOLDER): handlers work on their own threads and
  * may wait for the client and for the disk. */
+#include "handlers.h"
 #include "holder.h"
 #include "instance.h"
 
@@ -65,10 +66,9 @@ static int send_head(struct rpc_call *call, const char *path, const struct host_
     return rpc_send(call, &head.base, err);
 }
 
-int get_instance_file(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                      struct error *err, void *ud)
+int get_instance_file(struct rpc_call *call, const Covey__V1__InstanceFileRequest *request,
+                      Covey__V1__ExportImageResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__InstanceFileRequest *request = (const Covey__V1__InstanceFileRequest *)message;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     struct host_file *file = NULL;
     struct host_file_info info = {0};
@@ -140,8 +140,8 @@ static int receive(struct rpc_call *call, struct host_file *file, bool *taken, s
     return status == STATUS_OUT_OF_RANGE ? error_set(err, STATUS_CANCELLED, "the file was broken off") : status;
 }
 
-int write_instance_file(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                        struct error *err, void *ud)
+int write_instance_file(struct rpc_call *call, const Covey__V1__WriteInstanceFileRequest *streamed,
+                        Covey__V1__Empty **response, struct error *err, void *ud)
 {
     ProtobufCMessage *first = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
@@ -180,10 +180,9 @@ int write_instance_file(struct rpc_call *call, const ProtobufCMessage *message, 
     return status;
 }
 
-int delete_instance_file(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                         struct error *err, void *ud)
+int delete_instance_file(struct rpc_call *call, const Covey__V1__InstanceFileRequest *request,
+                         Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__InstanceFileRequest *request = (const Covey__V1__InstanceFileRequest *)message;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     if (find(call, request->path, &spec, err) != STATUS_OK ||
         host_file_remove(the_daemon->host, spec, request->path, err) != STATUS_OK ||

@@ -1,18 +1,16 @@
 /* Where an instance is: the leader's answer, and how the members that get calls for its bytes use it (ROUTE_HOLDER). */
 #include "holder.h"
 
-#include "covey/internal/v1/instance.pb-c.h"
+#include "covey/internal/v1/instance.rpc.h"
 #include "instance.h"
+#include "server/cluster/cluster.h"
 #include "server/core/base/ask.h"
 #include "server/core/base/project.h"
-#include "server/cluster/cluster.h"
 
 /* On the leader. */
-static int locate_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                           struct error *err, void *ud)
+static int locate_instance(struct rpc_call *call, const Covey__Internal__V1__LocateInstanceRequest *request,
+                           Covey__Internal__V1__LocateInstanceResponse **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__LocateInstanceRequest *request =
-        (const Covey__Internal__V1__LocateInstanceRequest *)message;
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     if (instance_find(request->project, request->name, rpc_arena(call), &instance, &spec, err) != STATUS_OK ||
@@ -24,7 +22,7 @@ static int locate_instance(struct rpc_call *call, const ProtobufCMessage *messag
     out->member = instance->member;
     out->spec = spec;
     out->moves = busy_with(BUSY_INSTANCE, instance->id, "migrate");
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
@@ -116,19 +114,17 @@ void instance_tell(const struct rpc_call *call, const Covey__Internal__V1__Insta
 }
 
 /* On the leader: events start there. */
-static int tell_event(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                      struct error *err, void *ud)
+static int tell_event(struct rpc_call *call, const Covey__Internal__V1__TellInstanceEventRequest *request,
+                      Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__Internal__V1__TellInstanceEventRequest *request =
-        (const Covey__Internal__V1__TellInstanceEventRequest *)message;
     const char *url = instance_url(rpc_arena(call), "instances", request->project, request->name);
     events_lifecycle(request->action, url, request->project, rpc_caller(call), request->context, request->location);
     return STATUS_OK;
 }
 
 static const struct rpc_binding bindings[] = {
-    {"LocateInstance", locate_instance},
-    {"TellInstanceEvent", tell_event},
+    RPC_METHOD(Internal_Instances, LocateInstance, locate_instance),
+    RPC_METHOD(Internal_Instances, TellInstanceEvent, tell_event),
 };
 
 void instance_holder_bind(void)

@@ -66,8 +66,8 @@ struct copy_owner instance_owner(const struct instance *instance); /* of volumes
 int instance_agent_spec(struct sql *sql, const struct instance *instance, struct arena *arena, Covey__Internal__V1__InstanceSpec **out, struct error *err);
 /* The pool of its root disk as its member knows it; NULL without one. Inside a transaction. */
 int instance_pool(struct sql *sql, const struct instance *instance, struct arena *arena, Covey__Internal__V1__PoolSpec **out, struct error *err);
-/* The pool that the root disk among expanded devices names; it must be made. Inside a transaction. */
 int instance_no_root(struct error *err); /* of a new one, with what to do about it */
+/* The pool that the root disk among expanded devices names; it must be made. Inside a transaction. */
 int instance_find_pool(struct sql *sql, const struct device_set *devices, int64_t *id, struct error *err);
 /* Both, linearizable, for handlers and runs. `spec` may be NULL. */
 int instance_find(const char *project, const char *name, struct arena *arena, struct instance **out, Covey__Internal__V1__InstanceSpec **spec, struct error *err);
@@ -122,57 +122,10 @@ static inline bool instance_busy(int64_t id)
     return busy_is(BUSY_INSTANCE, id);
 }
 
-/* ---- list.c, create.c, lifecycle.c, update.c, exec.c: handlers ---- */
-int list_instances(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int get_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int get_instance_state(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int create_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int update_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int rename_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int delete_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int update_instance_state(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int update_instances_state(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int exec_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-/* relocate.c */
-int get_instance_placement(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-/* sftp.c */
-int serve_instance_files(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-/* console.c */
-int console_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int get_instance_console_log(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int delete_instance_console_log(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-/* logs.c */
-int list_instance_logs(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int get_instance_log(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int delete_instance_log(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-/* files.c */
-int get_instance_file(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int write_instance_file(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int delete_instance_file(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-/* metadata.c */
-int get_instance_metadata(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int update_instance_metadata(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int list_instance_templates(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int get_instance_template(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int write_instance_template(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-int delete_instance_template(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-/* rebuild.c */
-int rebuild_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud);
-void rebuild_register(void);
-/* Its member has the image's files afterwards. */
-int instance_fetch_image(struct op *op, const struct instance *instance, const char *fingerprint, struct error *err); /* create.c */
-void create_register(void);
-void publish_register(void); /* publish.c */
-void update_register(void);
-void rename_register(void);
-void lifecycle_register(void);
-void delete_register(void);
-void exec_register(void);
-void console_register(void);
+/* ---- list.c, update.c, nics.c, create_plan.c ---- */
 /* What is known of it without its member. */
 Covey__V1__Instance *instance_show(const struct instance *instance, struct arena *arena);
 char *instance_etag(const struct instance *instance, struct arena *arena);
-/* The identity and the ids of a container are not the user's to lose or change: programs that know no volatile keys send configurations without them. */
 /* A running instance gets the devices that are stored for it by now: all of them, or it keeps those that it has until its next start. May block. */
 int instance_follow_devices(const char *project, const char *name, struct arena *arena, struct error *err);
 /* Whether its NICs can be in one network with each other, and with those of its member's other instances (nics.c). Those that it had `before` stay. Of `who`
@@ -183,29 +136,11 @@ int instance_check_nics(struct sql *sql, const struct instance *who, const struc
 int instance_check_neighbours(struct sql *sql, const struct instance *who, struct arena *arena, struct error *err);
 /* On a new leader: hosts that were given devices which the former one did not store any more take them back. */
 void instances_settle_devices(void);
+/* The identity and the ids of a container are not the user's to lose or change: programs that know no volatile keys send configurations without them. */
 void instance_keep_volatile(const struct settings *old, struct settings *next, struct arena *arena);
 int instance_store_profiles(struct sql *sql, const struct instance *instance, const int64_t *ids, size_t count, struct error *err);
 /* MAC addresses for NICs without one, as volatile keys of `own`. Inside a transaction. */
 int instance_fill_volatile(struct sql *sql, struct spec *own, const struct device_set *expanded, struct arena *arena, struct error *err);
-/* Removes volume and row of an instance that is being deleted (phase 2). `op` NULL: by the sweep. */
-int instance_remove(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct op *op, struct error *err);
-/* The same of one whose creation has failed. It stays when that had ended well once: a restored database may be older than the instance. */
-int instance_remove_failed(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct op *op, struct error *err);
-/* Whether its member has no root of it any more. False with an error: that member does not tell. */
-bool instance_is_gone(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct error *err);
-
-/* ---- move.c ---- */
-/* Moves a stopped instance (root volume, record, log files) to member `target`, within a running operation on the leader. The caller holds the instance
- * (instance_enter), has stopped it and starts it afterwards; `instance` is as loaded before, its `member` is the old one: load it again after success.
- * May be called again at any time with the same target, by a new leader too: it goes on where it was, and a finished move is a success. Success: the
- * row names the target, and the source's copy is being removed, or will be when the source can be reached again. Failure: the instance is as it was, on its
- * old member, startable; FAILED_PRECONDITION names what forbids the move. Whoever dies at any moment: the member of the row has the complete volume. */
-int instance_move(struct op *op, const struct instance *instance, uint64_t target, struct error *err);
-/* The same for a member, a pool or both, with everything else that the destination says (destination.h). Nothing is done when member and pool are right. */
-struct destination;
-int instance_move_to(struct op *op, const struct instance *instance, const struct destination *to, struct error *err);
-/* In the write by which it is on `member`: it does not belong there as one that is away from home any more. */
-int instance_came_home(struct sql *sql, int64_t instance, uint64_t member, struct error *err);
 
 /* ---- sweep.c ---- */
 /* Instances of this member whose configuration or last state says so are started (asynchronously, through the leader). */

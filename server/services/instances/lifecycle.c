@@ -1,5 +1,6 @@
 /* Starting, stopping, restarting, freezing. Handlers and runs on the leader; the member does the work. Every run may begin again at a new leader:
  * what the agent repeats harmlessly is repeated, what must be judged once (was it stopped when the request came?) is stored in the request. */
+#include "handlers.h"
 #include "lifecycle.h"
 #include "halted.h"
 #include "nics.h"
@@ -578,15 +579,13 @@ static int refuse_in_vain(const struct change *change, struct error *err)
     return reason == NULL ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "%s", reason);
 }
 
-int update_instance_state(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                          struct error *err, void *ud)
+int update_instance_state(struct rpc_call *call, const Covey__V1__UpdateInstanceStateRequest *request,
+                          Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    const Covey__V1__UpdateInstanceStateRequest *request = (const Covey__V1__UpdateInstanceStateRequest *)message;
     struct arena *arena = rpc_arena(call);
     struct change change = {.project = project_or_default(request->project), .name = request->name};
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
-    Covey__V1__Operation *operation = NULL;
     size_t action = 0;
     int status = change_read(request, &change, &action, err);
     if (status != STATUS_OK) {
@@ -604,18 +603,15 @@ int update_instance_state(struct rpc_call *call, const ProtobufCMessage *message
                          .member = instance != NULL ? instance->member : 0,
                          .resources_json = instance_resources(arena, change.project, change.name),
                          .request = &change_pack(&change, arena)->base};
-    status = instance_op(call, &op, checks, &operation, err);
-    *response = operation != NULL ? &operation->base : NULL;
+    status = op_create_checked(call, &op, checks, response, err);
     return status;
 }
 
-int update_instances_state(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                           struct error *err, void *ud)
+int update_instances_state(struct rpc_call *call, const Covey__V1__UpdateInstancesStateRequest *request,
+                           Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    const Covey__V1__UpdateInstancesStateRequest *request = (const Covey__V1__UpdateInstancesStateRequest *)message;
     struct arena *arena = rpc_arena(call);
     struct change change = {.project = project_or_default(request->project), .name = ""};
-    Covey__V1__Operation *operation = NULL;
     size_t action = 0;
     if (request->state == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "No state provided");
@@ -625,9 +621,8 @@ int update_instances_state(struct rpc_call *call, const ProtobufCMessage *messag
         struct op_spec op = {.kind = kind_of(&change, action, true),
                              .project = change.project,
                              .request = &change_pack(&change, arena)->base};
-        status = op_create(call, &op, &operation, err);
+        status = op_create(call, &op, response, err);
     }
-    *response = operation != NULL ? &operation->base : NULL;
     return status;
 }
 

@@ -16,4 +16,17 @@ int instance_record_stop(struct op *op, const struct instance *instance, bool to
 int instance_remove_ephemeral(struct op *op, const struct instance *instance,
                               const Covey__Internal__V1__InstanceSpec *spec, struct error *err);
 
+/* ---- delete.c ---- */
+
+/* Removes the volume and the row of an instance in PHASE_DELETING. `op` is NULL for the sweep. */
+int instance_remove(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct op *op,
+                    struct error *err);
+/* The same after a failed creation. The instance stays if its volume shows that the creation once succeeded, because a
+ * restored database may be older than the instance. */
+int instance_remove_failed(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                           struct op *op, struct error *err);
+/* Whether the member no longer has the root volume. If the member cannot say, returns false and sets the error. */
+bool instance_is_gone(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                      struct error *err);
+
 #endif

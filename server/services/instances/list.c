@@ -1,5 +1,6 @@
 /* Reading instances: lists, one instance, live state. Members are asked in parallel and for a bounded time; one that does not answer costs its own
  * instances' state only. Handlers run on the leader, on worker threads. */
+#include "handlers.h"
 #include "ready.h"
 #include "snapshots.h"
 
@@ -327,10 +328,9 @@ static int read_list(struct sql *sql, void *ud, struct error *err)
     return instances_load(sql, &in->filter, in->specs, in->arena, &in->items, &in->count, err);
 }
 
-int list_instances(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                   struct error *err, void *ud)
+int list_instances(struct rpc_call *call, const Covey__V1__ListInstancesRequest *request,
+                   Covey__V1__ListInstancesResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListInstancesRequest *request = (const Covey__V1__ListInstancesRequest *)message;
     struct arena *arena = rpc_arena(call);
     if (!str_empty(request->instance_type) && strcmp(request->instance_type, "container") != 0 &&
         strcmp(request->instance_type, "virtual-machine") != 0) {
@@ -340,7 +340,7 @@ int list_instances(struct rpc_call *call, const ProtobufCMessage *message, Proto
     in.filter.project = request->all_projects ? NULL : project_or_default(request->project);
     Covey__V1__ListInstancesResponse *out = arena_alloc(arena, sizeof *out);
     covey__v1__list_instances_response__init(out);
-    *response = &out->base;
+    *response = out;
     if (str_eq(request->instance_type, "virtual-machine")) {
         return STATUS_OK; /* there are none */
     }
@@ -373,10 +373,9 @@ int list_instances(struct rpc_call *call, const ProtobufCMessage *message, Proto
     return STATUS_OK;
 }
 
-int get_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-                 void *ud)
+int get_instance(struct rpc_call *call, const Covey__V1__GetInstanceRequest *request,
+                 Covey__V1__Instance **response, struct error *err, void *ud)
 {
-    const Covey__V1__GetInstanceRequest *request = (const Covey__V1__GetInstanceRequest *)message;
     struct arena *arena = rpc_arena(call);
     struct instance *one = NULL;
     const char *project = project_or_default(request->project);
@@ -387,24 +386,25 @@ int get_instance(struct rpc_call *call, const ProtobufCMessage *message, Protobu
     if (status == STATUS_OK) {
         Covey__V1__Instance **out = render_all(&one, 1, request->recursion != 0, arena);
         out[0]->etag = instance_etag(one, arena);
-        *response = &out[0]->base;
+        *response = out[0];
         status = request->recursion != 0 ? add_snapshots(&one, out, 1, arena, err) : STATUS_OK;
     }
     return status;
 }
 
-int get_instance_state(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                       struct error *err, void *ud)
+int get_instance_state(struct rpc_call *call, const Covey__V1__GetInstanceStateRequest *request,
+                       Covey__V1__InstanceState **response, struct error *err, void *ud)
 {
-    const Covey__V1__GetInstanceStateRequest *request = (const Covey__V1__GetInstanceStateRequest *)message;
     struct arena *arena = rpc_arena(call);
     struct instance *one = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
+    ProtobufCMessage *answer = NULL;
     const char *project = project_or_default(request->project);
     if (instance_find(project, request->name, arena, &one, &spec, err) != STATUS_OK ||
-        agent_call(the_daemon, one->member, "GetInstanceState", &spec->base, response, arena, 0, err) != STATUS_OK) {
+        agent_call(the_daemon, one->member, "GetInstanceState", &spec->base, &answer, arena, 0, err) != STATUS_OK) {
         return (int)err->code;
     }
-    show_ready(one, (Covey__V1__InstanceState *)*response);
+    *response = (Covey__V1__InstanceState *)answer;
+    show_ready(one, *response);
     return STATUS_OK;
 }

@@ -1,5 +1,6 @@
 /* Log files of an instance, which are on the member that it is on: lists and removals are asked of that member by the leader, a file is sent by that
  * member itself. */
+#include "handlers.h"
 #include "holder.h"
 #include "server/agent/instance/logs.h"
 #include "server/core/base/project.h"
@@ -19,9 +20,9 @@ static int find(struct rpc_call *call, const char *project, const char *name, st
     return status;
 }
 
-int list_instance_logs(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int list_instance_logs(struct rpc_call *call, const Covey__V1__ListInstanceLogsRequest *request,
+                       Covey__V1__ListInstanceLogsResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListInstanceLogsRequest *request = (const Covey__V1__ListInstanceLogsRequest *)message;
     Covey__Internal__V1__LogRequest log = COVEY__INTERNAL__V1__LOG_REQUEST__INIT;
     struct arena *arena = rpc_arena(call);
     struct instance *instance = NULL;
@@ -38,7 +39,7 @@ int list_instance_logs(struct rpc_call *call, const ProtobufCMessage *message, P
     for (size_t i = 0; i < list->n_names; i++) {
         out->urls[out->n_urls++] = arena_printf(arena, "/1.0/instances/%s/logs/%s", instance->name, list->names[i]);
     }
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
@@ -76,9 +77,9 @@ static int send_pieces(struct rpc_call *call, uint64_t member, Covey__Internal__
 }
 
 /* Runs on the member that has the file. */
-int get_instance_log(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int get_instance_log(struct rpc_call *call, const Covey__V1__InstanceLogRequest *request,
+                     Covey__V1__ExportImageResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__InstanceLogRequest *request = (const Covey__V1__InstanceLogRequest *)message;
     Covey__Internal__V1__LogRequest log = COVEY__INTERNAL__V1__LOG_REQUEST__INIT;
     uint64_t member = 0;
     int fd = -1;
@@ -99,9 +100,9 @@ int get_instance_log(struct rpc_call *call, const ProtobufCMessage *message, Pro
     return status;
 }
 
-int delete_instance_log(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err, void *ud)
+int delete_instance_log(struct rpc_call *call, const Covey__V1__InstanceLogRequest *request,
+                        Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__InstanceLogRequest *request = (const Covey__V1__InstanceLogRequest *)message;
     Covey__Internal__V1__LogRequest log = COVEY__INTERNAL__V1__LOG_REQUEST__INIT;
     struct instance *instance = NULL;
     ProtobufCMessage *answer = NULL;

@@ -1,18 +1,20 @@
 /* What an instance's image says about it, and its templates: files on the instance's member. The leader finds the instance
  * and asks that member. */
+#include "handlers.h"
 #include "instance.h"
-#include "server/core/base/project.h"
 #include "server/cluster/members.h"
+#include "server/core/base/project.h"
 
-static int find(struct rpc_call *call, const char *project, const char *name, struct instance **instance,
-                Covey__Internal__V1__InstanceSpec **spec, struct error *err)
+static int find_reachable(struct rpc_call *call, const char *project, const char *name, struct instance **instance,
+                          Covey__Internal__V1__InstanceSpec **spec, struct error *err)
 {
-    project = project_or_default(project);
-    int status = instance_find(project, name, rpc_arena(call), instance, spec, err);
-    if (status == STATUS_OK && (*instance)->phase != PHASE_CREATED) {
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "Instance is being created or deleted");
+    if (instance_find(project_or_default(project), name, rpc_arena(call), instance, spec, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status == STATUS_OK ? instance_reachable(*instance, err) : status;
+    if ((*instance)->phase != PHASE_CREATED) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is being created or deleted");
+    }
+    return instance_reachable(*instance, err);
 }
 
 /* After a change: a move takes along what was there when it began. */
@@ -28,71 +30,71 @@ static int check_stays(struct rpc_call *call, const struct instance *instance, s
                : error_set(err, STATUS_UNAVAILABLE, "The instance is being moved: try again when that has ended");
 }
 
-static int ask(struct rpc_call *call, const struct instance *instance, const char *method,
-               const ProtobufCMessage *request, ProtobufCMessage **answer, struct error *err)
+static int call_agent(struct rpc_call *call, const struct instance *instance, const char *method,
+                      const ProtobufCMessage *request, ProtobufCMessage **answer, struct error *err)
 {
     return agent_call(the_daemon, instance->member, method, request, answer, rpc_arena(call), 0, err);
 }
 
-int get_instance_metadata(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                          struct error *err, void *ud)
+int get_instance_metadata(struct rpc_call *call, const Covey__V1__GetInstanceMetadataRequest *request,
+                          Covey__V1__GetInstanceMetadataResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__GetInstanceMetadataRequest *request = (const Covey__V1__GetInstanceMetadataRequest *)message;
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
-    int status = find(call, request->project, request->name, &instance, &spec, err);
-    if (status == STATUS_OK) {
-        status = ask(call, instance, "GetMetadata", &spec->base, response, err);
+    ProtobufCMessage *answer = NULL;
+    if (find_reachable(call, request->project, request->name, &instance, &spec, err) != STATUS_OK ||
+        call_agent(call, instance, "GetMetadata", &spec->base, &answer, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    if (status == STATUS_OK) {
-        instance_event("instance-metadata-retrieved", instance, rpc_caller(call), NULL);
-    }
-    return status;
+    *response = (Covey__V1__GetInstanceMetadataResponse *)answer;
+    instance_event("instance-metadata-retrieved", instance, rpc_caller(call), NULL);
+    return STATUS_OK;
 }
 
-int update_instance_metadata(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                             struct error *err, void *ud)
+int update_instance_metadata(struct rpc_call *call, const Covey__V1__UpdateInstanceMetadataRequest *request,
+                             Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__UpdateInstanceMetadataRequest *request = (const Covey__V1__UpdateInstanceMetadataRequest *)message;
     struct instance *instance = NULL;
     Covey__Internal__V1__UpdateMetadataRequest change = COVEY__INTERNAL__V1__UPDATE_METADATA_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
-    int status = find(call, request->project, request->name, &instance, &change.spec, err);
     change.change = (Covey__V1__UpdateInstanceMetadataRequest *)request;
-    if (status == STATUS_OK) {
-        status = ask(call, instance, "UpdateMetadata", &change.base, &answer, err);
+    if (find_reachable(call, request->project, request->name, &instance, &change.spec, err) != STATUS_OK ||
+        call_agent(call, instance, "UpdateMetadata", &change.base, &answer, err) != STATUS_OK ||
+        check_stays(call, instance, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    status = status == STATUS_OK ? check_stays(call, instance, err) : status;
-    if (status == STATUS_OK) {
-        instance_event("instance-metadata-updated", instance, rpc_caller(call), NULL);
-    }
-    return status;
+    instance_event("instance-metadata-updated", instance, rpc_caller(call), NULL);
+    return STATUS_OK;
 }
 
-int list_instance_templates(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                            struct error *err, void *ud)
+int list_instance_templates(struct rpc_call *call, const Covey__V1__ListInstanceTemplatesRequest *request,
+                            Covey__V1__ListInstanceTemplatesResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListInstanceTemplatesRequest *request = (const Covey__V1__ListInstanceTemplatesRequest *)message;
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
-    int status = find(call, request->project, request->name, &instance, &spec, err);
-    return status == STATUS_OK ? ask(call, instance, "ListTemplates", &spec->base, response, err) : status;
+    ProtobufCMessage *answer = NULL;
+    if (find_reachable(call, request->project, request->name, &instance, &spec, err) != STATUS_OK ||
+        call_agent(call, instance, "ListTemplates", &spec->base, &answer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *response = (Covey__V1__ListInstanceTemplatesResponse *)answer;
+    return STATUS_OK;
 }
 
 /* One file: the agent does `method` on it. */
-static int ask_template(struct rpc_call *call, const Covey__V1__InstanceTemplateRequest *request, const char *method,
-                        const char *event, ProtobufCMessage **answer, struct error *err)
+static int call_for_template(struct rpc_call *call, const Covey__V1__InstanceTemplateRequest *request,
+                             const char *method, const char *event, ProtobufCMessage **answer, struct error *err)
 {
     struct instance *instance = NULL;
     Covey__Internal__V1__TemplateRequest file = COVEY__INTERNAL__V1__TEMPLATE_REQUEST__INIT;
     if (str_empty(request->path)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "missing path argument");
     }
-    int status = find(call, request->project, request->name, &instance, &file.spec, err);
+    int status = find_reachable(call, request->project, request->name, &instance, &file.spec, err);
     file.name = request->path;
     file.data = request->data;
     if (status == STATUS_OK) {
-        status = ask(call, instance, method, &file.base, answer, err);
+        status = call_agent(call, instance, method, &file.base, answer, err);
     }
     if (status == STATUS_OK && !str_eq(method, "ReadTemplate")) {
         status = check_stays(call, instance, err);
@@ -108,12 +110,11 @@ static int ask_template(struct rpc_call *call, const Covey__V1__InstanceTemplate
     return status;
 }
 
-int get_instance_template(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                          struct error *err, void *ud)
+int get_instance_template(struct rpc_call *call, const Covey__V1__InstanceTemplateRequest *request,
+                          Covey__V1__ExportImageResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__InstanceTemplateRequest *request = (const Covey__V1__InstanceTemplateRequest *)message;
     ProtobufCMessage *answer = NULL;
-    int status = ask_template(call, request, "ReadTemplate", "instance-metadata-template-retrieved", &answer, err);
+    int status = call_for_template(call, request, "ReadTemplate", "instance-metadata-template-retrieved", &answer, err);
     if (status != STATUS_OK || !answer) {
         return status;
     }
@@ -127,18 +128,16 @@ int get_instance_template(struct rpc_call *call, const ProtobufCMessage *message
     return rpc_send(call, &part.base, err);
 }
 
-int write_instance_template(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                            struct error *err, void *ud)
+int write_instance_template(struct rpc_call *call, const Covey__V1__InstanceTemplateRequest *request,
+                            Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__InstanceTemplateRequest *request = (const Covey__V1__InstanceTemplateRequest *)message;
     ProtobufCMessage *answer = NULL;
-    return ask_template(call, request, "WriteTemplate", "instance-metadata-template-created", &answer, err);
+    return call_for_template(call, request, "WriteTemplate", "instance-metadata-template-created", &answer, err);
 }
 
-int delete_instance_template(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                             struct error *err, void *ud)
+int delete_instance_template(struct rpc_call *call, const Covey__V1__InstanceTemplateRequest *request,
+                             Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__InstanceTemplateRequest *request = (const Covey__V1__InstanceTemplateRequest *)message;
     ProtobufCMessage *answer = NULL;
-    return ask_template(call, request, "DeleteTemplate", "instance-metadata-template-deleted", &answer, err);
+    return call_for_template(call, request, "DeleteTemplate", "instance-metadata-template-deleted", &answer, err);
 }

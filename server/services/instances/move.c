@@ -1,9 +1,12 @@
-/* Moving a stopped instance to another member or pool: the target makes a new copy of its root volume, one transaction
- * lets the instance change over, with its new name, project and configuration if it gets them, and the former copy is
- * removed (copies.c). A new leader begins with a fresh copy: the source may have run since. Thread: an operation's. */
+/* Moves a stopped instance to another member or pool. The destination gets new copies of the root volume and the
+ * snapshots. One transaction then switches the instance over, with its new name, project and configuration if it gets
+ * them, and the former copies are removed. A new leader copies again, because the instance may have run in between.
+ *
+ * In a pool that all members share nothing is copied: one member releases the volumes, and the other takes them.
+ * Thread: an operation's. */
 #include "destination.h"
+#include "root_transfer.h"
 #include "shared_root.h"
-#include "snapshots.h"
 
 #include "server/cluster/members.h"
 #include "server/services/placement/candidates.h"
@@ -13,110 +16,98 @@
 #include <string.h>
 
 struct move {
-    struct op *op;
+    struct transfer transfer;
+    struct arena *arena;
     const struct instance *instance; /* as the caller knows it */
     const struct destination *to;
-    char volume[37]; /* id of the new copy */
-    bool done;       /* by an earlier run */
-    bool handed;     /* all members see the pool: the volumes go from hand to hand */
-    struct moving *snapshots;
-    struct snapshot *handed_snapshots; /* instead of these */
-    size_t snapshot_count;
+    bool done;                   /* by an earlier run */
+    bool shared;                 /* the volumes stay in a pool that all members share */
     struct instance *now, there; /* as it is, and as it will be */
-    struct volume_way way;
-    Covey__Internal__V1__InstanceSpec *source, *target;
+    Covey__Internal__V1__InstanceSpec *source;
 };
 
-static bool goes_elsewhere(const struct instance *now, const struct instance *there)
+static bool drops_snapshots(const struct move *move)
 {
-    return there->member != now->member || there->pool_id != now->pool_id;
+    return move->to->more != NULL && move->to->more->instance_only;
 }
 
 static int check_member(struct sql *sql, uint64_t member, bool arriving, struct error *err)
 {
     int64_t state = 0;
-    int status = sql_get_int(sql, &state, err, "SELECT state FROM nodes WHERE id = ?1", "i", (int64_t)member);
+    const int status = sql_get_int(sql, &state, err, "SELECT state FROM nodes WHERE id = ?1", "i", (int64_t)member);
     if (status == STATUS_NOT_FOUND || (status == STATUS_OK && state == MEMBER_PENDING)) {
         return error_set(err, STATUS_NOT_FOUND, "Cluster member not found");
     }
-    return status == STATUS_OK && arriving && state == MEMBER_EVACUATED /* its evacuation has listed what is there */
-               ? error_set(err, STATUS_PERMISSION_DENIED, "Cluster member is evacuated")
-               : status;
-}
-
-static int is_handed(struct sql *sql, const struct move *move, bool *handed, struct error *err)
-{
-    const struct instance *now = move->now, *there = &move->there;
-    char *driver = NULL;
-    int status = sql_get_text(sql, &driver, err, "SELECT driver FROM storage_pools WHERE id = ?1", "i", there->pool_id);
-    *handed = status == STATUS_OK && pool_driver_remote(driver) && there->pool_id == now->pool_id &&
-              (move->to->more == NULL || !move->to->more->instance_only);
-    free(driver);
+    if (status == STATUS_OK && arriving && state == MEMBER_EVACUATED) { /* its evacuation has listed its instances */
+        return error_set(err, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
+    }
     return status;
 }
 
-/* Both, as the database has them now. */
-static int compose(struct sql *sql, struct move *move, struct error *err)
+static int load_both(struct sql *sql, struct move *move, struct error *err)
 {
-    struct arena *arena = op_arena(move->op);
-    int status = instance_load_id(sql, move->instance->id, arena, &move->now, err);
-    return status == STATUS_OK ? destination_compose(sql, move->now, move->to, arena, &move->there, err) : status;
+    if (instance_load_id(sql, move->instance->id, move->arena, &move->now, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return destination_compose(sql, move->now, move->to, move->arena, &move->there, err);
+}
+
+/* ---- the first write ---- */
+
+static int plan_transfer(struct sql *sql, struct move *move, struct error *err)
+{
+    const struct snapshot_filter filter = {.instance = move->now->id, .operation = ""};
+    struct transfer *transfer = &move->transfer;
+    Covey__Internal__V1__InstanceSpec *target = NULL;
+    struct snapshot *snapshots = NULL;
+    size_t count = 0;
+    move->there.volume = move->shared ? move->now->volume : transfer->id;
+    if (root_transfer_from(sql, transfer, move->now, NULL, &move->source, err) != STATUS_OK ||
+        instance_agent_spec(sql, &move->there, move->arena, &target, err) != STATUS_OK ||
+        (!drops_snapshots(move) && snapshots_load(sql, &filter, move->arena, &snapshots, &count, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    root_transfer_to(transfer, &move->there, target);
+    transfer->moved = move->source;
+    for (size_t i = 0; i < count; i++) {
+        transfer_add_snapshot(transfer, root_transfer_snapshot(&snapshots[i], move->source, move->arena));
+    }
+    return move->shared ? STATUS_OK : transfer_record_retry(sql, transfer, err);
 }
 
 static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct move *move = ud;
-    const char *operation = op_uuid(move->op);
-    bool known = false;
+    bool known = false, remote = false;
     if (volume_ids(sql, &known, err) != STATUS_OK) {
-        return err->code;
+        return (int)err->code;
     }
     if (!known) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
     }
-    if (compose(sql, move, err) != STATUS_OK) {
-        return err->code;
+    if (load_both(sql, move, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    move->done = !goes_elsewhere(move->now, &move->there);
+    const struct instance *now = move->now, *there = &move->there;
+    move->done = there->member == now->member && there->pool_id == now->pool_id;
     if (move->done) {
         return STATUS_OK;
     }
-    if (move->now->member != move->instance->member) {
+    if (now->member != move->instance->member) {
         return error_set(err, STATUS_ABORTED, "The instance was moved meanwhile");
     }
-    if ((move->there.member != move->now->member && check_member(sql, move->there.member, false, err) != STATUS_OK) ||
-        is_handed(sql, move, &move->handed, err) != STATUS_OK) {
-        return err->code;
+    if ((there->member != now->member && check_member(sql, there->member, false, err) != STATUS_OK) ||
+        pool_is_remote(sql, there->pool_id, &remote, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    if (!move->handed && move->to->abandoned) {
-        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", move->now->member_name);
+    move->shared = remote && there->pool_id == now->pool_id && !drops_snapshots(move);
+    if (!move->shared && move->to->abandoned) {
+        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", now->member_name);
     }
-    if (move->handed) {
-        return snapshots_load(sql, &(struct snapshot_filter){.instance = move->now->id, .operation = ""},
-                              op_arena(move->op), &move->handed_snapshots, &move->snapshot_count, err);
-    }
-    if (copies_give_up(sql, instance_uuid(move->now), err) != STATUS_OK || /* tries before this one */
-        copy_add(sql, instance_owner(&move->there), VOLUME_ROOT, move->there.member, move->volume, operation, err) !=
-            STATUS_OK) {
-        return err->code;
-    }
-    return move->to->more != NULL && move->to->more->instance_only
-               ? STATUS_OK
-               : snapshots_move_begin(sql, move->now, &move->there, operation, op_arena(move->op), &move->snapshots,
-                                      &move->snapshot_count, err);
+    return plan_transfer(sql, move, err);
 }
 
-static int read_specs(struct sql *sql, void *ud, struct error *err)
-{
-    struct move *move = ud;
-    struct arena *arena = op_arena(move->op);
-    move->there.volume = move->handed ? move->now->volume : move->volume;
-    if (volume_way_find(sql, move->now->member, move->there.member, arena, &move->way, err) != STATUS_OK ||
-        instance_agent_spec(sql, move->now, arena, &move->source, err) != STATUS_OK) {
-        return err->code;
-    }
-    return instance_agent_spec(sql, &move->there, arena, &move->target, err);
-}
+/* ---- the last write ---- */
 
 int instance_came_home(struct sql *sql, int64_t instance, uint64_t member, struct error *err)
 {
@@ -126,191 +117,166 @@ int instance_came_home(struct sql *sql, int64_t instance, uint64_t member, struc
                     "ii", instance, (int64_t)member);
 }
 
-static int arrive(struct sql *sql, const struct move *move, struct error *err)
+static int record_arrival(struct sql *sql, const struct move *move, struct error *err)
 {
-    const int64_t id = move->now->id;
-    const uint64_t member = move->there.member;
-    return move->to->restored || instance_came_home(sql, id, member, err) == STATUS_OK
-               ? placement_arrived(sql, id, member, err)
-               : (int)err->code;
+    if (!move->to->restored && instance_came_home(sql, move->now->id, move->there.member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return placement_arrived(sql, move->now->id, move->there.member, err);
 }
 
-/* The row names the operation from then on: its next run, perhaps another leader's, knows what it has moved. One that is
- * being deleted names its deletion already. */
-#define NAMES(operation) "operation = CASE phase WHEN 0 THEN " operation " ELSE operation END"
+static int switch_volumes(struct sql *sql, const struct move *move, struct error *err)
+{
+    const struct transfer *transfer = &move->transfer;
+    if (transfer_claim(sql, transfer, err) != STATUS_OK ||
+        sql_exec(sql, err, "UPDATE instances SET volume = ?2 WHERE id = ?1", "is", move->now->id, transfer->id) !=
+            STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        if (sql_exec(sql, err, "UPDATE instances_snapshots SET volume = ?2 WHERE id = ?1", "is",
+                     transfer->snapshots[i].row, transfer->snapshots[i].target->id) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return transfer_retire_source(sql, transfer, instance_owner(move->now), err);
+}
 
-static int write_change_over(struct sql *sql, void *ud, struct buf *result, struct error *err)
+static int write_switch(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct move *move = ud;
-    const char *operation = op_uuid(move->op), *former = move->source->volume;
-    const int64_t pool = move->there.pool_id;
-    const uint64_t member = move->now->member;
-    if (check_member(sql, move->there.member, move->there.member != member, err) != STATUS_OK ||
-        compose(sql, move, err) != STATUS_OK) {
-        return err->code;
+    const struct transfer *transfer = &move->transfer;
+    if (check_member(sql, transfer->member, transfer->member != transfer->from, err) != STATUS_OK ||
+        load_both(sql, move, err) != STATUS_OK) {
+        return (int)err->code;
     }
     const struct instance *now = move->now, *there = &move->there;
-    if (now->member != member || there->pool_id != pool) {
+    if (now->member != transfer->from || there->pool_id != transfer->owner.pool_id) {
         return error_set(err, STATUS_ABORTED, "The instance was changed meanwhile");
     }
-    if (move->to->more != NULL && move->to->more->instance_only &&
+    if (drops_snapshots(move) &&
         snapshots_drop(sql, &(struct snapshot_filter){.instance = now->id}, NULL, err) != STATUS_OK) {
-        return err->code;
-    }
-    if (move->handed) {
-        return sql_exec(sql, err, "UPDATE instances SET node_id = ?2, " NAMES("?3") " WHERE id = ?1", "iis", now->id,
-                        (int64_t)there->member, operation) != STATUS_OK ||
-                       destination_store(sql, now, there, op_arena(move->op), err) != STATUS_OK
-                   ? (int)err->code
-                   : arrive(sql, move, err);
-    }
-    if (sql_exec(sql, err, "UPDATE instances SET node_id = ?2, volume = ?3, " NAMES("?4") " WHERE id = ?1", "iiss",
-                 now->id, (int64_t)there->member, move->volume, operation) != STATUS_OK ||
-        destination_store(sql, now, there, op_arena(move->op), err) != STATUS_OK ||
-        (there->member != now->member && arrive(sql, move, err) != STATUS_OK) ||
-        snapshots_move_over(sql, move->snapshots, move->snapshot_count, now, operation, err) != STATUS_OK ||
-        copy_swap(sql, move->volume, operation, now->member, former, err) != STATUS_OK) {
-        return err->code;
-    }
-    return copy_belongs(sql, former, instance_owner(now), err);
-}
-
-static int write_give_up(struct sql *sql, void *ud, struct buf *result, struct error *err)
-{
-    return copies_give_up(sql, instance_uuid(((const struct move *)ud)->instance), err);
-}
-
-/* Steps have the copy's id in their names: each run does its own. */
-static int step(struct move *move, const char *what, db_write_fn fn, struct error *err)
-{
-    char name[56];
-    snprintf(name, sizeof name, "%s-%s", what, move->volume);
-    return op_write(move->op, name, fn, move, NULL, err);
-}
-
-/* Another member fetches root and logs; on the same one the root is copied to the other pool, and the member gives up
- * what it keeps for the former one. */
-static int bring_root(struct move *move, struct error *err)
-{
-    struct arena *arena = op_arena(move->op);
-    ProtobufCMessage *answer = NULL;
-    const uint64_t target = move->there.member;
-    if (move->way.from != move->way.to) {
-        Covey__Internal__V1__PullInstanceRequest request = COVEY__INTERNAL__V1__PULL_INSTANCE_REQUEST__INIT;
-        request.spec = move->target;
-        request.source = move->source;
-        request.address = (char *)move->way.address;
-        return agent_call_leading(the_daemon, target, "PullInstance", &request.base, &answer, arena, INSTANCE_MOVE_MS,
-                                  err);
-    }
-    Covey__Internal__V1__CreateInstanceRequest request = COVEY__INTERNAL__V1__CREATE_INSTANCE_REQUEST__INIT;
-    request.spec = move->target;
-    request.source = root_volume(move->source, arena);
-    int status =
-        agent_call_leading(the_daemon, target, "CreateInstance", &request.base, &answer, arena, INSTANCE_MOVE_MS, err);
-    return status == STATUS_OK
-               ? agent_call_leading(the_daemon, target, "ForgetInstance", &move->source->base, &answer, arena, 0, err)
-               : status;
-}
-
-static int release(struct move *move, uint64_t member, Covey__Internal__V1__VolumeSpec *volume, struct error *err)
-{
-    ProtobufCMessage *answer = NULL;
-    return agent_call_leading(the_daemon, member, "ReleaseVolume", &volume->base, &answer, op_arena(move->op),
-                              INSTANCE_MOVE_MS, err);
-}
-
-/* One member gives the volumes up, the other one takes the root at once, and snapshots when it needs them. */
-static int hand_over(struct move *move, struct error *err)
-{
-    struct arena *arena = op_arena(move->op);
-    ProtobufCMessage *answer = NULL;
-    Covey__Internal__V1__CreateInstanceRequest request = COVEY__INTERNAL__V1__CREATE_INSTANCE_REQUEST__INIT;
-    request.spec = move->target;
-    const bool there = !move->to->abandoned; /* else the pool takes care of that */
-    int status = there ? release(move, move->way.from, root_volume(move->source, arena), err) : STATUS_OK;
-    for (size_t i = 0; i < move->snapshot_count && status == STATUS_OK && there; i++) {
-        status = release(move, move->way.from, snapshot_volume(move->handed_snapshots[i].volume, move->source, arena),
-                         err);
-    }
-    crash_point("move:released");
-    if (status == STATUS_OK) {
-        status = agent_call_leading(the_daemon, move->way.to, "CreateInstance", &request.base, &answer, arena,
-                                    INSTANCE_MOVE_MS, err);
-    }
-    if (status == STATUS_FAILED_PRECONDITION && shared_root_bring(move->target, move->way.to, arena)) {
-        *err = (struct error)ERROR_INIT;
-        status = agent_call_leading(the_daemon, move->way.to, "CreateInstance", &request.base, &answer, arena,
-                                    INSTANCE_MOVE_MS, err);
-    }
-    crash_point("move:taken");
-    if (status != STATUS_OK) {
         return (int)err->code;
     }
-    return step(move, "move-over", write_change_over, err);
-}
-
-/* The former member takes the volumes again when it needs them. */
-static void take_back(struct move *move)
-{
-    struct error err = ERROR_INIT;
-    if (move->target != NULL && release(move, move->way.to, root_volume(move->target, op_arena(move->op)), &err) != STATUS_OK) {
-        log_warn("instance.move", "instance=%s error=\"%s\"", move->instance->name, err.text);
-    }
-}
-
-static int copy_and_change_over(struct move *move, struct error *err)
-{
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_specs, move, NULL, err) != STATUS_OK) {
+    /* The row names the operation, so that a later run knows which instances it has moved. A row that is being deleted
+     * keeps the name of its deletion. */
+    if (sql_exec(sql, err,
+                 "UPDATE instances SET node_id = ?2, operation = CASE phase WHEN ?4 THEN ?3 ELSE operation END"
+                 " WHERE id = ?1",
+                 "iisi", now->id, (int64_t)there->member, op_uuid(transfer->op), (int64_t)PHASE_CREATED) != STATUS_OK ||
+        (!move->shared && switch_volumes(sql, move, err) != STATUS_OK) ||
+        destination_store(sql, now, there, move->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (move->handed) {
-        return hand_over(move, err);
+    return there->member != now->member ? record_arrival(sql, move, err) : STATUS_OK;
+}
+
+/* ---- the volumes ---- */
+
+static int copy_volumes(struct move *move, struct error *err)
+{
+    struct transfer *transfer = &move->transfer;
+    ProtobufCMessage *answer = NULL;
+    if (transfer_run(transfer, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    if (snapshots_move_bring(move->op, move->snapshots, move->snapshot_count, &move->way, move->source, move->target,
-                             err) != STATUS_OK ||
-        bring_root(move, err) != STATUS_OK) {
-        return err->code;
+    /* After a move to another pool, the member still has runtime state for the former root. */
+    if (transfer->from == transfer->member &&
+        agent_call_leading(the_daemon, transfer->member, "ForgetInstance", &move->source->base, &answer, move->arena, 0,
+                           err) != STATUS_OK) {
+        return (int)err->code;
     }
     crash_point("move:copied");
-    return step(move, "move-over", write_change_over, err);
+    return STATUS_OK;
 }
 
-static void tell(const struct move *move)
+static int release_volume(const struct move *move, uint64_t member, const Covey__Internal__V1__VolumeSpec *volume,
+                          struct error *err)
 {
-    const struct caller *requestor = op_requestor(move->op);
-    instance_event("instance-updated", &move->there, requestor, NULL);
-    if (strcmp(move->there.name, move->now->name) != 0) {
-        instance_event_renamed(&move->there, move->now->name, requestor);
+    ProtobufCMessage *answer = NULL;
+    return agent_call_leading(the_daemon, member, "ReleaseVolume", &volume->base, &answer, move->arena, TRANSFER_MS,
+                              err);
+}
+
+static int release_source(const struct move *move, struct error *err)
+{
+    const struct transfer *transfer = &move->transfer;
+    if (release_volume(move, transfer->from, transfer->volume.source, err) != STATUS_OK) {
+        return (int)err->code;
     }
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        if (release_volume(move, transfer->from, transfer->snapshots[i].source, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* The destination takes the root at once, and each snapshot when it needs it. An offline source has been fenced, so it
+ * does not have to release anything. */
+static int hand_over_volumes(struct move *move, struct error *err)
+{
+    struct transfer *transfer = &move->transfer;
+    if (!move->to->abandoned && release_source(move, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    crash_point("move:released");
+    transfer_from_image(transfer, "");
+    int status = transfer_run_volume(transfer, err);
+    if (status == STATUS_FAILED_PRECONDITION && shared_root_bring(transfer->instance, transfer->member, move->arena)) {
+        *err = (struct error)ERROR_INIT;
+        status = transfer_run_volume(transfer, err);
+    }
+    crash_point("move:taken");
+    return status;
+}
+
+static void undo_move(const struct move *move)
+{
+    const struct transfer *transfer = &move->transfer;
+    const char *uuid = instance_uuid(move->instance);
+    struct error err = ERROR_INIT;
+    if (move->shared) { /* the former member takes the volumes again when it needs them */
+        if (release_volume(move, transfer->member, transfer->volume.target, &err) != STATUS_OK) {
+            log_warn("instance.move", "instance=%s error=\"%s\"", move->instance->name, err.text);
+        }
+    } else if (transfer_write(transfer, "move-not", copies_write_give_up, (void *)uuid, &err) == STATUS_OK) {
+        copies_remove_later(uuid);
+    }
+}
+
+static void finish_move(const struct move *move)
+{
+    const struct instance *there = &move->there;
+    const struct caller *requestor = op_requestor(move->transfer.op);
+    volume_describe(instance_url(move->arena, "instances", there->project, there->name), there->project);
+    instance_names_follow(there->id);
+    instance_event("instance-updated", there, requestor, NULL);
+    if (strcmp(there->name, move->now->name) != 0) {
+        instance_event_renamed(there, move->now->name, requestor);
+    }
+    copies_remove_later(instance_uuid(move->instance)); /* only after the new copy has its description */
 }
 
 int instance_move_to(struct op *op, const struct instance *instance, const struct destination *to, struct error *err)
 {
-    struct move move = {.op = op, .instance = instance, .to = to};
-    uuid_new(move.volume);
-    int status = step(&move, "move", write_begin, err);
+    struct move move = {.arena = op_arena(op), .instance = instance, .to = to};
+    transfer_init(&move.transfer, op);
+    const int status = transfer_write(&move.transfer, "move", write_begin, &move, err);
     if (status != STATUS_OK || move.done) {
         return status;
     }
     crash_point("move:begun");
-    status = copy_and_change_over(&move, err);
-    if (status == STATUS_OK) {
-        crash_point("move:over");
-        volume_describe(instance_url(op_arena(op), "instances", move.there.project, move.there.name),
-                        move.there.project); /* before the former copy goes */
-        instance_names_follow(instance->id);
-        tell(&move);
-        copies_remove_later(instance_uuid(instance));
-    } else if (status != STATUS_UNKNOWN && !err->not_leader) { /* else the next run goes on */
-        struct error ignored = ERROR_INIT;
-        if (move.handed) {
-            take_back(&move);
-        } else if (step(&move, "move-not", write_give_up, &ignored) == STATUS_OK) {
-            copies_remove_later(instance_uuid(instance));
+    if ((move.shared ? hand_over_volumes(&move, err) : copy_volumes(&move, err)) != STATUS_OK ||
+        transfer_write(&move.transfer, "move-over", write_switch, &move, err) != STATUS_OK) {
+        if (!transfer_will_resume(err)) {
+            undo_move(&move);
         }
+        return (int)err->code;
     }
-    return status;
+    crash_point("move:over");
+    finish_move(&move);
+    return STATUS_OK;
 }
 
 int instance_move(struct op *op, const struct instance *instance, uint64_t target, struct error *err)

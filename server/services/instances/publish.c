@@ -1,5 +1,6 @@
 /* Images of instances and snapshots: what server/services/images leaves to us (struct image_publisher). Runs on the leader, in the operation that makes the image. */
 #include "copy_source.h"
+#include "handlers.h"
 
 #include "server/cluster/members.h"
 #include "server/services/images/images.h"

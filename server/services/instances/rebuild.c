@@ -1,11 +1,12 @@
 /* Rebuilding a stopped instance: it gets the root of an image, or an empty one, and keeps its name, settings and devices. The new root is a volume of its own;
  * one transaction lets the instance change over, so whoever dies leaves the former or the new one, whole. Handler and run on the leader. */
 #include "admission.h"
-#include "snapshots.h"
-#include "source.h"
+#include "create.h"
+#include "handlers.h"
+#include "root_transfer.h"
 
-#include "server/core/base/project.h"
 #include "server/cluster/members.h"
+#include "server/core/base/project.h"
 #include <string.h>
 
 enum { ARG_PROJECT, ARG_NAME, ARG_IMAGE, ARG_VOLUME, ARG_COUNT }; /* of the stored request; image "": an empty root */
@@ -16,7 +17,7 @@ struct rebuild {
     const char *image, *volume;
     const struct instance *instance;
     const Covey__Internal__V1__InstanceSpec *spec; /* as it was */
-    const Covey__Internal__V1__InstanceKeys *keys; /* what its host has decided */
+    struct transfer transfer;
     const Covey__V1__InstanceSource *source;
 };
 
@@ -26,15 +27,13 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
 {
     const struct rebuild *in = ud;
     bool known = false;
-    (void)result;
     if (volume_ids(sql, &known, err) != STATUS_OK) {
         return err->code;
     }
     if (!known) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
     }
-    return copy_add(sql, instance_owner(in->instance), VOLUME_ROOT, in->instance->member, in->volume, op_uuid(in->op),
-                    err);
+    return transfer_record(sql, &in->transfer, err);
 }
 
 /* The instance's own configuration with the image.* keys of the new image, admitted. */
@@ -86,7 +85,7 @@ static int write_over(struct sql *sql, void *ud, struct buf *result, struct erro
 {
     const struct rebuild *in = ud;
     const int64_t id = in->instance->id;
-    (void)result;
+    const Covey__Internal__V1__InstanceKeys *keys = in->transfer.keys;
     /* It has never run with this root: its templates are applied as to a new one. */
     if (sql_exec(sql, err, "UPDATE instances SET volume = ?2, last_use_date = 0 WHERE id = ?1 AND phase = 0", "is", id,
                  in->volume) != STATUS_OK) {
@@ -99,41 +98,34 @@ static int write_over(struct sql *sql, void *ud, struct buf *result, struct erro
         config_put(sql, id, "volatile.apply_template", *in->image != '\0' ? "create" : NULL, err) != STATUS_OK) {
         return err->code;
     }
-    for (size_t i = 0; in->keys != NULL && i < in->keys->n_volatile_; i++) {
-        if (config_put(sql, id, in->keys->volatile_[i]->key, in->keys->volatile_[i]->value, err) != STATUS_OK) {
+    for (size_t i = 0; keys != NULL && i < keys->n_volatile_; i++) {
+        if (config_put(sql, id, keys->volatile_[i]->key, keys->volatile_[i]->value, err) != STATUS_OK) {
             return err->code;
         }
     }
-    return copy_swap(sql, in->volume, op_uuid(in->op), in->instance->member, in->spec->volume, err);
-}
-
-static int write_give_up(struct sql *sql, void *ud, struct buf *result, struct error *err)
-{
-    (void)result;
-    return copies_give_up(sql, instance_uuid(((const struct rebuild *)ud)->instance), err);
+    if (transfer_claim(sql, &in->transfer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return copy_add(sql, instance_owner(in->instance), VOLUME_ROOT, in->instance->member, in->spec->volume, "", err);
 }
 
 /* ---- the run; the instance is held ---- */
 
 static int make_root(struct rebuild *in, struct error *err)
 {
-    struct arena *arena = in->arena;
-    Covey__Internal__V1__CreateInstanceRequest create = COVEY__INTERNAL__V1__CREATE_INSTANCE_REQUEST__INIT;
-    Covey__Internal__V1__InstanceSpec next = *in->spec;
-    ProtobufCMessage *answer = NULL;
+    Covey__Internal__V1__InstanceSpec *next = arena_alloc(in->arena, sizeof *next);
+    *next = *in->spec;
+    next->volume = in->transfer.id;
+    next->operation = (char *)op_uuid(in->op);
+    transfer_init(&in->transfer, in->op);
+    snprintf(in->transfer.id, sizeof in->transfer.id, "%s", in->volume); /* all runs build the same volume */
+    root_transfer_to(&in->transfer, in->instance, next);
+    transfer_from_image(&in->transfer, in->image);
     if (op_write(in->op, "rebuild", write_begin, in, NULL, err) != STATUS_OK ||
-        (*in->image != '\0' && instance_fetch_image(in->op, in->instance, in->image, err) != STATUS_OK)) {
-        return err->code;
+        (*in->image != '\0' && instance_fetch_image(in->op, in->instance, in->image, err) != STATUS_OK) ||
+        transfer_run(&in->transfer, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    next.volume = (char *)in->volume;
-    next.operation = (char *)op_uuid(in->op);
-    create.spec = &next;
-    create.image = (char *)in->image;
-    if (agent_call(the_daemon, in->instance->member, "CreateInstance", &create.base, &answer, arena, INSTANCE_CREATE_MS,
-                   err) != STATUS_OK) {
-        return err->code;
-    }
-    in->keys = (const Covey__Internal__V1__InstanceKeys *)answer;
     crash_point("rebuild:made");
     return op_write(in->op, "rebuilt", write_over, in, NULL, err);
 }
@@ -149,8 +141,8 @@ static int rebuild_held(struct rebuild *in, struct error *err)
     int status = make_root(in, err);
     if (status == STATUS_OK) {
         instance_event("instance-rebuilt", in->instance, op_requestor(in->op), NULL);
-    } else if (status != STATUS_UNKNOWN && !err->not_leader) { /* else the next run goes on */
-        op_write(in->op, "rebuild-not", write_give_up, in, NULL, ERROR_IGNORED);
+    } else if (!transfer_will_resume(err)) {
+        op_write(in->op, "rebuild-not", copies_write_give_up, (void *)instance_uuid(in->instance), NULL, ERROR_IGNORED);
     }
     copies_remove_later(instance_uuid(in->instance));
     return status;
@@ -210,7 +202,7 @@ static int judge(struct sql *sql, void *ud, struct error *err)
         return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot rebuild an instance with snapshots");
     }
     in->image = "";
-    if (source_is_image(in->source)) {
+    if (str_eq(in->source->type, "image")) {
         if (image_find(sql, in->instance->project_id, in->source, in->arena, &image, err) != STATUS_OK) {
             return err->code;
         }
@@ -221,22 +213,19 @@ static int judge(struct sql *sql, void *ud, struct error *err)
     return compose_config(sql, in, &now, &config, err);
 }
 
-int rebuild_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                     struct error *err, void *ud)
+int rebuild_instance(struct rpc_call *call, const Covey__V1__RebuildInstanceRequest *request,
+                     Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    const Covey__V1__RebuildInstanceRequest *request = (const Covey__V1__RebuildInstanceRequest *)message;
     struct arena *arena = rpc_arena(call);
     const char *project = project_or_default(request->project);
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
-    Covey__V1__Operation *operation = NULL;
     struct rebuild in = {.arena = arena, .source = request->source, .image = ""};
     char volume[37];
-    (void)ud;
     if (source_check(request->source, err) != STATUS_OK) {
         return err->code;
     }
-    if (!source_is_image(request->source) && !str_eq(request->source->type, "none")) {
+    if (!str_eq(request->source->type, "image") && !str_eq(request->source->type, "none")) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "An instance can be rebuilt from an image, or empty");
     }
     int checks = instance_find(project, request->name, arena, &instance, &spec, err);
@@ -260,9 +249,7 @@ int rebuild_instance(struct rpc_call *call, const ProtobufCMessage *message, Pro
                          .member = instance != NULL ? instance->member : 0,
                          .resources_json = instance_resources(arena, project, request->name),
                          .request = &stored.base};
-    int status = instance_op(call, &op, checks, &operation, err);
-    *response = operation != NULL ? &operation->base : NULL;
-    return status;
+    return op_create_checked(call, &op, checks, response, err);
 }
 
 void rebuild_register(void)

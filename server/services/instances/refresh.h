@@ -1,10 +1,10 @@
-/* Creating with `refresh`: the instance is there already and becomes like the source. */
+/* A creation request with `refresh`, for an instance that already exists. */
 #ifndef COVEY_SERVER_INSTANCES_REFRESH_H
 #define COVEY_SERVER_INSTANCES_REFRESH_H
 
-#include "source.h"
+#include "instance.h"
 
-/* *done false, without an error: there is no such instance, so it is to be made as usual. */
+/* Starts the operation. If the instance does not exist, *done is false and the caller creates it as usual. */
 int instance_refresh(struct rpc_call *call, const Covey__V1__CreateInstanceRequest *request, bool *done,
                      Covey__V1__Operation **out, struct error *err);
 void refresh_register(void);

@@ -1,5 +1,6 @@
 /* The place of existing instances: chosen anew, and explained. Thread: any; may block outside of transactions. */
 #include "relocate.h"
+#include "handlers.h"
 #include "server/core/base/project.h"
 
 static void fill(struct relocation *relocation)
@@ -91,10 +92,9 @@ static int read_placement(struct sql *sql, void *ud, struct error *err)
     return status == STATUS_OK ? placement_kept(sql, id, in->arena, &in->answer, err) : status;
 }
 
-int get_instance_placement(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                           struct error *err, void *ud)
+int get_instance_placement(struct rpc_call *call, const Covey__V1__GetInstancePlacementRequest *request,
+                           Covey__V1__Placement **response, struct error *err, void *ud)
 {
-    const Covey__V1__GetInstancePlacementRequest *request = (const Covey__V1__GetInstancePlacementRequest *)message;
     struct question in = {
         .project = project_or_default(request->project), .name = request->name, .arena = rpc_arena(call)};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_placement, &in, NULL, err);
@@ -102,6 +102,6 @@ int get_instance_placement(struct rpc_call *call, const ProtobufCMessage *messag
         return status;
     }
     placement_conceal(in.answer, rpc_caller(call));
-    *response = &in.answer->base;
+    *response = in.answer;
     return STATUS_OK;
 }

@@ -1,7 +1,8 @@
 /* Renaming, and moving to another member, pool or project on request (POST of an instance). Names are only in the
  * database: volumes and logs on hosts go by ids, and what a host keeps by name is for one run of the instance. So a
  * rename is one transaction, after the member has given up the former name. Thread: any; may block. */
-#include "covey/internal/v1/replica.pb-c.h"
+#include "handlers.h"
+
 #include "admission.h"
 #include "apply.h"
 #include "destination.h"
@@ -13,7 +14,7 @@
 #include "server/cluster/members.h"
 #include "server/services/pools/rules.h"
 #include "server/services/volumes/backup_rows.h"
-#include "server/core/scheduler/self_request.h"
+
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -47,8 +48,6 @@ static bool to_member(const struct change *change)
 {
     return change->target != 0 || change->group[0] != '\0';
 }
-
-enum { SHUT_OUT_MS = 10 * 60 * 1000 }; /* the longest lease, and work on the pools */
 
 static bool moves(const struct change *change)
 {
@@ -312,21 +311,11 @@ static bool has_arrived(const struct run *run)
            (str_empty(pool) || (root != NULL && str_eq(settings_get(&root->options, "pool"), pool)));
 }
 
-/* Its member is dead: when that runs nothing any more, the pool is closed to it (server/ha/replicas). */
-static int shut_out(const struct run *run, struct error *err)
+static member_fence_fn fence_member;
+
+void instance_moves_fenced_by(member_fence_fn fence)
 {
-    struct arena *arena = op_arena(run->op);
-    Covey__Internal__V1__TakeOverRequest request = COVEY__INTERNAL__V1__TAKE_OVER_REQUEST__INIT;
-    request.leader = daemon_id(the_daemon);
-    request.term = daemon_term(the_daemon);
-    request.member = run->instance->member;
-    request.only_bar = true;
-    const struct self_request asked = {.service = "covey.internal.v1.Replicas",
-                                            .method = "TakeOver",
-                                            .request = &request.base,
-                                            .key = arena_printf(arena, "move %s %lld", op_uuid(run->op), (long long)time_unix_ns()),
-                                            .wait_ms = SHUT_OUT_MS};
-    return self_request_send(&asked, arena, err);
+    fence_member = fence;
 }
 
 /* Others can have its root when that stays in a pool that all members see. */
@@ -337,7 +326,7 @@ static int move_abandoned(struct run *run, struct error *err)
     }
     const bool shared = run->spec->pool != NULL && pool_driver_remote(run->spec->pool->driver) &&
                         run->there.pool_id == run->instance->pool_id;
-    return !shared || shut_out(run, err) == STATUS_OK ? relocate(run, err) : (int)err->code;
+    return !shared || fence_member(run->op, run->instance->member, err) == STATUS_OK ? relocate(run, err) : (int)err->code;
 }
 
 static int move_held(struct run *run, struct error *err)
@@ -582,14 +571,12 @@ static int choose_target(const Covey__V1__RenameInstanceRequest *request, struct
     return status;
 }
 
-static int rename_now(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                      struct error *err, void *ud)
+static int rename_now(struct rpc_call *call, const Covey__V1__RenameInstanceRequest *request,
+                      Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    const Covey__V1__RenameInstanceRequest *request = (const Covey__V1__RenameInstanceRequest *)message;
     struct arena *arena = rpc_arena(call);
     struct instance *instance = NULL;
     InstanceSpec *spec = NULL;
-    Covey__V1__Operation *operation = NULL;
     struct change change = {.project = project_or_default(request->project),
                             .name = !str_empty(request->name) ? request->name : request->old_name,
                             .arena = arena,
@@ -631,25 +618,21 @@ static int rename_now(struct rpc_call *call, const ProtobufCMessage *message, Pr
     do {
         int consulted =
             checks == STATUS_OK && change.group[0] != '\0' ? relocation_consult(&change.relocation, call, err) : checks;
-        status = instance_op(call, &op, consulted, &operation, err);
+        status = op_create_checked(call, &op, consulted, response, err);
     } while (status != STATUS_OK && change.relocation.unsuitable && ++tries < RELOCATION_TRIES_MAX);
-    *response = operation != NULL ? &operation->base : NULL;
     return status;
 }
 
-int rename_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                    struct error *err, void *ud)
+int rename_instance(struct rpc_call *call, const Covey__V1__RenameInstanceRequest *request,
+                    Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    const Covey__V1__RenameInstanceRequest *request = (const Covey__V1__RenameInstanceRequest *)message;
+    static const struct rpc_binding later = RPC_METHOD(Api_Instances, RenameInstance, rename_now);
     const bool to_group = request->target[0] == '@';
     if (request->migration && str_empty(request->target) && !has_more(request)) {
-        Covey__V1__Operation *operation = NULL;
-        int status = instance_send(call, request, &operation, err);
-        *response = operation != NULL ? &operation->base : NULL;
-        return status;
+        return instance_send(call, request, response, err);
     }
-    return to_group && scriptlet_configured() ? scriptlet_serve(rename_now, call, message, err)
-                                              : rename_now(call, message, response, err, ud);
+    return to_group && scriptlet_configured() ? scriptlet_serve(&later, call, &request->base, err)
+                                              : rename_now(call, request, response, err, ud);
 }
 
 void rename_register(void)

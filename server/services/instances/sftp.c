@@ -1,5 +1,6 @@
 /* A client's SFTP session with the files of a container, on the member that holds it (ROUTE_HOLDER). Threads: the call's
  * passes on what the helper answers, one beside it what the client asks. */
+#include "handlers.h"
 #include "holder.h"
 #include "instance.h"
 #include "server/agent/instance/files.h"
@@ -71,8 +72,8 @@ static int pass_answers(struct rpc_call *call, const struct host_file *file, int
     return status;
 }
 
-int serve_instance_files(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                         struct error *err, void *ud)
+int serve_instance_files(struct rpc_call *call, const Covey__V1__InstanceSftpRequest *request,
+                         Covey__V1__InstanceSftpResponse **response, struct error *err, void *ud)
 {
     ProtobufCMessage *first = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;

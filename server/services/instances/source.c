@@ -1,97 +1,10 @@
 /* Image records for new instances, and names for those that come without. */
 #include "source.h"
-#include "create.h"
-#include "migration.h"
-#include "server/services/volumes/migration.h"
 #include "server/core/base/project.h"
 
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>
-
-bool source_is_image(const Covey__V1__InstanceSource *source)
-{
-    return strcmp(source->type, "image") == 0;
-}
-
-bool source_is_remote(const Covey__V1__InstanceSource *source)
-{
-    return source_is_image(source) && !str_empty(source->server);
-}
-
-bool source_is_copy(const Covey__V1__InstanceSource *source)
-{
-    return strcmp(source->type, "copy") == 0;
-}
-
-bool source_is_migration(const Covey__V1__InstanceSource *source)
-{
-    return strcmp(source->type, "migration") == 0;
-}
-
-bool source_is_pushed(const Covey__V1__InstanceSource *source)
-{
-    return source_is_migration(source) && strcmp(source->mode, "push") == 0;
-}
-
-Covey__V1__InstanceSource source_stored(const Covey__V1__InstanceSource *source, struct arena *arena)
-{
-    Covey__V1__InstanceSource out = COVEY__V1__INSTANCE_SOURCE__INIT;
-    out.type = source->type;
-    out.mode = source->mode;
-    out.source = source->source;
-    out.project = source->project;
-    out.instance_only = source->instance_only;
-    out.container_only = source->container_only;
-    out.operation = source->operation;
-    out.certificate = source->certificate;
-    out.websockets = source->websockets;
-    out.n_websockets = source->n_websockets;
-    if (source_is_pushed(source)) {
-        struct settings secrets = {0};
-        migration_make_secrets(&secrets, arena);
-        out.websockets = settings_to_map(&secrets, &covey__v1__instance_source__websockets_entry__descriptor,
-                                         &out.n_websockets, arena);
-    }
-    return out;
-}
-
-static int check_migration(const Covey__V1__InstanceSource *source, struct error *err)
-{
-    if (source->live) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Unable to perform container live migration. CRIU isn't installed on the destination server");
-    }
-    if (source_is_pushed(source)) {
-        return STATUS_OK;
-    }
-    if (strcmp(source->mode, "pull") != 0) {
-        return error_set(err, STATUS_UNIMPLEMENTED, "Mode \"%.64s\" not implemented", source->mode);
-    }
-    return str_prefix(source->operation, "https://") && source->n_websockets > 0
-               ? STATUS_OK
-               : error_set(err, STATUS_INVALID_ARGUMENT, "source: a migration needs the URL of an operation and the secrets of its streams");
-}
-
-int source_check(const Covey__V1__InstanceSource *source, struct error *err)
-{
-    if (source == NULL || str_empty(source->type)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Unknown source type ");
-    }
-    if (strcmp(source->type, "none") == 0) {
-        return STATUS_OK;
-    }
-    if (source_is_copy(source)) {
-        return STATUS_OK;
-    }
-    if (source_is_migration(source)) {
-        return check_migration(source, err);
-    }
-    if (!source_is_image(source)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Unknown source type %.64s", source->type);
-    }
-    return source_is_remote(source) ? remote_image_check(source, err) : STATUS_OK;
-}
 
 static int by_alias(struct sql *sql, int64_t project, const char *alias, int64_t *id, struct error *err)
 {

@@ -1,5 +1,6 @@
 /* What happens without a request: starting instances when a member starts, and the leader's sweep that removes what interrupted deletions and creations
  * left. Threads of its own. */
+#include "lifecycle.h"
 #include "admission_audit.h"
 #include "apply.h"
 #include "halted.h"

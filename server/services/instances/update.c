@@ -1,6 +1,7 @@
 /* Changing configuration, devices, profiles and description. The whole change is one transaction: for a full update (PUT) the one that inserts its
  * operation, so that refusals come at once; for a merge (PATCH) a plain one. Before it, the instance's host judges the change, puts limits in force and
  * gives a running instance its devices (apply.h), all or nothing; the rest is read by the next start. */
+#include "handlers.h"
 #include "admission.h"
 #include "apply.h"
 #include "nics.h"
@@ -465,10 +466,9 @@ static int store_change(struct rpc_call *call, struct work *work, const struct i
     return STATUS_OK;
 }
 
-int update_instance(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                    struct error *err, void *ud)
+int update_instance(struct rpc_call *call, const Covey__V1__UpdateInstanceRequest *request,
+                    Covey__V1__UpdateInstanceResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__UpdateInstanceRequest *request = (const Covey__V1__UpdateInstanceRequest *)message;
     struct arena *arena = rpc_arena(call);
     struct work work = {.arena = arena, .request = request, .project = project_or_default(request->project),
                         .admin = !rpc_caller(call)->restricted};
@@ -477,7 +477,7 @@ int update_instance(struct rpc_call *call, const ProtobufCMessage *message, Prot
     int64_t held = 0;
     Covey__V1__UpdateInstanceResponse *out = arena_alloc(arena, sizeof *out);
     covey__v1__update_instance_response__init(out);
-    *response = &out->base;
+    *response = out;
     if (!str_empty(request->restore)) {
         return instance_restore(call, request, &out->operation, err);
     }

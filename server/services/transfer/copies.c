@@ -1,9 +1,10 @@
-/* Volumes that no object names: rows of volume_copies. One is made for each volume of a move before its target makes the
- * new copy; the transaction that lets the instance change over turns it into the former copy's. So at any moment a
- * crash leaves one volume that the instance's rows name, and a row for the other one, which is removed as soon as its
- * member can be reached: at once, else by the leader's sweep. The volume of an object whose row goes is noted by the
- * same transaction. An id is used once, so a removal that comes late, even from a former leader, meets nothing. What was
- * being made in an earlier epoch is left to server/ha/recovery: a recovered database may be older than the volumes. Thread: any. */
+/* See copies.h. A volume is recorded before it is created, and the transaction that lets an object name it deletes the
+ * record and records the former volume instead. After a crash at any moment, every volume is therefore either named or
+ * recorded. Recorded volumes are removed as soon as their member can be reached: at once, or by the leader's sweep.
+ *
+ * IDs are used once, so a late removal finds nothing, even if a former leader sent it. Volumes that were being created
+ * in an earlier epoch are left to server/ha/recovery, because a recovered database may be older than the volumes.
+ * Thread: any. */
 #include "copies.h"
 
 #include "covey/internal/v1/agent.pb-c.h"
@@ -14,17 +15,17 @@
 
 enum {
     STEP_COPIES = 4,       /* storage/schema/004_volume_copies.sql */
-    STEP_KINDS = 7,        /* storage/schema/007_snapshots.sql: before it all are roots */
-    COPIES_ROUND_MAX = 64, /* read at once */
+    STEP_KINDS = 7,        /* storage/schema/007_snapshots.sql: before it, all rows are roots */
+    COPIES_ROUND_MAX = 64, /* rows in one read */
     REMOVE_MS = 600000,
 };
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 
-struct finding {
+struct removal_round {
     const char *uuid; /* of an owner; "" = all */
     uint64_t member;  /* 0 = all */
-    int64_t after;    /* the last one that was looked at */
+    int64_t after;    /* the last row that was read */
     struct arena *arena;
     struct copy {
         int64_t id, pool_id;
@@ -32,10 +33,10 @@ struct finding {
         VolumeSpec *spec;
     } found[COPIES_ROUND_MAX];
     size_t count;
-    bool orphans, earlier; /* there are such */
+    bool orphans, earlier; /* such rows exist */
 };
 
-static VolumeSpec *describe(struct sql_stmt *s, int column, struct arena *arena)
+static VolumeSpec *spec_of_row(struct sql_stmt *s, int column, struct arena *arena)
 {
     VolumeSpec *spec = arena_alloc(arena, sizeof *spec);
     covey__internal__v1__volume_spec__init(spec);
@@ -47,11 +48,11 @@ static VolumeSpec *describe(struct sql_stmt *s, int column, struct arena *arena)
     return spec;
 }
 
-static int find(struct sql *sql, void *ud, struct error *err)
+static int read_removable(struct sql *sql, void *ud, struct error *err)
 {
     static const char orphans[] =
         "SELECT count(*) FROM volume_copies WHERE operation <> '' AND operation NOT IN (SELECT uuid FROM operations)";
-    struct finding *in = ud;
+    struct removal_round *in = ud;
     int64_t orphan_count = 0, earlier_count = 0;
     bool known = false, kinds = false;
     in->count = 0;
@@ -71,23 +72,27 @@ static int find(struct sql *sql, void *ud, struct error *err)
             in->found[in->count++] = (struct copy){.id = sql_int(s, 0),
                                                    .member = (uint64_t)sql_int(s, 1),
                                                    .pool_id = sql_int(s, 2),
-                                                   .spec = describe(s, 3, in->arena)};
+                                                   .spec = spec_of_row(s, 3, in->arena)};
         }
     }
-    int status = sql_done(s, err);
-    for (size_t i = 0; i < in->count && status == STATUS_OK; i++) {
-        struct copy *copy = &in->found[i];
-        status = pool_spec_of(sql, copy->pool_id, copy->member, &copy->spec->pool, in->arena, err);
+    if (sql_done(s, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    status = status == STATUS_OK ? sql_get_int(sql, &orphan_count, err, orphans, "") : status;
+    for (size_t i = 0; i < in->count; i++) {
+        struct copy *copy = &in->found[i];
+        if (pool_spec_of(sql, copy->pool_id, copy->member, &copy->spec->pool, in->arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (sql_get_int(sql, &orphan_count, err, orphans, "") != STATUS_OK ||
+        sql_get_int(sql, &earlier_count, err,
+                    "SELECT count(*) FROM volume_copies WHERE operation = '' AND epoch < " COPIES_EPOCH,
+                    "") != STATUS_OK) {
+        return (int)err->code;
+    }
     in->orphans = orphan_count > 0;
-    status = status == STATUS_OK ? sql_get_int(sql, &earlier_count, err,
-                                               "SELECT count(*) FROM volume_copies WHERE operation = ''"
-                                               " AND epoch < " COPIES_EPOCH,
-                                               "")
-                                 : status;
     in->earlier = earlier_count > 0;
-    return status;
+    return STATUS_OK;
 }
 
 static int write_removed(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -95,7 +100,7 @@ static int write_removed(struct sql *sql, void *ud, struct buf *result, struct e
     return sql_exec(sql, err, "DELETE FROM volume_copies WHERE id = ?1 AND operation = ''", "i", *(const int64_t *)ud);
 }
 
-/* The operation has ended without a last word. */
+/* Marks the volumes of operations that have ended without cleaning up. */
 static int write_orphans(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     return sql_exec(sql, err,
@@ -121,10 +126,9 @@ static int remove_from_host(const struct copy *copy, struct arena *arena, struct
 static void remove_one(struct copy *copy, struct arena *arena)
 {
     struct error err = ERROR_INIT;
-    int status = remove_from_host(copy, arena, &err);
-    status =
-        status == STATUS_OK ? daemon_write(the_daemon, NULL, write_removed, &copy->id, NULL, NULL, NULL, &err) : status;
-    if (status != STATUS_OK) { /* again in the next round */
+    if (remove_from_host(copy, arena, &err) != STATUS_OK ||
+        daemon_write(the_daemon, NULL, write_removed, &copy->id, NULL, NULL, NULL, &err) != STATUS_OK) {
+        /* The next round tries again. */
         log_info("volume.copy", "volume=%s error=\"%s\"", copy->spec->id, err.text);
     }
 }
@@ -136,19 +140,19 @@ void copies_settled_by(void (*fn)(void))
     settle = fn;
 }
 
-/* Returns whether some of an earlier epoch are left. */
+/* Returns whether volumes of an earlier epoch remain. */
 static bool remove_copies(const char *uuid, uint64_t member)
 {
     struct error err = ERROR_INIT;
     int status = STATUS_OK;
-    struct finding *in = xcalloc(1, sizeof *in);
+    struct removal_round *in = xcalloc(1, sizeof *in);
     in->uuid = uuid;
     in->member = member;
     do {
         struct arena arena;
         arena_init(&arena);
         in->arena = &arena;
-        status = daemon_read(the_daemon, DB_LINEARIZABLE, find, in, NULL, &err);
+        status = daemon_read(the_daemon, DB_LINEARIZABLE, read_removable, in, NULL, &err);
         for (size_t i = 0; i < in->count && status == STATUS_OK; i++) {
             remove_one(&in->found[i], &arena);
             in->after = in->found[i].id;
@@ -159,7 +163,7 @@ static bool remove_copies(const char *uuid, uint64_t member)
         status = daemon_write(the_daemon, NULL, write_orphans, NULL, NULL, NULL, NULL, &err);
     }
     if (status != STATUS_OK) {
-        log_debug("volume.copies", "error=\"%s\"", err.text); /* again in the next round */
+        log_debug("volume.copies", "error=\"%s\"", err.text); /* the next round tries again */
     }
     const bool earlier = status == STATUS_OK && in->earlier;
     free(in);
@@ -182,7 +186,7 @@ void copies_remove_later(const char *uuid)
 {
     char *own = xstrdup(uuid);
     if (!background_pause(0) || background_start("copy", remove_main, own) != 0) {
-        free(own); /* the sweep does it, perhaps the next leader's */
+        free(own); /* the sweep of this or the next leader removes them */
     }
 }
 
@@ -201,40 +205,39 @@ void copies_sweep(void)
 int copy_add(struct sql *sql, struct copy_owner owner, Covey__Internal__V1__VolumeKind kind, uint64_t member,
              const char *volume, const char *operation, struct error *err)
 {
-    int status =
-        sql_exec(sql, err,
+    if (sql_exec(sql, err,
                  "INSERT INTO volume_copies (volume, node_id, storage_pool_id, project, name, uuid, "
                  "operation, epoch) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, " COPIES_EPOCH ")",
-                 "siissss", volume, (int64_t)member, owner.pool_id, owner.project, owner.name, owner.uuid, operation);
-    return status == STATUS_OK && kind != VOLUME_ROOT
-               ? sql_exec(sql, err, "UPDATE volume_copies SET kind = ?2 WHERE volume = ?1", "si", volume, (int64_t)kind)
-               : status;
+                 "siissss", volume, (int64_t)member, owner.pool_id, owner.project, owner.name, owner.uuid,
+                 operation) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (kind == VOLUME_ROOT) { /* the default, and the only kind before STEP_KINDS */
+        return STATUS_OK;
+    }
+    return sql_exec(sql, err, "UPDATE volume_copies SET kind = ?2 WHERE volume = ?1", "si", volume, (int64_t)kind);
+}
+
+int copy_claim(struct sql *sql, const char *volume, const char *operation, struct error *err)
+{
+    if (sql_exec(sql, err, "DELETE FROM volume_copies WHERE volume = ?1 AND operation = ?2", "ss", volume, operation) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_changes(sql) == 1 ? STATUS_OK : error_set(err, STATUS_ABORTED, "The transfer was abandoned meanwhile");
 }
 
 int copies_give_up(struct sql *sql, const char *uuid, struct error *err)
 {
     bool known = false;
-    int status = db_schema_has(sql, STEP_COPIES, &known, err);
-    return status == STATUS_OK && known
-               ? sql_exec(sql, err, "UPDATE volume_copies SET operation = '' WHERE uuid = ?1", "s", uuid)
-               : status;
+    const int status = db_schema_has(sql, STEP_COPIES, &known, err);
+    if (status != STATUS_OK || !known) {
+        return status;
+    }
+    return sql_exec(sql, err, "UPDATE volume_copies SET operation = '' WHERE uuid = ?1", "s", uuid);
 }
 
-int copy_swap(struct sql *sql, const char *volume, const char *operation, uint64_t member, const char *former,
-              struct error *err)
+int copies_write_give_up(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    int status = sql_exec(sql, err,
-                          "UPDATE volume_copies SET volume = ?3, node_id = ?4, operation = '' WHERE volume = ?1"
-                          " AND operation = ?2",
-                          "sssi", volume, operation, former, (int64_t)member);
-    return status == STATUS_OK && sql_changes(sql) != 1
-               ? error_set(err, STATUS_ABORTED, "The move was given up meanwhile")
-               : status;
-}
-
-int copy_belongs(struct sql *sql, const char *volume, struct copy_owner owner, struct error *err)
-{
-    return sql_exec(sql, err,
-                    "UPDATE volume_copies SET storage_pool_id = ?2, project = ?3, name = ?4 WHERE volume = ?1", "siss",
-                    volume, owner.pool_id, owner.project, owner.name);
+    return copies_give_up(sql, ud, err);
 }

@@ -8,6 +8,7 @@
 #include "server/core/base/quota.h"
 #include "server/core/base/restrictions.h"
 #include "server/services/pools/pools.h"
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -19,6 +20,19 @@ struct check {
     const char *protected_key;     /* a volatile.* key that the request sets, or NULL */
     const char *driver;
 };
+
+static atomic_bool changed_since, waived_since; /* the last volume_take_changes() */
+
+void volume_note_change(void)
+{
+    atomic_store(&changed_since, true);
+}
+
+bool volume_take_changes(bool *waived)
+{
+    *waived = atomic_exchange(&waived_since, false);
+    return atomic_exchange(&changed_since, false);
+}
 
 static bool is_tenant(const struct volume_admission *in)
 {
@@ -32,6 +46,7 @@ static bool is_waived(const struct volume_admission *in, struct error *err)
         return false;
     }
     log_warn("volume.import", "volume=%s accepted_despite=\"%s\"", in->next->name, err->text);
+    atomic_store(&waived_since, true);
     *err = (struct error)ERROR_INIT;
     return true;
 }
@@ -315,7 +330,21 @@ int volume_admit(struct sql *sql, const struct volume_admission *admission, stru
     arena_init(&arena);
     const int status = check_all(sql, &check, err);
     arena_clear(&arena);
+    volume_note_change();
     return status;
+}
+
+int volume_audit(struct sql *sql, const struct volume *volume, struct arena *arena, struct error *err)
+{
+    static const struct settings none;
+    const struct volume_admission admission = {.next = volume};
+    struct check check = {.in = &admission, .arena = arena, .stored = &none};
+    find_changed(&check);
+    if (volume_config_check(&check.changed, err) != STATUS_OK || check_restrictions(sql, &check, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* A total that exceeds the limit is the project's warning. */
+    return volume_size(&volume->config) == 0 ? check_quota(sql, &admission, err) : STATUS_OK;
 }
 
 /* ---- the member of a new volume ---- */

@@ -25,6 +25,13 @@ struct volume_admission {
  * project's restrictions, protected keys, quotas. Values that the request does not change are not checked. */
 int volume_admit(struct sql *sql, const struct volume_admission *admission, struct error *err);
 
+/* Inside a transaction: returns the refusal that the volume's stored values would get today. */
+int volume_audit(struct sql *sql, const struct volume *volume, struct arena *arena, struct error *err);
+/* Whether a volume may have changed since the last call. *waived: an import was admitted despite a refusal. */
+bool volume_take_changes(bool *waived);
+/* For changes that need no admission. */
+void volume_note_change(void);
+
 /* Fails while a member has a lower API level. */
 int volume_require_level(struct sql *sql, int64_t level, struct error *err);
 

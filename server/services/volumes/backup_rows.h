@@ -5,8 +5,6 @@
 
 #include "server/services/transfer/copies.h"
 
-#define VOLUME_BACKUP COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_BACKUP
-
 struct backup {
     int64_t id, instance, volume, created_ns, expires_ns, size;
     uint64_t member;

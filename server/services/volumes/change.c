@@ -1,11 +1,12 @@
 /* Settings and names of custom volumes. On the leader, on worker threads. */
 #include "admission.h"
+#include "handlers.h"
 
+#include "server/cluster/members.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/names.h"
 #include "server/core/base/project.h"
-#include "server/cluster/members.h"
 #include <string.h>
 
 struct change {
@@ -189,10 +190,9 @@ static int restore_and_update(struct rpc_call *call, struct change *in, struct e
     return updates ? update(call, in, err) : STATUS_OK;
 }
 
-int update_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                          struct error *err, void *ud)
+int update_storage_volume(struct rpc_call *call, const Covey__V1__UpdateStorageVolumeRequest *request,
+                          Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__UpdateStorageVolumeRequest *request = (const Covey__V1__UpdateStorageVolumeRequest *)message;
     struct change in = {
         .arena = rpc_arena(call),
         .requestor = rpc_caller(call),
@@ -235,10 +235,9 @@ static int write_rename(struct sql *sql, void *ud, struct buf *result, struct er
     return STATUS_OK;
 }
 
-int rename_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                          struct error *err, void *ud)
+int rename_storage_volume(struct rpc_call *call, const Covey__V1__RenameStorageVolumeRequest *request,
+                          Covey__V1__RenameStorageVolumeResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__RenameStorageVolumeRequest *request = (const Covey__V1__RenameStorageVolumeRequest *)message;
     struct change in = {.arena = rpc_arena(call),
                         .requestor = rpc_caller(call),
                         .name = request->name,
@@ -247,7 +246,7 @@ int rename_storage_volume(struct rpc_call *call, const ProtobufCMessage *message
                                    .name = request->old_name}};
     Covey__V1__RenameStorageVolumeResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__v1__rename_storage_volume_response__init(out);
-    *response = &out->base;
+    *response = out;
     if (volume_changeable(request->type, err) != STATUS_OK ||
         target_resolve(the_daemon, request->target, &in.filter.member, err) != STATUS_OK) {
         return (int)err->code;

@@ -1,12 +1,13 @@
-/* Copies of custom volumes and of their snapshots, to any pool, member and project; with `refresh`, into a volume that
- * is there. Handlers and runs on the leader, on worker threads. */
-#include "migration.h"
+/* Copies a custom volume or one of its snapshots to any pool, member and project. With `refresh`, an existing volume
+ * gets the content. Handlers and runs are on the leader, on worker threads. */
+#include "handlers.h"
 #include "serving.h"
-#include "transfer.h"
+#include "task.h"
 
-#include "server/core/base/project.h"
 #include "server/cluster/members.h"
+#include "server/core/base/project.h"
 #include "server/services/pools/pools.h"
+#include "server/services/transfer/migration.h"
 #include <string.h>
 
 typedef Covey__V1__CreateStorageVolumeRequest Request;
@@ -37,11 +38,13 @@ static int find_source(struct sql *sql, const struct copying *in, const char *na
         .name = name,
         .member = in->from_member};
     size_t count = 0;
-    int status = volumes_load(sql, &filter, in->arena, out, &count, err);
-    if (status == STATUS_OK && count > 1) {
+    if (volumes_load(sql, &filter, in->arena, out, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (count > 1) {
         filter.member = in->member;
     }
-    return status == STATUS_OK ? volume_find(sql, &filter, in->arena, out, err) : status;
+    return volume_find(sql, &filter, in->arena, out, err);
 }
 
 /* Where it is to be, under a name that is free there, unless that volume is to be refreshed. */
@@ -77,8 +80,8 @@ static int find_place(struct sql *sql, struct copying *in, struct error *err)
 
 /* `inherited`: the settings of the source, or of its snapshot. A refresh learns only when it runs which snapshots it
  * adds. */
-static int admit(struct sql *sql, const struct copying *in, const struct volume *source,
-                 const struct settings *inherited, struct error *err)
+static int admit_copy(struct sql *sql, const struct copying *in, const struct volume *source,
+                      const struct settings *inherited, struct error *err)
 {
     const struct volume_snapshot_filter all = {.volume = source->id, .operation = ""};
     struct volume_snapshot *snapshots = NULL;
@@ -146,110 +149,62 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     if (find_place(sql, in, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return admit(sql, in, source, was, err);
+    return admit_copy(sql, in, source, was, err);
 }
 
-static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
+static int prepare_copy(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     struct copying *in = ud;
-    int status = find_place(sql, in, err); /* somebody may have been faster */
-    if (status == STATUS_OK && in->offered) {
-        status = volume_offer_take(sql, in->request->source, in->offer, err);
+    if (find_place(sql, in, err) != STATUS_OK || /* another request may have taken the name since */
+        (in->offered && volume_offer_take(sql, in->request->source, in->offer, err) != STATUS_OK)) {
+        return (int)err->code;
     }
-    return status == STATUS_OK ? volume_transfer_mark(sql, uuid, in->task.pool, in->task.member, err) : status;
+    return volume_task_mark(sql, uuid, &in->task, err);
 }
 
 /* ---- the run ---- */
 
-/* What the volume may take; one that is refreshed keeps its settings. */
-static int find_size(struct sql *sql, struct volume_transfer *transfer, struct error *err)
+/* The copy of a snapshot is a volume. */
+static int plan_snapshot_copy(struct sql *sql, struct volume_task *task, struct error *err)
 {
-    const Task *task = transfer->task;
-    struct arena *arena = op_arena(transfer->op);
-    struct volume *refreshed = NULL;
-    struct settings config = {0};
-    if (task->refreshed != 0 && volume_load(sql, task->refreshed, arena, &refreshed, err) != STATUS_OK) {
+    const struct volume_snapshot_filter filter = {
+        .id = task->request->snapshot, .volume = task->source->id, .operation = ""};
+    struct transfer_part *volume = &task->transfer.volume;
+    struct volume_snapshot *snapshot = NULL;
+    size_t count = 0;
+    if (volume_snapshots_load(sql, &filter, task->arena, &snapshot, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
-    settings_from_map(&config, task->settings->config, task->settings->n_config, arena);
-    transfer->size = volume_size(refreshed != NULL ? &refreshed->config : &config);
+    if (count == 0) {
+        return error_set(err, STATUS_ABORTED, "The snapshot was deleted meanwhile");
+    }
+    volume->source = volume_snapshot_spec(snapshot, volume->source, task->arena);
+    volume->target->unmapped = volume->source->unmapped;
     return STATUS_OK;
 }
 
-static int plan_copy(struct sql *sql, struct volume_transfer *transfer, struct error *err)
+static int plan_copy(struct sql *sql, struct volume_task *task, struct error *err)
 {
-    const Task *task = transfer->task;
-    const struct volume_snapshot_filter filter = {
-        .id = task->snapshot, .volume = transfer->source->id, .operation = ""};
-    struct arena *arena = op_arena(transfer->op);
-    struct volume_snapshot *list = NULL;
-    size_t count = 0;
-    if (find_size(sql, transfer, err) != STATUS_OK ||
-        volume_snapshots_load(sql, &filter, arena, &list, &count, err) != STATUS_OK) {
+    const struct volume_snapshot_filter all = {.volume = task->source->id, .operation = ""};
+    if (task->request->snapshot != 0) {
+        return plan_snapshot_copy(sql, task, err);
+    }
+    if (task->request->volume_only) {
+        return STATUS_OK;
+    }
+    if (volume_task_add_snapshots(sql, &task->transfer, &all, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (task->snapshot != 0) {
-        return count > 0 ? volume_transfer_add(sql, transfer, list, err)
-                         : error_set(err, STATUS_ABORTED, "The snapshot was deleted meanwhile");
-    }
-    if (!task->volume_only && volume_transfer_add_snapshots(sql, transfer, list, count, 1, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return volume_transfer_add(sql, transfer, NULL, err);
+    return volume_task_admit_snapshots(sql, task, err);
 }
 
-static int copy_all(struct volume_transfer *transfer, struct error *err)
-{
-    if (volume_transfer_begin(transfer, plan_copy, err) != STATUS_OK || transfer->done ||
-        volume_transfer_run(transfer, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return op_write(transfer->op, "copied", volume_transfer_store, transfer, NULL, err);
-}
-
-struct seen {
-    const Task *task;
-    struct arena *arena;
-    struct volume *volume;
-};
-
-static int read_refreshed(struct sql *sql, void *ud, struct error *err)
-{
-    struct seen *in = ud;
-    return volume_load(sql, in->task->refreshed, in->arena, &in->volume, err);
-}
-
-/* With the source held against changes, and what is refreshed against use. */
 static int copy_run(struct op *op, struct error *err)
 {
-    const Task *task = (const Task *)op_request(op, &covey__internal__v1__volume_task__descriptor, err);
-    struct seen refreshed = {.task = task, .arena = op_arena(op)};
-    struct volume_transfer transfer = {.op = op, .task = task};
-    if (task == NULL || volume_transfer_resume(&transfer, err) != STATUS_OK || transfer.done) {
-        return (int)err->code;
-    }
-    int status = task->refreshed != 0 ? daemon_read(the_daemon, DB_LINEARIZABLE, read_refreshed, &refreshed, NULL, err)
-                                      : STATUS_OK;
-    status = status == STATUS_OK ? busy_enter(BUSY_VOLUME, task->source, "copy", "copy", err) : status;
-    if (status == STATUS_OK) {
-        status = refreshed.volume != NULL ? volume_hold(refreshed.volume, "refresh", err) : STATUS_OK;
-        if (status == STATUS_OK) {
-            status = copy_all(&transfer, err);
-            if (refreshed.volume != NULL) {
-                volume_release(refreshed.volume);
-            }
-        }
-        busy_leave(BUSY_VOLUME, task->source);
-    }
-    if (status != STATUS_OK && status != STATUS_UNKNOWN && !err->not_leader) {
-        volume_transfer_give_up(&transfer, err);
-    } else if (status == STATUS_OK && !transfer.done) {
-        volume_transfer_close(&transfer);
-        if (refreshed.volume != NULL) {
-            copies_remove(refreshed.volume->volume); /* snapshots that it has no more */
-        }
-    }
-    return status;
+    static const struct volume_task_steps steps = {
+        .plan = plan_copy, .store = volume_task_store, .store_step = "copied"};
+    struct volume_task task = {.steps = &steps};
+    task.request = (const Task *)op_request(op, &covey__internal__v1__volume_task__descriptor, err);
+    return task.request != NULL ? volume_task_run(op, &task, err) : (int)err->code;
 }
 
 static const struct op_kind copy_kind = {
@@ -279,7 +234,7 @@ int volume_copy(struct rpc_call *call, const Request *request, Covey__V1__Operat
                          .member = in.task.member,
                          .resources_json = volume_resources(&made, in.arena),
                          .request = checks == STATUS_OK ? &in.task.base : NULL,
-                         .prepare = prepare,
+                         .prepare = prepare_copy,
                          .ud = &in};
     int status = op_create_checked(call, &op, checks, out, err);
     if (status == STATUS_OK && in.offer[0] != '\0') {

@@ -3,6 +3,7 @@
  * threads. */
 #include "admission.h"
 #include "backup_rows.h"
+#include "handlers.h"
 
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
@@ -22,7 +23,6 @@ struct creation {
     int64_t term, found; /* `found`: of the row that an earlier try has made; -1 = there is none */
     bool done;           /* by an earlier try */
     const struct caller *requestor;
-    const char *request_id;
 };
 
 int volume_store_config(struct sql *sql, int64_t id, const struct settings *config, struct error *err)
@@ -76,20 +76,14 @@ int volume_add_defaults(struct sql *sql, struct volume *volume, const char *driv
                                                            : error_prefix(err, "Default of the storage pool");
 }
 
-static int admit(struct sql *sql, struct creation *in, const struct phased_row *pool, struct error *err)
+static int admit_creation(struct sql *sql, struct creation *in, const struct phased_row *pool, struct error *err)
 {
     struct settings defaults = {0};
-    int64_t imports = 0; /* an import makes this request itself, with the UUID of its operation as the request ID */
-    if (sql_get_int(sql, &imports, err, "SELECT count(*) FROM operations WHERE uuid = ?1 AND type = ?2", "si",
-                    in->request_id, (int64_t)KIND_VOLUME_BACKUP_RESTORE) != STATUS_OK) {
-        return (int)err->code;
-    }
     const struct volume_admission admission = {.next = &in->volume,
                                                .inherited = &defaults,
                                                .project = project_or_default(in->request->project),
                                                .caller = in->requestor,
-                                               .targeted = !str_empty(in->request->target),
-                                               .from_backup = imports > 0};
+                                               .targeted = !str_empty(in->request->target)};
     if (volume_add_defaults(sql, &in->volume, pool->type, in->arena, &defaults, err) != STATUS_OK ||
         volume_name_free(sql, &in->volume, err) != STATUS_OK) {
         return (int)err->code;
@@ -97,55 +91,65 @@ static int admit(struct sql *sql, struct creation *in, const struct phased_row *
     return volume_admit(sql, &admission, err);
 }
 
-/* Its row goes, and those of its snapshots; what the member has of them is noted. */
-static int drop(struct sql *sql, const struct volume *volume, struct error *err)
+/* Deletes the rows of the volume, its snapshots and its backups, and marks their files for removal. */
+static int drop_volume(struct sql *sql, const struct volume *volume, struct error *err)
 {
     const struct copy_owner owner = {volume->volume, volume->project, "", volume->pool_id};
-    int status = backups_drop(sql, &(struct backup_filter){.volume = volume->id}, err);
-    status = status == STATUS_OK
-                 ? volume_snapshots_drop(sql, &(struct volume_snapshot_filter){.volume = volume->id}, NULL, err)
-                 : status;
-    status =
-        status == STATUS_OK ? sql_exec(sql, err, "DELETE FROM storage_volumes WHERE id = ?1", "i", volume->id) : status;
-    return status == STATUS_OK && sql_changes(sql) > 0
-               ? copy_add(sql, owner, VOLUME_CUSTOM, volume->member, volume->volume, "", err)
-               : status;
+    if (backups_drop(sql, &(struct backup_filter){.volume = volume->id}, err) != STATUS_OK ||
+        volume_snapshots_drop(sql, &(struct volume_snapshot_filter){.volume = volume->id}, NULL, err) != STATUS_OK ||
+        sql_exec(sql, err, "DELETE FROM storage_volumes WHERE id = ?1", "i", volume->id) != STATUS_OK) {
+        return (int)err->code;
+    }
+    volume_note_change();
+    return sql_changes(sql) > 0 ? copy_add(sql, owner, VOLUME_CUSTOM, volume->member, volume->volume, "", err)
+                                : STATUS_OK;
 }
 
-/* What a former leader was making under this name is nobody's. */
-static int drop_unfinished(struct sql *sql, const struct creation *in, struct error *err)
+int volume_drop_named(struct sql *sql, const struct volume *place, int64_t term, struct arena *arena, struct error *err)
 {
-    struct volume former = in->volume;
+    struct volume found = {.pool_id = place->pool_id, .project = ""};
     struct sql_stmt *s =
         sql_query(sql,
-                  "SELECT id, volume, node_id FROM storage_volumes WHERE storage_pool_id = ?1 AND (?6 OR node_id = ?2) "
-                  "AND project_id = ?3 AND type = 2 AND name = ?4 AND term <> 0 AND term <> ?5",
-                  "iiisii", former.pool_id, (int64_t)former.member, former.project_id, former.name, in->term,
-                  (int64_t)former.remote);
-    former.id = 0;
+                  "SELECT v.id, v.volume, v.node_id FROM storage_volumes v JOIN storage_pools o"
+                  " ON o.id = v.storage_pool_id WHERE o.id = ?1 AND (v.node_id = ?2 OR o." POOL_REMOTE ")"
+                  " AND v.project_id = ?3 AND v.type = 2 AND v.name = ?4 AND (?5 = 0 OR v.term NOT IN (0, ?5))",
+                  "iiisi", place->pool_id, (int64_t)place->member, place->project_id, place->name, term);
     if (sql_next(s)) {
-        former.id = sql_int(s, 0);
-        former.volume = arena_strdup(in->arena, sql_text(s, 1));
-        former.member = (uint64_t)sql_int(s, 2);
+        found.id = sql_int(s, 0);
+        found.volume = arena_strdup(arena, sql_text(s, 1));
+        found.member = (uint64_t)sql_int(s, 2);
     }
-    int status = sql_done(s, err);
-    return status == STATUS_OK && former.id != 0 ? drop(sql, &former, err) : status;
+    const int status = sql_done(s, err);
+    return status == STATUS_OK && found.id != 0 ? drop_volume(sql, &found, err) : status;
 }
 
-static int insert_row(struct sql *sql, struct creation *in, struct error *err)
+int volume_insert(struct sql *sql, struct volume *volume, int64_t term, struct error *err)
 {
-    struct volume *volume = &in->volume;
-    char id[37];
-    uuid_new(id);
-    volume->volume = arena_strdup(in->arena, id);
     volume->created_ns = time_unix_ns();
-    int status = sql_exec(sql, err,
-                          "INSERT INTO storage_volumes (storage_pool_id, node_id, project_id, type, name, description, "
-                          "creation_date, volume, term, content_type) VALUES (?1, ?2, ?3, 2, ?4, ?5, ?6, ?7, ?8, ?9)",
-                          "iiissisii", volume->pool_id, (int64_t)volume->member, volume->project_id, volume->name,
-                          volume->description, volume->created_ns, volume->volume, in->term, (int64_t)volume->block);
-    volume->id = status == STATUS_OK ? sql_last_id(sql) : 0;
-    return status == STATUS_OK ? volume_store_config(sql, volume->id, &volume->config, err) : status;
+    if (sql_exec(sql, err,
+                 "INSERT INTO storage_volumes (storage_pool_id, node_id, project_id, type, name, description, "
+                 "creation_date, volume, term, content_type) VALUES (?1, ?2, ?3, 2, ?4, ?5, ?6, ?7, ?8, ?9)",
+                 "iiissisii", volume->pool_id, (int64_t)volume->member, volume->project_id, volume->name,
+                 volume->description, volume->created_ns, volume->volume, term, (int64_t)volume->block) != STATUS_OK) {
+        return (int)err->code;
+    }
+    volume->id = sql_last_id(sql);
+    return volume_store_config(sql, volume->id, &volume->config, err);
+}
+
+static int load_names(struct sql *sql, struct creation *in, struct error *err)
+{
+    char *project = NULL, *member = NULL;
+    if (sql_get_text(sql, &project, err, "SELECT name FROM projects WHERE id = ?1", "i", in->volume.project_id) ==
+            STATUS_OK &&
+        sql_get_text(sql, &member, err, "SELECT name FROM nodes WHERE id = ?1", "i", (int64_t)in->volume.member) ==
+            STATUS_OK) {
+        in->volume.project = arena_strdup(in->arena, project);
+        in->volume.member_name = arena_strdup(in->arena, in->volume.remote ? "" : member);
+    }
+    free(project);
+    free(member);
+    return (int)err->code;
 }
 
 static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -153,7 +157,7 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     struct creation *in = ud;
     struct phased_row pool = {0};
     bool known = false;
-    char *project = NULL, *member = NULL;
+    char id[37];
     if (phased_load(sql, &pool_kind, in->request->pool, &pool, in->arena, err) != STATUS_OK ||
         project_using(sql, project_or_default(in->request->project), "features.storage.volumes", &in->volume.project_id,
                       err) != STATUS_OK ||
@@ -168,18 +172,13 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     }
     in->volume.pool_id = pool.id;
     in->volume.remote = pool_driver_remote(pool.type);
-    int status =
-        sql_get_text(sql, &project, err, "SELECT name FROM projects WHERE id = ?1", "i", in->volume.project_id);
-    status = status == STATUS_OK ? sql_get_text(sql, &member, err, "SELECT name FROM nodes WHERE id = ?1", "i",
-                                                (int64_t)in->volume.member)
-                                 : status;
-    in->volume.project = arena_strdup(in->arena, project != NULL ? project : "");
-    in->volume.member_name = arena_strdup(in->arena, member != NULL && !in->volume.remote ? member : "");
-    free(project);
-    free(member);
+    uuid_new(id);
+    in->volume.volume = arena_strdup(in->arena, id);
     in->volume.id = 0; /* of an earlier try */
-    if (status != STATUS_OK || drop_unfinished(sql, in, err) != STATUS_OK || admit(sql, in, &pool, err) != STATUS_OK ||
-        insert_row(sql, in, err) != STATUS_OK) {
+    if (load_names(sql, in, err) != STATUS_OK ||
+        volume_drop_named(sql, &in->volume, in->term, in->arena, err) != STATUS_OK ||
+        admit_creation(sql, in, &pool, err) != STATUS_OK ||
+        volume_insert(sql, &in->volume, in->term, err) != STATUS_OK) {
         return (int)err->code;
     }
     return volume_spec(sql, &in->volume, in->arena, &in->spec, err);
@@ -201,10 +200,10 @@ static int write_made(struct sql *sql, void *ud, struct buf *result, struct erro
 
 static int write_dropped(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    return drop(sql, ud, err);
+    return drop_volume(sql, ud, err);
 }
 
-static int make(struct creation *in, struct error *err)
+static int create_on_member(struct creation *in, struct error *err)
 {
     ProtobufCMessage *answer = NULL;
     int status = agent_call(the_daemon, in->volume.member, "CreateVolume", &in->spec->base, &answer, in->arena,
@@ -242,7 +241,7 @@ static int read_earlier(struct sql *sql, void *ud, struct error *err)
 
 /* The row, once for each request and leader: an earlier try of it may have ended, be at it, or have died with its leader.
  */
-static int begin(struct rpc_call *call, struct creation *in, struct error *err)
+static int reserve_name(struct rpc_call *call, struct creation *in, struct error *err)
 {
     char step[40];
     bool again = false;
@@ -284,19 +283,17 @@ static int check_request(const Covey__V1__CreateStorageVolumeRequest *request, s
     return volume_name_check(request->name, err);
 }
 
-int create_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                          struct error *err, void *ud)
+int create_storage_volume(struct rpc_call *call, const Covey__V1__CreateStorageVolumeRequest *request,
+                          Covey__V1__CreateStorageVolumeResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__CreateStorageVolumeRequest *request = (const Covey__V1__CreateStorageVolumeRequest *)message;
     struct creation in = {.arena = rpc_arena(call),
                           .request = request,
                           .volume = {.name = request->name, .pool = request->pool, .description = request->description},
                           .term = (int64_t)daemon_term(the_daemon),
-                          .requestor = rpc_caller(call),
-                          .request_id = rpc_request_id(call)};
+                          .requestor = rpc_caller(call)};
     Covey__V1__CreateStorageVolumeResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__v1__create_storage_volume_response__init(out);
-    *response = &out->base;
+    *response = out;
     in.volume.block = str_eq(request->content_type, "block");
     if (volume_admit_counts(request->n_config, 0, err) != STATUS_OK || check_request(request, err) != STATUS_OK) {
         return (int)err->code;
@@ -312,8 +309,8 @@ int create_storage_volume(struct rpc_call *call, const ProtobufCMessage *message
     if (!member_online(the_daemon, in.volume.member)) {
         return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", request->target);
     }
-    int status = begin(call, &in, err);
-    status = status == STATUS_OK && !in.done ? make(&in, err) : status;
+    int status = reserve_name(call, &in, err);
+    status = status == STATUS_OK && !in.done ? create_on_member(&in, err) : status;
     if (status == STATUS_OK && !in.done) {
         volume_describe(volume_url(&in.volume, "custom", in.arena), in.volume.project);
         volume_name_follow(&in.volume);
@@ -343,7 +340,7 @@ static int write_removed(struct sql *sql, void *ud, struct buf *result, struct e
     if (count > 0) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "The storage volume is still in use");
     }
-    int status = drop(sql, in->volume, err);
+    int status = drop_volume(sql, in->volume, err);
     if (status == STATUS_OK) {
         volume_lifecycle(in->requestor, "storage-volume-deleted", in->volume, NULL, NULL);
     }
@@ -379,10 +376,9 @@ static int delete_held(struct rpc_call *call, struct removal *in, struct error *
     return status;
 }
 
-int delete_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                          struct error *err, void *ud)
+int delete_storage_volume(struct rpc_call *call, const Covey__V1__StorageVolumeRequest *request,
+                          Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const Covey__V1__StorageVolumeRequest *request = (const Covey__V1__StorageVolumeRequest *)message;
     struct removal in = {
         .arena = rpc_arena(call),
         .requestor = rpc_caller(call),
@@ -407,7 +403,7 @@ int delete_storage_volume(struct rpc_call *call, const ProtobufCMessage *message
 static int write_unfinished(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct volume *volume = ud;
-    int status = drop(sql, volume, err);
+    int status = drop_volume(sql, volume, err);
     return status == STATUS_OK
                ? sql_exec(sql, err, "UPDATE volume_copies SET epoch = 0 WHERE volume = ?1", "s", volume->volume)
                : status;
@@ -420,7 +416,7 @@ struct sweep {
     size_t count;
 };
 
-static int look(struct sql *sql, void *ud, struct error *err)
+static int read_unfinished(struct sql *sql, void *ud, struct error *err)
 {
     struct sweep *in = ud;
     bool known = false;
@@ -451,7 +447,7 @@ void volumes_sweep(void)
     struct error err = ERROR_INIT;
     struct sweep in = {.arena = &arena, .term = (int64_t)daemon_term(the_daemon)};
     arena_init(&arena);
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, look, &in, NULL, &err);
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_unfinished, &in, NULL, &err);
     for (size_t i = 0; i < in.count && status == STATUS_OK; i++) {
         log_info("volume.unfinished", "volume=%s", in.list[i].name);
         status = daemon_write(the_daemon, NULL, write_unfinished, &in.list[i], NULL, NULL, NULL, &err);

@@ -81,6 +81,17 @@ int volumes_load(struct sql *sql, const struct volume_filter *filter, struct are
     return take_rows(sql, s, arena, out, count, err);
 }
 
+int volumes_load_all(struct sql *sql, struct arena *arena, struct volume **out, size_t *count, struct error *err)
+{
+    bool known = false;
+    *out = NULL;
+    *count = 0;
+    if (volumes_known(sql, &known, err) != STATUS_OK || !known) {
+        return (int)err->code;
+    }
+    return take_rows(sql, sql_query(sql, COLUMNS, ""), arena, out, count, err);
+}
+
 static int not_found(struct error *err)
 {
     return error_set(err, STATUS_NOT_FOUND, "Storage pool volume not found");

@@ -1,10 +1,11 @@
-/* Custom volumes that go to another pool, member or project, with their snapshots. Devices that name them follow. Copies
- * are made there (transfer.h), and one transaction lets the volume change over: the former ones are removed. A change of
- * project alone moves no bytes. */
-#include "transfer.h"
+/* Moves a custom volume with its snapshots to another pool, member or project. Devices that name it follow. The
+ * destination gets copies, one transaction switches the volume over, and the former copies are removed. A move that
+ * changes only the project copies no data. */
+#include "handlers.h"
+#include "task.h"
 
-#include "server/core/base/project.h"
 #include "server/cluster/members.h"
+#include "server/core/base/project.h"
 #include "server/services/pools/pools.h"
 #include <string.h>
 
@@ -103,19 +104,20 @@ int volume_place_change(struct sql *sql, const struct volume *volume, const Task
         admit_place(sql, volume, task, (struct volume_admission){0}, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = sql_exec(
-        sql, err,
-        "UPDATE storage_volumes SET name = ?2, storage_pool_id = ?3, project_id = ?4, node_id = ?5 WHERE id = ?1",
-        "isiii", volume->id, task->name, task->pool, task->project, (int64_t)task->member);
-    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        if (users[i].source != 0) {
-            status = sql_exec(sql, err, follow[users[i].profile], "is", users[i].source, task->name);
-            status = status == STATUS_OK
-                         ? sql_exec(sql, err, follow[2 + users[i].profile], "ii", users[i].source, task->pool)
-                         : status;
+    if (sql_exec(
+            sql, err,
+            "UPDATE storage_volumes SET name = ?2, storage_pool_id = ?3, project_id = ?4, node_id = ?5 WHERE id = ?1",
+            "isiii", volume->id, task->name, task->pool, task->project, (int64_t)task->member) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (users[i].source != 0 &&
+            (sql_exec(sql, err, follow[users[i].profile], "is", users[i].source, task->name) != STATUS_OK ||
+             sql_exec(sql, err, follow[2 + users[i].profile], "ii", users[i].source, task->pool) != STATUS_OK)) {
+            return (int)err->code;
         }
     }
-    return status;
+    return STATUS_OK;
 }
 
 /* ---- the request ---- */
@@ -176,99 +178,59 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     return admit_place(sql, volume, &in->task, admission, in->arena, err);
 }
 
-static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
+static int prepare_move(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     struct moving *in = ud;
     in->operation = uuid;
-    int status = plan_request(sql, in, err);
-    return status == STATUS_OK ? volume_transfer_mark(sql, uuid, in->task.pool, in->task.member, err) : status;
+    if (plan_request(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_task_mark(sql, uuid, &in->task, err);
 }
 
 /* ---- the run ---- */
 
-static int plan_move(struct sql *sql, struct volume_transfer *transfer, struct error *err)
+static int plan_move(struct sql *sql, struct volume_task *task, struct error *err)
 {
-    const struct volume_snapshot_filter filter = {.volume = transfer->source->id, .operation = "", .leaving = true};
-    const struct volume *source = transfer->source;
-    struct volume_snapshot *list = NULL;
-    size_t count = 0;
-    if (source->pool_id == transfer->task->pool && source->member == transfer->task->member) {
-        return STATUS_OK; /* only its row changes */
-    }
-    transfer->size = volume_size(&source->config);
-    int status = volume_snapshots_load(sql, &filter, op_arena(transfer->op), &list, &count, err);
-    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        status = volume_transfer_add(sql, transfer, &list[i], err);
-    }
-    return status == STATUS_OK ? volume_transfer_add(sql, transfer, NULL, err) : status;
+    const struct volume_snapshot_filter all = {.volume = task->source->id, .operation = "", .leaving = true};
+    task->rows_only = task->source->pool_id == task->request->pool && task->source->member == task->request->member;
+    return task->rows_only ? STATUS_OK : volume_task_add_snapshots(sql, &task->transfer, &all, err);
 }
 
-static int write_moved(struct sql *sql, void *ud, struct buf *result, struct error *err)
+static int switch_volumes(struct sql *sql, const struct volume_task *task, struct error *err)
 {
-    struct volume_transfer *transfer = ud;
-    const struct volume *source = transfer->source;
-    const char *uuid = op_uuid(transfer->op);
-    const struct copy_owner former = {.uuid = uuid, .project = "", .name = "", .pool_id = source->pool_id};
-    int status = volume_transfer_end(sql, transfer, err);
-    for (size_t i = 0; i < transfer->count && status == STATUS_OK; i++) {
-        const struct volume_transfer_part *part = &transfer->parts[i];
-        if (part->snapshot == NULL) {
-            status = volume_replace(sql, source, part->target->id, uuid, err);
-            continue;
-        }
-        status = sql_exec(sql, err, "UPDATE storage_volumes_snapshots SET volume = ?2 WHERE id = ?1", "is",
-                          part->snapshot->id, part->target->id);
-        status = status == STATUS_OK
-                     ? copy_add(sql, former, VOLUME_SNAPSHOT, source->member, part->snapshot->volume, "", err)
-                     : status;
-    }
-    status =
-        status == STATUS_OK ? volume_place_change(sql, source, transfer->task, op_arena(transfer->op), err) : status;
-    transfer->row = transfer->task->source;
-    return status == STATUS_OK ? volume_transfer_tell(sql, transfer, "storage-volume-updated", err) : status;
-}
-
-static int move_all(struct volume_transfer *transfer, struct error *err)
-{
-    if (volume_transfer_begin(transfer, plan_move, err) != STATUS_OK || transfer->done ||
-        volume_transfer_run(transfer, err) != STATUS_OK) {
+    const struct transfer *transfer = &task->transfer;
+    struct copy_owner former = transfer->owner;
+    former.pool_id = task->source->pool_id;
+    if (sql_exec(sql, err, "UPDATE storage_volumes SET volume = ?2 WHERE id = ?1", "is", task->source->id,
+                 transfer->id) != STATUS_OK) {
         return (int)err->code;
     }
-    return op_write(transfer->op, "moved", write_moved, transfer, NULL, err);
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        if (sql_exec(sql, err, "UPDATE storage_volumes_snapshots SET volume = ?2 WHERE id = ?1", "is",
+                     transfer->snapshots[i].row, transfer->snapshots[i].target->id) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return transfer_retire_source(sql, transfer, former, err);
 }
 
-struct seen {
-    const Task *task;
-    struct arena *arena;
-    struct volume *volume;
-};
-
-static int read_volume(struct sql *sql, void *ud, struct error *err)
+static int store_move(struct sql *sql, struct volume_task *task, struct error *err)
 {
-    struct seen *in = ud;
-    return volume_load(sql, in->task->source, in->arena, &in->volume, err);
+    if ((!task->rows_only && switch_volumes(sql, task, err) != STATUS_OK) ||
+        volume_place_change(sql, task->source, task->request, task->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_task_emit(sql, task, task->source->id, "storage-volume-updated", err);
 }
 
 static int move_run(struct op *op, struct error *err)
 {
-    const Task *task = (const Task *)op_request(op, &covey__internal__v1__volume_task__descriptor, err);
-    struct seen in = {.task = task, .arena = op_arena(op)};
-    struct volume_transfer transfer = {.op = op, .task = task};
-    if (task == NULL || volume_transfer_resume(&transfer, err) != STATUS_OK || transfer.done) {
-        return (int)err->code;
-    }
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_volume, &in, NULL, err);
-    status = status == STATUS_OK ? volume_hold(in.volume, "move", err) : status;
-    if (status == STATUS_OK) {
-        status = move_all(&transfer, err);
-        volume_release(in.volume);
-    }
-    if (status != STATUS_OK && status != STATUS_UNKNOWN && !err->not_leader) {
-        volume_transfer_give_up(&transfer, err);
-    } else if (status == STATUS_OK && !transfer.done) {
-        volume_transfer_close(&transfer);
-    }
-    return status;
+    static const struct volume_task_steps steps = {
+        .plan = plan_move, .store = store_move, .store_step = "moved", .moves = true};
+    struct volume_task task = {.steps = &steps};
+    task.request = (const Task *)op_request(op, &covey__internal__v1__volume_task__descriptor, err);
+    return task.request != NULL ? volume_task_run(op, &task, err) : (int)err->code;
 }
 
 static const struct op_kind move_kind = {
@@ -290,7 +252,7 @@ int volume_move(struct rpc_call *call, const Request *request, const struct volu
                          .member = in.task.member,
                          .resources_json = volume_resources(filter, in.arena),
                          .request = checks == STATUS_OK ? &in.task.base : NULL,
-                         .prepare = prepare,
+                         .prepare = prepare_move,
                          .ud = &in};
     return op_create_checked(call, &op, checks, out, err);
 }

@@ -1,14 +1,17 @@
-/* What stock clients do to copy a volume to another member: a first request offers it and answers with an operation and
- * secrets, a second one, to the new volume's member, shows them. Within this cluster the secret alone says what is to be
- * copied, once; the bytes go from host to host. Another server connects to the operation, or waits for this one, and
- * gets the volume by LXD's protocol. */
-#include "migration.h"
+/* Offers a custom volume to another member or server. A first request creates the offer and returns an operation with
+ * secrets. A second request, to the destination, presents them.
+ *
+ * Within this cluster the secret only identifies the source, once, and the volume is copied as usual. Another server
+ * connects to the operation, or waits for this one, and receives the volume by LXD's migration protocol. */
+#include "handlers.h"
 #include "serving.h"
+#include "task.h"
 
-#include "server/core/base/project.h"
 #include "server/cluster/members.h"
+#include "server/core/base/project.h"
 #include "server/core/operations/busy.h"
 #include "server/core/operations/tokens.h"
+#include "server/services/transfer/migration.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -16,14 +19,13 @@ enum { OFFER_MS = 3600 * 1000 };
 
 typedef Covey__V1__RenameStorageVolumeRequest Request;
 
-/* ---- the run: its member sends the volume to whoever comes for it ---- */
+/* ---- the run ---- */
 
 struct sending {
-    struct op *op;
+    struct transfer transfer;
     const Request *request;
     struct volume *volume;
-    Covey__Internal__V1__SendMigrationRequest *out;
-    bool taken; /* the offer was used inside of this cluster */
+    bool taken; /* the offer was used within this cluster */
 };
 
 /* Finds what is offered. The filter's name is "VOLUME" or "VOLUME/SNAPSHOT"; *snapshot is NULL for the former. */
@@ -41,120 +43,79 @@ static int find_offered(struct sql *sql, struct volume_filter filter, struct are
     return volume_snapshot_load(sql, (*volume)->id, slash + 1, arena, snapshot, err);
 }
 
-static Covey__Internal__V1__MigrationSnapshot *describe(const struct volume_snapshot *snapshot,
-                                                        const Covey__Internal__V1__VolumeSpec *of, struct arena *arena)
-{
-    Covey__Internal__V1__MigrationSnapshot *out = arena_alloc(arena, sizeof *out);
-    covey__internal__v1__migration_snapshot__init(out);
-    out->name = (char *)snapshot->name;
-    out->created_at = snapshot->created_ns;
-    out->expires_at = snapshot->expires_ns;
-    out->volume = volume_snapshot_spec(snapshot, of, arena);
-    out->settings = volume_settings_message(&snapshot->config, snapshot->description, arena);
-    out->was = arena_alloc(arena, sizeof *out->was); /* LXD tells the settings of such a snapshot there, too */
-    covey__v1__instance_snapshot__init(out->was);
-    out->was->config = settings_to_map(&snapshot->config, &covey__v1__instance_snapshot__config_entry__descriptor,
-                                       &out->was->n_config, arena);
-    return out;
-}
-
-static int read_sending(struct sql *sql, void *ud, struct error *err)
+static int read_offered(struct sql *sql, void *ud, struct error *err)
 {
     struct sending *in = ud;
-    struct arena *arena = op_arena(in->op);
+    struct transfer *transfer = &in->transfer;
+    struct arena *arena = op_arena(transfer->op);
     const struct volume_filter filter = {.pool = in->request->from_pool,
                                          .project = project_or_default(in->request->project),
                                          .name = in->request->old_name,
-                                         .member = op_member(in->op)};
+                                         .member = op_member(transfer->op)};
     struct volume_snapshot *snapshot = NULL;
-    struct volume_snapshot *list = NULL;
-    size_t count = 0;
-    int64_t left = 0;
-    in->out = arena_alloc(arena, sizeof *in->out);
-    covey__internal__v1__send_migration_request__init(in->out);
-    in->out->custom = true;
+    Covey__Internal__V1__VolumeSpec *spec = NULL;
+    int64_t tokens = 0;
     if (find_offered(sql, filter, arena, &in->volume, &snapshot, err) != STATUS_OK ||
-        volume_spec(sql, in->volume, arena, &in->out->volume, err) != STATUS_OK ||
-        sql_get_int(sql, &left, err, "SELECT count(*) FROM tokens WHERE uuid = ?1", "s", op_uuid(in->op)) !=
+        volume_spec(sql, in->volume, arena, &spec, err) != STATUS_OK ||
+        transfer_from_member(sql, transfer, in->volume->member, spec, err) != STATUS_OK ||
+        sql_get_int(sql, &tokens, err, "SELECT count(*) FROM tokens WHERE uuid = ?1", "s", op_uuid(transfer->op)) !=
             STATUS_OK) {
         return (int)err->code;
     }
-    in->taken = in->request->push->operation[0] == '\0' && left == 0;
+    in->taken = in->request->push->operation[0] == '\0' && tokens == 0;
+    transfer->snapshots = NULL;
+    transfer->snapshot_count = 0;
     if (snapshot != NULL) {
-        in->out->volume = volume_snapshot_spec(snapshot, in->out->volume, arena);
-        in->out->settings = volume_settings_message(&snapshot->config, snapshot->description, arena);
+        transfer->volume = volume_task_snapshot(snapshot, spec, arena);
         return STATUS_OK;
     }
-    in->out->settings = volume_settings_message(&in->volume->config, in->volume->description, arena);
+    transfer->volume.config = in->volume->config;
+    transfer->volume.description = in->volume->description;
     const struct volume_snapshot_filter all = {.volume = in->volume->id, .operation = ""};
-    int status = in->request->volume_only ? STATUS_OK : volume_snapshots_load(sql, &all, arena, &list, &count, err);
-    in->out->snapshots = arena_alloc(arena, (count + 1) * sizeof(void *));
-    for (size_t i = 0; i < count; i++) {
-        in->out->snapshots[in->out->n_snapshots++] = describe(&list[i], in->out->volume, arena);
-    }
-    return status;
+    return in->request->volume_only ? STATUS_OK : volume_task_add_snapshots(sql, transfer, &all, err);
 }
 
-static int send_held(struct sending *in, Covey__Internal__V1__MigrationSession *session, struct error *err)
+/* The volume is locked only once the receiver has connected: a client that copies it within the cluster may delete it
+ * right afterwards. */
+static int send_volume(struct sending *in, struct error *err)
 {
-    ProtobufCMessage *answer = NULL;
-    /* Whoever held it may have changed it. */
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_sending, in, NULL, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    in->out->session = session;
-    return agent_call_leading(the_daemon, in->volume->member, "SendMigration", &in->out->base, &answer,
-                              op_arena(in->op), VOLUME_COPY_MS, err);
-}
-
-/* The volume is held only once the other side is there: a client that copies within the cluster may delete it at once. */
-static int send_to(struct sending *in, struct error *err)
-{
-    struct settings secrets = {0};
-    ProtobufCMessage *answer = NULL;
-    const Covey__V1__MigrationTarget *push = in->request->push;
-    settings_from_map(&secrets, push->websockets, push->n_websockets, op_arena(in->op));
-    Covey__Internal__V1__MigrationSession *session = migration_session(in->op, &secrets);
-    session->url = push->operation;
-    session->certificate = push->certificate;
-    session->sends = true;
-    migration_may_be_cancelled(in->op, in->volume->member);
-    int status = agent_call_leading(the_daemon, in->volume->member, "OpenMigration", &session->base, &answer,
-                                    op_arena(in->op), MIGRATION_OPEN_MS, err);
-    if (status != STATUS_OK) {
-        struct error why = ERROR_INIT;
-        const bool read = daemon_read(the_daemon, DB_LINEARIZABLE, read_sending, in, NULL, &why) == STATUS_OK;
-        if ((read && in->taken) || why.code == STATUS_NOT_FOUND) { /* it was copied, and may have been deleted since */
+    if (migration_await_receiver(&in->transfer, in->request->push, err) != STATUS_OK) {
+        const int read = daemon_read(the_daemon, DB_LINEARIZABLE, read_offered, in, NULL, ERROR_IGNORED);
+        if ((read == STATUS_OK && in->taken) || read == STATUS_NOT_FOUND) { /* it was copied, and perhaps deleted */
             *err = (struct error)ERROR_INIT;
-            return STATUS_OK;
         }
-        return status;
+        return (int)err->code;
     }
     const int64_t id = in->volume->id;
     if (busy_enter(BUSY_VOLUME, id, "copy", "copy", err) != STATUS_OK) {
         return (int)err->code;
     }
-    status = send_held(in, session, err);
+    /* The former holder of the lock may have changed the volume. */
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_offered, in, NULL, err);
+    if (status == STATUS_OK) {
+        status = migration_send(&in->transfer, in->request->push, true, err);
+    }
     busy_leave(BUSY_VOLUME, id);
     return status;
 }
 
-static int write_over(struct sql *sql, void *ud, struct buf *result, struct error *err)
+static int write_offer_ended(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     return sql_exec(sql, err, "DELETE FROM tokens WHERE uuid = ?1", "s", ud);
 }
 
 static int send_run(struct op *op, struct error *err)
 {
-    struct sending in = {.op = op};
-    struct error over = ERROR_INIT;
+    struct sending in = {0};
+    struct error ended = ERROR_INIT;
+    transfer_init(&in.transfer, op);
     in.request = (const Request *)op_request(op, &covey__v1__rename_storage_volume_request__descriptor, err);
-    if (in.request == NULL || daemon_read(the_daemon, DB_LINEARIZABLE, read_sending, &in, NULL, err) != STATUS_OK) {
+    if (in.request == NULL || daemon_read(the_daemon, DB_LINEARIZABLE, read_offered, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = send_to(&in, err);
-    if (op_write(op, "over", write_over, (void *)op_uuid(op), NULL, &over) != STATUS_OK) {
-        log_info("volume.offer", "operation=%s error=\"%s\"", op_uuid(op), over.text); /* it goes by its time */
+    const int status = send_volume(&in, err);
+    if (op_write(op, "over", write_offer_ended, (void *)op_uuid(op), NULL, &ended) != STATUS_OK) {
+        log_info("volume.offer", "operation=%s error=\"%s\"", op_uuid(op), ended.text); /* the token expires */
     }
     return status;
 }
@@ -180,7 +141,7 @@ struct offer {
     struct op_spec *op;
 };
 
-static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
+static int prepare_offer(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     const struct offer *in = ud;
     struct volume *volume = NULL;
@@ -206,20 +167,22 @@ int volume_offer(struct rpc_call *call, const Request *request, const struct vol
 {
     struct offer in = {.arena = rpc_arena(call), .filter = *filter, .volume_only = request->volume_only};
     Request stored = COVEY__V1__RENAME_STORAGE_VOLUME_REQUEST__INIT;
-    struct settings secrets = {0};
-    stored.push = migration_target(request->push, &secrets, in.arena, err);
+    const char *metadata = NULL;
+    stored.push = migration_target(request->push, &metadata, in.arena, err);
     if (stored.push == NULL) {
         return (int)err->code;
     }
     struct op_spec op = {.kind = request->push != NULL ? &push_kind : &offer_kind,
                          .project = filter->project,
                          .resources_json = volume_resources(filter, in.arena),
+                         .metadata_json = metadata,
                          .request = &stored.base,
-                         .prepare = prepare,
+                         .prepare = prepare_offer,
                          .ud = &in};
     if (request->push == NULL) {
+        struct settings secrets = {0};
+        settings_from_map(&secrets, stored.push->websockets, stored.push->n_websockets, in.arena);
         in.secret = settings_get(&secrets, "control");
-        op.metadata_json = migration_secrets_text(&secrets, in.arena);
     }
     stored.from_pool = request->from_pool;
     stored.type = request->type;
@@ -256,14 +219,14 @@ static const char *secret_of(const Covey__V1__StorageVolumeSource *source)
     return "";
 }
 
-struct known {
+struct offer_lookup {
     const char *secret;
     int64_t count;
 };
 
 static int read_known(struct sql *sql, void *ud, struct error *err)
 {
-    struct known *in = ud;
+    struct offer_lookup *in = ud;
     char hash[65];
     sha256_hex(in->secret, strlen(in->secret), hash);
     return sql_get_int(sql, &in->count, err, "SELECT count(*) FROM tokens WHERE kind = ?1 AND secret_sha256 = ?2", "is",
@@ -272,7 +235,7 @@ static int read_known(struct sql *sql, void *ud, struct error *err)
 
 bool volume_offer_known(const Covey__V1__StorageVolumeSource *source)
 {
-    struct known in = {.secret = secret_of(source)};
+    struct offer_lookup in = {.secret = secret_of(source)};
     return daemon_read(the_daemon, DB_LINEARIZABLE, read_known, &in, NULL, ERROR_IGNORED) == STATUS_OK && in.count > 0;
 }
 

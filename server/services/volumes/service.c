@@ -1,17 +1,23 @@
 /* covey.v1.StorageVolumes: what is bound where. */
+#include "handlers.h"
 #include "remote.h"
 #include "server/cluster/noun.h"
 #include "snapshots.h"
 #include "volumes.h"
 
 static const struct rpc_binding bindings[] = {
-    {"ListStorageVolumes", list_storage_volumes},        {"GetStorageVolume", get_storage_volume},
-    {"GetStorageVolumeState", get_storage_volume_state}, {"CreateStorageVolume", create_storage_volume},
-    {"UpdateStorageVolume", update_storage_volume},      {"RenameStorageVolume", rename_storage_volume},
-    {"DeleteStorageVolume", delete_storage_volume},
+    RPC_METHOD(Api_StorageVolumes, ListStorageVolumes, list_storage_volumes),
+    RPC_METHOD(Api_StorageVolumes, GetStorageVolume, get_storage_volume),
+    RPC_METHOD(Api_StorageVolumes, GetStorageVolumeState, get_storage_volume_state),
+    RPC_METHOD(Api_StorageVolumes, CreateStorageVolume, create_storage_volume),
+    RPC_METHOD(Api_StorageVolumes, UpdateStorageVolume, update_storage_volume),
+    RPC_METHOD(Api_StorageVolumes, RenameStorageVolume, rename_storage_volume),
+    RPC_METHOD(Api_StorageVolumes, DeleteStorageVolume, delete_storage_volume),
 };
 
-static const struct rpc_binding between_members[] = {{"UseVolumes", use_volumes}};
+static const struct rpc_binding between_members[] = {
+    RPC_METHOD(Internal_Control, UseVolumes, use_volumes),
+};
 
 static void bind(struct daemon *daemon)
 {

@@ -3,6 +3,7 @@
  * configuration says that it is taken, so that whoever changes volumes sees it in his transaction. */
 #include "serving.h"
 #include "admission.h"
+#include "handlers.h"
 
 #include "covey/internal/v1/control.pb-c.h"
 #include "server/core/base/project.h"
@@ -163,14 +164,14 @@ static int read_uses(struct sql *sql, void *ud, struct error *err)
     return status;
 }
 
-int use_volumes(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-                void *ud)
+int use_volumes(struct rpc_call *call, const Covey__Internal__V1__UseVolumesRequest *request,
+                Covey__Internal__V1__UseVolumesResponse **response, struct error *err, void *ud)
 {
-    struct using in = {.request = (const Request *)message, .arena = rpc_arena(call)};
+    struct using in = {.request = request, .arena = rpc_arena(call)};
     bool again = false;
     Covey__Internal__V1__UseVolumesResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__internal__v1__use_volumes_response__init(out);
-    *response = &out->base;
+    *response = out;
     int status = daemon_write_call(call, "use", write_uses, &in, NULL, &again, err);
     status =
         status == STATUS_OK && again ? daemon_read(the_daemon, DB_LINEARIZABLE, read_uses, &in, NULL, err) : status;

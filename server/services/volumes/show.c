@@ -1,11 +1,12 @@
 /* What callers see of volumes: custom ones, and those of instances, which are listed beside them. */
+#include "handlers.h"
 #include "image_list.h"
 
+#include "server/cluster/members.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/filter.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
-#include "server/cluster/members.h"
 #include "server/services/pools/pools.h"
 #include <string.h>
 
@@ -244,10 +245,9 @@ static int list_one_project(struct listing *in, struct error *err)
     return add_images(in, err);
 }
 
-int list_storage_volumes(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                         struct error *err, void *ud)
+int list_storage_volumes(struct rpc_call *call, const Covey__V1__ListStorageVolumesRequest *request,
+                         Covey__V1__ListStorageVolumesResponse **response, struct error *err, void *ud)
 {
-    const Covey__V1__ListStorageVolumesRequest *request = (const Covey__V1__ListStorageVolumesRequest *)message;
     struct listing in = {.arena = rpc_arena(call),
                          .type = request->type,
                          .filter = {.pool = request->pool, .project = project_or_default(request->project)}};
@@ -267,7 +267,7 @@ int list_storage_volumes(struct rpc_call *call, const ProtobufCMessage *message,
         out->volumes[i] = in.list[i].volume;
     }
     *(request->recursion == 0 ? &out->n_urls : &out->n_volumes) = in.count;
-    *response = &out->base;
+    *response = out;
     return STATUS_OK;
 }
 
@@ -281,10 +281,9 @@ static struct listing one_of(struct rpc_call *call, const Covey__V1__StorageVolu
         .filter = {.pool = request->pool, .project = project_or_default(request->project), .name = request->name}};
 }
 
-int get_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                       struct error *err, void *ud)
+int get_storage_volume(struct rpc_call *call, const Covey__V1__StorageVolumeRequest *request,
+                       Covey__V1__StorageVolume **response, struct error *err, void *ud)
 {
-    const Covey__V1__StorageVolumeRequest *request = (const Covey__V1__StorageVolumeRequest *)message;
     struct listing in = one_of(call, request);
     if (volume_type_check(request->type, err) != STATUS_OK ||
         target_resolve(the_daemon, request->target, &in.filter.member, err) != STATUS_OK ||
@@ -297,7 +296,7 @@ int get_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, P
     if (in.count == 0) {
         return error_set(err, STATUS_NOT_FOUND, "Storage pool volume not found");
     }
-    *response = &in.list[0].volume->base;
+    *response = in.list[0].volume;
     return STATUS_OK;
 }
 
@@ -323,10 +322,9 @@ static int read_spec(struct sql *sql, void *ud, struct error *err)
                   : volume_of_instance_spec(sql, volume, arena, &in->spec, err);
 }
 
-int get_storage_volume_state(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                             struct error *err, void *ud)
+int get_storage_volume_state(struct rpc_call *call, const Covey__V1__StorageVolumeRequest *request,
+                             Covey__V1__StorageVolumeState **response, struct error *err, void *ud)
 {
-    const Covey__V1__StorageVolumeRequest *request = (const Covey__V1__StorageVolumeRequest *)message;
     struct usage in = {.listing = one_of(call, request)};
     struct arena *arena = rpc_arena(call);
     ProtobufCMessage *answer = NULL;
@@ -339,7 +337,7 @@ int get_storage_volume_state(struct rpc_call *call, const ProtobufCMessage *mess
     const Covey__Internal__V1__VolumeUsage *told = (const Covey__Internal__V1__VolumeUsage *)answer;
     Covey__V1__StorageVolumeState *out = arena_alloc(arena, sizeof *out);
     covey__v1__storage_volume_state__init(out);
-    *response = &out->base;
+    *response = out;
     if (told->used < 0) {
         return STATUS_OK;
     }

@@ -42,6 +42,8 @@ int volumes_known(struct sql *sql, bool *known, struct error *err);
  * they answer; it may use those of the default one. */
 int volumes_load(struct sql *sql, const struct volume_filter *filter, struct arena *arena, struct volume **out,
                  size_t *count, struct error *err);
+/* The volumes of all pools and projects. */
+int volumes_load_all(struct sql *sql, struct arena *arena, struct volume **out, size_t *count, struct error *err);
 /* The one that a request means: NOT_FOUND `Storage pool volume not found`, or which members have one each. */
 int volume_find(struct sql *sql, const struct volume_filter *filter, struct arena *arena, struct volume **out,
                 struct error *err);
@@ -64,8 +66,6 @@ int volume_users(struct sql *sql, const struct volume *volume, struct arena *are
 /* ---- serving.c: volumes that hold a member's own images or backups ---- */
 #define VOLUME_SERVES "volatile.server." /* keys of such a volume's configuration, which nobody else sees */
 int volume_serves(struct sql *sql, int64_t id, bool *serves, struct error *err);
-int use_volumes(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response, struct error *err,
-                void *ud);
 
 char *volume_url(const struct volume *volume, const char *type, struct arena *arena);
 char *volume_snapshot_url(const struct volume *volume, const char *type, const char *snapshot, struct arena *arena);
@@ -128,26 +128,19 @@ void volume_settings_unpack(struct sql_stmt *s, int column, struct arena *arena,
 /* ---- show.c: the same for callers ---- */
 Covey__V1__StorageVolume *volume_show(const struct volume *volume, const struct volume_user *users, size_t user_count,
                                       struct arena *arena);
-int list_storage_volumes(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                         struct error *err, void *ud);
-int get_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                       struct error *err, void *ud);
-int get_storage_volume_state(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                             struct error *err, void *ud);
 
 /* ---- create.c, change.c ---- */
 #define VOLUME_CREATE_STEP "create" /* of the request: the key of its first write */
-int create_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                          struct error *err, void *ud);
-int update_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                          struct error *err, void *ud);
-int rename_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                          struct error *err, void *ud);
-int delete_storage_volume(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
-                          struct error *err, void *ud);
 /* In a transaction: adds the volume.* keys of its pool to a new volume's configuration, and those to `defaults`. */
 int volume_add_defaults(struct sql *sql, struct volume *volume, const char *driver, struct arena *arena,
                         struct settings *defaults, struct error *err);
+/* Inside a write: inserts the volume's rows, and sets its `id` and `created_ns`. `term` is 0 for a complete volume, and
+ * otherwise that of the leader that is creating it. */
+int volume_insert(struct sql *sql, struct volume *volume, int64_t term, struct error *err);
+/* Inside a write: deletes the volume that has the pool, project, member and name of `place`, if there is one. With a
+ * `term`, it deletes only a volume that the leader of another term has left unfinished. */
+int volume_drop_named(struct sql *sql, const struct volume *place, int64_t term, struct arena *arena,
+                      struct error *err);
 int volume_store_config(struct sql *sql, int64_t id, const struct settings *config, struct error *err);
 /* Those that a former leader was making, whose rows go. On the leader's sweep. */
 void volumes_sweep(void);
@@ -169,41 +162,12 @@ int volume_settings_write(struct sql *sql, int64_t instance, const char *snapsho
 int volume_of_instance_spec(struct sql *sql, const struct volume *volume, struct arena *arena,
                             Covey__Internal__V1__VolumeSpec **out, struct error *err);
 
-/* ---- copy.c, move.c ---- */
-int volume_copy(struct rpc_call *call, const Covey__V1__CreateStorageVolumeRequest *request, Covey__V1__Operation **out,
-                struct error *err);
-int volume_move(struct rpc_call *call, const Covey__V1__RenameStorageVolumeRequest *request,
-                const struct volume_filter *filter, Covey__V1__Operation **out, struct error *err);
-/* In a transaction: after the admission, name, pool, project and member of the row become the task's, and devices that
- * name the volume follow. */
-int volume_place_change(struct sql *sql, const struct volume *volume, const Covey__Internal__V1__VolumeTask *task,
-                        struct arena *arena, struct error *err);
-/* In a transaction: FAILED_PRECONDITION while an operation other than `operation` (or "") is moving the volume. */
-int volume_check_not_moving(struct sql *sql, const struct volume *volume, const char *operation, struct arena *arena,
-                            struct error *err);
-/* In a transaction: its content is the volume `id` from now on; the former one is for copies_remove(owner). */
+/* ---- load.c, offer.c: for snapshots ---- */
+/* Inside a write: the volume `id` is the content from now on. The former one is marked for copies_remove(owner). */
 int volume_replace(struct sql *sql, const struct volume *volume, const char *id, const char *owner, struct error *err);
-void volume_copy_register(void);
-void volume_move_register(void);
-
-/* ---- offer.c: volumes for other members and servers ---- */
-int volume_offer(struct rpc_call *call, const Covey__V1__RenameStorageVolumeRequest *request,
-                 const struct volume_filter *filter, Covey__V1__Operation **out, struct error *err);
-/* The same for the content of one snapshot, which becomes a volume without snapshots. */
+/* Offers the content of one snapshot to another member or server, where it becomes a volume without snapshots. */
 int volume_offer_snapshot(struct rpc_call *call, const Covey__V1__RenameStorageVolumeSnapshotRequest *request,
                           const struct volume_filter *filter, Covey__V1__Operation **out, struct error *err);
-/* Whether this cluster has made the offer that the source shows. */
-bool volume_offer_known(const Covey__V1__StorageVolumeSource *source);
-/* In transactions: the source that an offer's secret means, as one that is copied; the offer is used up. */
-int volume_offered(struct sql *sql, const Covey__V1__StorageVolumeSource *source, struct arena *arena,
-                   Covey__V1__StorageVolumeSource **out, struct error *err);
-int volume_offer_take(struct sql *sql, const Covey__V1__StorageVolumeSource *source, char uuid[37], struct error *err);
-void volume_offer_register(void);
-
-/* ---- receive.c: volumes of other servers. `member`: 0 = the one that was asked ---- */
-int volume_receive(struct rpc_call *call, const Covey__V1__CreateStorageVolumeRequest *request, uint64_t member,
-                   Covey__V1__Operation **out, struct error *err);
-void volume_receive_register(void);
 
 /* ---- restore.c: PUT with `restore` ---- */
 /* `refusal`: what the admission of the rest of the request has found. If that is an error, nothing is restored. */

@@ -7,8 +7,8 @@
 #include <cmocka.h>
 
 #include "server/cluster/members.h"
-#include "server/core/scheduler/self_request.h"
 #include "server/services/instances/destination.h"
+#include "server/services/instances/handlers.h"
 
 enum { POOL = 5, OTHER_POOL = 6 };
 
@@ -32,7 +32,7 @@ int __wrap_instance_agent_spec(struct sql *sql, const struct instance *instance,
                                Covey__Internal__V1__InstanceSpec **out, struct error *err);
 int __wrap_destination_compose(struct sql *sql, const struct instance *now, const struct destination *to,
                                struct arena *in, struct instance *out, struct error *err);
-int __wrap_self_request_send(const struct self_request *asked, struct arena *in, struct error *err);
+struct rpc_channel *__wrap_member_channel(struct daemon *daemon, uint64_t id, struct error *err);
 int __wrap_instance_move_to(struct op *op, const struct instance *instance, const struct destination *to,
                             struct error *err);
 
@@ -97,8 +97,16 @@ int __wrap_destination_compose(struct sql *sql, const struct instance *now, cons
     return STATUS_OK;
 }
 
-int __wrap_self_request_send(const struct self_request *asked, struct arena *in, struct error *err)
+/* A move that requested a second operation would wait for it on its own worker. */
+struct rpc_channel *__wrap_member_channel(struct daemon *daemon, uint64_t id, struct error *err)
 {
+    fail_msg("the move sends a request instead of fencing the member itself");
+    return NULL;
+}
+
+static int count_fence(struct op *op, uint64_t id, struct error *err)
+{
+    assert_int_equal(id, 2);
     shut_out++;
     return STATUS_OK;
 }
@@ -136,6 +144,7 @@ int main(void)
     the_daemon = &member;
     arena_init(&arena);
     rename_register();
+    instance_moves_fenced_by(count_fence);
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);
     arena_clear(&arena);
     return failed;

@@ -1,0 +1,46 @@
+/* The handlers of covey.v1.Instances, and the registration of their operations. service.c binds them. */
+#ifndef COVEY_SERVER_INSTANCES_HANDLERS_H
+#define COVEY_SERVER_INSTANCES_HANDLERS_H
+
+#include "covey/v1/instance.rpc.h"
+
+Api_Instances_ListInstances list_instances;
+Api_Instances_GetInstance get_instance;
+Api_Instances_CreateInstance create_instance;
+Api_Instances_UpdateInstance update_instance;
+Api_Instances_RenameInstance rename_instance;
+Api_Instances_DeleteInstance delete_instance;
+Api_Instances_RebuildInstance rebuild_instance;
+Api_Instances_GetInstanceState get_instance_state;
+Api_Instances_GetInstancePlacement get_instance_placement;
+Api_Instances_UpdateInstanceState update_instance_state;
+Api_Instances_UpdateInstancesState update_instances_state;
+Api_Instances_ExecInstance exec_instance;
+Api_Instances_ConsoleInstance console_instance;
+Api_Instances_GetInstanceConsoleLog get_instance_console_log;
+Api_Instances_DeleteInstanceConsoleLog delete_instance_console_log;
+Api_Instances_ListInstanceLogs list_instance_logs;
+Api_Instances_GetInstanceLog get_instance_log;
+Api_Instances_DeleteInstanceLog delete_instance_log;
+Api_Instances_GetInstanceFile get_instance_file;
+Api_Instances_WriteInstanceFile write_instance_file;
+Api_Instances_DeleteInstanceFile delete_instance_file;
+Api_Instances_ServeInstanceFiles serve_instance_files;
+Api_Instances_GetInstanceMetadata get_instance_metadata;
+Api_Instances_UpdateInstanceMetadata update_instance_metadata;
+Api_Instances_ListInstanceTemplates list_instance_templates;
+Api_Instances_GetInstanceTemplate get_instance_template;
+Api_Instances_WriteInstanceTemplate write_instance_template;
+Api_Instances_DeleteInstanceTemplate delete_instance_template;
+
+void console_register(void);
+void create_register(void);
+void delete_register(void);
+void exec_register(void);
+void lifecycle_register(void);
+void publish_register(void);
+void rebuild_register(void);
+void rename_register(void);
+void update_register(void);
+
+#endif

@@ -1,0 +1,69 @@
+/* See source_table.h. */
+#include "source_table.h"
+
+#include "server/services/transfer/migration.h"
+#include <string.h>
+
+const struct instance_source *source_find(const Covey__V1__InstanceSource *source)
+{
+    static const struct {
+        const char *type;
+        bool needs_server;
+        const struct instance_source *source;
+    } table[] = {
+        {"none", false, &source_none}, {"image", true, &source_remote_image},   {"image", false, &source_image},
+        {"copy", false, &source_copy}, {"migration", false, &source_migration}, {SOURCE_BACKUP, false, &source_backup},
+    };
+    for (size_t i = 0; source != NULL && i < sizeof table / sizeof *table; i++) {
+        if (strcmp(source->type, table[i].type) == 0 && (!table[i].needs_server || !str_empty(source->server))) {
+            return table[i].source;
+        }
+    }
+    return NULL;
+}
+
+int source_check(const Covey__V1__InstanceSource *source, struct error *err)
+{
+    const struct instance_source *found = source_find(source);
+    if (found == NULL || found == &source_backup) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Unknown source type %.64s", source != NULL ? source->type : "");
+    }
+    return found->check != NULL ? found->check(source, err) : STATUS_OK;
+}
+
+Covey__V1__InstanceSource *source_stored(const Covey__V1__InstanceSource *source, const char **metadata,
+                                         struct arena *arena)
+{
+    Covey__V1__InstanceSource *out = arena_alloc(arena, sizeof *out);
+    covey__v1__instance_source__init(out);
+    out->type = source->type;
+    out->mode = source->mode;
+    out->source = source->source;
+    out->project = source->project;
+    out->instance_only = source->instance_only;
+    out->container_only = source->container_only;
+    out->operation = source->operation;
+    out->certificate = source->certificate;
+    out->websockets = source->websockets;
+    out->n_websockets = source->n_websockets;
+    if (source_is_pushed(source)) {
+        out->websockets = migration_new_secrets(&covey__v1__instance_source__websockets_entry__descriptor,
+                                                &out->n_websockets, metadata, arena);
+    }
+    return out;
+}
+
+bool source_is_migration(const Covey__V1__InstanceSource *source)
+{
+    return source_find(source) == &source_migration;
+}
+
+bool source_is_pushed(const Covey__V1__InstanceSource *source)
+{
+    return source_is_migration(source) && strcmp(source->mode, "push") == 0;
+}
+
+bool source_has_snapshots(const Covey__V1__InstanceSource *source)
+{
+    return !source->instance_only && !source->container_only;
+}

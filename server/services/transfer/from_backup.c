@@ -1,0 +1,54 @@
+/* An uploaded backup as the source of a transfer. The destination has the file and unpacks it. */
+#include "source.h"
+
+static Covey__Internal__V1__UnpackBackupRequest *unpack_request(const struct transfer *transfer,
+                                                                const struct transfer_part *part)
+{
+    Covey__Internal__V1__UnpackBackupRequest *request = arena_alloc(op_arena(transfer->op), sizeof *request);
+    covey__internal__v1__unpack_backup_request__init(request);
+    request->id = (char *)transfer->upload;
+    request->custom = transfer->instance == NULL;
+    request->snapshot = (char *)(part->name != NULL ? part->name : "");
+    request->target = part->target;
+    return request;
+}
+
+/* The first request names all snapshots, so that the file is read once. A member of an earlier version unpacks only the
+ * first one. The last volume is then missing, and each of the others needs a request of its own. */
+static int unpack_snapshots(struct transfer *transfer, struct error *err)
+{
+    const size_t count = transfer->snapshot_count;
+    Covey__Internal__V1__UnpackBackupRequest **requests = arena_alloc(op_arena(transfer->op), count * sizeof(void *));
+    for (size_t i = 0; i < count; i++) {
+        requests[i] = unpack_request(transfer, &transfer->snapshots[i]);
+    }
+    requests[0]->others = requests + 1;
+    requests[0]->n_others = count - 1;
+    for (size_t i = 0; i < count; i++) {
+        if (transfer__call(transfer, "UnpackBackup", &requests[i]->base, NULL, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        const ProtobufCMessage *last = &requests[count - 1]->target->base;
+        if (i == 0 && transfer__call(transfer, "GetVolumeUsage", last, NULL, ERROR_IGNORED) == STATUS_OK) {
+            break;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int unpack_volume(struct transfer *transfer, struct error *err)
+{
+    if (transfer->instance == NULL) {
+        return transfer__call(transfer, "UnpackBackup", &unpack_request(transfer, &transfer->volume)->base, NULL, err);
+    }
+    Covey__Internal__V1__CreateInstanceRequest request = COVEY__INTERNAL__V1__CREATE_INSTANCE_REQUEST__INIT;
+    request.backup = (char *)transfer->upload;
+    return transfer__create_root(transfer, &request, err);
+}
+
+void transfer_from_backup(struct transfer *transfer, const char *upload)
+{
+    static const struct transfer_source source = {.fetch_snapshots = unpack_snapshots, .fetch_volume = unpack_volume};
+    transfer->source = &source;
+    transfer->upload = upload;
+}

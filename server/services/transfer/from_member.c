@@ -1,0 +1,96 @@
+/* A member of this cluster as the source of a transfer. The destination copies a volume that it has itself, and pulls
+ * any other directly from its member. */
+#include "source.h"
+
+#include "server/cluster/members.h"
+
+/* The destination would otherwise try for a long time. */
+static int check_source_online(const struct transfer *transfer, struct error *err)
+{
+    if (!member_online(the_daemon, transfer->from)) {
+        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", transfer->from_name);
+    }
+    return STATUS_OK;
+}
+
+/* Fetches a snapshot or a custom volume. */
+static int fetch_part(const struct transfer *transfer, const struct transfer_part *part, struct error *err)
+{
+    if (transfer->from == transfer->member) {
+        Covey__Internal__V1__CopyVolumeRequest request = COVEY__INTERNAL__V1__COPY_VOLUME_REQUEST__INIT;
+        request.source = part->source;
+        request.target = part->target;
+        return transfer__call(transfer, "CopyVolume", &request.base, NULL, err);
+    }
+    if (check_source_online(transfer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    Covey__Internal__V1__PullVolumeRequest request = COVEY__INTERNAL__V1__PULL_VOLUME_REQUEST__INIT;
+    request.source = part->source;
+    request.target = part->target;
+    request.address = (char *)transfer->from_address;
+    request.like = transfer->like;
+    return transfer__call(transfer, "PullVolume", &request.base, NULL, err);
+}
+
+static int fetch_root(struct transfer *transfer, struct error *err)
+{
+    if (transfer->from == transfer->member) {
+        Covey__Internal__V1__CreateInstanceRequest request = COVEY__INTERNAL__V1__CREATE_INSTANCE_REQUEST__INIT;
+        request.source = transfer->volume.source;
+        request.like = transfer->like;
+        return transfer__create_root(transfer, &request, err);
+    }
+    if (check_source_online(transfer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    Covey__Internal__V1__PullInstanceRequest request = COVEY__INTERNAL__V1__PULL_INSTANCE_REQUEST__INIT;
+    request.spec = transfer->instance;
+    request.source = transfer->moved;
+    request.volume = transfer->moved == NULL ? transfer->volume.source : NULL;
+    request.address = (char *)transfer->from_address;
+    request.like = transfer->like;
+    return transfer__call(transfer, "PullInstance", &request.base, NULL, err);
+}
+
+static int fetch_snapshots(struct transfer *transfer, struct error *err)
+{
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        if (fetch_part(transfer, &transfer->snapshots[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int fetch_volume(struct transfer *transfer, struct error *err)
+{
+    const struct transfer_part *volume = &transfer->volume;
+    if (transfer->instance != NULL) {
+        return fetch_root(transfer, err);
+    }
+    if (fetch_part(transfer, volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    crash_point("volume:brought");
+    if (volume->target->block && volume->target->size != volume->source->size) {
+        return transfer__call(transfer, "ResizeVolume", &volume->target->base, NULL, err);
+    }
+    return STATUS_OK;
+}
+
+int transfer_from_member(struct sql *sql, struct transfer *transfer, uint64_t member,
+                         Covey__Internal__V1__VolumeSpec *volume, struct error *err)
+{
+    static const struct transfer_source source = {.fetch_snapshots = fetch_snapshots, .fetch_volume = fetch_volume};
+    transfer->source = &source;
+    transfer->volume.source = volume;
+    transfer->from = member;
+    transfer->from_address = transfer->from_name = "";
+    struct sql_stmt *s = sql_query(sql, "SELECT address, name FROM nodes WHERE id = ?1", "i", (int64_t)member);
+    if (sql_next(s)) {
+        transfer->from_address = arena_strdup(op_arena(transfer->op), sql_text(s, 0));
+        transfer->from_name = arena_strdup(op_arena(transfer->op), sql_text(s, 1));
+    }
+    return sql_done(s, err);
+}

@@ -1,0 +1,266 @@
+/* See migration.h. */
+#include "migration.h"
+
+#include "source.h"
+
+#include "server/cluster/members.h"
+#include <string.h>
+
+typedef Covey__Internal__V1__MigrationSession MigrationSession;
+typedef Covey__Internal__V1__MigrationSnapshot MigrationSnapshot;
+typedef Covey__Internal__V1__VolumeSettings VolumeSettings;
+
+enum { SECRET_BYTES = 32, OPEN_MS = 60000 };
+
+/* ---- requests ---- */
+
+void *migration_new_secrets(const ProtobufCMessageDescriptor *entry, size_t *count, const char **metadata,
+                            struct arena *arena)
+{
+    char control[2 * SECRET_BYTES + 1], fs[2 * SECRET_BYTES + 1];
+    struct settings secrets = {0};
+    random_hex(control, SECRET_BYTES);
+    random_hex(fs, SECRET_BYTES);
+    settings_set(&secrets, "control", control, arena);
+    settings_set(&secrets, "fs", fs, arena);
+    *metadata = arena_printf(arena, "{\"control\":\"%s\",\"fs\":\"%s\"}", control, fs);
+    return settings_to_map(&secrets, entry, count, arena);
+}
+
+int migration_check_pull(const char *url, size_t secret_count, struct error *err)
+{
+    if (!str_prefix(url, "https://") || secret_count == 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "source: a migration needs the URL of an operation and the secrets of its streams");
+    }
+    return STATUS_OK;
+}
+
+Covey__V1__MigrationTarget *migration_target(Covey__V1__MigrationTarget *push, const char **metadata,
+                                             struct arena *arena, struct error *err)
+{
+    *metadata = NULL;
+    if (push != NULL && (!str_prefix(push->operation, "https://") || push->n_websockets == 0)) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "target: needs the URL of an operation and the secrets of its streams");
+        return NULL;
+    }
+    if (push != NULL) {
+        return push;
+    }
+    Covey__V1__MigrationTarget *target = arena_alloc(arena, sizeof *target);
+    covey__v1__migration_target__init(target);
+    target->websockets = migration_new_secrets(&covey__v1__migration_target__websockets_entry__descriptor,
+                                               &target->n_websockets, metadata, arena);
+    return target;
+}
+
+/* ---- sessions ---- */
+
+static void end_session(uint64_t member, const char *method, const char *operation)
+{
+    struct arena arena;
+    struct error err = ERROR_INIT;
+    ProtobufCMessage *answer = NULL;
+    Covey__Internal__V1__CancelExecRequest request = COVEY__INTERNAL__V1__CANCEL_EXEC_REQUEST__INIT;
+    request.operation = (char *)operation;
+    arena_init(&arena);
+    if (agent_call(the_daemon, member, method, &request.base, &answer, &arena, 0, &err) != STATUS_OK) {
+        log_warn("migration.end", "method=%s operation=%s error=\"%s\"", method, operation, err.text);
+    }
+    arena_clear(&arena);
+}
+
+void migration_cancel(uint64_t member, const char *operation)
+{
+    end_session(member, "CancelMigration", operation);
+}
+
+void migration_confirm(uint64_t member, const char *operation)
+{
+    end_session(member, "ConfirmMigration", operation);
+}
+
+static void cancel_session(struct op *op, void *ud)
+{
+    migration_cancel(*(const uint64_t *)ud, op_uuid(op));
+}
+
+/* Cancelling the operation ends this session on `member`. */
+static MigrationSession *new_session(struct op *op, uint64_t member, const struct migration_peer *peer)
+{
+    struct arena *arena = op_arena(op);
+    MigrationSession *session = arena_alloc(arena, sizeof *session);
+    covey__internal__v1__migration_session__init(session);
+    session->operation = (char *)op_uuid(op);
+    session->url = (char *)peer->url;
+    session->certificate = (char *)peer->certificate;
+    session->secrets = settings_to_map(
+        &peer->secrets, &covey__internal__v1__migration_session__secrets_entry__descriptor, &session->n_secrets, arena);
+    uint64_t *kept = arena_alloc(arena, sizeof *kept);
+    *kept = member;
+    op_on_cancel(op, cancel_session, kept);
+    return session;
+}
+
+static MigrationSnapshot *new_snapshot(const char *name, Covey__Internal__V1__VolumeSpec *volume, struct arena *arena)
+{
+    MigrationSnapshot *snapshot = arena_alloc(arena, sizeof *snapshot);
+    covey__internal__v1__migration_snapshot__init(snapshot);
+    snapshot->name = (char *)name;
+    snapshot->volume = volume;
+    return snapshot;
+}
+
+/* ---- receiving ---- */
+
+static void adopt_settings(struct transfer_part *part, const VolumeSettings *received, bool custom, struct arena *arena)
+{
+    if (received == NULL) {
+        return;
+    }
+    part->settings_received = true;
+    part->description = received->description;
+    if (!custom) { /* the configuration of a custom volume was admitted before the data arrived */
+        settings_from_map(&part->config, received->config, received->n_config, arena);
+    }
+}
+
+/* The settings of the volumes are not in the offer, but in the sender's first message. */
+static void adopt_received(struct transfer *transfer, const Covey__Internal__V1__TakenMigration *taken)
+{
+    struct arena *arena = op_arena(transfer->op);
+    const bool custom = transfer->instance == NULL;
+    transfer->keys = taken->keys;
+    adopt_settings(&transfer->volume, taken->settings, custom, arena);
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        for (size_t k = 0; k < taken->n_snapshots; k++) {
+            if (strcmp(taken->snapshots[k]->name, transfer->snapshots[i].name) == 0) {
+                adopt_settings(&transfer->snapshots[i], taken->snapshots[k]->settings, custom, arena);
+            }
+        }
+    }
+}
+
+static int receive_all(struct transfer *transfer, struct error *err)
+{
+    struct arena *arena = op_arena(transfer->op);
+    Covey__Internal__V1__TakeMigrationRequest request = COVEY__INTERNAL__V1__TAKE_MIGRATION_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    request.operation = (char *)op_uuid(transfer->op);
+    request.spec = transfer->instance;
+    request.volume = transfer->instance == NULL ? transfer->volume.target : NULL;
+    request.like = transfer->like;
+    request.ids = (char *)transfer->sender_id_map;
+    request.waits = true;
+    request.snapshots = arena_alloc(arena, (transfer->snapshot_count + 1) * sizeof(void *));
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        const struct transfer_part *part = &transfer->snapshots[i];
+        request.snapshots[request.n_snapshots++] = new_snapshot(part->name, part->target, arena);
+    }
+    if (transfer__call(transfer, "TakeMigration", &request.base, &answer, err) != STATUS_OK) {
+        transfer->peer_waits = false; /* the member has reported the failure to the sender */
+        return (int)err->code;
+    }
+    adopt_received(transfer, (const Covey__Internal__V1__TakenMigration *)answer);
+    return STATUS_OK;
+}
+
+static void report_outcome(struct transfer *transfer, bool stored)
+{
+    if (transfer->peer_waits) {
+        end_session(transfer->member, stored ? "ConfirmMigration" : "CancelMigration", op_uuid(transfer->op));
+        transfer->peer_waits = false;
+    }
+}
+
+int transfer_from_server(struct transfer *transfer, uint64_t member, const struct migration_peer *peer,
+                         struct error *err)
+{
+    static const struct transfer_source source = {
+        .fetch_volume = receive_all, .finish = report_outcome, .times_in_seconds = true};
+    ProtobufCMessage *answer = NULL;
+    const MigrationSession *session = new_session(transfer->op, member, peer);
+    if (agent_call_leading(the_daemon, member, "OpenMigration", &session->base, &answer, op_arena(transfer->op),
+                           OPEN_MS, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    transfer->source = &source;
+    transfer->member = member;
+    transfer->offer = (const Covey__Internal__V1__MigrationOffer *)answer;
+    transfer->peer_waits = true;
+    return STATUS_OK;
+}
+
+void transfer_add_offered(struct transfer *transfer)
+{
+    for (size_t i = 0; i < transfer->offer->n_snapshots; i++) {
+        const MigrationSnapshot *offered = transfer->offer->snapshots[i];
+        transfer_add_snapshot(transfer, (struct transfer_part){.name = offered->name,
+                                                               .created_ns = offered->created_at,
+                                                               .expires_ns = offered->expires_at,
+                                                               .was = offered->was});
+    }
+}
+
+/* ---- sending ---- */
+
+static MigrationSession *new_sending_session(const struct transfer *transfer, const Covey__V1__MigrationTarget *target)
+{
+    struct migration_peer peer = {.url = target->operation, .certificate = target->certificate};
+    settings_from_map(&peer.secrets, target->websockets, target->n_websockets, op_arena(transfer->op));
+    return new_session(transfer->op, transfer->from, &peer);
+}
+
+int migration_await_receiver(struct transfer *transfer, const Covey__V1__MigrationTarget *target, struct error *err)
+{
+    ProtobufCMessage *answer = NULL;
+    MigrationSession *session = new_sending_session(transfer, target);
+    session->sends = transfer->peer_waits = true;
+    return agent_call_leading(the_daemon, transfer->from, "OpenMigration", &session->base, &answer,
+                              op_arena(transfer->op), OPEN_MS, err);
+}
+
+static VolumeSettings *settings_of(const struct transfer_part *part, struct arena *arena)
+{
+    VolumeSettings *settings = arena_alloc(arena, sizeof *settings);
+    covey__internal__v1__volume_settings__init(settings);
+    settings->description = (char *)part->description;
+    settings->config = settings_to_map(&part->config, &covey__internal__v1__volume_settings__config_entry__descriptor,
+                                       &settings->n_config, arena);
+    return settings;
+}
+
+static MigrationSnapshot *offer_snapshot(const struct transfer_part *part, struct arena *arena)
+{
+    MigrationSnapshot *snapshot = new_snapshot(part->name, part->source, arena);
+    snapshot->created_at = part->created_ns;
+    snapshot->expires_at = part->expires_ns;
+    snapshot->settings = settings_of(part, arena);
+    snapshot->was = part->was;
+    if (snapshot->was == NULL) { /* LXD expects the configuration of a custom volume's snapshot here too */
+        snapshot->was = arena_alloc(arena, sizeof *snapshot->was);
+        covey__v1__instance_snapshot__init(snapshot->was);
+        snapshot->was->config = settings_to_map(&part->config, &covey__v1__instance_snapshot__config_entry__descriptor,
+                                                &snapshot->was->n_config, arena);
+    }
+    return snapshot;
+}
+
+int migration_send(const struct transfer *transfer, const Covey__V1__MigrationTarget *target, bool custom,
+                   struct error *err)
+{
+    struct arena *arena = op_arena(transfer->op);
+    Covey__Internal__V1__SendMigrationRequest request = COVEY__INTERNAL__V1__SEND_MIGRATION_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    request.session = new_sending_session(transfer, target);
+    request.session->sends = transfer->peer_waits;
+    request.custom = custom;
+    request.volume = transfer->volume.source;
+    request.settings = settings_of(&transfer->volume, arena);
+    request.snapshots = arena_alloc(arena, (transfer->snapshot_count + 1) * sizeof(void *));
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        request.snapshots[request.n_snapshots++] = offer_snapshot(&transfer->snapshots[i], arena);
+    }
+    return agent_call_leading(the_daemon, transfer->from, "SendMigration", &request.base, &answer, arena, TRANSFER_MS,
+                              err);
+}

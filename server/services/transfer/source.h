@@ -1,0 +1,24 @@
+/* The table that each kind of source provides. Private to this directory. */
+#ifndef COVEY_SERVER_TRANSFER_SOURCE_H
+#define COVEY_SERVER_TRANSFER_SOURCE_H
+
+#include "transfer.h"
+
+struct transfer_source {
+    /* NULL if the source has no snapshots, or if they arrive with the volume. */
+    int (*fetch_snapshots)(struct transfer *transfer, struct error *err);
+    int (*fetch_volume)(struct transfer *transfer, struct error *err);
+    /* NULL unless the source waits for the outcome. */
+    void (*finish)(struct transfer *transfer, bool stored);
+    bool times_in_seconds; /* creation times of snapshots have lost their fractions */
+};
+
+/* Calls the destination's agent with the time limit of a transfer. `answer` may be NULL. */
+int transfer__call(const struct transfer *transfer, const char *method, const ProtobufCMessage *request,
+                   ProtobufCMessage **answer, struct error *err);
+
+/* Has the destination create the root volume as `request` describes, and sets transfer->keys. */
+int transfer__create_root(struct transfer *transfer, Covey__Internal__V1__CreateInstanceRequest *request,
+                          struct error *err);
+
+#endif

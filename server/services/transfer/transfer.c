@@ -1,0 +1,226 @@
+/* The steps that all sources share; see transfer.h. An image is also a source, and needs no file of its own. */
+#include "source.h"
+
+#include "server/cluster/members.h"
+#include <stdlib.h>
+#include <string.h>
+
+enum { SECOND_NS = 1000000000, UNPACK_IMAGE_MS = 1800000 };
+
+/* ---- planning ---- */
+
+void transfer_init(struct transfer *transfer, struct op *op)
+{
+    *transfer = (struct transfer){.op = op, .volume.description = "", .sender_id_map = ""};
+    uuid_new(transfer->id);
+}
+
+void transfer_to_custom(struct transfer *transfer, uint64_t member, struct copy_owner owner,
+                        Covey__Internal__V1__VolumeSpec *volume)
+{
+    transfer->member = member;
+    transfer->owner = owner;
+    transfer->volume.target = volume;
+    transfer->volume.recorded = str_eq(volume->id, transfer->id);
+    transfer->snapshots = NULL;
+    transfer->snapshot_count = 0;
+    transfer->stale_count = 0;
+}
+
+void transfer_to_root(struct transfer *transfer, uint64_t member, struct copy_owner owner,
+                      Covey__Internal__V1__InstanceSpec *instance, Covey__Internal__V1__VolumeSpec *root)
+{
+    transfer_to_custom(transfer, member, owner, root);
+    transfer->instance = instance;
+}
+
+struct transfer_part *transfer_add_snapshot(struct transfer *transfer, struct transfer_part snapshot)
+{
+    struct arena *arena = op_arena(transfer->op);
+    if (snapshot.target == NULL && transfer->volume.target != NULL) {
+        char id[37];
+        uuid_new(id);
+        snapshot.target = arena_alloc(arena, sizeof *snapshot.target);
+        covey__internal__v1__volume_spec__init(snapshot.target);
+        snapshot.target->pool = transfer->volume.target->pool;
+        snapshot.target->kind = VOLUME_SNAPSHOT;
+        snapshot.target->id = arena_strdup(arena, id);
+        snapshot.target->unmapped = (snapshot.source != NULL ? snapshot.source : transfer->volume.target)->unmapped;
+        snapshot.recorded = true;
+    }
+    if (snapshot.description == NULL) {
+        snapshot.description = "";
+    }
+    transfer->snapshots = arena_grow(arena, transfer->snapshots, transfer->snapshot_count, sizeof snapshot);
+    transfer->snapshots[transfer->snapshot_count] = snapshot;
+    return &transfer->snapshots[transfer->snapshot_count++];
+}
+
+static int compare_names(const void *a, const void *b)
+{
+    return strcmp(((const struct transfer_present *)a)->name, ((const struct transfer_present *)b)->name);
+}
+
+void transfer_skip_present(struct transfer *transfer, struct transfer_present *present, size_t count)
+{
+    if (count == 0) {
+        return;
+    }
+    /* Snapshots of instances are always compared in seconds: either side may have come from another server. */
+    const int64_t unit_ns = transfer->source->times_in_seconds || transfer->instance != NULL ? SECOND_NS : 1;
+    size_t missing = 0;
+    qsort(present, count, sizeof *present, compare_names);
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        const struct transfer_part *snapshot = &transfer->snapshots[i];
+        const struct transfer_present wanted = {.name = snapshot->name};
+        struct transfer_present *same = bsearch(&wanted, present, count, sizeof *present, compare_names);
+        if (same != NULL && snapshot->created_ns > 0 && same->created_ns / unit_ns == snapshot->created_ns / unit_ns) {
+            same->row = 0;
+        } else {
+            transfer->snapshots[missing++] = *snapshot;
+        }
+    }
+    transfer->snapshot_count = missing;
+    transfer->stale = arena_alloc(op_arena(transfer->op), count * sizeof *transfer->stale);
+    transfer->stale_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (present[i].row != 0) {
+            transfer->stale[transfer->stale_count++] = present[i].row;
+        }
+    }
+}
+
+/* ---- records ---- */
+
+/* Index 0 is the volume; the snapshots follow. */
+static const struct transfer_part *part_at(const struct transfer *transfer, size_t index)
+{
+    return index == 0 ? &transfer->volume : &transfer->snapshots[index - 1];
+}
+
+int transfer_record(struct sql *sql, const struct transfer *transfer, struct error *err)
+{
+    for (size_t i = 0; i <= transfer->snapshot_count; i++) {
+        const struct transfer_part *part = part_at(transfer, i);
+        if (part->recorded && copy_add(sql, transfer->owner, part->target->kind, transfer->member, part->target->id,
+                                       op_uuid(transfer->op), err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+int transfer_record_retry(struct sql *sql, const struct transfer *transfer, struct error *err)
+{
+    /* An uploaded backup has a record too. It stays, because every attempt reads it. */
+    if (sql_exec(sql, err, "UPDATE volume_copies SET operation = '' WHERE uuid = ?1 AND volume <> ?2", "ss",
+                 transfer->owner.uuid, transfer->upload != NULL ? transfer->upload : "") != STATUS_OK) {
+        return (int)err->code;
+    }
+    return transfer_record(sql, transfer, err);
+}
+
+int transfer_claim(struct sql *sql, const struct transfer *transfer, struct error *err)
+{
+    for (size_t i = 0; i <= transfer->snapshot_count; i++) {
+        const struct transfer_part *part = part_at(transfer, i);
+        if (part->recorded && copy_claim(sql, part->target->id, op_uuid(transfer->op), err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+int transfer_retire_source(struct sql *sql, const struct transfer *transfer, struct copy_owner former,
+                           struct error *err)
+{
+    for (size_t i = 0; i <= transfer->snapshot_count; i++) {
+        const Covey__Internal__V1__VolumeSpec *source = part_at(transfer, i)->source;
+        if (copy_add(sql, former, source->kind, transfer->from, source->id, "", err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* ---- running ---- */
+
+int transfer_write(const struct transfer *transfer, const char *step, db_write_fn fn, void *ud, struct error *err)
+{
+    const char *key = arena_printf(op_arena(transfer->op), "%s-%s", step, transfer->id);
+    return op_write(transfer->op, key, fn, ud, NULL, err);
+}
+
+int transfer__call(const struct transfer *transfer, const char *method, const ProtobufCMessage *request,
+                   ProtobufCMessage **answer, struct error *err)
+{
+    ProtobufCMessage *unused = NULL;
+    return agent_call_leading(the_daemon, transfer->member, method, request, answer != NULL ? answer : &unused,
+                              op_arena(transfer->op), TRANSFER_MS, err);
+}
+
+int transfer__create_root(struct transfer *transfer, Covey__Internal__V1__CreateInstanceRequest *request,
+                          struct error *err)
+{
+    ProtobufCMessage *answer = NULL;
+    request->spec = transfer->instance;
+    const int status = transfer__call(transfer, "CreateInstance", &request->base, &answer, err);
+    transfer->keys = (const Covey__Internal__V1__InstanceKeys *)answer;
+    return status;
+}
+
+int transfer_run_snapshots(struct transfer *transfer, struct error *err)
+{
+    if (transfer->snapshot_count == 0 || transfer->source->fetch_snapshots == NULL) {
+        return STATUS_OK;
+    }
+    return transfer->source->fetch_snapshots(transfer, err);
+}
+
+int transfer_run_volume(struct transfer *transfer, struct error *err)
+{
+    covey_assert(transfer->source != NULL && transfer->volume.target != NULL);
+    return transfer->source->fetch_volume(transfer, err);
+}
+
+int transfer_run(struct transfer *transfer, struct error *err)
+{
+    if (transfer_run_snapshots(transfer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return transfer_run_volume(transfer, err);
+}
+
+void transfer_finish(struct transfer *transfer, bool stored)
+{
+    if (transfer->source != NULL && transfer->source->finish != NULL) {
+        transfer->source->finish(transfer, stored);
+    }
+}
+
+bool transfer_will_resume(const struct error *err)
+{
+    return err->code == STATUS_UNKNOWN || (err->code != STATUS_OK && err->not_leader);
+}
+
+/* ---- an image as the source ---- */
+
+static int unpack_image(struct transfer *transfer, struct error *err)
+{
+    Covey__Internal__V1__CreateInstanceRequest request = COVEY__INTERNAL__V1__CREATE_INSTANCE_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    request.spec = transfer->instance;
+    request.image = (char *)transfer->image;
+    const int status = agent_call(the_daemon, transfer->member, "CreateInstance", &request.base, &answer,
+                                  op_arena(transfer->op), UNPACK_IMAGE_MS, err);
+    transfer->keys = (const Covey__Internal__V1__InstanceKeys *)answer;
+    return status;
+}
+
+void transfer_from_image(struct transfer *transfer, const char *fingerprint)
+{
+    static const struct transfer_source image = {.fetch_volume = unpack_image};
+    covey_assert(transfer->instance != NULL);
+    transfer->source = &image;
+    transfer->image = fingerprint;
+}

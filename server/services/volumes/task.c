@@ -1,0 +1,312 @@
+/* See task.h. Thread: an operation's. */
+#include "task.h"
+
+#include "server/cluster/members.h"
+#include "server/services/pools/pools.h"
+#include "server/services/transfer/failure.h"
+
+static struct copy_owner owner_of(const char *operation, int64_t pool)
+{
+    return (struct copy_owner){.uuid = operation, .project = "", .name = "", .pool_id = pool};
+}
+
+/* The record names a volume with the operation's UUID as its ID, which is never created. */
+int volume_task_mark(struct sql *sql, const char *operation, const Covey__Internal__V1__VolumeTask *request,
+                     struct error *err)
+{
+    return copy_add(sql, owner_of(operation, request->pool), VOLUME_CUSTOM, request->member, operation, operation, err);
+}
+
+/* ---- snapshots ---- */
+
+struct transfer_part volume_task_snapshot(const struct volume_snapshot *snapshot,
+                                          const Covey__Internal__V1__VolumeSpec *volume, struct arena *arena)
+{
+    return (struct transfer_part){.source = volume != NULL ? volume_snapshot_spec(snapshot, volume, arena) : NULL,
+                                  .config = snapshot->config,
+                                  .description = snapshot->description,
+                                  .row = snapshot->id,
+                                  .name = snapshot->name,
+                                  .created_ns = snapshot->created_ns,
+                                  .expires_ns = snapshot->expires_ns};
+}
+
+int volume_task_add_snapshots(struct sql *sql, struct transfer *transfer, const struct volume_snapshot_filter *filter,
+                              struct error *err)
+{
+    struct arena *arena = op_arena(transfer->op);
+    struct volume_snapshot *list = NULL;
+    size_t count = 0;
+    if (volume_snapshots_load(sql, filter, arena, &list, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        transfer_add_snapshot(transfer, volume_task_snapshot(&list[i], transfer->volume.source, arena));
+    }
+    return STATUS_OK;
+}
+
+static int skip_present_snapshots(struct sql *sql, struct volume_task *task, struct error *err)
+{
+    const struct volume_snapshot_filter filter = {.volume = task->request->refreshed, .operation = ""};
+    struct volume_snapshot *list = NULL;
+    size_t count = 0;
+    if (volume_snapshots_load(sql, &filter, task->arena, &list, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct transfer_present *present = arena_alloc(task->arena, (count + 1) * sizeof *present);
+    for (size_t i = 0; i < count; i++) {
+        present[i] = (struct transfer_present){list[i].id, list[i].name, list[i].created_ns};
+    }
+    transfer_skip_present(&task->transfer, present, count);
+    return STATUS_OK;
+}
+
+int volume_task_admit_snapshots(struct sql *sql, struct volume_task *task, struct error *err)
+{
+    const struct transfer *transfer = &task->transfer;
+    const Covey__Internal__V1__VolumeTask *request = task->request;
+    if (request->refreshed != 0 && skip_present_snapshots(sql, task, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct settings admitted = {0};
+    struct volume_snapshot *snapshots = arena_alloc(task->arena, (transfer->snapshot_count + 1) * sizeof *snapshots);
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        snapshots[i] =
+            (struct volume_snapshot){.name = transfer->snapshots[i].name, .config = transfer->snapshots[i].config};
+    }
+    settings_from_map(&admitted, request->settings->config, request->settings->n_config, task->arena);
+    const struct volume_admission admission = {.inherited = &admitted,
+                                               .snapshots = snapshots,
+                                               .snapshot_count = transfer->snapshot_count,
+                                               .project = op_project(transfer->op),
+                                               .external = task->source == NULL ||
+                                                           task->source->project_id != request->project};
+    return volume_task_admit(sql, request, task->block, admission, task->arena, err);
+}
+
+/* ---- the writes ---- */
+
+/* Sets `done` if an earlier run has succeeded, and returns its error if it has failed. */
+static int read_progress(struct sql *sql, void *ud, struct error *err)
+{
+    struct volume_task *task = ud;
+    int64_t records = 0;
+    if (volume_op_earlier_failure(sql, task->transfer.op, err) != STATUS_OK ||
+        sql_get_int(sql, &records, err, "SELECT count(*) FROM volume_copies WHERE operation = ?1", "s",
+                    op_uuid(task->transfer.op)) != STATUS_OK) {
+        return (int)err->code;
+    }
+    task->done = records == 0;
+    return STATUS_OK;
+}
+
+static int read_volumes(struct sql *sql, void *ud, struct error *err)
+{
+    struct volume_task *task = ud;
+    const int64_t source = task->request->source, refreshed = task->request->refreshed;
+    if (source != 0 && volume_load(sql, source, task->arena, &task->source, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return refreshed != 0 ? volume_load(sql, refreshed, task->arena, &task->refreshed, err) : STATUS_OK;
+}
+
+/* The configuration that the volume will have. A refreshed or moved volume keeps its own. */
+static struct settings config_afterwards(const struct volume_task *task)
+{
+    struct settings config = {0};
+    if (task->refreshed != NULL || task->steps->moves) {
+        return task->refreshed != NULL ? task->refreshed->config : task->source->config;
+    }
+    settings_from_map(&config, task->request->settings->config, task->request->settings->n_config, task->arena);
+    return config;
+}
+
+static int set_endpoints(struct sql *sql, struct volume_task *task, struct error *err)
+{
+    const Covey__Internal__V1__VolumeTask *request = task->request;
+    const struct settings config = config_afterwards(task);
+    struct transfer *transfer = &task->transfer;
+    Covey__Internal__V1__VolumeSpec *source = NULL, *target = arena_alloc(task->arena, sizeof *target);
+    if (task->source != NULL) {
+        task->block = task->source->block;
+        if (volume_spec(sql, task->source, task->arena, &source, err) != STATUS_OK ||
+            transfer_from_member(sql, transfer, task->source->member, source, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    covey__internal__v1__volume_spec__init(target);
+    target->kind = VOLUME_CUSTOM;
+    target->id = transfer->id;
+    target->size = volume_size(&config);
+    target->block = task->block;
+    target->unmapped = source != NULL ? source->unmapped : volume_flag(&config, VOLUME_UNMAPPED);
+    transfer_to_custom(transfer, request->member, owner_of(op_uuid(transfer->op), request->pool), target);
+    return pool_spec_of(sql, request->pool, request->member, &target->pool, task->arena, err);
+}
+
+static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct volume_task *task = ud;
+    const char *uuid = op_uuid(task->transfer.op);
+    const int status = read_progress(sql, task, err);
+    if (status != STATUS_OK || task->done) {
+        return status;
+    }
+    if (read_volumes(sql, task, err) != STATUS_OK || set_endpoints(sql, task, err) != STATUS_OK ||
+        task->steps->plan(sql, task, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (task->rows_only) {
+        return STATUS_OK;
+    }
+    if (sql_exec(sql, err, "DELETE FROM volume_copies WHERE volume = ?1", "s", uuid) != STATUS_OK) { /* the mark */
+        return (int)err->code;
+    }
+    return transfer_record_retry(sql, &task->transfer, err);
+}
+
+static int write_result(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct volume_task *task = ud;
+    const char *uuid = op_uuid(task->transfer.op);
+    if ((task->rows_only ? copy_claim(sql, uuid, uuid, err) : transfer_claim(sql, &task->transfer, err)) != STATUS_OK ||
+        copies_give_up(sql, uuid, err) != STATUS_OK) { /* an upload is no longer needed */
+        return (int)err->code;
+    }
+    return task->steps->store(sql, task, err);
+}
+
+/* ---- the run ---- */
+
+/* A disk from outside this cluster may not have the size that its configuration states. */
+static int measure_disk(struct volume_task *task, struct error *err)
+{
+    const Covey__Internal__V1__VolumeSpec *disk = task->transfer.volume.target;
+    const uint64_t member = task->transfer.member;
+    ProtobufCMessage *answer = NULL;
+    if (agent_call_leading(the_daemon, member, "GetVolumeUsage", &disk->base, &answer, task->arena, 0, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    const int64_t bytes = ((const Covey__Internal__V1__VolumeUsage *)answer)->total;
+    task->disk_bytes = bytes > disk->size ? bytes : 0;
+    if (bytes >= disk->size) {
+        return STATUS_OK;
+    }
+    return agent_call_leading(the_daemon, member, "ResizeVolume", &disk->base, &answer, task->arena, 0, err);
+}
+
+static int transfer_and_store(struct volume_task *task, struct error *err)
+{
+    const struct volume_task_steps *steps = task->steps;
+    if (steps->open != NULL && steps->open(task, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = transfer_write(&task->transfer, "begin", write_begin, task, err);
+    if (status != STATUS_OK || task->done) {
+        return status;
+    }
+    crash_point("volume:offered");
+    if ((!task->rows_only && transfer_run(&task->transfer, err) != STATUS_OK) ||
+        (task->source == NULL && task->block && measure_disk(task, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (steps->crash_point != NULL) {
+        crash_point(steps->crash_point);
+    }
+    return op_write(task->transfer.op, steps->store_step, write_result, task, NULL, err);
+}
+
+/* No instance may use a volume whose content is replaced or taken away. */
+static int run_with_content_locked(struct volume_task *task, struct error *err)
+{
+    const struct volume *locked = task->steps->moves ? task->source : task->refreshed;
+    if (locked != NULL && volume_hold(locked, task->steps->moves ? "move" : "refresh", err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = transfer_and_store(task, err);
+    transfer_finish(&task->transfer, status == STATUS_OK);
+    if (locked != NULL) {
+        volume_release(locked);
+    }
+    return status;
+}
+
+static int run_with_source_locked(struct volume_task *task, struct error *err)
+{
+    if ((task->steps->load != NULL &&
+         daemon_read(the_daemon, DB_LINEARIZABLE, task->steps->load, task, NULL, err) != STATUS_OK) ||
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_volumes, task, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int64_t copied = task->steps->moves ? 0 : task->request->source;
+    if (copied != 0 && busy_enter(BUSY_VOLUME, copied, "copy", "copy", err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = run_with_content_locked(task, err);
+    if (copied != 0) {
+        busy_leave(BUSY_VOLUME, copied);
+    }
+    return status;
+}
+
+struct task_result {
+    const struct volume_task *task;
+    struct volume *volume;
+    Covey__Internal__V1__VolumeSpec *spec;
+};
+
+static int read_result(struct sql *sql, void *ud, struct error *err)
+{
+    struct task_result *in = ud;
+    if (volume_load(sql, in->task->row, in->task->arena, &in->volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_spec(sql, in->volume, in->task->arena, &in->spec, err);
+}
+
+/* The files came with the UID/GID map of their source. An unmapped volume must have none, or its next backup or move
+ * would turn the container's root into the host's. */
+static void forget_id_map(const struct task_result *in)
+{
+    struct error err = ERROR_INIT;
+    ProtobufCMessage *answer = NULL;
+    if (in->spec->unmapped && agent_call(the_daemon, in->volume->member, "ResizeVolume", &in->spec->base, &answer,
+                                         in->task->arena, 0, &err) != STATUS_OK) {
+        log_warn("volume.copy", "volume=%s error=\"%s\"", in->volume->name, err.text);
+    }
+}
+
+static void finish_task(const struct volume_task *task)
+{
+    struct task_result in = {.task = task};
+    if (task->row != 0 &&
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_result, &in, NULL, ERROR_IGNORED) == STATUS_OK) {
+        forget_id_map(&in);
+        volume_describe(volume_url(in.volume, "custom", task->arena), in.volume->project);
+        volume_name_follow(in.volume);
+    }
+    copies_remove(op_uuid(task->transfer.op));
+    if (task->refreshed != NULL) {
+        copies_remove(task->refreshed->volume); /* its stale snapshots */
+    }
+}
+
+int volume_task_run(struct op *op, struct volume_task *task, struct error *err)
+{
+    task->arena = op_arena(op);
+    transfer_init(&task->transfer, op);
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_progress, task, NULL, err);
+    if (status != STATUS_OK || task->done) {
+        return status;
+    }
+    status = run_with_source_locked(task, err);
+    if (status == STATUS_OK && !task->done) {
+        finish_task(task);
+    } else if (status != STATUS_OK && !transfer_will_resume(err)) {
+        volume_op_undo(op, copies_write_give_up, err);
+        copies_remove(op_uuid(op));
+    }
+    return status;
+}

@@ -1,0 +1,70 @@
+/* The operations that give a custom volume its content: copy, refresh, move, migration and import. They differ only in
+ * a few steps; this file has the rest, on top of server/services/transfer.
+ *
+ * An operation is unfinished for as long as volume_copies has a record of it. The transaction that stores the result
+ * deletes the last one. */
+#ifndef COVEY_SERVER_VOLUMES_TASK_H
+#define COVEY_SERVER_VOLUMES_TASK_H
+
+#include "admission.h"
+#include "server/services/transfer/transfer.h"
+
+struct volume_task {
+    struct transfer transfer;
+    struct arena *arena;
+    const struct volume_task_steps *steps;
+    void *ud;
+    const Covey__Internal__V1__VolumeTask *request;
+    struct volume *source;    /* NULL if it is outside this cluster */
+    struct volume *refreshed; /* NULL unless an existing volume gets the content */
+    bool block;
+    bool from_backup;
+    bool rows_only;     /* set by `plan` if no data has to move */
+    bool done;          /* by an earlier run */
+    int64_t disk_bytes; /* the size of a disk that has turned out larger than its configuration says, or 0 */
+    int64_t row;        /* of the volume that was created or changed */
+};
+
+struct volume_task_steps {
+    /* Optional: sets task->request, if the operation has not stored it in that form. `ud` is the task. */
+    db_read_fn load;
+    /* Optional: sets the transfer's source, if that is outside this cluster. */
+    int (*open)(struct volume_task *task, struct error *err);
+    /* Adds the snapshots to the transfer, which has its destination and its source. */
+    int (*plan)(struct sql *sql, struct volume_task *task, struct error *err);
+    /* Stores the result. The new volumes have been claimed. */
+    int (*store)(struct sql *sql, struct volume_task *task, struct error *err);
+    const char *store_step;
+    const char *crash_point; /* optional: between the data and `store` */
+    bool moves;              /* the source goes away, so no running instance may use it */
+};
+
+/* The run of the operation. The caller sets `steps`, and those of `request`, `ud`, `block` and `from_backup` that it
+ * knows. After a failure, everything that the operation has created is removed. */
+int volume_task_run(struct op *op, struct volume_task *task, struct error *err);
+
+/* ---- inside transactions ---- */
+
+/* With the operation's row: records that it is unfinished. */
+int volume_task_mark(struct sql *sql, const char *operation, const Covey__Internal__V1__VolumeTask *request,
+                     struct error *err);
+/* Describes a snapshot for transfer_add_snapshot(). `volume` is its volume in this cluster, or NULL. */
+struct transfer_part volume_task_snapshot(const struct volume_snapshot *snapshot,
+                                          const Covey__Internal__V1__VolumeSpec *volume, struct arena *arena);
+/* Adds the source's snapshots that match the filter. */
+int volume_task_add_snapshots(struct sql *sql, struct transfer *transfer, const struct volume_snapshot_filter *filter,
+                              struct error *err);
+/* Removes the snapshots that a refreshed volume already has from the transfer, and admits the others. */
+int volume_task_admit_snapshots(struct sql *sql, struct volume_task *task, struct error *err);
+
+/* ---- task_store.c, inside transactions ---- */
+
+/* Admits the new or refreshed volume that the request describes. The caller fills in the rest of `admission`. */
+int volume_task_admit(struct sql *sql, const Covey__Internal__V1__VolumeTask *request, bool block,
+                      struct volume_admission admission, struct arena *arena, struct error *err);
+/* The `store` step that inserts or refreshes the volume, with its snapshots. */
+int volume_task_store(struct sql *sql, struct volume_task *task, struct error *err);
+/* Emits a lifecycle event for the volume `row`, and makes it the task's result. */
+int volume_task_emit(struct sql *sql, struct volume_task *task, int64_t row, const char *action, struct error *err);
+
+#endif

@@ -1,0 +1,120 @@
+/* The write that stores a transferred custom volume with its snapshots: as a new volume, or into a refreshed one. */
+#include "task.h"
+
+typedef Covey__Internal__V1__VolumeTask Request;
+
+int volume_task_admit(struct sql *sql, const Request *request, bool block, struct volume_admission admission,
+                      struct arena *arena, struct error *err)
+{
+    struct volume *refreshed = NULL;
+    struct volume next = {
+        .pool_id = request->pool, .project_id = request->project, .member = request->member, .name = request->name};
+    if (request->refreshed == 0) {
+        settings_from_map(&next.config, request->settings->config, request->settings->n_config, arena);
+    } else if (volume_load(sql, request->refreshed, arena, &refreshed, err) == STATUS_OK) {
+        next = *refreshed; /* it keeps its settings */
+    } else {
+        return (int)err->code;
+    }
+    next.block = block;
+    admission.next = &next;
+    admission.current = refreshed;
+    return volume_admit(sql, &admission, err);
+}
+
+/* The project's limits count the configured size, so that must be the real one. */
+static void set_disk_size(const struct volume_task *task, struct settings *config)
+{
+    if (task->disk_bytes > 0) {
+        settings_set(config, "size", arena_printf(task->arena, "%lldB", (long long)task->disk_bytes), task->arena);
+    }
+}
+
+static int insert_volume(struct sql *sql, const struct volume_task *task, int64_t *row, struct error *err)
+{
+    const Request *request = task->request;
+    struct volume volume = {.pool_id = request->pool,
+                            .project_id = request->project,
+                            .name = request->name,
+                            .description = request->settings->description,
+                            .member = request->member,
+                            .volume = task->transfer.id,
+                            .block = task->block};
+    settings_from_map(&volume.config, request->settings->config, request->settings->n_config, task->arena);
+    set_disk_size(task, &volume.config);
+    const struct volume_admission admission = {.next = &volume,
+                                               .inherited = &volume.config,
+                                               .project = op_project(task->transfer.op),
+                                               .external = task->from_backup,
+                                               .from_backup = task->from_backup};
+    if (volume_name_free(sql, &volume, err) != STATUS_OK || volume_admit(sql, &admission, err) != STATUS_OK ||
+        volume_insert(sql, &volume, 0, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *row = volume.id;
+    return STATUS_OK;
+}
+
+/* The volume gets the new content and loses its stale snapshots. It keeps its settings. */
+static int refresh_volume(struct sql *sql, const struct volume_task *task, struct error *err)
+{
+    const struct transfer *transfer = &task->transfer;
+    struct volume *former = NULL;
+    if (volume_load(sql, task->request->refreshed, task->arena, &former, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < transfer->stale_count; i++) {
+        const struct volume_snapshot_filter stale = {.id = transfer->stale[i]};
+        if (volume_snapshots_drop(sql, &stale, NULL, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    const int status = volume_replace(sql, former, transfer->id, op_uuid(transfer->op), err);
+    if (status != STATUS_OK || task->disk_bytes == 0) {
+        return status;
+    }
+    struct volume next = *former;
+    next.config = (struct settings){0};
+    for (size_t i = 0; i < former->config.count; i++) {
+        settings_set(&next.config, former->config.items[i].key, former->config.items[i].value, task->arena);
+    }
+    set_disk_size(task, &next.config);
+    if (volume_admit(sql, &(struct volume_admission){.next = &next, .current = former}, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_store_config(sql, former->id, &next.config, err);
+}
+
+int volume_task_store(struct sql *sql, struct volume_task *task, struct error *err)
+{
+    int64_t row = task->request->refreshed;
+    const char *action = row != 0 ? "storage-volume-updated" : "storage-volume-created";
+    if ((row != 0 ? refresh_volume(sql, task, err) : insert_volume(sql, task, &row, err)) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < task->transfer.snapshot_count; i++) {
+        const struct transfer_part *part = &task->transfer.snapshots[i];
+        struct volume_snapshot snapshot = {.volume_id = row,
+                                           .name = part->name,
+                                           .description = part->description,
+                                           .volume = part->target->id,
+                                           .config = part->config,
+                                           .created_ns = part->created_ns > 0 ? part->created_ns : time_unix_ns(),
+                                           .expires_ns = part->expires_ns};
+        if (volume_snapshot_add(sql, &snapshot, "", err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return volume_task_emit(sql, task, row, action, err);
+}
+
+int volume_task_emit(struct sql *sql, struct volume_task *task, int64_t row, const char *action, struct error *err)
+{
+    struct volume *volume = NULL;
+    if (volume_load(sql, row, task->arena, &volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    task->row = row;
+    volume_lifecycle(op_requestor(task->transfer.op), action, volume, NULL, NULL);
+    return STATUS_OK;
+}
