@@ -1,9 +1,9 @@
-/* A dead member's replicated instances while an upgrade blocks the cluster. No operation runs then, and no instance can be
- * started; but the removal of that member may be what the others wait for. So the instances only change over to their
- * replicas here, by the same writes as ever, and each member starts what ran when it serves (server/services/instances/sweep.c).
+/* Failover while an upgrade blocks the cluster. No operation runs then, and no instance can start, but the upgrade may
+ * be waiting for the removal of the dead member. The instances therefore only switch to their replicas, with the usual
+ * writes. Each member starts those that were running once it serves (server/services/instances/sweep.c).
  *
- * The record of a takeover stands in the database meanwhile: it keeps the member from getting a lease. It goes with the
- * member; should the removal fail, the first leader that serves runs it. */
+ * Meanwhile, the row of a takeover keeps the dead member from getting a lease. It is deleted with the member. If the
+ * removal fails, the first leader that serves runs it. */
 #include "takeover.h"
 
 #include "server/cluster/members.h"
@@ -30,7 +30,7 @@ static int write_record(struct sql *sql, void *ud, struct buf *result, struct er
                     covey__internal__v1__take_over_request__pack(request, bytes));
 }
 
-/* Those that are there, though they serve nobody yet. */
+/* Lists the members that are alive, although they do not serve yet. */
 static void living_members(struct online_members *out, struct arena *arena)
 {
     const struct view *view = view_get();

@@ -1,6 +1,6 @@
-/* The write by which an instance is its replica from then on, on another member. What the lost member holds of it becomes an
- * instance of its own there, stopped, with the snapshots and backups that only that member has: nothing is thrown away, and
- * nothing starts it by itself. */
+/* The write that switches an instance to its replica on another member. The copy on the lost member becomes a separate,
+ * stopped instance, with the snapshots and backups that only that member has. Nothing is discarded, and that instance
+ * never starts automatically. */
 #include "takeover.h"
 
 #include "server/core/base/quota.h"
@@ -13,7 +13,7 @@
 
 enum { NAME_BYTES_MAX = 63 };
 
-struct work {
+struct switchover {
     struct change_over *in;
     struct instance *now;
     struct replica *replicas; /* newest first */
@@ -24,7 +24,7 @@ struct work {
 
 /* ---- which replica ---- */
 
-static const struct replica *find(const struct work *work, uint64_t member, int64_t taken_ns)
+static const struct replica *find_replica(const struct switchover *work, uint64_t member, int64_t taken_ns)
 {
     for (size_t i = 0; i < work->count; i++) {
         const struct replica *one = &work->replicas[i];
@@ -35,8 +35,8 @@ static const struct replica *find(const struct work *work, uint64_t member, int6
     return NULL;
 }
 
-/* The newest that a member has which may take the instance. */
-static int64_t newest(const struct work *work)
+/* The time of the newest replica on any suitable member. */
+static int64_t newest_time(const struct switchover *work)
 {
     struct arena *arena = work->in->arena;
     struct scriptlet_candidate *offers = NULL;
@@ -55,8 +55,8 @@ static int64_t newest(const struct work *work)
     return replicas_newest(offered, offer_count, places, count);
 }
 
-/* Among several members that have it, placement decides. */
-static int choose(struct sql *sql, struct work *work, struct error *err)
+/* If several members have that replica, placement decides. */
+static int choose_replica(struct sql *sql, struct switchover *work, struct error *err)
 {
     struct placement_query *place = &work->place;
     const struct instance *now = work->now;
@@ -74,21 +74,21 @@ static int choose(struct sql *sql, struct work *work, struct error *err)
         return (int)err->code;
     }
     placement_decide(place);
-    const int64_t taken_ns = newest(work);
+    const int64_t taken_ns = newest_time(work);
     for (size_t i = 0; i < place->count; i++) {
-        if (find(work, place->members[i].id, taken_ns) == NULL) {
+        if (find_replica(work, place->members[i].id, taken_ns) == NULL) {
             place->members[i].lacks = now->name;
         }
     }
     placement_decide(place);
-    work->chosen = find(work, place->member, taken_ns);
+    work->chosen = find_replica(work, place->member, taken_ns);
     return work->chosen != NULL
                ? STATUS_OK
                : error_set(err, STATUS_FAILED_PRECONDITION,
-                           "No member that has a replica of instance \"%s\" may take it at the moment", now->name);
+                           "No member that has a replica of instance \"%s\" can run it at the moment", now->name);
 }
 
-/* ---- what stays behind ---- */
+/* ---- the copy on the lost member ---- */
 
 static int free_name(struct sql *sql, const struct instance *now, struct arena *arena, char **out, struct error *err)
 {
@@ -105,7 +105,7 @@ static int free_name(struct sql *sql, const struct instance *now, struct arena *
     return STATUS_OK;
 }
 
-static int store_settings(struct sql *sql, const struct work *work, int64_t left, struct error *err)
+static int store_settings(struct sql *sql, const struct switchover *work, int64_t left, struct error *err)
 {
     struct arena *arena = work->in->arena;
     struct spec own = {0}, expanded = {0};
@@ -127,7 +127,7 @@ static int store_settings(struct sql *sql, const struct work *work, int64_t left
     return instance_nics_hook(sql, NIC_COPY, left, err);
 }
 
-static int leave_behind(struct sql *sql, const struct work *work, struct error *err)
+static int keep_lost_copy(struct sql *sql, const struct switchover *work, struct error *err)
 {
     const struct instance *now = work->now;
     struct arena *arena = work->in->arena;
@@ -158,14 +158,17 @@ static int leave_behind(struct sql *sql, const struct work *work, struct error *
     for (size_t i = 0; i < sizeof moves / sizeof *moves && status == STATUS_OK; i++) {
         status = sql_exec(sql, err, moves[i], "ii", now->id, left);
     }
-    return status == STATUS_OK ? store_settings(sql, work, left, err) : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return store_settings(sql, work, left, err);
 }
 
-/* ---- what goes on ---- */
+/* ---- the instance on its new member ---- */
 
-/* The instance has those of its snapshots of which that member has replicas. Its other replicas are of snapshots that are
- * not its own any more, and go with the leader's sweep. */
-static int take_snapshots(struct sql *sql, const struct work *work, struct error *err)
+/* The instance keeps the snapshots of which the new member has replicas. Replicas of its other snapshots become
+ * orphans, which the leader's sweep removes. */
+static int take_snapshots(struct sql *sql, const struct switchover *work, struct error *err)
 {
     int status = STATUS_OK;
     for (size_t i = 0; i < work->count && status == STATUS_OK; i++) {
@@ -178,13 +181,14 @@ static int take_snapshots(struct sql *sql, const struct work *work, struct error
                           " instance, volume_settings) SELECT ?1, name, ?3, creation_date, expiry_date, instance,"
                           " volume_settings FROM instances_snapshots WHERE id = ?2",
                           "iis", work->now->id, one->snapshot, one->volume);
-        status = status == STATUS_OK ? sql_exec(sql, err, "DELETE FROM instances_replicas WHERE id = ?1", "i", one->id)
-                                     : status;
+        if (status == STATUS_OK) {
+            status = sql_exec(sql, err, "DELETE FROM instances_replicas WHERE id = ?1", "i", one->id);
+        }
     }
     return status;
 }
 
-static int go_on(struct sql *sql, struct work *work, struct error *err)
+static int switch_to_replica(struct sql *sql, struct switchover *work, struct error *err)
 {
     const struct instance *now = work->now;
     const struct replica *chosen = work->chosen;
@@ -198,7 +202,7 @@ static int go_on(struct sql *sql, struct work *work, struct error *err)
         return (int)err->code;
     }
     return settings_get(&now->own.config, EVACUATION_ORIGIN) ==
-                   NULL /* the first origin stays, until it is there again */
+                   NULL /* the first origin stays until the instance has returned there */
                ? config_put(sql, now->id, EVACUATION_ORIGIN, now->member_name, err)
                : instance_came_home(sql, now->id, chosen->member, err);
 }
@@ -206,7 +210,7 @@ static int go_on(struct sql *sql, struct work *work, struct error *err)
 int change_over_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct change_over *in = ud;
-    struct work work = {.in = in};
+    struct switchover work = {.in = in};
     int64_t due = 0;
     in->done = false;
     if (sql_get_int(sql, &due, err, "SELECT count(*) FROM instances i WHERE i.id = ?3 AND" TO_BE_TAKEN, "iii",
@@ -217,8 +221,8 @@ int change_over_write(struct sql *sql, void *ud, struct buf *result, struct erro
     const struct replica_filter filter = {.instance = in->instance};
     if (instance_load_id(sql, in->instance, in->arena, &work.now, err) != STATUS_OK ||
         replicas_load(sql, &filter, in->arena, &work.replicas, &work.count, err) != STATUS_OK ||
-        choose(sql, &work, err) != STATUS_OK || leave_behind(sql, &work, err) != STATUS_OK ||
-        go_on(sql, &work, err) != STATUS_OK) {
+        choose_replica(sql, &work, err) != STATUS_OK || keep_lost_copy(sql, &work, err) != STATUS_OK ||
+        switch_to_replica(sql, &work, err) != STATUS_OK) {
         return (int)err->code;
     }
     in->was = work.now;

@@ -1,6 +1,7 @@
-/* See guard.h. The lease begins when it is asked for, by the boot clock, which goes on while the host sleeps; its end is
- * told to covey-watchdog (server/helpers/watchdog/README.md), which acts by it without this process. One thread renews, as long as
- * there is something to guard. `lock` is held while a leader is asked: who starts an instance waits for the answer. */
+/* See guard.h. A lease begins when it is requested. It is measured by the boot clock, which also runs while the host is
+ * suspended. covey-watchdog (server/helpers/watchdog/README.md) receives its end, and enforces it without this process.
+ * One thread renews the lease while there are instances to guard. `lock` is held during a request to the leader, so a
+ * starting instance waits for the response. */
 #include "replicas.h"
 
 #include "server/agent/registry/statuses.h"
@@ -15,33 +16,34 @@
 #include <time.h>
 
 enum {
-    RENEW_MS = 2000, /* for one question */
-    RETRY_MS = 250,  /* after one that failed */
-    RENEW_PARTS = 4, /* of a lease: when it is renewed */
+    RENEW_MS = 2000, /* for one request */
+    RETRY_MS = 250,  /* after a failed request */
+    RENEW_PARTS = 4, /* a lease is renewed after a quarter of its length */
     UNLIMITED_GAP_MS = 5000,
-    KEPT_MS = 120 * 1000, /* guarded for so long after the last one who wanted it: the leader may be writing it down */
-    RESTART_TRIES = 40,   /* of an instance that was killed, one after each question */
-    NOTHING_MS = 1,       /* the longest lease of a member that runs nothing by one */
+    /* how long an instance stays guarded after its last use, because the leader may still be storing it */
+    KEPT_MS = 120 * 1000,
+    RESTART_TRIES = 40, /* for a killed instance; one try follows each renewal */
+    NOTHING_MS = 1,     /* the longest lease of a member that runs nothing under one */
 };
 
 struct guarded {
     char *project, *name, *container;
     int64_t wanted_ms;
-    bool killed;      /* when a lease was over, and not started since */
+    bool killed;      /* when a lease expired, and not started since */
     unsigned restart; /* tries that are left to start it again */
-    bool lost, stops; /* others have it by now; a thread stops it here */
+    bool lost, stops; /* another member has it now; a thread is stopping it here */
 };
 
 static struct {
     pthread_mutex_t lock; /* protects the rest */
     struct guarded *list;
     size_t count;
-    int64_t acting_ms; /* no lease that the watchdog may act by is longer; 0 = one without end */
-    int64_t until_ms;  /* by the boot clock; 0 = without end, -1 = there is none */
-    bool asked;        /* a leader has told this process what the member has */
+    int64_t acting_ms; /* the longest lease that the watchdog may be enforcing; 0 = unlimited */
+    int64_t until_ms;  /* by the boot clock; 0 = unlimited, -1 = no lease */
+    bool asked;        /* a leader has sent this process the member's instances */
     bool met;          /* the watchdog runs the program that is installed now */
-    bool renews;       /* the thread runs */
-    bool restarts;     /* a thread starts one that was killed */
+    bool renews;       /* the renewing thread runs */
+    bool restarts;     /* a thread is restarting a killed instance */
 } guard = {.lock = PTHREAD_MUTEX_INITIALIZER, .until_ms = -1};
 
 static int64_t boot_ms(void)
@@ -53,7 +55,7 @@ static int64_t boot_ms(void)
 
 /* ---- the list; guard.lock held ---- */
 
-static struct guarded *find(const char *project, const char *name)
+static struct guarded *find_guarded(const char *project, const char *name)
 {
     for (size_t i = 0; i < guard.count; i++) {
         if (strcmp(guard.list[i].project, project) == 0 && strcmp(guard.list[i].name, name) == 0) {
@@ -63,9 +65,9 @@ static struct guarded *find(const char *project, const char *name)
     return NULL;
 }
 
-static struct guarded *want(const char *project, const char *name)
+static struct guarded *add_guarded(const char *project, const char *name)
 {
-    struct guarded *one = find(project, name);
+    struct guarded *one = find_guarded(project, name);
     if (one == NULL) {
         guard.list = xrealloc(guard.list, (guard.count + 1) * sizeof *guard.list);
         one = &guard.list[guard.count++];
@@ -77,16 +79,16 @@ static struct guarded *want(const char *project, const char *name)
     return one;
 }
 
-static void clear(const struct guarded *one)
+static void free_guarded(const struct guarded *one)
 {
     free(one->project);
     free(one->name);
     free(one->container);
 }
 
-static void drop(struct guarded *one)
+static void drop_guarded(struct guarded *one)
 {
-    clear(one);
+    free_guarded(one);
     *one = guard.list[--guard.count];
 }
 
@@ -114,7 +116,7 @@ static bool is_stopped(const struct guarded *one)
 
 /* ---- the watchdog; guard.lock held ---- */
 
-/* Lines "kNAME": those were killed. */
+/* A line "kNAME" reports a killed container. */
 static void note_killed(char *answer)
 {
     char *save = NULL;
@@ -123,14 +125,14 @@ static void note_killed(char *answer)
             if (strcmp(guard.list[i].container, line + 1) == 0) {
                 guard.list[i].killed = true;
                 guard.list[i].restart = RESTART_TRIES;
-                log_warn("replicas.killed", "instance=%s text=\"the lease was over\"", line + 1);
+                log_warn("replicas.killed", "instance=%s text=\"the lease expired\"", line + 1);
             }
         }
     }
 }
 
-/* It is to act by guard.until_ms. Without a limit, or with nothing to guard, it is not needed. */
-static int tell_watchdog(struct error *err)
+/* Sends the watchdog guard.until_ms and the containers. It is not needed for an unlimited lease or an empty list. */
+static int update_watchdog(struct error *err)
 {
     static char answer[WATCHDOG_ANSWER_BYTES];
     struct buf message = {0};
@@ -142,7 +144,7 @@ static int tell_watchdog(struct error *err)
     int status = message.len < WATCHDOG_MESSAGE_BYTES_MAX
                      ? STATUS_OK
                      : error_set(err, STATUS_RESOURCE_EXHAUSTED, "Too many replicated instances on this member");
-    if (status == STATUS_OK && !guard.met) { /* of a daemon before this one, perhaps of an older version */
+    if (status == STATUS_OK && !guard.met) { /* an earlier daemon may have started it, perhaps of an older version */
         watchdog_ask("again", answer, sizeof answer, ERROR_IGNORED);
         guard.met = true;
     }
@@ -164,13 +166,13 @@ static int tell_watchdog(struct error *err)
 
 /* ---- the lease; guard.lock held ---- */
 
-static bool in_force(void)
+static bool lease_is_valid(void)
 {
     return guard.until_ms == 0 || (guard.until_ms > 0 && boot_ms() < guard.until_ms);
 }
 
-static int ask(const Covey__Internal__V1__RenewLeaseRequest *request, struct arena *arena,
-               const Covey__Internal__V1__RenewLeaseResponse **out, struct error *err)
+static int request_lease(const Covey__Internal__V1__RenewLeaseRequest *request, struct arena *arena,
+                         const Covey__Internal__V1__RenewLeaseResponse **out, struct error *err)
 {
     const struct rpc_options options = {.timeout_ms = RENEW_MS};
     ProtobufCMessage *answer = NULL;
@@ -181,7 +183,7 @@ static int ask(const Covey__Internal__V1__RenewLeaseRequest *request, struct are
     int status =
         rpc_unary(self, "covey.internal.v1.Replicas", "RenewLease", &request->base, &answer, arena, &options, err);
     rpc_channel_unref(self);
-    if (status == STATUS_UNIMPLEMENTED) { /* a leader of an older version: it takes nothing over */
+    if (status == STATUS_UNIMPLEMENTED) { /* a leader of an older version performs no failover */
         static const Covey__Internal__V1__RenewLeaseResponse none = COVEY__INTERNAL__V1__RENEW_LEASE_RESPONSE__INIT;
         answer = codec_copy(&none.base, arena);
         *err = (struct error)ERROR_INIT;
@@ -191,7 +193,7 @@ static int ask(const Covey__Internal__V1__RenewLeaseRequest *request, struct are
     return status;
 }
 
-/* Owns `ud`. A thread of its own: leases are renewed while containers stop. */
+/* Takes ownership of `ud`. It has its own thread, so that the lease is renewed while containers stop. */
 static void *stop_main(void *ud)
 {
     struct guarded *one = ud;
@@ -211,12 +213,12 @@ static void *stop_main(void *ud)
     }
     arena_clear(&arena);
     pthread_mutex_lock(&guard.lock);
-    struct guarded *listed = find(one->project, one->name);
+    struct guarded *listed = find_guarded(one->project, one->name);
     if (listed != NULL) {
         listed->stops = false;
     }
     pthread_mutex_unlock(&guard.lock);
-    clear(one);
+    free_guarded(one);
     free(one);
     return NULL;
 }
@@ -229,17 +231,18 @@ static struct guarded *copy_of(const struct guarded *one)
     return copy;
 }
 
-/* It was moved, which is nothing to speak of, or others have started it from a replica. The watchdog keeps it in its list
- * until it has stopped, so that it ends even if this process does first; each renewal looks again. */
-static void lose(struct guarded *one)
+/* The instance has been moved, or another member has started it from a replica. It stays on the watchdog's list until
+ * it has stopped, so that it is killed even if this process exits first. Each renewal checks again. */
+static void stop_lost(struct guarded *one)
 {
     const bool stopped = is_stopped(one);
     if (!one->lost && (!stopped || one->killed)) {
-        log_warn("replicas.lost", "instance=%s project=%s text=\"others have it by now; it is not started here\"",
+        log_warn("replicas.lost",
+                 "instance=%s project=%s text=\"another member has the instance now, so it is not started here\"",
                  one->name, one->project);
     }
     if (stopped) {
-        drop(one);
+        drop_guarded(one);
         return;
     }
     one->lost = true;
@@ -247,35 +250,35 @@ static void lose(struct guarded *one)
     if (!one->stops) {
         struct guarded *copy = copy_of(one);
         one->stops = background_start("replicas.lost", stop_main, copy) == 0;
-        if (!one->stops) { /* the daemon ends: the watchdog does it */
-            clear(copy);
+        if (!one->stops) { /* the daemon is stopping, so the watchdog kills it */
+            free_guarded(copy);
             free(copy);
         }
     }
 }
 
-/* The list is what the leader says, and what somebody has wanted here a moment ago. */
-static void take_list(const Covey__Internal__V1__RenewLeaseResponse *answer)
+/* The list has the instances that the leader names, and those that were added here recently. */
+static void apply_list(const Covey__Internal__V1__RenewLeaseResponse *answer)
 {
     for (size_t i = 0; i < answer->n_instances; i++) {
-        want(answer->instances[i]->project, answer->instances[i]->name);
+        add_guarded(answer->instances[i]->project, answer->instances[i]->name);
     }
     for (size_t i = 0; i < answer->n_lost; i++) {
-        struct guarded *one = find(answer->lost[i]->project, answer->lost[i]->name);
+        struct guarded *one = find_guarded(answer->lost[i]->project, answer->lost[i]->name);
         if (one != NULL) {
-            lose(one);
+            stop_lost(one);
         }
     }
     for (size_t i = guard.count; i-- > 0;) {
         if (time_mono_ms() - guard.list[i].wanted_ms > KEPT_MS) {
-            drop(&guard.list[i]);
+            drop_guarded(&guard.list[i]);
         }
     }
 }
 
-/* What the daemon before this one has left: a watchdog with its list, or containers without one. The longest lease that
- * they may run by. */
-static int64_t adopt(void)
+/* Adopts what an earlier daemon has left: a watchdog with its list, or containers without one. Returns the longest
+ * lease under which they may be running. */
+static int64_t adopt_earlier_state(void)
 {
     static char answer[WATCHDOG_ANSWER_BYTES];
     long long until_ms = 0;
@@ -291,7 +294,7 @@ static int64_t adopt(void)
         const char flag = there ? watchdog_flag(answer, container) : 0;
         runs = runs || all[i]->status_code != CODE_STOPPED;
         if (flag != 0) {
-            want(all[i]->project, all[i]->name)->killed = flag == 'k';
+            add_guarded(all[i]->project, all[i]->name)->killed = flag == 'k';
         }
         free(container);
     }
@@ -309,7 +312,7 @@ static int renew_once(bool *changed, struct error *err)
     Covey__Internal__V1__RenewLeaseRequest request = COVEY__INTERNAL__V1__RENEW_LEASE_REQUEST__INIT;
     const int64_t sent_ms = boot_ms();
     arena_init(&arena);
-    guard.acting_ms = guard.asked ? guard.acting_ms : adopt();
+    guard.acting_ms = guard.asked ? guard.acting_ms : adopt_earlier_state();
     request.member = daemon_id(the_daemon);
     request.acting_ms = guard.acting_ms;
     request.held = arena_alloc(&arena, (guard.count + 1) * sizeof(void *));
@@ -320,12 +323,12 @@ static int renew_once(bool *changed, struct error *err)
         one->name = arena_strdup(&arena, guard.list[i].name);
         request.held[request.n_held++] = one;
     }
-    int status = ask(&request, &arena, &answer, err);
+    int status = request_lease(&request, &arena, &answer, err);
     if (status == STATUS_OK && answer != NULL) {
         guard.asked = true;
-        take_list(answer);
+        apply_list(answer);
         guard.until_ms = answer->length_ms == 0 ? 0 : sent_ms + answer->length_ms;
-        status = tell_watchdog(err);
+        status = update_watchdog(err);
         const int64_t acting_ms = status != STATUS_OK ? 0 : guard.count == 0 ? NOTHING_MS : answer->length_ms;
         *changed = acting_ms != guard.acting_ms;
         guard.acting_ms = acting_ms;
@@ -334,7 +337,7 @@ static int renew_once(bool *changed, struct error *err)
     return status;
 }
 
-/* What the leader has written down is what this member acts by, afterwards. */
+/* Renews twice if necessary, so that the leader has stored the length that this member enforces. */
 static int renew(struct error *err)
 {
     bool changed = false;
@@ -342,9 +345,10 @@ static int renew(struct error *err)
     return status == STATUS_OK && changed && guard.count > 0 ? renew_once(&changed, err) : status;
 }
 
-/* ---- what was killed, and is still this member's, starts again ---- */
+/* ---- restarting killed instances that still belong to this member ---- */
 
-/* Owns `ud`. A thread of its own: the start asks for the lock, and a busy cluster answers late. */
+/* Takes ownership of `ud`. It has its own thread, because the start needs the lock and a busy cluster responds slowly.
+ */
 static void *restart_main(void *ud)
 {
     struct guarded *one = ud;
@@ -361,7 +365,7 @@ static void *restart_main(void *ud)
         log_warn("replicas.restart", "instance=%s project=%s error=\"%s\"", one->name, one->project, err.text);
     }
     arena_clear(&arena);
-    clear(one);
+    free_guarded(one);
     free(one);
     pthread_mutex_lock(&guard.lock);
     guard.restarts = false;
@@ -373,17 +377,17 @@ static void restart(const struct guarded *one)
 {
     struct guarded *copy = copy_of(one);
     guard.restarts = background_start("restart", restart_main, copy) == 0;
-    if (!guard.restarts) { /* the daemon ends */
-        clear(copy);
+    if (!guard.restarts) { /* the daemon is stopping */
+        free_guarded(copy);
         free(copy);
     }
 }
 
-/* One at a time. */
+/* Restarts one instance at a time. */
 static void restart_killed(void)
 {
     pthread_mutex_lock(&guard.lock);
-    for (size_t i = 0; i < guard.count && in_force() && !guard.restarts; i++) {
+    for (size_t i = 0; i < guard.count && lease_is_valid() && !guard.restarts; i++) {
         struct guarded *one = &guard.list[i];
         if (one->restart > 0 && !one->lost && is_stopped(one)) {
             one->restart = 0;
@@ -443,24 +447,24 @@ void guard_begin(struct daemon *daemon)
     pthread_mutex_unlock(&guard.lock);
 }
 
-/* ---- one more instance ---- */
+/* ---- adding an instance ---- */
 
-/* From here on it runs by the lease, if it does; an error: it must not run by one. */
-static int hold(const char *project, const char *name, struct error *err)
+/* Puts the instance under the lease. After an error it must not run. */
+static int require_lease(const char *project, const char *name, struct error *err)
 {
     const bool first = guard.count == 0 && guard.asked;
     guard.acting_ms = first ? NOTHING_MS : guard.acting_ms;
-    want(project, name);
-    int status = guard.asked && !first && in_force() ? tell_watchdog(err) : renew(err);
-    if (status == STATUS_OK && !in_force()) {
-        status = error_set(err, STATUS_UNAVAILABLE, "It took too long");
+    add_guarded(project, name);
+    int status = guard.asked && !first && lease_is_valid() ? update_watchdog(err) : renew(err);
+    if (status == STATUS_OK && !lease_is_valid()) {
+        status = error_set(err, STATUS_UNAVAILABLE, "The lease expired before it arrived");
     }
     keep_renewing();
     return status == STATUS_OK ? STATUS_OK
                                : error_prefix(err, "This member has no lease for instances that others can start");
 }
 
-/* Others could start it, or give one of its volumes to another instance. */
+/* Whether another member could start the instance, or give one of its volumes to another instance. */
 static bool runs_by_lease(const Covey__Internal__V1__InstanceSpec *spec)
 {
     int64_t members = 0;
@@ -481,16 +485,16 @@ int guard_before_start(void *ud, const Covey__Internal__V1__InstanceSpec *spec, 
         return STATUS_OK;
     }
     pthread_mutex_lock(&guard.lock);
-    int status = hold(project_or_default(spec->project), spec->name, err);
+    int status = require_lease(project_or_default(spec->project), spec->name, err);
     pthread_mutex_unlock(&guard.lock);
     return status;
 }
 
-/* A container that runs must be one that the watchdog finds. */
+/* Checks that the watchdog can find a running container. */
 static int check_seen(const struct guarded *one, struct error *err)
 {
     static char answer[WATCHDOG_ANSWER_BYTES];
-    if (guard.until_ms == 0 || status_of(one) != CODE_RUNNING) { /* one that starts will be looked at next time */
+    if (guard.until_ms == 0 || status_of(one) != CODE_RUNNING) { /* a starting container is checked next time */
         return STATUS_OK;
     }
     int status = watchdog_ask("look", answer, sizeof answer, err);
@@ -504,8 +508,8 @@ int guard_instance(struct rpc_call *call, const Covey__Internal__V1__ReplicatedI
                    Covey__V1__Empty **response, struct error *err, void *ud)
 {
     pthread_mutex_lock(&guard.lock);
-    int status = hold(request->project, request->name, err);
-    const struct guarded *one = find(request->project, request->name);
+    int status = require_lease(request->project, request->name, err);
+    const struct guarded *one = find_guarded(request->project, request->name);
     if (status == STATUS_OK) {
         status =
             one != NULL ? check_seen(one, err) : error_set(err, STATUS_NOT_FOUND, "The instance is not on this member");

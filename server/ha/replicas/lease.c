@@ -1,6 +1,6 @@
-/* Leases, the leader's side. Who asks gets one after a question to the voters (a linearizable read): so no leader that was
- * followed by another gives one that begins after the other's election. What a member may hold at most stands in the
- * database before it is given; when this leader has given the last one is memory. */
+/* The leader's side of leases. A lease is granted after a linearizable read, so a deposed leader cannot grant one that
+ * begins after its successor's election. The longest lease that a member may hold is stored before it is granted. The
+ * end of the last lease that this leader has granted is kept only in memory. */
 #include "replicas.h"
 
 #include "server/core/base/keys.h"
@@ -9,25 +9,25 @@
 #include <stdlib.h>
 #include <uthash.h>
 
-struct given {
+struct granted_lease {
     uint64_t member;
     int64_t until_ms;
-    unsigned asking; /* calls that may still give one */
+    unsigned asking; /* calls that may still grant one */
     UT_hash_handle hh;
 };
 
 static struct {
     pthread_mutex_t lock; /* protects the rest */
     pthread_cond_t answered;
-    struct given *all;
-    uint64_t term; /* in which this member has led since … */
+    struct granted_lease *all;
+    uint64_t term; /* this member has led in this term since `since_ms` */
     int64_t since_ms;
 } leases = {.lock = PTHREAD_MUTEX_INITIALIZER, .answered = PTHREAD_COND_INITIALIZER};
 
 /* leases.lock held. */
-static struct given *given_to(uint64_t member)
+static struct granted_lease *given_to(uint64_t member)
 {
-    struct given *given = NULL;
+    struct granted_lease *given = NULL;
     HASH_FIND(hh, leases.all, &member, sizeof member, given);
     if (given == NULL) {
         given = xcalloc(1, sizeof *given);
@@ -37,7 +37,7 @@ static struct given *given_to(uint64_t member)
     return given;
 }
 
-/* leases.lock held. A moment that is not before this leader's election. */
+/* leases.lock held. Returns a time that is not before this leader's election. */
 static int64_t led_since(void)
 {
     const uint64_t term = daemon_leading_term(the_daemon);
@@ -62,7 +62,7 @@ struct renewal {
     struct arena *arena;
     Covey__Internal__V1__RenewLeaseResponse *answer;
     bool known;
-    int64_t barred, longest_ms; /* as it stands; -1 = nothing stands there */
+    int64_t barred, longest_ms; /* longest_ms as it is stored; -1 = no row */
 };
 
 /* A member gets no lease while a takeover from it exists, or while a move has this metadata in its row. */
@@ -84,10 +84,11 @@ int lease_bar(struct sql *sql, const char *operation, uint64_t member, struct er
                     "is", (int64_t)member, operation);
 }
 
-/* A device names a pool that all members see. */
+/* The condition that a device names a shared pool. */
 #define REMOTE_DEVICE " c.key = 'pool' AND c.value IN (SELECT o.name FROM storage_pools o WHERE o." POOL_REMOTE ")"
 
-/* Those that have replicas, or are to have them, and those that others can run or whose volumes they can have: a little too many do no harm. */
+/* The instances that need a lease: those that have or should have replicas, and those with a root or a volume in a
+ * shared pool. Listing too many does no harm. */
 #define REPLICATED                                                                                                     \
     "SELECT p.name, i.name FROM instances i JOIN projects p ON p.id = i.project_id WHERE i.node_id = ?1 AND ("         \
     "i.id IN (SELECT instance_id FROM instances_replicas) OR i.id IN (SELECT instance_id FROM instances_config"        \
@@ -99,8 +100,9 @@ int lease_bar(struct sql *sql, const char *operation, uint64_t member, struct er
     " instances_profiles ip JOIN profiles_devices d ON d.profile_id = ip.profile_id JOIN profiles_devices_config c"    \
     " ON c.profile_device_id = d.id WHERE" REMOTE_DEVICE "))"
 
-static Covey__Internal__V1__ReplicatedInstance **add(Covey__Internal__V1__ReplicatedInstance **list, size_t *count,
-                                                     const char *project, const char *name, struct arena *arena)
+static Covey__Internal__V1__ReplicatedInstance **add_instance(Covey__Internal__V1__ReplicatedInstance **list,
+                                                              size_t *count, const char *project, const char *name,
+                                                              struct arena *arena)
 {
     Covey__Internal__V1__ReplicatedInstance *one = arena_alloc(arena, sizeof *one);
     covey__internal__v1__replicated_instance__init(one);
@@ -128,7 +130,8 @@ static int read_state(struct sql *sql, void *ud, struct error *err)
     }
     struct sql_stmt *s = sql_query(sql, REPLICATED, "i", member);
     while (sql_next(s)) {
-        answer->instances = add(answer->instances, &answer->n_instances, sql_text(s, 0), sql_text(s, 1), in->arena);
+        answer->instances =
+            add_instance(answer->instances, &answer->n_instances, sql_text(s, 0), sql_text(s, 1), in->arena);
     }
     int status = sql_done(s, err);
     for (size_t i = 0; i < in->request->n_held && status == STATUS_OK; i++) {
@@ -139,13 +142,13 @@ static int read_state(struct sql *sql, void *ud, struct error *err)
                              " WHERE i.node_id = ?1 AND p.name = ?2 AND i.name = ?3",
                              "iss", member, one->project, one->name);
         if (here == 0) {
-            answer->lost = add(answer->lost, &answer->n_lost, one->project, one->name, in->arena);
+            answer->lost = add_instance(answer->lost, &answer->n_lost, one->project, one->name, in->arena);
         }
     }
     return status;
 }
 
-static int refuse(struct error *err)
+static int refuse_lease(struct error *err)
 {
     return error_set(err, STATUS_FAILED_PRECONDITION,
                      "Replicated instances of this member are being started elsewhere");
@@ -160,7 +163,7 @@ static int write_longest(struct sql *sql, void *ud, struct buf *result, struct e
         return (int)err->code;
     }
     if (barred > 0) {
-        return refuse(err);
+        return refuse_lease(err);
     }
     int status =
         sql_exec(sql, err, "UPDATE nodes_leases SET longest_ms = ?2 WHERE node_id = ?1", "ii", member, in->longest_ms);
@@ -183,10 +186,10 @@ static int renew(struct renewal *in, struct error *err)
         return (int)err->code;
     }
     if (!in->known || (in->answer->n_instances == 0 && in->request->n_held == 0)) {
-        return STATUS_OK; /* it needs none */
+        return STATUS_OK; /* the member needs no lease */
     }
     if (in->barred > 0) {
-        return refuse(err);
+        return refuse_lease(err);
     }
     in->answer->length_ms = length_now();
     const int64_t longest = lease_longest(in->request->acting_ms, in->answer->length_ms);
@@ -209,7 +212,7 @@ int renew_lease(struct rpc_call *call, const Covey__Internal__V1__RenewLeaseRequ
     pthread_mutex_unlock(&leases.lock);
     const int status = renew(&in, err);
     pthread_mutex_lock(&leases.lock);
-    struct given *given = given_to(in.request->member);
+    struct granted_lease *given = given_to(in.request->member);
     const int64_t until_ms = asked_ms + in.answer->length_ms;
     if (status == STATUS_OK && until_ms > given->until_ms) {
         given->until_ms = until_ms;
@@ -225,7 +228,7 @@ int renew_lease(struct rpc_call *call, const Covey__Internal__V1__RenewLeaseRequ
 
 struct longest {
     uint64_t member;
-    int64_t ms; /* 0 = one without end; -1 = never one, and nothing of it has ever run */
+    int64_t ms; /* 0 = unlimited; -1 = it never had one, and none of these instances has ever run */
 };
 
 static int read_longest(struct sql *sql, void *ud, struct error *err)
@@ -239,7 +242,7 @@ static int read_longest(struct sql *sql, void *ud, struct error *err)
 
 int lease_await_end(uint64_t member, bool gone, struct error *err)
 {
-    enum { LOOK_MS = 200 };
+    enum { POLL_MS = 200 };
     struct longest longest = {.member = member};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_longest, &longest, NULL, err) != STATUS_OK) {
         return (int)err->code;
@@ -254,7 +257,7 @@ int lease_await_end(uint64_t member, bool gone, struct error *err)
                          "was there. One that will not come back can be removed with --force");
     }
     pthread_mutex_lock(&leases.lock);
-    struct given *given = given_to(member);
+    struct granted_lease *given = given_to(member);
     while (given->asking > 0) { /* bounded by what a read or write of the database may take */
         pthread_cond_wait(&leases.answered, &leases.lock);
     }
@@ -262,7 +265,7 @@ int lease_await_end(uint64_t member, bool gone, struct error *err)
     facts.led_since_ms = led_since();
     pthread_mutex_unlock(&leases.lock);
     for (int64_t rest; (rest = lease_rest(&facts, time_mono_ms())) > 0;) {
-        if (!background_pause(rest < LOOK_MS ? rest : LOOK_MS) || leads_still(err) != STATUS_OK) {
+        if (!background_pause(rest < POLL_MS ? rest : POLL_MS) || leads_still(err) != STATUS_OK) {
             return error_not_leader(err, daemon_leader_id(the_daemon));
         }
     }

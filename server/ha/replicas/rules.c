@@ -3,10 +3,10 @@
 #include <stdbool.h>
 
 enum {
-    LEASE_MS_MAX = 60000, /* a longer one would only keep others waiting after a change of leader */
+    LEASE_MS_MAX = 60000, /* a longer lease would only delay a failover after a leader change */
     LEASE_MS_MIN = 1000,
-    KILL_MS = 2000,  /* to find and kill, on a busy host */
-    DRIFT_PART = 20, /* one clock may be faster than another by this part of the time */
+    KILL_MS = 2000,  /* to find and kill the containers on a busy host */
+    DRIFT_PART = 20, /* one clock may be up to 1/20 faster than another */
 };
 
 int64_t lease_margin(int64_t length_ms)

@@ -1,6 +1,6 @@
-/* Creates replicas. The instance's member takes a hidden snapshot. Each member that is to have a replica fetches it as a
- * difference to its former replica, together with the instance's snapshots that it lacks. One write per member replaces
- * the former replica. A repeated run discards what the earlier one has fetched. Thread: an operation's. */
+/* Creates replicas. The instance's member takes a hidden snapshot. Each member that is to have a replica fetches it as
+ * a difference to its former replica, together with the instance's snapshots that it lacks. One write per member
+ * replaces the former replica. A repeated run discards what the earlier one has fetched. Thread: an operation's. */
 #include "replicas.h"
 
 #include "server/cluster/members.h"
@@ -21,9 +21,9 @@ struct sending {
     struct placement_query place;
     struct instance *instance;
     InstanceSpec *spec;
-    struct snapshot *snapshots; /* the user's */
+    struct snapshot *snapshots; /* those that users see */
     size_t snapshot_count;
-    struct replica *replicas; /* that are there */
+    struct replica *replicas; /* the existing ones */
     size_t replica_count;
     size_t wanted;
     uint64_t targets[REPLICAS_MAX];
@@ -47,7 +47,7 @@ size_t replicas_wanted(const struct instance *instance)
     return text != NULL && parse_i64(text, 0, REPLICAS_MAX, &wanted) == 0 ? (size_t)wanted : 0;
 }
 
-/* ---- what there is, and where it goes ---- */
+/* ---- the state and the targets ---- */
 
 static void choose_targets(struct sending *in)
 {
@@ -96,7 +96,7 @@ static int read_state(struct sql *sql, void *ud, struct error *err)
 
 /* ---- the source ---- */
 
-/* From now on its member runs it by a lease only, which others may wait for. */
+/* From now on, the instance's member runs it only under a lease, whose end a failover can wait for. */
 static int require_lease(const struct sending *in, struct error *err)
 {
     const struct rpc_options options = {.timeout_ms = GUARD_MS};
@@ -123,7 +123,7 @@ static int write_forget(struct sql *sql, void *ud, struct buf *result, struct er
 static int write_source(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct sending *in = ud;
-    return write_forget(sql, ud, result, err) == STATUS_OK /* of an earlier run */
+    return write_forget(sql, ud, result, err) == STATUS_OK /* discards the volumes of an earlier run */
                ? copy_add(sql, instance_owner(in->instance), VOLUME_SNAPSHOT, in->instance->member, in->source,
                           op_uuid(in->op), err)
                : (int)err->code;
@@ -135,7 +135,7 @@ static int write_step(struct sending *in, const char *step, db_write_fn fn, stru
     return op_write(in->op, arena_printf(op_arena(in->op), "%s-%s", step, in->source), fn, in, NULL, err);
 }
 
-/* Whoever held the instance may have given it another root. */
+/* The former holder of the lock may have given the instance another root. */
 static int read_root(struct sql *sql, void *ud, struct error *err)
 {
     struct sending *in = ud;
@@ -163,7 +163,8 @@ static int snapshot_locked(struct sending *in, struct error *err)
     request.volume = root_volume(in->spec, arena);
     request.snapshot = snapshot_volume(in->source, in->spec, arena);
     in->taken_ns = time_unix_ns();
-    for (size_t i = 0; i < in->replica_count; i++) { /* clocks may have been set back: the newest is known by this */
+    /* the time identifies the newest replica, even if clocks were set back */
+    for (size_t i = 0; i < in->replica_count; i++) {
         in->taken_ns = in->replicas[i].taken_ns >= in->taken_ns ? in->replicas[i].taken_ns + 1 : in->taken_ns;
     }
     return agent_call_leading(the_daemon, in->instance->member, "SnapshotVolume", &request.base, &answer, arena,
@@ -299,18 +300,19 @@ static int send_to(struct sending *in, uint64_t member, struct error *err)
     return transfer_write(&to.transfer, "arrived", write_arrived, &to, err);
 }
 
-/* ---- all of them ---- */
+/* ---- all members ---- */
 
 static int write_surplus_dropped(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct sending *in = ud;
     int status = write_forget(sql, ud, result, err);
-    for (size_t i = 0; i < in->replica_count && status == STATUS_OK; i++) { /* on members that are to have none */
+    /* drops those on members that are no longer targets */
+    for (size_t i = 0; i < in->replica_count && status == STATUS_OK; i++) {
         bool stays = false;
         for (size_t k = 0; k < in->target_count; k++) {
             stays = stays || in->targets[k] == in->replicas[i].member;
         }
-        const bool own = in->replicas[i].member == in->instance->member; /* where it has moved to */
+        const bool own = in->replicas[i].member == in->instance->member; /* the instance has moved there */
         status = stays || (in->target_count < in->wanted && !own)
                      ? status
                      : replicas_drop(sql, &(struct replica_filter){.id = in->replicas[i].id}, err);
@@ -329,7 +331,7 @@ static void update_warning(const struct sending *in, const struct error *failure
         .message =
             failure->code != STATUS_OK
                 ? arena_printf(arena, "Instance \"%s\": %s", instance->name, failure->text)
-                : arena_printf(arena, "Instance \"%s\" has replicas on %zu of %zu members: no other one may take it",
+                : arena_printf(arena, "Instance \"%s\" has replicas on %zu of %zu members: no other member is suitable",
                                instance->name, in->target_count, in->wanted)};
     if (failure->code != STATUS_OK || in->target_count < in->wanted) {
         log_warn("replicas.missing", "text=\"%s\"", warning.message);
@@ -353,7 +355,7 @@ static int send_all(struct sending *in, struct error *err)
     }
     if (transfer_will_resume(&first)) {
         *err = first;
-        return (int)first.code; /* the next run begins anew */
+        return (int)first.code; /* the next run starts again */
     }
     int status = first.code == STATUS_OK ? write_step(in, "sent", write_surplus_dropped, err)
                                          : write_step(in, "not-sent", write_forget, err);
@@ -377,7 +379,7 @@ static int replicate_run(struct op *op, struct error *err)
     }
     const char *url =
         instance_url(op_arena(op), "instances", project_or_default(in.request->project), in.request->instance);
-    if (name_lock(lock_kind, url, err) != STATUS_OK) { /* the schedule's and a user's: one after the other */
+    if (name_lock(lock_kind, url, err) != STATUS_OK) { /* scheduled and requested runs take turns */
         return (int)err->code;
     }
     uuid_new(in.source);
@@ -430,7 +432,9 @@ int update_instance_replicas(struct rpc_call *call, const Covey__V1__InstanceRep
     struct replication_request in = {
         .request = request, .project = project_or_default(request->project), .arena = rpc_arena(call)};
     int checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_request, &in, NULL, err);
-    checks = checks == STATUS_OK ? instance_reachable(in.instance, err) : checks;
+    if (checks == STATUS_OK) {
+        checks = instance_reachable(in.instance, err);
+    }
     const struct op_spec op = {.kind = &replicate_kind,
                                .project = in.project,
                                .member = in.instance != NULL ? in.instance->member : 0,

@@ -1,19 +1,19 @@
-/* covey.v1.Replicas and its counterpart between members: what is bound where. */
+/* Binds covey.v1.Replicas and its internal counterpart, and lists the replicas of an instance. */
 #include "takeover.h"
 
 #include "server/cluster/noun.h"
 #include "server/core/base/timestamp.h"
 
-struct question {
+struct replica_list {
     const Covey__V1__InstanceReplicasRequest *request;
     struct arena *arena;
     struct replica *replicas;
     size_t count;
 };
 
-static int look(struct sql *sql, void *ud, struct error *err)
+static int read_replicas(struct sql *sql, void *ud, struct error *err)
 {
-    struct question *in = ud;
+    struct replica_list *in = ud;
     struct instance *instance = NULL;
     if (instance_load(sql, in->request->project, in->request->instance, in->arena, &instance, err) != STATUS_OK) {
         return (int)err->code;
@@ -25,10 +25,10 @@ static int look(struct sql *sql, void *ud, struct error *err)
 static int list_instance_replicas(struct rpc_call *call, const Covey__V1__InstanceReplicasRequest *request,
                                   Covey__V1__ListInstanceReplicasResponse **response, struct error *err, void *ud)
 {
-    struct question in = {.request = request, .arena = rpc_arena(call)};
+    struct replica_list in = {.request = request, .arena = rpc_arena(call)};
     Covey__V1__ListInstanceReplicasResponse *answer = arena_alloc(in.arena, sizeof *answer);
     covey__v1__list_instance_replicas_response__init(answer);
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, look, &in, NULL, err) != STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_replicas, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     answer->replicas = arena_alloc(in.arena, (in.count + 1) * sizeof(void *));

@@ -1,5 +1,6 @@
-/* What a dead member has in pools that all members see: nothing of it is lost, so others take it as it is. In a takeover, after the end of the member's last
- * lease: first the pools hear that the member is gone, which lets others break its locks and keeps what it has mapped from writing; then rows change. */
+/* Failover for a dead member's instances and volumes in shared pools. No data is lost, so other members take them as
+ * they are. After the member's last lease has ended, the pools are closed to it: others may then break its locks, and
+ * it can no longer write. Only then do the rows change. */
 #include "takeover.h"
 
 #include "server/cluster/members.h"
@@ -10,7 +11,8 @@
 
 enum { SHUT_OUT_MS = 60000 };
 
-/* Ends a query on `instances i`; ?1 is the member, ?2 whether it is gone for good: else what an evacuation has left there stays. */
+/* The condition on `instances i` for instances in shared pools. ?1 is the member, and ?2 whether it is gone for good.
+ * If it is not, instances that an evacuation has left there stay. */
 #define SHARED                                                                                                         \
     " i.node_id = ?1 AND i.phase = 0 AND EXISTS (SELECT 1 FROM storage_pools o WHERE o.id = i.storage_pool_id"         \
     " AND o." POOL_REMOTE ") AND (?2 OR NOT EXISTS (SELECT 1 FROM instances_config c WHERE c.instance_id = i.id"       \
@@ -76,7 +78,7 @@ static int read_shared(struct sql *sql, void *ud, struct error *err)
     return sql_done(s, err);
 }
 
-static int shut_out(const struct taking *in, struct error *err)
+static int close_pools(const struct taking *in, struct error *err)
 {
     const char *member = arena_printf(in->arena, "%llu", (unsigned long long)in->member);
     int status = STATUS_OK;
@@ -89,7 +91,7 @@ static int shut_out(const struct taking *in, struct error *err)
     return status;
 }
 
-/* Custom volumes, and what is to be removed: this member sees them as well as any other. */
+/* The leader adopts the custom volumes and those that are to be removed. It can reach them as well as any member. */
 static int write_adopted(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     static const char *const steps[] = {
@@ -105,10 +107,10 @@ static int write_adopted(struct sql *sql, void *ud, struct buf *result, struct e
     return status;
 }
 
-static int bar(struct taking *in, struct error *err)
+static int fence_pools(struct taking *in, struct error *err)
 {
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_shared, in, NULL, err) != STATUS_OK || in->pool_count == 0 ||
-        shut_out(in, err) != STATUS_OK) {
+        close_pools(in, err) != STATUS_OK) {
         return (int)err->code;
     }
     return daemon_write(the_daemon, NULL, write_adopted, in, NULL, NULL, NULL, err);
@@ -116,7 +118,7 @@ static int bar(struct taking *in, struct error *err)
 
 int shared_fence(uint64_t member, struct arena *arena, struct error *err)
 {
-    return bar(&(struct taking){.arena = arena, .member = member}, err);
+    return fence_pools(&(struct taking){.arena = arena, .member = member}, err);
 }
 
 static int write_all_kept(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -129,13 +131,14 @@ static int write_all_kept(struct sql *sql, void *ud, struct buf *result, struct 
 int shared_take_blocked(uint64_t member, struct arena *arena, struct error *err)
 {
     struct taking in = {.arena = arena, .member = member, .gone = true};
-    return bar(&in, err) == STATUS_OK ? daemon_write(the_daemon, NULL, write_all_kept, &in, NULL, NULL, NULL, err)
-                                      : (int)err->code;
+    return fence_pools(&in, err) == STATUS_OK
+               ? daemon_write(the_daemon, NULL, write_all_kept, &in, NULL, NULL, NULL, err)
+               : (int)err->code;
 }
 
 /* ---- instances ---- */
 
-/* No member may take it by the rules, but it must not go with its member. */
+/* No member is suitable, but the instance must not be deleted with its member. */
 static int write_kept(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     if (sql_exec(sql, err, "UPDATE instances SET node_id = ?2 WHERE id = ?1", "ii", *(const int64_t *)ud,
@@ -145,7 +148,7 @@ static int write_kept(struct sql *sql, void *ud, struct buf *result, struct erro
     return instance_nics_hook(sql, NIC_MOVE, *(const int64_t *)ud, err);
 }
 
-static int take_held(const struct taking *in, struct held *held, struct error *err)
+static int take_locked(const struct taking *in, struct held *held, struct error *err)
 {
     struct transfer *transfer = in->transfer;
     const char *blocking = NULL;
@@ -154,7 +157,7 @@ static int take_held(const struct taking *in, struct held *held, struct error *e
         const enum evacuation_way way =
             evacuation_decide("", false, &held->instance->expanded, transfer->remote_pools, &blocking);
         if (held_mark_home(transfer, held, err) != STATUS_OK || way != EVACUATION_MIGRATE) {
-            return (int)err->code; /* as an evacuation leaves it */
+            return (int)err->code; /* it stays, as it would in an evacuation */
         }
     }
     int status = held_move_away(transfer, held, NULL, 0, &moved, err);
@@ -174,7 +177,7 @@ static int take_one(const struct taking *in, const struct instance_name *name, s
     struct held held;
     int status = held_take(in->transfer, name, &held, err);
     if (status == STATUS_OK && held.instance->member == in->transfer->member) {
-        status = take_held(in, &held, err);
+        status = take_locked(in, &held, err);
     }
     held_release(&held);
     return status == STATUS_NOT_FOUND ? STATUS_OK : status; /* deleted meanwhile */
@@ -185,7 +188,7 @@ int shared_take(struct transfer *transfer, bool gone, bool instances, struct err
     struct taking in = {
         .transfer = transfer, .arena = op_arena(transfer->op), .member = transfer->member, .gone = gone};
     struct error first = ERROR_INIT;
-    if (bar(&in, err) != STATUS_OK) {
+    if (fence_pools(&in, err) != STATUS_OK) {
         return (int)err->code;
     }
     crash_point("takeover:shut_out");

@@ -1,6 +1,6 @@
-/* A dead member's replicated instances go on elsewhere. The operation's birth keeps the member from getting a lease; when
- * its last one is over, each instance becomes its newest replica by one write (change_over.c) and is started if it ran.
- * Whatever step a leader dies at, the next one goes on: what was changed over and does not run is started then. */
+/* Failover. The row of the operation keeps the dead member from getting a lease. Once its last lease has ended, one
+ * write per instance switches it to its newest replica (change_over.c), and it is started if it was running. If the
+ * leader dies, the next one starts the instances that were switched but are not running. */
 #include "takeover.h"
 
 #include "server/cluster/members.h"
@@ -17,9 +17,9 @@
 #define NS_PER_S INT64_C(1000000000)
 
 enum {
-    PLACES_MAX = 8,            /* that are tried for an instance that does not start */
+    PLACES_MAX = 8,            /* members that are tried for an instance that fails to start */
     TAKEN_MS = 30 * 60 * 1000, /* for all instances of a member that is being removed */
-    ANSWER_MS = 2000,          /* of that member, if it lives */
+    ANSWER_MS = 2000,          /* for a response of that member, if it is alive */
 };
 
 /* ---- one instance ---- */
@@ -46,8 +46,8 @@ void takeover_tell(const struct change_over *over, const struct instance *now, c
     instance_event("instance-updated", now, requestor, NULL);
 }
 
-/* Where its replica was, else on other members, with the same files: one may have a network that another one lacks. It stays
- * where it was tried last. */
+/* Starts the instance where its replica was. If that fails, it is moved to other members, which may have a network that
+ * this one lacks. It stays on the last member that was tried. */
 int takeover_start(struct transfer *transfer, struct held *held, struct error *err)
 {
     uint64_t tried[PLACES_MAX];
@@ -64,7 +64,7 @@ int takeover_start(struct transfer *transfer, struct held *held, struct error *e
             return (int)why.code;
         }
         if (!moved) {
-            return status; /* the reason why it does not run counts */
+            return status; /* report why it failed to start */
         }
         *err = (struct error)ERROR_INIT;
         status = held_start(transfer, held, err);
@@ -72,7 +72,7 @@ int takeover_start(struct transfer *transfer, struct held *held, struct error *e
     return status;
 }
 
-/* One that does not start anywhere does not keep the others where they are. */
+/* An instance that starts nowhere does not hold up the others. */
 static int start_moved(struct transfer *transfer, struct held *held, struct error *err)
 {
     const int status = takeover_start(transfer, held, err);
@@ -96,7 +96,7 @@ static int take_one(struct transfer *transfer, const struct instance_name *name,
         over.instance = held.id;
         online_members(&over.online, over.arena);
         uuid_new(id);
-        snprintf(step, sizeof step, "take-%s", id); /* each run does its own */
+        snprintf(step, sizeof step, "take-%s", id); /* every run performs the step again */
         status = op_write(transfer->op, step, change_over_write, &over, NULL, err);
     }
     if (status == STATUS_OK && over.done) {
@@ -106,7 +106,7 @@ static int take_one(struct transfer *transfer, const struct instance_name *name,
             held.spec->operation = (char *)op_uuid(transfer->op);
             instance_names_follow(held.id);
             takeover_tell(&over, held.instance, op_requestor(transfer->op));
-            status = held_rests(&held) ? takeover_start(transfer, &held, err) : STATUS_OK; /* if it ran there */
+            status = held_rests(&held) ? takeover_start(transfer, &held, err) : STATUS_OK; /* only if it was running */
         }
     }
     held_release(&held);
@@ -181,8 +181,8 @@ static const struct op_kind takeover_kind = {
 
 /* ---- the decision ---- */
 
-/* Its lease must be one that ends, and there must be something to take. */
-static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
+/* The member's lease must be limited, and it must have something to take over. */
+static int check_takeover(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     const Covey__Internal__V1__TakeOverRequest *request = ud;
     int64_t due = 0, shared = 0, longest_ms = 0;
@@ -211,12 +211,12 @@ int take_over(struct rpc_call *call, const Covey__Internal__V1__TakeOverRequest 
         return error_set(err, STATUS_FAILED_PRECONDITION, "Another member leads since this member was watched");
     }
     if (request->gone ? attach_member_ready(request->member) : member_online(the_daemon, request->member)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "The member came back in the last moment");
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The member has come back online");
     }
     const struct op_spec spec = {.kind = &takeover_kind,
                                  .member = request->member,
                                  .request = &request->base,
-                                 .prepare = prepare,
+                                 .prepare = check_takeover,
                                  .ud = (void *)(uintptr_t)request};
     return op_create(call, &spec, response, err);
 }
@@ -245,7 +245,7 @@ static int set_fence(struct op *op, uint64_t member, struct error *err)
 static int fence_for_move(struct op *op, uint64_t member, struct error *err)
 {
     if (member_online(the_daemon, member)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "The member came back in the last moment");
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The member has come back online");
     }
     if (set_fence(op, member, err) != STATUS_OK || lease_await_end(member, false, err) != STATUS_OK ||
         shared_fence(member, op_arena(op), err) != STATUS_OK) {
@@ -258,7 +258,7 @@ static int fence_for_move(struct op *op, uint64_t member, struct error *err)
 
 struct left {
     uint64_t member;
-    int64_t count, shared, pools; /* pools: that all members see */
+    int64_t count, shared, pools; /* `pools` counts shared pools */
 };
 
 static int count_left(struct sql *sql, void *ud, struct error *err)
@@ -279,8 +279,8 @@ static int count_left(struct sql *sql, void *ud, struct error *err)
                : (int)err->code;
 }
 
-/* Its stream alone says so for a moment after its death. */
-static bool answers(uint64_t member, struct arena *arena)
+/* For a moment after a member's death, its Attach stream still looks alive. */
+static bool member_answers(uint64_t member, struct arena *arena)
 {
     Covey__Internal__V1__ListInstancesRequest request = COVEY__INTERNAL__V1__LIST_INSTANCES_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
@@ -296,10 +296,10 @@ int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct e
     Covey__Internal__V1__TakeOverRequest request = COVEY__INTERNAL__V1__TAKE_OVER_REQUEST__INIT;
     if (!force || daemon_read(daemon, DB_LINEARIZABLE, count_left, &left, NULL, err) != STATUS_OK ||
         left.count + left.shared + left.pools == 0) {
-        return (int)err->code; /* without force a member goes only when it has no instances */
+        return (int)err->code; /* without force, only a member without instances can be removed */
     }
     arena_init(&arena);
-    if (answers(member, &arena)) { /* one that is there goes with what it has */
+    if (member_answers(member, &arena)) { /* a live member is removed together with its instances */
         arena_clear(&arena);
         return left.shared == 0 || remote_volumes_hand_on(member, err) != STATUS_OK ||
                        daemon_read(daemon, DB_LINEARIZABLE, count_left, &left, NULL, err) != STATUS_OK ||
@@ -314,8 +314,9 @@ int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct e
     request.term = daemon_term(daemon);
     request.member = member;
     request.gone = true;
-    request.only_bar = left.count + left.shared == 0; /* others remove what it was still to remove there */
-    if (daemon_phase() == DAEMON_BLOCKED) {           /* no operation runs, and this removal may be what ends that */
+    request.only_bar = left.count + left.shared == 0; /* others adopt the volumes that it still had to remove */
+    /* no operation runs, and this removal may be what unblocks the cluster */
+    if (daemon_phase() == DAEMON_BLOCKED) {
         takeover_blocked(&request, &arena, &why);
     } else {
         const struct self_request asked = {

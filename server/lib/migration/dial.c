@@ -1,5 +1,6 @@
-/* The WebSocket client: TLS to a server that is known by its certificate, an HTTP upgrade, then a thread that reads what
- * comes. The connection is for whoever has its lock; waits for the socket happen without it. */
+/* The WebSocket client. It connects with TLS to a server that is identified by its certificate, upgrades the HTTP
+ * connection, and starts a reading thread. The lock protects the connection, and is not held while waiting for the
+ * socket. */
 #include "stream.h"
 
 #include "proto/core/cert.h"
@@ -23,26 +24,26 @@
 
 enum {
     DIAL_MS = 5000,       /* for each step of the connection to one address */
-    FULL_MS = 120 * 1000, /* the other side takes something in this time */
+    FULL_MS = 120 * 1000, /* the other side must accept some data within this time */
     HEAD_BYTES_MAX = 16 << 10,
     NONCE_BYTES = 16,
     NAME_BYTES_MAX = 256,
 };
 
 struct dialled {
-    atomic_int refs; /* the carrier, the reading thread */
+    atomic_int refs; /* held by the carrier and the reading thread */
     struct migration_stream *stream;
-    int fd, wake[2];      /* a pipe: the reader looks again */
-    pthread_mutex_t lock; /* all below */
+    int fd, wake[2];      /* `wake` is a pipe that wakes the reading thread */
+    pthread_mutex_t lock; /* protects the fields below */
     SSL_CTX *context;
     SSL *ssl;
     wslay_event_context_ptr wslay;
     bool paused, closed;
     uint8_t opcode;     /* of the message that is coming in */
-    bool control_frame; /* it may stand between the frames of a message */
+    bool control_frame; /* a control frame may arrive between the frames of a message */
 };
 
-struct place {
+struct url_parts {
     char host[NAME_BYTES_MAX], port[8];
     const char *path;
 };
@@ -73,7 +74,7 @@ static void dialled_unref(struct dialled *in)
 /* ---- the connection ---- */
 
 /* https://HOST:PORT/PATH, HOST perhaps in brackets. */
-static int read_url(const char *url, struct place *out, struct error *err)
+static int read_url(const char *url, struct url_parts *out, struct error *err)
 {
     static const char scheme[] = "https://";
     const char *host = str_prefix(url, scheme) ? url + sizeof scheme - 1 : "", *path = strchr(host, '/');
@@ -100,7 +101,7 @@ static bool wait_for(int fd, short events, int64_t until_ms)
     return left > 0 && poll(&one, 1, (int)left) > 0;
 }
 
-static int open_socket(const struct place *place, struct error *err)
+static int open_socket(const struct url_parts *place, struct error *err)
 {
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *list = NULL;
     int fd = -1, failed = getaddrinfo(place->host, place->port, &hints, &list);
@@ -136,7 +137,7 @@ static int open_socket(const struct place *place, struct error *err)
     return fd;
 }
 
-/* A server that is gone is noticed by the kernel: LXD's answers no pings while it sends. */
+/* TCP keepalive detects a dead server, because LXD answers no pings while it sends. */
 static void keep_alive(int fd)
 {
     const int on = 1, idle_s = 30, every_s = 10, tries = 6;
@@ -149,8 +150,8 @@ static void keep_alive(int fd)
     }
 }
 
-/* Whether the call is to be repeated once the socket is ready. */
-static bool again(struct dialled *in, int result, int64_t until_ms)
+/* Waits for the socket, and returns whether the TLS call should be repeated. */
+static bool wait_to_retry(struct dialled *in, int result, int64_t until_ms)
 {
     int why = SSL_get_error(in->ssl, result);
     return (why == SSL_ERROR_WANT_READ && wait_for(in->fd, POLLIN, until_ms)) ||
@@ -168,7 +169,7 @@ static int check_certificate(const struct dialled *in, const char *wanted, struc
                    : error_set(err, STATUS_UNAVAILABLE, "The other server's certificate is not known");
     }
     if (cert_fingerprint(wanted, expected, err) != STATUS_OK) {
-        return err->code;
+        return (int)err->code;
     }
     X509 *own = SSL_get1_peer_certificate(in->ssl);
     const bool read = own != NULL && X509_digest(own, EVP_sha256(), hash, &len) == 1 && 2UL * len < sizeof found;
@@ -181,7 +182,7 @@ static int check_certificate(const struct dialled *in, const char *wanted, struc
                : error_set(err, STATUS_UNAVAILABLE, "The other server has another certificate than the request says");
 }
 
-static int begin_tls(struct dialled *in, const struct place *place, const char *certificate, struct error *err)
+static int begin_tls(struct dialled *in, const struct url_parts *place, const char *certificate, struct error *err)
 {
     const int64_t until = time_mono_ms() + DIAL_MS;
     in->context = SSL_CTX_new(TLS_client_method());
@@ -197,7 +198,7 @@ static int begin_tls(struct dialled *in, const struct place *place, const char *
     int done;
     do {
         done = SSL_connect(in->ssl);
-    } while (done <= 0 && again(in, done, until));
+    } while (done <= 0 && wait_to_retry(in, done, until));
     return done > 0 ? check_certificate(in, certificate, err)
                     : error_set(err, STATUS_UNAVAILABLE, "%s port %s does not speak TLS", place->host, place->port);
 }
@@ -209,14 +210,14 @@ static int send_head(struct dialled *in, const struct buf *head, int64_t until_m
     for (size_t done = 0; done < head->len;) {
         int n = SSL_write(in->ssl, head->data + done, (int)(head->len - done));
         done += n > 0 ? (size_t)n : 0;
-        if (n <= 0 && !again(in, n, until_ms)) {
+        if (n <= 0 && !wait_to_retry(in, n, until_ms)) {
             return error_set(err, STATUS_UNAVAILABLE, "The other server takes no request");
         }
     }
     return STATUS_OK;
 }
 
-/* Byte by byte: what follows the head is of the WebSocket. */
+/* Reads byte by byte, because what follows the head belongs to the WebSocket. */
 static int read_head(struct dialled *in, char head[HEAD_BYTES_MAX], int64_t until_ms, struct error *err)
 {
     size_t len = 0;
@@ -224,7 +225,7 @@ static int read_head(struct dialled *in, char head[HEAD_BYTES_MAX], int64_t unti
     while (len < HEAD_BYTES_MAX - 1 && (len < 4 || memcmp(head + len - 4, "\r\n\r\n", 4) != 0)) {
         int n = SSL_read(in->ssl, head + len, 1);
         len += n > 0 ? 1 : 0;
-        if (n <= 0 && !again(in, n, until_ms)) {
+        if (n <= 0 && !wait_to_retry(in, n, until_ms)) {
             return error_set(err, STATUS_UNAVAILABLE, "The other server gives no answer");
         }
     }
@@ -232,7 +233,7 @@ static int read_head(struct dialled *in, char head[HEAD_BYTES_MAX], int64_t unti
     return STATUS_OK;
 }
 
-static int upgrade(struct dialled *in, const struct place *place, const char *secret, struct error *err)
+static int upgrade(struct dialled *in, const struct url_parts *place, const char *secret, struct error *err)
 {
     const int64_t until = time_mono_ms() + DIAL_MS;
     uint8_t nonce[NONCE_BYTES];
@@ -247,7 +248,9 @@ static int upgrade(struct dialled *in, const struct place *place, const char *se
     buf_base64(&request, nonce, sizeof nonce);
     buf_puts(&request, "\r\n\r\n");
     int status = send_head(in, &request, until, err);
-    status = status == STATUS_OK ? read_head(in, head, until, err) : status;
+    if (status == STATUS_OK) {
+        status = read_head(in, head, until, err);
+    }
     if (status == STATUS_OK && !str_prefix(head, "HTTP/1.1 101")) {
         status = error_set(err, STATUS_UNAVAILABLE, "The other server refuses the stream: %.*s",
                            (int)strcspn(head, "\r\n"), head);
@@ -322,15 +325,15 @@ static void on_message(wslay_event_context_ptr context, const struct wslay_event
 
 /* ---- the thread ---- */
 
-static void look(struct dialled *in)
+static void wake_reader(struct dialled *in)
 {
     if (write(in->wake[1], "", 1) < 0 && errno != EAGAIN) {
         log_debug("migration.wake", "errno=%d", errno);
     }
 }
 
-/* False: the connection is over. With the lock held. */
-static bool serve(const struct dialled *in)
+/* Returns false once the connection has ended. The lock is held. */
+static bool run_wslay(const struct dialled *in)
 {
     if (in->closed || wslay_event_recv(in->wslay) != 0) {
         return false;
@@ -344,7 +347,7 @@ static void *read_main(void *ud)
     for (bool more = true; more;) {
         char bytes[64];
         pthread_mutex_lock(&in->lock);
-        more = serve(in);
+        more = run_wslay(in);
         struct pollfd fds[2] = {{.fd = in->paused ? -1 : in->fd, .events = POLLIN},
                                 {.fd = in->wake[0], .events = POLLIN}};
         pthread_mutex_unlock(&in->lock);
@@ -382,7 +385,7 @@ static void carrier_resume(void *ud)
     pthread_mutex_lock(&in->lock);
     in->paused = false;
     pthread_mutex_unlock(&in->lock);
-    look(in);
+    wake_reader(in);
 }
 
 static void carrier_close(void *ud)
@@ -396,7 +399,7 @@ static void carrier_close(void *ud)
     in->closed = true;
     shutdown(in->fd, SHUT_WR);
     pthread_mutex_unlock(&in->lock);
-    look(in);
+    wake_reader(in);
     dialled_unref(in);
 }
 
@@ -410,9 +413,9 @@ int migration_dial(struct migration_stream *stream, const char *url, const char 
                                                            .on_frame_recv_chunk_callback = on_chunk,
                                                            .on_msg_recv_callback = on_message};
     static const struct migration_carrier carrier = {carrier_send, carrier_resume, carrier_close};
-    struct place place = {0};
+    struct url_parts place = {0};
     if (read_url(url, &place, err) != STATUS_OK || place.path == NULL) {
-        return err->code;
+        return (int)err->code;
     }
     struct dialled *in = xcalloc(1, sizeof *in);
     atomic_init(&in->refs, 1);
@@ -421,9 +424,11 @@ int migration_dial(struct migration_stream *stream, const char *url, const char 
     in->stream = migration_stream_ref(stream);
     in->fd = open_socket(&place, err);
     int status = in->fd < 0 ? (int)err->code : begin_tls(in, &place, certificate, err);
-    status = status == STATUS_OK ? upgrade(in, &place, secret, err) : status;
+    if (status == STATUS_OK) {
+        status = upgrade(in, &place, secret, err);
+    }
     if (status == STATUS_OK && pipe2(in->wake, O_CLOEXEC | O_NONBLOCK) < 0) {
-        status = error_errno(err, errno, "Failed to make a pipe");
+        status = error_errno(err, errno, "Failed to create a pipe");
     }
     if (status != STATUS_OK) {
         dialled_unref(in);
@@ -440,7 +445,7 @@ int migration_dial(struct migration_stream *stream, const char *url, const char 
         return error_set(err, STATUS_CANCELLED, "The migration was cancelled");
     }
     pthread_t thread;
-    atomic_fetch_add(&in->refs, 1); /* the thread's */
+    atomic_fetch_add(&in->refs, 1); /* the thread's reference */
     if (pthread_create(&thread, NULL, read_main, in) != 0) {
         migration_stream_lost(stream);
         dialled_unref(in);

@@ -10,7 +10,7 @@ enum { ANSWER_WELL = 200 };
 typedef Covey__Internal__V1__VolumeSettings VolumeSettings;
 typedef Covey__Internal__V1__MigrationSnapshot Snapshot;
 
-/* ---- a text: one run of the stream ---- */
+/* ---- a JSON text is one run of the stream ---- */
 
 static int send_text(struct migration_stream *fs, json_t *text, struct error *err)
 {
@@ -21,7 +21,10 @@ static int send_text(struct migration_stream *fs, json_t *text, struct error *er
     }
     int status = migration_stream_write(fs, data, strlen(data), err);
     free(data);
-    return status == STATUS_OK ? migration_stream_write(fs, NULL, 0, err) : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return migration_stream_write(fs, NULL, 0, err);
 }
 
 static int receive_text(struct migration_stream *fs, json_t **out, struct error *err)
@@ -48,7 +51,7 @@ static int receive_text(struct migration_stream *fs, json_t **out, struct error 
 
 /* ---- settings ---- */
 
-static json_t *describe(const char *name, const VolumeSettings *settings, const json_t *inner)
+static json_t *describe_volume(const char *name, const VolumeSettings *settings, const json_t *inner)
 {
     json_t *config = json_object();
     for (size_t i = 0; settings != NULL && i < settings->n_config; i++) {
@@ -93,9 +96,9 @@ int migration_index_send(struct migration_stream *fs, const VolumeSettings *sett
 {
     json_t *list = json_array(), *answer = NULL;
     for (size_t i = 0; i < count; i++) {
-        json_array_append_new(list, describe(snapshots[i]->name, snapshots[i]->settings, inner));
+        json_array_append_new(list, describe_volume(snapshots[i]->name, snapshots[i]->settings, inner));
     }
-    json_t *volumes = json_pack("{s:o, s:o}", "Volume", describe("", settings, inner), "VolumeSnapshots", list);
+    json_t *volumes = json_pack("{s:o, s:o}", "Volume", describe_volume("", settings, inner), "VolumeSnapshots", list);
     if (send_text(fs, json_pack("{s:o}", "config", volumes), err) != STATUS_OK ||
         receive_text(fs, &answer, err) != STATUS_OK) {
         return (int)err->code;

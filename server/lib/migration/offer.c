@@ -1,4 +1,4 @@
-/* Messages of LXD's migration protocol (covey/internal/v1/lxd_migration.proto) from and to our own. */
+/* Converts the messages of LXD's migration protocol (covey/internal/v1/lxd_migration.proto) to and from covey's. */
 #include "offer.h"
 
 #include "covey/internal/v1/lxd_migration.pb-c.h"
@@ -205,7 +205,7 @@ int migration_offer_receive(struct migration_stream *control, struct arena *aren
     const Header *header =
         (const Header *)receive_message(control, &covey__internal__v1__lxd__header__descriptor, arena, err);
     if (header == NULL) {
-        return err->code;
+        return (int)err->code;
     }
     if (header->_form_case == LXD(HEADER___FORM__NOT_SET) || header->n_snapshots > SNAPSHOTS_MAX ||
         header->n_snapshots != header->n_snapshot_names) {
@@ -254,5 +254,5 @@ int migration_outcome_receive(struct migration_stream *control, struct error *er
         error_set(err, STATUS_FAILED_PRECONDITION, "The other server says: %s", text_of(outcome->message));
     }
     arena_clear(&arena);
-    return err->code;
+    return (int)err->code;
 }

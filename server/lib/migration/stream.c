@@ -15,15 +15,15 @@ struct part {
 
 struct migration_stream {
     atomic_int refs;
-    pthread_mutex_t lock; /* all below */
+    pthread_mutex_t lock; /* protects the fields below */
     pthread_cond_t changed;
     struct part *parts, **tail;
     size_t bytes;
     bool paused, lost, closed;
-    const struct migration_carrier *carrier; /* NULL: not connected (any more) */
+    const struct migration_carrier *carrier; /* NULL while not connected */
     void *ud;
-    unsigned sending;  /* threads in functions of the carrier: the last one closes it */
-    struct part *read; /* the reader's */
+    unsigned sending;  /* threads inside the carrier's functions; the last one closes it */
+    struct part *read; /* the part that the reader is using */
 };
 
 struct migration_stream *migration_stream_new(void)
@@ -89,7 +89,8 @@ bool migration_stream_put(struct migration_stream *stream, const void *data, siz
     *stream->tail = part;
     stream->tail = &part->next;
     stream->bytes += len;
-    /* Until `resume`, which alone wakes the carrier: the reader may have taken something since the put that found no room. */
+    /* The stream stays paused until `resume`, which alone wakes the carrier. The reader may have taken data since the
+     * put that found the queue full. */
     stream->paused = !stream->closed && (stream->paused || stream->bytes > MIGRATION_QUEUE_BYTES_MAX);
     const bool room = !stream->paused;
     pthread_cond_broadcast(&stream->changed);
@@ -105,7 +106,7 @@ void migration_stream_lost(struct migration_stream *stream)
     pthread_mutex_unlock(&stream->lock);
 }
 
-/* ---- ours ---- */
+/* ---- the reader's and the writer's side ---- */
 
 static void wait_until(struct migration_stream *stream, int64_t until_ms)
 {
@@ -113,7 +114,7 @@ static void wait_until(struct migration_stream *stream, int64_t until_ms)
     pthread_cond_timedwait(&stream->changed, &stream->lock, &until);
 }
 
-static int broken(struct error *err)
+static int stream_error(struct error *err)
 {
     return error_set(err, STATUS_UNAVAILABLE, "The connection to the other server broke off");
 }
@@ -127,11 +128,11 @@ int migration_stream_wait(struct migration_stream *stream, int64_t until_ms, str
     const bool there = stream->carrier != NULL, over = stream->closed || stream->lost;
     pthread_mutex_unlock(&stream->lock);
     return there  ? STATUS_OK
-           : over ? broken(err)
+           : over ? stream_error(err)
                   : error_set(err, STATUS_DEADLINE_EXCEEDED, "Timed out waiting for migration connections");
 }
 
-/* Whoever leaves last ends the carrier. With the lock held, which is given up. */
+/* Releases the lock. The last thread to leave closes the carrier. */
 static void leave_locked(struct migration_stream *stream)
 {
     const struct migration_carrier *carrier = NULL;
@@ -146,7 +147,7 @@ static void leave_locked(struct migration_stream *stream)
     }
 }
 
-static int next(struct migration_stream *stream, struct error *err)
+static int await_part(struct migration_stream *stream, struct error *err)
 {
     free(stream->read);
     pthread_mutex_lock(&stream->lock);
@@ -163,21 +164,21 @@ static int next(struct migration_stream *stream, struct error *err)
     if (stream->paused && stream->bytes < MIGRATION_QUEUE_BYTES_MAX / 2 && stream->carrier != NULL) {
         const struct migration_carrier *carrier = stream->carrier;
         stream->paused = false;
-        stream->sending++; /* it is not closed meanwhile */
+        stream->sending++; /* keeps the carrier open */
         pthread_mutex_unlock(&stream->lock);
         carrier->resume(stream->ud);
         pthread_mutex_lock(&stream->lock);
         stream->sending--;
     }
     leave_locked(stream);
-    return part != NULL ? STATUS_OK : broken(err);
+    return part != NULL ? STATUS_OK : stream_error(err);
 }
 
 int migration_stream_read(struct migration_stream *stream, const uint8_t **data, size_t *len, struct error *err)
 {
     do {
-        if (next(stream, err) != STATUS_OK) {
-            return err->code;
+        if (await_part(stream, err) != STATUS_OK) {
+            return (int)err->code;
         }
     } while (stream->read->len == 0 && !stream->read->run_end);
     *data = stream->read->data;
@@ -188,8 +189,8 @@ int migration_stream_read(struct migration_stream *stream, const uint8_t **data,
 int migration_stream_read_message(struct migration_stream *stream, struct buf *out, struct error *err)
 {
     do {
-        if (next(stream, err) != STATUS_OK) {
-            return err->code;
+        if (await_part(stream, err) != STATUS_OK) {
+            return (int)err->code;
         }
         if (stream->read->run_end || out->len + stream->read->len > MIGRATION_MESSAGE_BYTES_MAX) {
             return error_set(err, STATUS_INVALID_ARGUMENT, "The other server does not speak the migration protocol");
@@ -206,7 +207,7 @@ int migration_stream_write(struct migration_stream *stream, const void *data, si
     stream->sending += carrier != NULL;
     pthread_mutex_unlock(&stream->lock);
     if (carrier == NULL) {
-        return broken(err);
+        return stream_error(err);
     }
     int status = carrier->send(stream->ud, data, len, err);
     pthread_mutex_lock(&stream->lock);

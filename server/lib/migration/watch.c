@@ -1,10 +1,10 @@
-/* See watch.h. Thread: one of its own, between begin and end. */
+/* See watch.h. The watch has its own thread between begin and end. */
 #include "watch.h"
 
 #include "offer.h"
 #include <time.h>
 
-enum { REASON_S = 2 }; /* for the reason to arrive, when `fs` broke off first */
+enum { REASON_S = 2 }; /* how long to wait for the reason if `fs` fails first */
 
 static void *watch_main(void *ud)
 {

@@ -1,4 +1,4 @@
-/* What LXD calls backup.yaml: an instance or a custom volume with its snapshots and its pool, as JSON. */
+/* Builds what LXD calls backup.yaml, as JSON: an instance or a custom volume with its snapshots and its pool. */
 #ifndef COVEY_SERVER_BACKUPS_ABOUT_H
 #define COVEY_SERVER_BACKUPS_ABOUT_H
 
@@ -6,10 +6,11 @@
 #include "server/services/volumes/volumes.h"
 #include <jansson.h>
 
-/* Inside of a transaction; the caller releases it. "container", "snapshots", "pool", "volume", "volume_snapshots". */
+/* Inside a transaction. Has the keys "container", "snapshots", "pool", "volume" and "volume_snapshots". The caller owns
+ * the result. */
 json_t *about_instance(struct sql *sql, const struct instance *instance, const Covey__Internal__V1__PoolSpec *pool,
                        const struct snapshot *snapshots, size_t count, struct arena *arena);
-/* "volume", "volume_snapshots". */
+/* Has the keys "volume" and "volume_snapshots". */
 json_t *about_volume(const struct volume *volume, const struct volume_snapshot *snapshots, size_t count,
                      struct arena *arena);
 json_t *about_pool(const Covey__Internal__V1__PoolSpec *pool);

@@ -1,5 +1,5 @@
-/* Files of backups, sent and received by the member that has them (ROUTE_HOLDER): handlers work on their own threads and may wait for the client and for the
- * disk. */
+/* Exports and uploads of backup files, on the member that has the file (ROUTE_HOLDER). The handlers have threads of
+ * their own, and may wait for the client and for the disk. */
 #include "backups.h"
 
 #include "server/agent/transfer/backup_files.h"
@@ -13,7 +13,7 @@
 
 enum { CHUNK_BYTES_MAX = 1 << 20 };
 
-/* ---- where ---- */
+/* ---- routing ---- */
 
 struct locating {
     const Covey__Internal__V1__LocateBackupRequest *request;
@@ -25,8 +25,10 @@ struct locating {
 static int read_place(struct sql *sql, void *ud, struct error *err)
 {
     struct locating *in = ud;
-    int status = backup_owner_load(sql, &in->request->base, in->arena, &in->owner, err);
-    return status == STATUS_OK ? backup_find(sql, &in->owner, in->request->name, in->arena, &in->backup, err) : status;
+    if (backup_owner_load(sql, &in->request->base, in->arena, &in->owner, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return backup_find(sql, &in->owner, in->request->name, in->arena, &in->backup, err);
 }
 
 /* On the leader. */
@@ -81,7 +83,7 @@ void backup_holder_register(void)
     holder_register("covey.v1.Backups", find_holder);
 }
 
-/* ---- out ---- */
+/* ---- export ---- */
 
 static int export_backup(struct rpc_call *call, struct error *err)
 {
@@ -97,7 +99,9 @@ static int export_backup(struct rpc_call *call, struct error *err)
     head.files = &files;
     head.n_files = 1;
     int status = rpc_send(call, &head.base, err);
-    status = status == STATUS_OK ? bytes_send(call, fd, file.size, 0, err) : status;
+    if (status == STATUS_OK) {
+        status = bytes_send(call, fd, file.size, 0, err);
+    }
     close(fd);
     return status;
 }
@@ -114,7 +118,7 @@ int export_volume_backup(struct rpc_call *call, const Covey__V1__VolumeBackupReq
     return export_backup(call, err);
 }
 
-/* ---- in ---- */
+/* ---- import ---- */
 
 static const ProtobufCBinaryData *data_of(const ProtobufCMessage *message)
 {
@@ -123,8 +127,8 @@ static const ProtobufCBinaryData *data_of(const ProtobufCMessage *message)
                : &((const Covey__V1__ImportInstanceRequest *)message)->data;
 }
 
-static int receive(struct rpc_call *call, const ProtobufCMessage *first, struct host_backup_upload *upload,
-                   struct error *err)
+static int receive_upload(struct rpc_call *call, const ProtobufCMessage *first, struct host_backup_upload *upload,
+                          struct error *err)
 {
     struct arena arena;
     int status = host_backup_write(upload, data_of(first)->data, data_of(first)->len, err);
@@ -137,20 +141,22 @@ static int receive(struct rpc_call *call, const ProtobufCMessage *first, struct 
             const ProtobufCBinaryData *data = data_of(message);
             status = data->len <= CHUNK_BYTES_MAX
                          ? host_backup_write(upload, data->data, data->len, err)
-                         : error_set(err, STATUS_INVALID_ARGUMENT, "data is more than %d bytes", CHUNK_BYTES_MAX);
+                         : error_set(err, STATUS_INVALID_ARGUMENT, "data: a message may carry at most %d bytes",
+                                     CHUNK_BYTES_MAX);
         }
         crash_point("import:half");
     }
     arena_clear(&arena);
-    if (status == STATUS_OUT_OF_RANGE && !rpc_call_cancelled(call)) { /* a broken connection is no end of the file */
+    /* a broken connection is not the end of the file */
+    if (status == STATUS_OUT_OF_RANGE && !rpc_call_cancelled(call)) {
         return STATUS_OK;
     }
-    return status == STATUS_OUT_OF_RANGE ? error_set(err, STATUS_CANCELLED, "the upload was broken off") : status;
+    return status == STATUS_OUT_OF_RANGE ? error_set(err, STATUS_CANCELLED, "The upload was interrupted") : status;
 }
 
-/* Everything is here: the leader makes something of it. */
-static int restore(struct rpc_call *call, const char *method, const ProtobufCMessage *request, const char *file,
-                   Covey__V1__Operation **response, struct error *err)
+/* The upload is complete: asks the leader to create the instance or volume. */
+static int request_restore(struct rpc_call *call, const char *method, const ProtobufCMessage *request, const char *file,
+                           Covey__V1__Operation **response, struct error *err)
 {
     Covey__Internal__V1__RestoreInstanceRequest restore = COVEY__INTERNAL__V1__RESTORE_INSTANCE_REQUEST__INIT;
     json_t *index = NULL;
@@ -159,7 +165,7 @@ static int restore(struct rpc_call *call, const char *method, const ProtobufCMes
     if (status != STATUS_OK) {
         return status;
     }
-    json_object_del(index, "header"); /* only who unpacks the file asks for its streams and its layout */
+    json_object_del(index, "header"); /* only the unpacking member needs the streams and the layout */
     json_object_del(index, "layout");
     restore.project = (char *)project_or_default(codec_get_string(request, "project"));
     restore.member = daemon_id(the_daemon);
@@ -183,13 +189,15 @@ static int import_file(struct rpc_call *call, const char *method, Covey__V1__Ope
         return (int)err->code;
     }
     int status = host_backup_begin(the_daemon->host, &upload, err);
-    status = status == STATUS_OK ? receive(call, first, &upload, err) : status;
+    if (status == STATUS_OK) {
+        status = receive_upload(call, first, &upload, err);
+    }
     host_backup_end(the_daemon->host, &upload, status == STATUS_OK);
     if (status != STATUS_OK) {
         return status;
     }
-    status = restore(call, method, first, upload.id, response, err);
-    if (status != STATUS_OK) { /* an operation that was made all the same says that it has no file */
+    status = request_restore(call, method, first, upload.id, response, err);
+    if (status != STATUS_OK) { /* if an operation was created anyway, it reports the missing file */
         host_backup_remove(the_daemon->host, upload.id);
     }
     return status;

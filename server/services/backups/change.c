@@ -7,7 +7,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-struct change {
+struct backup_change {
     const ProtobufCMessage *request;
     struct arena *arena;
     const char *name, *next;
@@ -17,19 +17,21 @@ struct change {
 
 /* ---- with the operation ---- */
 
-static int find(struct sql *sql, struct change *in, struct error *err)
+static int find_backup(struct sql *sql, struct backup_change *in, struct error *err)
 {
-    int status = backup_owner_load(sql, in->request, in->arena, &in->owner, err);
-    return status == STATUS_OK ? backup_find(sql, &in->owner, in->name, in->arena, &in->backup, err) : status;
+    if (backup_owner_load(sql, in->request, in->arena, &in->owner, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return backup_find(sql, &in->owner, in->name, in->arena, &in->backup, err);
 }
 
 static int rename_prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
-    struct change *in = ud;
-    int status = find(sql, in, err);
-    status = status == STATUS_OK
-                 ? sql_exec(sql, err, "UPDATE backups SET name = ?2 WHERE id = ?1", "is", in->backup->id, in->next)
-                 : status;
+    struct backup_change *in = ud;
+    if (find_backup(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = sql_exec(sql, err, "UPDATE backups SET name = ?2 WHERE id = ?1", "is", in->backup->id, in->next);
     return status == STATUS_ALREADY_EXISTS
                ? error_set(err, STATUS_ALREADY_EXISTS, "Backup \"%s/%s\" already exists", in->owner.name, in->next)
                : status;
@@ -37,14 +39,16 @@ static int rename_prepare(struct sql *sql, void *ud, const char *uuid, struct er
 
 static int delete_prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
-    struct change *in = ud;
-    int status = find(sql, in, err);
-    return status == STATUS_OK ? backups_drop(sql, &(struct backup_filter){.id = in->backup->id}, err) : status;
+    struct backup_change *in = ud;
+    if (find_backup(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return backups_drop(sql, &(struct backup_filter){.id = in->backup->id}, err);
 }
 
 /* ---- the operations ---- */
 
-struct reading {
+struct stored_change {
     struct op *op;
     const ProtobufCMessage *request;
     struct backup_owner owner;
@@ -52,20 +56,21 @@ struct reading {
 
 static int read_owner(struct sql *sql, void *ud, struct error *err)
 {
-    struct reading *in = ud;
+    struct stored_change *in = ud;
     return backup_owner_load(sql, in->request, op_arena(in->op), &in->owner, err);
 }
 
-static int run(struct op *op, const ProtobufCMessageDescriptor *descriptor, struct reading *out, struct error *err)
+static int load_stored(struct op *op, const ProtobufCMessageDescriptor *descriptor, struct stored_change *out,
+                       struct error *err)
 {
-    *out = (struct reading){.op = op, .request = op_request(op, descriptor, err)};
+    *out = (struct stored_change){.op = op, .request = op_request(op, descriptor, err)};
     return out->request != NULL ? daemon_read(the_daemon, DB_LINEARIZABLE, read_owner, out, NULL, err) : (int)err->code;
 }
 
-static int renamed(struct op *op, const ProtobufCMessageDescriptor *descriptor, struct error *err)
+static int finish_rename(struct op *op, const ProtobufCMessageDescriptor *descriptor, struct error *err)
 {
-    struct reading in;
-    if (run(op, descriptor, &in, err) != STATUS_OK) {
+    struct stored_change in;
+    if (load_stored(op, descriptor, &in, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (in.owner.volume != NULL) {
@@ -79,10 +84,10 @@ static int renamed(struct op *op, const ProtobufCMessageDescriptor *descriptor, 
     return STATUS_OK;
 }
 
-static int deleted(struct op *op, const ProtobufCMessageDescriptor *descriptor, struct error *err)
+static int finish_delete(struct op *op, const ProtobufCMessageDescriptor *descriptor, struct error *err)
 {
-    struct reading in;
-    if (run(op, descriptor, &in, err) != STATUS_OK) {
+    struct stored_change in;
+    if (load_stored(op, descriptor, &in, err) != STATUS_OK) {
         return (int)err->code;
     }
     copies_remove(in.owner.uuid);
@@ -92,22 +97,22 @@ static int deleted(struct op *op, const ProtobufCMessageDescriptor *descriptor, 
 
 static int rename_run(struct op *op, struct error *err)
 {
-    return renamed(op, &covey__v1__rename_instance_backup_request__descriptor, err);
+    return finish_rename(op, &covey__v1__rename_instance_backup_request__descriptor, err);
 }
 
 static int delete_run(struct op *op, struct error *err)
 {
-    return deleted(op, &covey__v1__instance_backup_request__descriptor, err);
+    return finish_delete(op, &covey__v1__instance_backup_request__descriptor, err);
 }
 
 static int rename_volume_run(struct op *op, struct error *err)
 {
-    return renamed(op, &covey__v1__rename_volume_backup_request__descriptor, err);
+    return finish_rename(op, &covey__v1__rename_volume_backup_request__descriptor, err);
 }
 
 static int delete_volume_run(struct op *op, struct error *err)
 {
-    return deleted(op, &covey__v1__volume_backup_request__descriptor, err);
+    return finish_delete(op, &covey__v1__volume_backup_request__descriptor, err);
 }
 
 /* Of an instance's backup, and of a volume's. */
@@ -128,12 +133,14 @@ static const struct op_kind delete_kinds[] = {
 
 static int read_member(struct sql *sql, void *ud, struct error *err)
 {
-    struct change *in = ud;
+    struct backup_change *in = ud;
     return backup_owner_load(sql, in->request, in->arena, &in->owner, err);
 }
 
-static int start(struct rpc_call *call, const struct op_kind *kinds, struct change *in, Covey__V1__Operation **response,
-                 int (*prepare)(struct sql *sql, void *ud, const char *uuid, struct error *err), struct error *err)
+static int start_operation(struct rpc_call *call, const struct op_kind *kinds, struct backup_change *in,
+                           Covey__V1__Operation **response,
+                           int (*prepare)(struct sql *sql, void *ud, const char *uuid, struct error *err),
+                           struct error *err)
 {
     int checks = daemon_read(the_daemon, DB_LINEARIZABLE, read_member, in, NULL, err);
     struct op_spec op = {.kind = &kinds[backup_of_volume(in->request)],
@@ -149,13 +156,15 @@ static int start(struct rpc_call *call, const struct op_kind *kinds, struct chan
 static int rename_backup(struct rpc_call *call, const ProtobufCMessage *message, Covey__V1__Operation **response,
                          struct error *err)
 {
-    struct change in = {.request = message,
-                        .arena = rpc_arena(call),
-                        .name = codec_get_string(message, "old_name"),
-                        .next = codec_get_string(message, "name")};
-    int status = in.next[0] != '\0' ? backup_name_check(in.next, err)
-                                    : error_set(err, STATUS_INVALID_ARGUMENT, "name: a backup needs one");
-    return status == STATUS_OK ? start(call, rename_kinds, &in, response, rename_prepare, err) : status;
+    struct backup_change in = {.request = message,
+                               .arena = rpc_arena(call),
+                               .name = codec_get_string(message, "old_name"),
+                               .next = codec_get_string(message, "name")};
+    if (in.next[0] != '\0' ? backup_name_check(in.next, err)
+                           : error_set(err, STATUS_INVALID_ARGUMENT, "name: a backup needs one") != STATUS_OK) {
+        return (int)err->code;
+    }
+    return start_operation(call, rename_kinds, &in, response, rename_prepare, err);
 }
 
 int rename_instance_backup(struct rpc_call *call, const Covey__V1__RenameInstanceBackupRequest *request,
@@ -173,8 +182,8 @@ int rename_volume_backup(struct rpc_call *call, const Covey__V1__RenameVolumeBac
 static int delete_backup(struct rpc_call *call, const ProtobufCMessage *message, Covey__V1__Operation **response,
                          struct error *err)
 {
-    struct change in = {.request = message, .arena = rpc_arena(call), .name = codec_get_string(message, "name")};
-    return start(call, delete_kinds, &in, response, delete_prepare, err);
+    struct backup_change in = {.request = message, .arena = rpc_arena(call), .name = codec_get_string(message, "name")};
+    return start_operation(call, delete_kinds, &in, response, delete_prepare, err);
 }
 
 int delete_instance_backup(struct rpc_call *call, const Covey__V1__InstanceBackupRequest *request,

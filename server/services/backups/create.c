@@ -1,5 +1,5 @@
-/* Making backups. The row is written with the operation; the member makes the file, and the row counts when that is there. Whoever dies meanwhile, the next
- * run asks for the same file, or the sweep removes it. */
+/* Creates backups. The row is inserted with the operation, and becomes visible once the member has written the file.
+ * After a crash, the next run requests the same file, or the sweep removes it. */
 #include "backups.h"
 
 #include "server/cluster/members.h"
@@ -12,9 +12,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { MAKE_ATTEMPTS_MAX = 3 }; /* for an instance whose volumes are replaced again and again */
+enum { MAKE_ATTEMPTS_MAX = 3 }; /* for an instance whose volumes keep being replaced */
 
-struct making {
+struct backup_request {
     const ProtobufCMessage *request;
     struct arena *arena;
     struct backup_owner owner;
@@ -25,7 +25,7 @@ struct making {
     bool without_snapshots, optimized, scheduled;
 };
 
-/* ---- with the operation ---- */
+/* ---- the transaction that creates the operation ---- */
 
 int backup_name_check(const char *name, struct error *err)
 {
@@ -38,10 +38,10 @@ int backup_name_check(const char *name, struct error *err)
                            "Invalid backup name: at most %d bytes, and not \".\" or \"..\"", BACKUP_NAME_BYTES_MAX);
 }
 
-/* The name is part of the operation from its first answer on, so it is made up before there is one. */
+/* The first response already contains the name, so it is generated before the operation exists. */
 static int read_name(struct sql *sql, void *ud, struct error *err)
 {
-    struct making *in = ud;
+    struct backup_request *in = ud;
     struct backup *list = NULL;
     size_t count = 0;
     int64_t next = 0, number = 0;
@@ -74,8 +74,8 @@ static int check_project(struct sql *sql, const char *project, struct error *err
                : STATUS_OK;
 }
 
-/* Only a driver with streams of its own has another form than files. Others make an ordinary backup, as in LXD. */
-static int choose_format(struct sql *sql, struct making *in, struct error *err)
+/* Only a driver with its own stream format can write optimized backups. Others write ordinary ones, as in LXD. */
+static int choose_format(struct sql *sql, struct backup_request *in, struct error *err)
 {
     Covey__Internal__V1__PoolSpec *pool = NULL;
     const struct volume *volume = in->owner.volume;
@@ -85,9 +85,9 @@ static int choose_format(struct sql *sql, struct making *in, struct error *err)
     return status;
 }
 
-static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
+static int insert_backup(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
-    struct making *in = ud;
+    struct backup_request *in = ud;
     int64_t count = 0;
     char file[37];
     bool known = false;
@@ -114,7 +114,8 @@ static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *er
         return (int)err->code;
     }
     if (count >= BACKUPS_MAX) {
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d backups of one instance or volume", BACKUPS_MAX);
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "An instance or volume can have at most %d backups",
+                         BACKUPS_MAX);
     }
     uuid_new(file);
     int status = sql_exec(sql, err,
@@ -131,7 +132,7 @@ static int prepare(struct sql *sql, void *ud, const char *uuid, struct error *er
 
 /* ---- the operation ---- */
 
-struct run {
+struct backup_run {
     struct op *op;
     const ProtobufCMessage *asked;
     struct arena *arena;
@@ -142,7 +143,7 @@ struct run {
     int64_t size;
 };
 
-static void add_volume(struct run *run, Covey__Internal__V1__VolumeSpec *volume, const char *prefix, bool custom)
+static void add_volume(struct backup_run *run, Covey__Internal__V1__VolumeSpec *volume, const char *prefix, bool custom)
 {
     Covey__Internal__V1__BackupVolume *one = arena_alloc(run->arena, sizeof *one);
     covey__internal__v1__backup_volume__init(one);
@@ -153,7 +154,7 @@ static void add_volume(struct run *run, Covey__Internal__V1__VolumeSpec *volume,
     run->request.volumes[run->request.n_volumes++] = one;
 }
 
-static int read_volume(struct sql *sql, struct run *run, struct error *err)
+static int read_volume(struct sql *sql, struct backup_run *run, struct error *err)
 {
     const struct volume_snapshot_filter all = {.volume = run->backup->volume, .operation = ""};
     struct volume_snapshot *snapshots = NULL;
@@ -182,7 +183,7 @@ static int read_volume(struct sql *sql, struct run *run, struct error *err)
     return status;
 }
 
-static int read_instance(struct sql *sql, struct run *run, struct error *err)
+static int read_instance(struct sql *sql, struct backup_run *run, struct error *err)
 {
     struct snapshot *snapshots = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
@@ -214,7 +215,7 @@ static int read_instance(struct sql *sql, struct run *run, struct error *err)
 
 static int read_run(struct sql *sql, void *ud, struct error *err)
 {
-    struct run *run = ud;
+    struct backup_run *run = ud;
     struct backup_filter filter = {.operation = op_uuid(run->op)};
     covey__internal__v1__make_backup_request__init(&run->request);
     int status = backups_load(sql, &filter, run->arena, &run->backup, &run->count, err);
@@ -229,7 +230,7 @@ static int read_run(struct sql *sql, void *ud, struct error *err)
 
 static int write_made(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct run *run = ud;
+    const struct backup_run *run = ud;
     int status = sql_exec(sql, err, "UPDATE backups SET operation = '', size = ?2 WHERE operation = ?1", "si",
                           op_uuid(run->op), run->size);
     return status == STATUS_OK && run->backup->scheduled
@@ -240,7 +241,7 @@ static int write_made(struct sql *sql, void *ud, struct buf *result, struct erro
 /* The file will be made where the instance is now. A failed attempt has left none. */
 static int write_member(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct run *run = ud;
+    const struct backup_run *run = ud;
     return sql_exec(sql, err,
                     "UPDATE backups SET node_id = (SELECT node_id FROM instances WHERE id = backups.instance_id)"
                     " WHERE operation = ?1",
@@ -269,7 +270,7 @@ static void size_text(int64_t bytes, char *out, size_t size)
     }
 }
 
-static void tell(struct op *op, int64_t bytes, int64_t since_ms)
+static void report_progress(struct op *op, int64_t bytes, int64_t since_ms)
 {
     char done[32], speed[32];
     int64_t ms = time_mono_ms() - since_ms;
@@ -278,7 +279,7 @@ static void tell(struct op *op, int64_t bytes, int64_t since_ms)
     op_set_metadata(op, "create_backup_progress", json_sprintf("%s (%s/s)", done, speed));
 }
 
-static int make(struct run *run, struct error *err)
+static int write_file(struct backup_run *run, struct error *err)
 {
     int64_t since = time_mono_ms();
     for (;;) {
@@ -289,9 +290,10 @@ static int make(struct run *run, struct error *err)
         if (status == STATUS_OK && op_cancelled(run->op)) {
             status = error_set(err, STATUS_CANCELLED, "The backup was cancelled");
         }
-        status = status != STATUS_OK ? status
-                                     : agent_call_leading(the_daemon, run->backup->member, "MakeBackup",
-                                                          &run->request.base, &answer, &arena, 0, err);
+        if (status == STATUS_OK) {
+            status = agent_call_leading(the_daemon, run->backup->member, "MakeBackup", &run->request.base, &answer,
+                                        &arena, 0, err);
+        }
         const Covey__Internal__V1__MakeBackupResponse *made = (const Covey__Internal__V1__MakeBackupResponse *)answer;
         bool done = status != STATUS_OK || made->done;
         run->size = status == STATUS_OK ? made->size : 0;
@@ -299,13 +301,13 @@ static int make(struct run *run, struct error *err)
         if (done) {
             return status;
         }
-        tell(run->op, run->size, since);
+        report_progress(run->op, run->size, since);
     }
 }
 
-/* A backup does not hold its instance, which may be moved, rebuilt or renamed between reading the rows and reading the
- * volumes; a new leader takes up all such operations at the same time. Waits for that to end and reads the rows again. */
-static int follow_instance(struct run *run, struct error *err)
+/* A backup does not lock its instance, which may be moved, rebuilt or renamed between reading the rows and reading the
+ * volumes. A new leader also resumes all such operations at once. This waits for them and reads the rows again. */
+static int follow_instance(struct backup_run *run, struct error *err)
 {
     const int64_t instance = run->backup->instance;
     char id[37], step[48];
@@ -322,14 +324,14 @@ static int follow_instance(struct run *run, struct error *err)
     return status != STATUS_OK || run->count > 0 ? status : error_set(err, STATUS_NOT_FOUND, "Instance not found");
 }
 
-static int make_following(struct run *run, struct error *err)
+static int write_file_following(struct backup_run *run, struct error *err)
 {
     /* A root disk that is being shrunk must not be read. */
     if (busy_with(BUSY_INSTANCE, run->backup->instance, "update") && follow_instance(run, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (unsigned attempt = 1;; attempt++) {
-        const int status = make(run, err);
+        const int status = write_file(run, err);
         if (status != STATUS_NOT_FOUND || run->backup->instance == 0 || attempt == MAKE_ATTEMPTS_MAX) {
             return status;
         }
@@ -340,16 +342,18 @@ static int make_following(struct run *run, struct error *err)
     }
 }
 
-static int create(struct op *op, const ProtobufCMessageDescriptor *descriptor, struct error *err)
+static int run_backup(struct op *op, const ProtobufCMessageDescriptor *descriptor, struct error *err)
 {
-    struct run run = {.op = op, .arena = op_arena(op), .asked = op_request(op, descriptor, err)};
+    struct backup_run run = {.op = op, .arena = op_arena(op), .asked = op_request(op, descriptor, err)};
     if (run.asked == NULL || daemon_read(the_daemon, DB_LINEARIZABLE, read_run, &run, NULL, err) != STATUS_OK ||
         run.count == 0) {
         return (int)err->code; /* without a row: done by an earlier run */
     }
-    int status = make_following(&run, err);
+    int status = write_file_following(&run, err);
     crash_point("backup:made");
-    status = status == STATUS_OK ? op_write(op, "made", write_made, &run, NULL, err) : status;
+    if (status == STATUS_OK) {
+        status = op_write(op, "made", write_made, &run, NULL, err);
+    }
     if (status == STATUS_OK) {
         backup_event("created", &run.owner, run.backup->name, op_requestor(op), NULL);
         if (run.owner.volume != NULL) {
@@ -361,7 +365,7 @@ static int create(struct op *op, const ProtobufCMessageDescriptor *descriptor, s
     } else if (status != STATUS_UNKNOWN && !err->not_leader) {
         struct error undone = ERROR_INIT;
         if (op_write(op, "undo", write_given_up, (void *)op_uuid(op), NULL, &undone) != STATUS_OK) {
-            log_warn("backup.create", "error=\"%s\"", undone.text); /* the sweep finds it without its operation */
+            log_warn("backup.create", "error=\"%s\"", undone.text); /* the sweep removes rows without an operation */
         }
         copies_remove(run.owner.uuid);
     }
@@ -370,12 +374,12 @@ static int create(struct op *op, const ProtobufCMessageDescriptor *descriptor, s
 
 static int instance_run(struct op *op, struct error *err)
 {
-    return create(op, &covey__v1__create_instance_backup_request__descriptor, err);
+    return run_backup(op, &covey__v1__create_instance_backup_request__descriptor, err);
 }
 
 static int volume_run(struct op *op, struct error *err)
 {
-    return create(op, &covey__v1__create_volume_backup_request__descriptor, err);
+    return run_backup(op, &covey__v1__create_volume_backup_request__descriptor, err);
 }
 
 /* Of an instance, and of a volume. */
@@ -390,7 +394,7 @@ static const struct op_kind kinds[] = {{.type = KIND_BACKUP_CREATE,
                                         .may_cancel = true,
                                         .run = volume_run}};
 
-static int choose_compression(struct making *in, struct error *err)
+static int choose_compression(struct backup_request *in, struct error *err)
 {
     in->compression = codec_get_string(in->request, "compression_algorithm");
     if (in->compression[0] == '\0') {
@@ -404,8 +408,8 @@ static int choose_compression(struct making *in, struct error *err)
     return compression_check(in->compression, err);
 }
 
-/* Everything that can be judged before there is an operation. */
-static int judge(struct making *in, ProtobufCMessage *stored, struct error *err)
+/* The checks that precede the operation. */
+static int check_request(struct backup_request *in, ProtobufCMessage *stored, struct error *err)
 {
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_name, in, NULL, err) != STATUS_OK ||
         choose_compression(in, err) != STATUS_OK) {
@@ -424,14 +428,14 @@ static int create_backup(struct rpc_call *call, const ProtobufCMessage *message,
     ProtobufCMessage *stored = codec_copy(message, arena);
     const bool volume = backup_of_volume(message);
     const char *name = codec_get_string(message, "name");
-    struct making in = {.request = message,
-                        .arena = arena,
-                        .now_ns = time_unix_ns(),
-                        .without_snapshots = codec_get_int(message, "instance_only") != 0 ||
-                                             codec_get_int(message, "container_only") != 0 ||
-                                             codec_get_int(message, "volume_only") != 0,
-                        .optimized = codec_get_int(message, "optimized_storage") != 0,
-                        .scheduled = codec_get_int(message, "scheduled") != 0};
+    struct backup_request in = {.request = message,
+                                .arena = arena,
+                                .now_ns = time_unix_ns(),
+                                .without_snapshots = codec_get_int(message, "instance_only") != 0 ||
+                                                     codec_get_int(message, "container_only") != 0 ||
+                                                     codec_get_int(message, "volume_only") != 0,
+                                .optimized = codec_get_int(message, "optimized_storage") != 0,
+                                .scheduled = codec_get_int(message, "scheduled") != 0};
     if (timestamp_read(expires, "expires_at", &in.expires_ns, err) != STATUS_OK ||
         backup_name_check(name, err) != STATUS_OK) {
         return (int)err->code;
@@ -439,7 +443,7 @@ static int create_backup(struct rpc_call *call, const ProtobufCMessage *message,
     unsigned tries = 0;
     int status;
     do {
-        int checks = judge(&in, stored, err);
+        int checks = check_request(&in, stored, err);
         if (name[0] != '\0') {
             snprintf(in.name, sizeof in.name, "%s", name);
         }
@@ -448,7 +452,7 @@ static int create_backup(struct rpc_call *call, const ProtobufCMessage *message,
                              .member = in.owner.member,
                              .resources_json = backup_resources(message, in.name, arena),
                              .request = stored,
-                             .prepare = prepare,
+                             .prepare = insert_backup,
                              .ud = &in};
         in.name_taken = false;
         status = op_create_checked(call, &op, checks, response, err);

@@ -1,4 +1,4 @@
-/* What a backup says of itself: what LXD 5.0 writes and reads there. */
+/* Builds the index of a backup, in the format that LXD 5.0 writes and reads. */
 #include "about.h"
 #include "backups.h"
 
@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* The ids of the host that the files have: in the archive they are the instance's own. */
+/* The UID/GID map of the files on disk. In the archive, they have the IDs that the instance sees. */
 #define DISK_IDS "volatile.last_state.idmap"
 
 static json_t *as_json(const ProtobufCMessage *message)
@@ -20,8 +20,8 @@ static json_t *as_json(const ProtobufCMessage *message)
     return out;
 }
 
-/* An instance, or a snapshot of one. */
-static json_t *describe(const ProtobufCMessage *message)
+/* `message` is an instance or a snapshot of one. */
+static json_t *describe_instance(const ProtobufCMessage *message)
 {
     json_t *out = as_json(message);
     json_object_set_new(json_object_get(out, "config"), DISK_IDS, json_string("[]"));
@@ -29,7 +29,7 @@ static json_t *describe(const ProtobufCMessage *message)
     return out;
 }
 
-/* `snapshot`: NULL for the instance's own. */
+/* `snapshot` is NULL for the root volume. */
 static json_t *describe_volume(struct sql *sql, const struct instance *instance, const char *snapshot,
                                struct arena *arena)
 {
@@ -37,7 +37,7 @@ static json_t *describe_volume(struct sql *sql, const struct instance *instance,
     const char *description = "";
     json_t *config = json_object();
     if (volume_settings_read(sql, instance->id, snapshot, arena, &set, &description, ERROR_IGNORED) != STATUS_OK) {
-        set.count = 0; /* the transaction fails with the next question */
+        set.count = 0; /* the next query fails the transaction */
     }
     for (size_t i = 0; i < set.count; i++) {
         json_object_set_new(config, set.items[i].key, json_string(set.items[i].value));
@@ -57,10 +57,10 @@ json_t *about_pool(const Covey__Internal__V1__PoolSpec *pool)
                      "description", "", "status", "Created", "config", config, "used_by", "locations", "none");
 }
 
-/* Takes `config`. */
-static int finish(const char *type, const char *name, const struct backup *backup,
-                  const Covey__Internal__V1__PoolSpec *pool, json_t *names, json_t *config, struct arena *arena,
-                  const char **out, struct error *err)
+/* Takes ownership of `names` and `config`. */
+static int serialize_index(const char *type, const char *name, const struct backup *backup,
+                           const Covey__Internal__V1__PoolSpec *pool, json_t *names, json_t *config,
+                           struct arena *arena, const char **out, struct error *err)
 {
     json_t *index = json_pack("{s:s, s:s, s:s, s:s, s:b, s:b, s:o, s:o}", "name", name, "backend", pool->driver, "pool",
                               pool->name, "type", type, "optimized", backup->optimized, "optimized_header",
@@ -69,7 +69,7 @@ static int finish(const char *type, const char *name, const struct backup *backu
     *out = text != NULL ? arena_strdup(arena, text) : NULL;
     json_decref(index);
     free(text);
-    return *out != NULL ? STATUS_OK : error_set(err, STATUS_INTERNAL, "Failed to describe what is in the backup");
+    return *out != NULL ? STATUS_OK : error_set(err, STATUS_INTERNAL, "Failed to encode the backup's index");
 }
 
 static json_t *describe_volume_snapshot(const struct volume *volume, const struct volume_snapshot *snapshot,
@@ -109,8 +109,8 @@ int backup_volume_index(struct sql *sql, const struct volume *volume, const stru
     for (size_t i = 0; i < count; i++) {
         json_array_append_new(names, json_string(snapshots[i].name));
     }
-    return finish("custom", volume->name, backup, pool, names, about_volume(volume, snapshots, count, arena), arena,
-                  out, err);
+    return serialize_index("custom", volume->name, backup, pool, names, about_volume(volume, snapshots, count, arena),
+                           arena, out, err);
 }
 
 json_t *about_instance(struct sql *sql, const struct instance *instance, const Covey__Internal__V1__PoolSpec *pool,
@@ -118,10 +118,10 @@ json_t *about_instance(struct sql *sql, const struct instance *instance, const C
 {
     json_t *were = json_array(), *volumes = json_array();
     for (size_t i = 0; i < count; i++) {
-        json_array_append_new(were, describe(&snapshot_show(&snapshots[i], arena)->base));
+        json_array_append_new(were, describe_instance(&snapshot_show(&snapshots[i], arena)->base));
         json_array_append_new(volumes, describe_volume(sql, instance, snapshots[i].name, arena));
     }
-    return json_pack("{s:o, s:o, s:o, s:o, s:o}", "container", describe(&instance_show(instance, arena)->base),
+    return json_pack("{s:o, s:o, s:o, s:o, s:o}", "container", describe_instance(&instance_show(instance, arena)->base),
                      "snapshots", were, "pool", about_pool(pool), "volume", describe_volume(sql, instance, NULL, arena),
                      "volume_snapshots", volumes);
 }
@@ -131,15 +131,16 @@ int backup_index(struct sql *sql, const struct instance *instance, const struct 
                  struct error *err)
 {
     Covey__Internal__V1__PoolSpec *pool = NULL;
-    int status = instance_pool(sql, instance, arena, &pool, err);
-    if (status != STATUS_OK || pool == NULL) {
-        return status != STATUS_OK ? status
-                                   : error_set(err, STATUS_FAILED_PRECONDITION, "The instance has no root disk");
+    if (instance_pool(sql, instance, arena, &pool, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (pool == NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The instance has no root disk");
     }
     json_t *names = json_array();
     for (size_t i = 0; i < count; i++) {
         json_array_append_new(names, json_string(snapshots[i].name));
     }
-    return finish("container", instance->name, backup, pool, names,
-                  about_instance(sql, instance, pool, snapshots, count, arena), arena, out, err);
+    return serialize_index("container", instance->name, backup, pool, names,
+                           about_instance(sql, instance, pool, snapshots, count, arena), arena, out, err);
 }

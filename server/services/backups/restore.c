@@ -1,4 +1,5 @@
-/* On the leader: an instance of an uploaded backup. What the backup says is anybody's text: it is read as a request for a new instance, and judged like one. */
+/* On the leader: creates an instance from an uploaded backup. The index is untrusted, so it is converted into a request
+ * for a new instance and admitted like one. */
 #include "backups.h"
 
 #include "server/core/base/project.h"
@@ -13,7 +14,7 @@ typedef Covey__Internal__V1__RestoreInstanceRequest Request;
 struct restoring {
     const Request *request;
     struct arena *arena;
-    const char *pool, *backend; /* that the backup names */
+    const char *pool, *backend; /* as the backup names them */
     bool optimized;
     struct backup_source from;
 };
@@ -24,7 +25,7 @@ const char *backup_text(const json_t *object, const char *key)
     return text != NULL ? text : "";
 }
 
-/* What this API has as numbers is a text there, and nothing that a new instance takes from its backup. */
+/* The index has these numeric fields as strings. A new instance needs none of them. */
 static ProtobufCMessage *read_message(const ProtobufCMessageDescriptor *descriptor, json_t *object, struct arena *arena,
                                       struct error *err)
 {
@@ -92,7 +93,7 @@ static int read_pool(struct sql *sql, void *ud, struct error *err)
 
 /* ---- the instance ---- */
 
-/* Devices of a snapshot are what a restoration of it will bring back. */
+/* A restore of the snapshot brings back its devices, so its root disk must name the new pool too. */
 static void move_root(Covey__V1__InstanceSnapshot *snapshot, const char *pool, struct arena *arena)
 {
     struct device_set own = {0}, expanded = {0};
@@ -112,7 +113,7 @@ static void move_root(Covey__V1__InstanceSnapshot *snapshot, const char *pool, s
                        &snapshot->n_expanded_devices, arena);
 }
 
-/* The archive has the snapshots that the index lists; the configuration may know more. */
+/* The archive contains only the snapshots that the index lists. The configuration may name more. */
 static bool is_listed(const json_t *index, const char *name)
 {
     const json_t *one;
@@ -132,7 +133,7 @@ static int read_snapshots(struct restoring *in, const json_t *index, struct erro
     size_t i;
     if (json_array_size(json_object_get(config, "snapshots")) > SNAPSHOTS_MAX ||
         json_array_size(json_object_get(index, "snapshots")) > SNAPSHOTS_MAX) {
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d snapshots of an instance", SNAPSHOTS_MAX);
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "An instance can have at most %d snapshots", SNAPSHOTS_MAX);
     }
     in->from.snapshots =
         arena_alloc(in->arena, (json_array_size(json_object_get(config, "snapshots")) + 1) * sizeof(void *));
@@ -152,7 +153,7 @@ static int read_snapshots(struct restoring *in, const json_t *index, struct erro
     return STATUS_OK;
 }
 
-/* What users set on the volumes; the rest of their configuration is the pool's business. */
+/* Reads the description and the user.* keys of a volume. Its other keys belong to the pool. */
 static void read_volume(struct restoring *in, const json_t *volume, const char *snapshot)
 {
     json_t *value;
@@ -228,7 +229,7 @@ static int restore_from_index(struct rpc_call *call, struct restoring *in, json_
     create.ephemeral = was->ephemeral;
     create.config = settings_to_map(&config, &covey__v1__create_instance_request__config_entry__descriptor,
                                     &create.n_config, in->arena);
-    create.devices = (void *)was->devices; /* entries of all such maps are alike */
+    create.devices = (void *)was->devices; /* the entries of all device maps have the same layout */
     create.n_devices = was->n_devices;
     create.profiles = &profiles;
     create.source = &source;

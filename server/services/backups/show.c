@@ -1,4 +1,4 @@
-/* What callers see of backups, and what requests are about. */
+/* Lists and shows backups, and finds the instance or volume that a request names. */
 #include "backups.h"
 
 #include "server/cluster/members.h"
@@ -80,7 +80,7 @@ static char *url_of(const struct backup_owner *owner, const char *name, struct a
     return volume_url(&place, "custom", arena);
 }
 
-/* Clients take the last part of the first URL of "backups" for the name that was made up. */
+/* Clients read a generated name from the last segment of the first URL in "backups". */
 char *backup_resources(const ProtobufCMessage *request, const char *name, struct arena *arena)
 {
     const char *project = project_or_default(codec_get_string(request, "project"));
@@ -117,7 +117,7 @@ void backup_event(const char *action, const struct backup_owner *owner, const ch
     arena_clear(&arena);
 }
 
-static Covey__V1__Backup *show(const struct backup *backup, struct arena *arena)
+static Covey__V1__Backup *backup_show(const struct backup *backup, struct arena *arena)
 {
     Covey__V1__Backup *out = arena_alloc(arena, sizeof *out);
     covey__v1__backup__init(out);
@@ -168,7 +168,7 @@ static int list_backups(struct rpc_call *call, const ProtobufCMessage *message,
     out->backups = arena_alloc(in.arena, (in.count + 1) * sizeof(void *));
     for (size_t i = 0; i < in.count; i++) {
         if (codec_get_int(message, "recursion") != 0) {
-            out->backups[out->n_backups++] = show(&in.list[i], in.arena);
+            out->backups[out->n_backups++] = backup_show(&in.list[i], in.arena);
         } else {
             out->urls[out->n_urls++] = url_of(&in.owner, in.list[i].name, in.arena);
         }
@@ -192,10 +192,10 @@ int list_volume_backups(struct rpc_call *call, const Covey__V1__ListVolumeBackup
 static int read_one(struct sql *sql, void *ud, struct error *err)
 {
     struct lookup *in = ud;
-    int status = backup_owner_load(sql, in->request, in->arena, &in->owner, err);
-    return status == STATUS_OK
-               ? backup_find(sql, &in->owner, codec_get_string(in->request, "name"), in->arena, &in->list, err)
-               : status;
+    if (backup_owner_load(sql, in->request, in->arena, &in->owner, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return backup_find(sql, &in->owner, codec_get_string(in->request, "name"), in->arena, &in->list, err);
 }
 
 static int get_backup(struct rpc_call *call, const ProtobufCMessage *message, Covey__V1__Backup **response,
@@ -204,7 +204,7 @@ static int get_backup(struct rpc_call *call, const ProtobufCMessage *message, Co
     struct lookup in = {.request = message, .arena = rpc_arena(call)};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_one, &in, NULL, err);
     if (status == STATUS_OK) {
-        *response = show(in.list, in.arena);
+        *response = backup_show(in.list, in.arena);
     }
     return status;
 }

@@ -20,7 +20,7 @@ struct check {
     bool enters_project;               /* it is new, or comes from another project */
     struct restrictions rules;
     struct restricted_subject subject;
-    const struct spec *accepted; /* what the newer rules let pass */
+    const struct spec *accepted; /* values that the newer rules accept because they were stored before */
 };
 
 /* ---- sizes and counts ---- */
@@ -77,7 +77,7 @@ static int check_device_set(const struct check *check, struct error *err)
     return STATUS_OK;
 }
 
-/* The networks and volumes that devices name. Volumes belong to a project and lie on a member. */
+/* Checks the networks and volumes that devices name. A volume belongs to a project and is stored on a member. */
 static int check_references(struct sql *sql, const struct check *check, struct error *err)
 {
     const struct admission *admission = check->admission;
@@ -127,7 +127,7 @@ static int check_restrictions(const struct check *check, struct error *err)
 {
     const struct admission *admission = check->admission;
     const struct spec *next = &admission->next->expanded;
-    /* What one project has put up with is not accepted in another. */
+    /* Values that one project has tolerated are not accepted in another. */
     const struct spec *accepted = admission->now != NULL && check->enters_project ? &no_settings : check->accepted;
     if (restricted_check(&check->subject, check->enters_project ? NULL : check->expanded, next, err) != STATUS_OK ||
         restricted_check_new(&check->subject, &check->rules, accepted, next, err) != STATUS_OK) {
@@ -177,7 +177,7 @@ int admission_check(struct sql *sql, const struct admission *admission, struct a
     const struct settings requested = next->own.config;
     struct check check;
     if (admission->snapshots > SNAPSHOTS_MAX) {
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d snapshots of an instance", SNAPSHOTS_MAX);
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "An instance can have at most %d snapshots", SNAPSHOTS_MAX);
     }
     if (check_begin(sql, admission, arena, &check, err) != STATUS_OK ||
         compose_settings(sql, &check, err) != STATUS_OK) {
@@ -250,13 +250,14 @@ static int check_profile_user(struct sql *sql, const struct instance *now, struc
     return check_restrictions(&check, err);
 }
 
-/* What a lost member held of an instance counts from its first start on. */
+/* The copy that a lost member held of an instance counts only once it has been started. */
 static bool counts_for_quota(const struct instance *instance)
 {
     return instance->phase != PHASE_DELETING && settings_get(&instance->own.config, QUOTA_LEFT) == NULL;
 }
 
-/* The instances of each project claim together. One that is not counted claims alone: it releases nothing. */
+/* The instances of a project are checked together. An uncounted instance is checked alone, because it releases nothing.
+ */
 static int check_user_quotas(struct sql *sql, const struct instance *before, const struct instance *after, size_t count,
                              struct arena *arena, struct error *err)
 {
@@ -295,7 +296,7 @@ static int check_profile_users(struct sql *sql, const struct profile_admission *
     if (profile->id == 0 ||
         (devices_same(&now->devices, &next->devices) && !sets_other_rule_keys(&now->config, &next->config) &&
          !sets_other_rule_keys(&next->config, &now->config))) {
-        return STATUS_OK; /* there may be thousands */
+        return STATUS_OK; /* skip loading the instances, of which there may be thousands */
     }
     const struct instance_filter stored = {.profile = profile->id};
     const struct instance_filter changed = {.profile = profile->id, .profile_as = next};
@@ -357,22 +358,21 @@ static int check_new_rules(const struct restricted_subject *subject, const struc
 static int check_project_profiles(struct sql *sql, const char *project, const struct restrictions *former,
                                   const struct restrictions *rules, struct arena *arena, struct error *err)
 {
-    int status = STATUS_OK;
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT profiles.id, profiles.name FROM profiles JOIN projects ON projects.id = "
                                    "project_id WHERE projects.name = ?1",
                                    "s", project);
-    while (status == STATUS_OK && sql_next(s)) {
+    while (sql_next(s)) {
         const struct restricted_subject subject = {
             .name = sql_text(s, 1), .project = project, .profile = true, .rules = rules};
         struct spec spec = {0};
         if (spec_load(sql, "profile", sql_int(s, 0), &spec, arena, err) != STATUS_OK ||
             check_new_rules(&subject, former, &spec, err) != STATUS_OK) {
-            status = (int)err->code;
+            sql_done(s, ERROR_IGNORED);
+            return (int)err->code;
         }
     }
-    const int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
-    return status == STATUS_OK ? done : status;
+    return sql_done(s, err);
 }
 
 int admission_check_project(struct sql *sql, const char *project, const struct settings *before,

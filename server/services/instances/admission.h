@@ -1,10 +1,11 @@
-/* The one check that every new or changed instance passes, whichever request causes it: create, copy, import, migration,
- * update, move, refresh, snapshot restore, rebuild, evacuation, cluster restore, rebalancing, and changes of profiles and
- * projects. The order is: sizes and counts, validity, the project's restrictions, protected volatile.* keys, quotas.
+/* The one check that every new or changed instance passes, whichever request causes it: create, copy, import,
+ * migration, update, move, refresh, snapshot restore, rebuild, evacuation, cluster restore, rebalancing, and changes of
+ * profiles and projects. The order is: sizes and counts, validity, the project's restrictions, protected volatile.*
+ * keys, quotas.
  *
  * Only what changes is checked, so that values stored by earlier versions never block other changes. Admission writes
- * nothing. Callers run it in a read transaction before they ask a host to do anything, and again in the transaction that
- * stores the change. On the leader. */
+ * nothing. Callers run it on the leader, in a read transaction before they ask a host to do anything, and again in the
+ * transaction that stores the change. */
 #ifndef COVEY_SERVER_INSTANCES_ADMISSION_H
 #define COVEY_SERVER_INSTANCES_ADMISSION_H
 
@@ -27,7 +28,7 @@ struct admission {
     /* A copy may have the fixed addresses of its original; it is refused when it starts. */
     bool is_copy;
     bool root_may_move; /* to another pool */
-    size_t snapshots;   /* that arrive with the change */
+    size_t snapshots;   /* how many arrive with the change */
     bool from_backup;
     /* Expanded values that were stored before: in a backup, a snapshot, or the source of a copy; NULL: none. For an
      * administrator, rules that released versions did not have do not apply to them, and a warning is raised instead.

@@ -57,7 +57,7 @@ static int check_instance(struct sql *sql, const struct instance *instance, stru
     return quota_check_instance_limits(sql, instance->project_id, instance->name, &instance->expanded, err);
 }
 
-/* The keys that stand in for keys of the server, such as compression settings; sizes of disks; the totals. */
+/* Checks the keys that override server keys (such as compression settings), the sizes of disks, and the totals. */
 static int check_project(struct sql *sql, int64_t project, struct error *err)
 {
     int status = STATUS_OK;

@@ -1,5 +1,6 @@
-/* Warnings about stored values of instances, profiles and projects that admission would refuse today. The values stay in
- * effect; the warning of an object names the first one, and is resolved when none is left. On the leader. */
+/* Warnings about stored values of instances, profiles, projects and custom volumes that admission would refuse today.
+ * The values stay in effect. The warning of an object names the first one, and is resolved when none is left. On the
+ * leader. */
 #ifndef COVEY_SERVER_INSTANCES_ADMISSION_AUDIT_H
 #define COVEY_SERVER_INSTANCES_ADMISSION_AUDIT_H
 

@@ -1,4 +1,4 @@
-/* Asking hosts about configurations; see apply.h. */
+/* See apply.h. */
 #include "apply.h"
 
 #include "rules.h"
@@ -13,11 +13,11 @@
 
 enum {
     APPLY_BATCH = 200,         /* instances in one request */
-    APPLY_CALL_MS = 60 * 1000, /* for them */
-    MISSED_MAX = 256,          /* members that were away at a sweep */
+    APPLY_CALL_MS = 60 * 1000, /* for one such request */
+    MISSED_MAX = 256,          /* members that were unreachable during a sweep */
 };
 
-/* ---- which part of a configuration hosts look at ---- */
+/* ---- the part of a configuration that hosts read ---- */
 
 static bool host_key(const char *key)
 {
@@ -52,8 +52,8 @@ bool apply_needed(const struct spec *before, const struct spec *after)
     return keys_differ(&before->config, &after->config) || keys_differ(&after->config, &before->config);
 }
 
-/* Only that part: texts for cloud-init would make a request about many instances too long. Devices are judged when they come: a source that has gone since
- * must not stand in the way of other changes. */
+/* Includes only that part, because cloud-init texts would make a request for many instances too long. Only new and
+ * changed devices are included: a source that has disappeared since must not block other changes. */
 static Covey__Internal__V1__InstanceSpec *host_spec(const struct instance *instance, const struct device_set *known,
                                                     const struct spec *expanded, struct arena *arena)
 {
@@ -84,20 +84,20 @@ static Covey__Internal__V1__InstanceSpec *host_spec(const struct instance *insta
     return spec;
 }
 
-/* A host changes the size of a root disk, and judges volumes and TPMs, with their pools at hand. */
-struct sized {
+/* A host needs the pools to resize a root disk and to validate volumes and TPMs. */
+struct pool_user {
     const struct instance *instance;
     const struct device_set *devices;
     Covey__Internal__V1__InstanceSpec *spec;
 };
-struct sized_list {
+struct pool_user_list {
     struct arena *arena;
-    struct sized *items;
+    struct pool_user *items;
     size_t count;
 };
 
-static void note_size(struct sized_list *list, const struct instance *instance, const struct spec *expanded,
-                      Covey__Internal__V1__InstanceSpec *spec)
+static void note_pool_user(struct pool_user_list *list, const struct instance *instance, const struct spec *expanded,
+                           Covey__Internal__V1__InstanceSpec *spec)
 {
     bool wanted = false;
     for (size_t i = 0; i < spec->n_devices; i++) {
@@ -107,25 +107,25 @@ static void note_size(struct sized_list *list, const struct instance *instance, 
     }
     if (wanted) {
         list->items = arena_grow(list->arena, list->items, list->count, sizeof *list->items);
-        list->items[list->count++] = (struct sized){instance, &expanded->devices, spec};
+        list->items[list->count++] = (struct pool_user){instance, &expanded->devices, spec};
     }
 }
 
 static int read_pools(struct sql *sql, void *ud, struct error *err)
 {
-    struct sized_list *list = ud;
+    struct pool_user_list *list = ud;
     for (size_t i = 0; i < list->count; i++) {
-        const struct sized *one = &list->items[i];
+        const struct pool_user *one = &list->items[i];
         if (instance_pool(sql, one->instance, list->arena, &one->spec->pool, err) != STATUS_OK ||
             volumes_of_devices(sql, one->instance->project_id, one->instance->member, one->devices, list->arena,
                                &one->spec->volumes, &one->spec->n_volumes, err) != STATUS_OK) {
-            return err->code;
+            return (int)err->code;
         }
     }
     return STATUS_OK;
 }
 
-static int load_pools(struct sized_list *list, struct error *err)
+static int load_pools(struct pool_user_list *list, struct error *err)
 {
     return list->count > 0 ? daemon_read(the_daemon, DB_LINEARIZABLE, read_pools, list, NULL, err) : STATUS_OK;
 }
@@ -158,7 +158,7 @@ static int read_backup_running(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
-/* With the instance held, which keeps moves and copies away. Backups do not hold it while they read its root. */
+/* The instance is locked, which excludes moves and copies. Backups read its root without that lock. */
 static int check_shrink(const struct instance *instance, const struct spec *next, struct error *err)
 {
     if (root_size(next) >= root_size(&instance->expanded)) {
@@ -167,21 +167,22 @@ static int check_shrink(const struct instance *instance, const struct spec *next
     return daemon_read(the_daemon, DB_LINEARIZABLE, read_backup_running, (void *)instance, NULL, err);
 }
 
-/* ---- asking ---- */
+/* ---- calls to the hosts ---- */
 
-/* What members that are away have missed is for the sweep. */
-static bool away(int status)
+/* The sweep later applies what an unreachable member has missed. */
+static bool is_unreachable(int status)
 {
     return status == STATUS_UNAVAILABLE || status == STATUS_DEADLINE_EXCEEDED;
 }
 
-/* With running_only, all are asked about even when some fail; the error is the first one, or that the member is away. */
-static int ask(uint64_t member, Covey__Internal__V1__InstanceSpec **specs, size_t count, bool running_only,
-               ProtobufCMessage **last, struct arena *arena, struct error *err)
+/* With running_only, a failure does not stop the remaining batches. Returns the first error, unless the member is
+ * unreachable. */
+static int apply_on_member(uint64_t member, Covey__Internal__V1__InstanceSpec **specs, size_t count, bool running_only,
+                           ProtobufCMessage **last, struct arena *arena, struct error *err)
 {
     ProtobufCMessage *answer = NULL;
     int result = STATUS_OK;
-    for (size_t done = 0; done < count && (result == STATUS_OK || (running_only && !away(result)));
+    for (size_t done = 0; done < count && (result == STATUS_OK || (running_only && !is_unreachable(result)));
          done += APPLY_BATCH) {
         struct error one = ERROR_INIT;
         Covey__Internal__V1__ApplyInstancesRequest request = COVEY__INTERNAL__V1__APPLY_INSTANCES_REQUEST__INIT;
@@ -190,7 +191,7 @@ static int ask(uint64_t member, Covey__Internal__V1__InstanceSpec **specs, size_
         request.running_only = running_only;
         int status =
             agent_call(the_daemon, member, "ApplyInstances", &request.base, &answer, arena, APPLY_CALL_MS, &one);
-        if (status != STATUS_OK && (result == STATUS_OK || away(status))) {
+        if (status != STATUS_OK && (result == STATUS_OK || is_unreachable(status))) {
             *err = one;
             result = status;
         }
@@ -206,13 +207,13 @@ int apply_instance(const struct instance *instance, const struct spec *expanded,
 {
     ProtobufCMessage *answer = NULL;
     Covey__Internal__V1__InstanceSpec *spec = host_spec(instance, &instance->expanded.devices, expanded, arena);
-    struct sized_list sized = {.arena = arena};
-    note_size(&sized, instance, expanded, spec);
+    struct pool_user_list sized = {.arena = arena};
+    note_pool_user(&sized, instance, expanded, spec);
     if (check_shrink(instance, expanded, err) != STATUS_OK || load_pools(&sized, err) != STATUS_OK) {
-        return err->code;
+        return (int)err->code;
     }
-    int status = ask(instance->member, &spec, 1, false, &answer, arena, err);
-    if (status == STATUS_UNIMPLEMENTED) { /* a member of an older version judges at the next start */
+    int status = apply_on_member(instance->member, &spec, 1, false, &answer, arena, err);
+    if (status == STATUS_UNIMPLEMENTED) { /* a member of an older version validates at the next start */
         status = code_alive(instance_live_status(instance, spec, arena)) && apply_needed(&instance->expanded, expanded)
                      ? error_set(err, STATUS_FAILED_PRECONDITION,
                                  "Limits of running instances can be changed when member \"%s\" is upgraded",
@@ -228,7 +229,7 @@ int apply_instance(const struct instance *instance, const struct spec *expanded,
 
 bool apply_follows(const struct spec *before, const struct spec *after)
 {
-    static const char priority[] = "limits.network.priority"; /* a matter of its interfaces */
+    static const char priority[] = "limits.network.priority"; /* it applies to the interfaces */
     return !devices_same(&before->devices, &after->devices) ||
            !str_eq(settings_get(&before->config, priority), settings_get(&after->config, priority));
 }
@@ -264,20 +265,21 @@ struct member_work {
     struct error err;
 };
 
-struct round {
+struct apply_round {
     struct arena arena;
     struct member_work *members;
     size_t count;
     bool running_only;
-    const struct device_set *known; /* devices that need no judgement; NULL: none does */
+    const struct device_set *known; /* devices that need no validation; NULL: none needs it */
 };
 
-static void ask_member(void *ud, size_t index, struct arena *arena)
+static void apply_for_member(void *ud, size_t index, struct arena *arena)
 {
-    struct round *round = ud;
+    struct apply_round *round = ud;
     struct member_work *work = &round->members[index];
     work->err = (struct error)ERROR_INIT;
-    work->status = ask(work->member, work->specs, work->count, round->running_only, NULL, arena, &work->err);
+    work->status =
+        apply_on_member(work->member, work->specs, work->count, round->running_only, NULL, arena, &work->err);
 }
 
 static int by_member(const void *a, const void *b)
@@ -286,23 +288,23 @@ static int by_member(const void *a, const void *b)
     return x->member < y->member ? -1 : x->member > y->member;
 }
 
-static bool wanted(const struct round *round, const struct instance *instance)
+static bool is_concerned(const struct apply_round *round, const struct instance *instance)
 {
     return instance->phase == PHASE_CREATED &&
            (!round->running_only ||
             instance_status(the_daemon, instance->member, instance->project, instance->name, NULL) != CODE_STOPPED);
 }
 
-static int group(struct round *round, struct instance *list, size_t count, struct error *err)
+static int group_by_member(struct apply_round *round, struct instance *list, size_t count, struct error *err)
 {
-    struct sized_list sized = {.arena = &round->arena};
+    struct pool_user_list sized = {.arena = &round->arena};
     Covey__Internal__V1__InstanceSpec **specs = arena_alloc(&round->arena, (count + 1) * sizeof(void *));
     round->members = arena_alloc(&round->arena, (count + 1) * sizeof *round->members);
     if (count > 0) {
         qsort(list, count, sizeof *list, by_member);
     }
     for (size_t i = 0; i < count; i++) {
-        if (!wanted(round, &list[i])) {
+        if (!is_concerned(round, &list[i])) {
             continue;
         }
         if (round->count == 0 || round->members[round->count - 1].member != list[i].member) {
@@ -310,12 +312,12 @@ static int group(struct round *round, struct instance *list, size_t count, struc
         }
         round->members[round->count - 1].count++;
         *specs = host_spec(&list[i], round->known, &list[i].expanded, &round->arena);
-        note_size(&sized, &list[i], &list[i].expanded, *specs++);
+        note_pool_user(&sized, &list[i], &list[i].expanded, *specs++);
     }
     return load_pools(&sized, err);
 }
 
-struct users {
+struct instance_list {
     struct instance_filter filter;
     struct arena *arena;
     struct instance *list;
@@ -324,12 +326,12 @@ struct users {
 
 static int read_users(struct sql *sql, void *ud, struct error *err)
 {
-    struct users *users = ud;
+    struct instance_list *users = ud;
     return instances_load(sql, &users->filter, true, users->arena, &users->list, &users->count, err);
 }
 
 struct resized {
-    struct users before, after; /* in the same order */
+    struct instance_list before, after; /* in the same order */
 };
 
 static int read_resized(struct sql *sql, void *ud, struct error *err)
@@ -338,7 +340,7 @@ static int read_resized(struct sql *sql, void *ud, struct error *err)
     return read_users(sql, &users->before, err) == STATUS_OK ? read_users(sql, &users->after, err) : (int)err->code;
 }
 
-static int hold_resized(int64_t profile, const struct spec *next, struct held_instances *held, struct arena *arena,
+static int lock_resized(int64_t profile, const struct spec *next, struct held_instances *held, struct arena *arena,
                         struct error *err)
 {
     struct resized users = {.before = {.filter = {.profile = profile}, .arena = arena},
@@ -375,19 +377,19 @@ void apply_release(struct held_instances *held)
 int apply_profile(int64_t profile, const struct spec *now, const struct spec *next, struct held_instances *held,
                   struct error *err)
 {
-    struct round round = {.known = &now->devices};
+    struct apply_round round = {.known = &now->devices};
     arena_init(&round.arena);
-    struct users users = {.filter = {.profile = profile, .profile_as = next}, .arena = &round.arena};
+    struct instance_list users = {.filter = {.profile = profile, .profile_as = next}, .arena = &round.arena};
     int status =
-        devices_same(&now->devices, &next->devices) ? STATUS_OK : hold_resized(profile, next, held, &round.arena, err);
+        devices_same(&now->devices, &next->devices) ? STATUS_OK : lock_resized(profile, next, held, &round.arena, err);
     if (status == STATUS_OK) {
         status = daemon_read(the_daemon, DB_LINEARIZABLE, read_users, &users, NULL, err);
     }
-    if (status == STATUS_OK && (status = group(&round, users.list, users.count, err)) == STATUS_OK) {
-        members_each(round.count, ask_member, &round);
+    if (status == STATUS_OK && (status = group_by_member(&round, users.list, users.count, err)) == STATUS_OK) {
+        members_each(round.count, apply_for_member, &round);
     }
     for (size_t i = 0; i < round.count && status == STATUS_OK; i++) {
-        if (round.members[i].status != STATUS_OK && !away(round.members[i].status)) {
+        if (round.members[i].status != STATUS_OK && !is_unreachable(round.members[i].status)) {
             *err = round.members[i].err;
             status = round.members[i].status;
         }
@@ -405,11 +407,11 @@ void apply_later(void)
     atomic_fetch_add(&changes, 1);
 }
 
-/* Of the last sweep; it has one thread. */
+/* The state of the last sweep. Only the sweep's thread uses it. */
 static struct {
     unsigned changes;
     uint64_t term;               /* a new leader begins with all members */
-    uint64_t missed[MISSED_MAX]; /* members that were away */
+    uint64_t missed[MISSED_MAX]; /* members that were unreachable */
     size_t missed_count;
 } last;
 
@@ -423,7 +425,7 @@ static bool sweep_due(unsigned now, uint64_t term)
 }
 
 /* An instance that is starting may have read its limits before they changed, and is not yet among the running ones. */
-static bool any_starting(const struct users *users)
+static bool any_starting(const struct instance_list *users)
 {
     static const char *const actions[] = {"start", "restart", "restore"};
     for (size_t i = 0; i < users->count; i++) {
@@ -444,22 +446,22 @@ void apply_sweep(void)
         return;
     }
     struct error err = ERROR_INIT;
-    struct round round = {.running_only = true};
+    struct apply_round round = {.running_only = true};
     arena_init(&round.arena);
-    struct users users = {.arena = &round.arena};
+    struct instance_list users = {.arena = &round.arena};
     const bool read = daemon_read(the_daemon, DB_LINEARIZABLE, read_users, &users, NULL, &err) == STATUS_OK;
     if (read && any_starting(&users)) {
         apply_later();
     }
-    if (read && group(&round, users.list, users.count, &err) == STATUS_OK) {
-        members_each(round.count, ask_member, &round);
+    if (read && group_by_member(&round, users.list, users.count, &err) == STATUS_OK) {
+        members_each(round.count, apply_for_member, &round);
         last.changes = now;
         last.term = term;
         last.missed_count = 0;
     }
     for (size_t i = 0; i < round.count; i++) {
         const struct member_work *work = &round.members[i];
-        if (work->status != STATUS_OK && away(work->status) && last.missed_count < MISSED_MAX) {
+        if (work->status != STATUS_OK && is_unreachable(work->status) && last.missed_count < MISSED_MAX) {
             last.missed[last.missed_count++] = work->member;
         } else if (work->status != STATUS_OK) {
             log_warn("instances.limits", "member=%llu error=\"%s\"", (unsigned long long)work->member, work->err.text);

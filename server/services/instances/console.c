@@ -1,5 +1,5 @@
-/* The console of a container: attached to by an operation whose streams clients open, as those of a command; its log is
- * given and emptied by the member that has it (ROUTE_HOLDER). */
+/* The console of a container. An operation attaches to it, with streams that clients open as they do for a command. The
+ * member that holds the instance serves and clears the log (ROUTE_HOLDER). */
 #include "handlers.h"
 #include "holder.h"
 #include "session.h"
@@ -24,7 +24,7 @@ static int console_run(struct op *op, struct error *err)
         return (int)err->code;
     }
     if (request->spec == NULL) {
-        return error_set(err, STATUS_INTERNAL, "stored request of a console has no instance");
+        return error_set(err, STATUS_INTERNAL, "The stored request of a console names no instance");
     }
     if (instance_find(request->spec->project, request->spec->name, op_arena(op), &instance, &spec, err) != STATUS_OK) {
         return (int)err->code;
@@ -52,7 +52,7 @@ static const struct op_kind console_kind = {.type = KIND_CONSOLE,
                                             .ends_at_stop = true,
                                             .run = console_run};
 
-static int check(const Covey__V1__ConsoleInstanceRequest *request, struct error *err)
+static int check_request(const Covey__V1__ConsoleInstanceRequest *request, struct error *err)
 {
     if (str_eq(request->type, "vga")) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "VGA console is only supported by virtual machines");
@@ -74,7 +74,7 @@ int console_instance(struct rpc_call *call, const Covey__V1__ConsoleInstanceRequ
     Covey__Internal__V1__InstanceSpec *spec = NULL, short_spec = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
     Covey__Internal__V1__ConsoleRequest stored = COVEY__INTERNAL__V1__CONSOLE_REQUEST__INIT;
     const char *project = project_or_default(request->project);
-    if (check(request, err) != STATUS_OK ||
+    if (check_request(request, err) != STATUS_OK ||
         instance_find(project, request->name, arena, &instance, &spec, err) != STATUS_OK ||
         instance_reachable(instance, err) != STATUS_OK) {
         return (int)err->code;

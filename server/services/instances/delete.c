@@ -1,4 +1,4 @@
-/* Deleting an instance: its member removes the volume, then the row goes. A run may begin again at a new leader. */
+/* Deletes an instance: its member removes the volume, and then the row is deleted. A new leader may repeat the run. */
 #include "create.h"
 #include "handlers.h"
 #include "lifecycle.h"
@@ -24,7 +24,7 @@ static int write_removed(struct sql *sql, void *ud, struct buf *result, struct e
         snapshots_drop(sql, &snapshots, NULL, err) != STATUS_OK ||
         backups_drop(sql, &(struct backup_filter){.instance = in->instance->id}, err) != STATUS_OK ||
         replicas_drop(sql, &(struct replica_filter){.instance = in->instance->id}, err) != STATUS_OK) {
-        return err->code;
+        return (int)err->code;
     }
     struct arena arena;
     arena_init(&arena);
@@ -61,19 +61,21 @@ int instance_remove(const struct instance *instance, const Covey__Internal__V1__
     int status = agent_call(the_daemon, instance->member, "DeleteInstance", &spec->base, &answer, &arena,
                             INSTANCE_DELETE_MS, err);
     arena_clear(&arena);
-    status = status == STATUS_OK ? instance_step(op, "remove", write_removed, &in, instance->id, err) : status;
-    if (status == STATUS_OK) {
-        copies_remove(instance_uuid(instance)); /* of its snapshots: its pool may be deleted next */
+    if (status != STATUS_OK || instance_step(op, "remove", write_removed, &in, instance->id, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status;
+    copies_remove(instance_uuid(instance)); /* its snapshots, at once: the pool may be deleted next */
+    return STATUS_OK;
 }
 
 static int write_stays(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct steps *in = ud;
-    int status = sql_exec(sql, err, "UPDATE instances SET phase = 0, operation = '' WHERE id = ?1 AND phase = 2", "i",
-                          in->instance->id);
-    return status == STATUS_OK ? creation_keep_snapshots(sql, in->instance, err) : status;
+    if (sql_exec(sql, err, "UPDATE instances SET phase = 0, operation = '' WHERE id = ?1 AND phase = 2", "i",
+                 in->instance->id) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return creation_keep_snapshots(sql, in->instance, err);
 }
 
 int instance_remove_failed(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
@@ -94,13 +96,13 @@ int instance_remove_failed(const struct instance *instance, const Covey__Interna
     const bool stays = about != NULL;
     json_decref(about);
     if (status != STATUS_OK && status != STATUS_NOT_FOUND && status != STATUS_UNIMPLEMENTED) {
-        *err = why; /* the sweep asks again */
+        *err = why; /* the sweep tries again */
         return status;
     }
     if (!stays) {
         return instance_remove(instance, spec, op, err);
     }
-    log_warn("instance.create", "instance=%s text=\"it was there already, and stays\"", instance->name);
+    log_warn("instance.create", "instance=%s text=\"the instance already existed and is kept\"", instance->name);
     return instance_step(op, "stays", write_stays, &in, instance->id, err);
 }
 
@@ -123,9 +125,10 @@ static int delete_prepare(struct sql *sql, void *ud, const char *uuid, struct er
         return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is busy running a \"%s\" operation",
                          phase == PHASE_CREATING ? "create" : "delete");
     }
-    return status == STATUS_OK
-               ? sql_exec(sql, err, "UPDATE instances SET phase = 2, operation = ?2 WHERE id = ?1", "is", in->id, uuid)
-               : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return sql_exec(sql, err, "UPDATE instances SET phase = 2, operation = ?2 WHERE id = ?1", "is", in->id, uuid);
 }
 
 static int delete_undo(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -141,7 +144,7 @@ struct marked {
     Covey__Internal__V1__InstanceSpec *spec;
 };
 
-/* The instance whose row names the deletion: a move that was under way may give it another name. */
+/* Loads the instance whose row names this deletion. A move that was under way may have renamed it. */
 static int read_marked(struct sql *sql, void *ud, struct error *err)
 {
     struct marked *in = ud;
@@ -201,7 +204,9 @@ int delete_instance(struct rpc_call *call, const Covey__V1__DeleteInstanceReques
     struct deletion in = {0};
     const char *project = project_or_default(request->project);
     int checks = instance_find(project, request->name, arena, &instance, &spec, err);
-    checks = checks == STATUS_OK ? instance_reachable(instance, err) : checks;
+    if (checks == STATUS_OK) {
+        checks = instance_reachable(instance, err);
+    }
     if (checks == STATUS_OK && code_alive(instance_live_status(instance, spec, arena))) {
         checks = error_set(err, STATUS_FAILED_PRECONDITION, "Instance is running");
     }

@@ -1,5 +1,5 @@
-/* What an instance becomes when it moves. Only the member changes in most moves, and admission checks only what changes:
- * an instance that an older version made can be evacuated whatever today's rules are. */
+/* See destination.h. Most moves change only the member, and the admission checks only what changes. An instance that an
+ * older version created can therefore be evacuated whatever today's rules are. */
 #include "destination.h"
 
 #include "admission.h"
@@ -20,7 +20,7 @@ static int choose_profiles(struct sql *sql, const struct instance *now, const Co
     return profiles_resolve(sql, there->project_id, there->profiles, there->profile_count, there->profile_ids, err);
 }
 
-static int expand(struct sql *sql, struct instance *there, struct arena *arena, struct error *err)
+static int expand_settings(struct sql *sql, struct instance *there, struct arena *arena, struct error *err)
 {
     there->expanded = (struct spec){0};
     return instance_expand(sql, there->profile_ids, there->profile_count, &there->own, &there->expanded, arena, err);
@@ -42,8 +42,8 @@ static bool names_pool(const Covey__Internal__V1__MoveRequest *more, const char 
 int destination_keep_pool(struct sql *sql, const struct instance *now, const char *pool, struct instance *there,
                           struct arena *arena, struct error *err)
 {
-    if (expand(sql, there, arena, err) != STATUS_OK) {
-        return err->code;
+    if (expand_settings(sql, there, arena, err) != STATUS_OK) {
+        return (int)err->code;
     }
     const struct device_settings *root = root_device(&there->expanded.devices);
     if (pool == NULL || (root != NULL && str_eq(settings_get(&root->options, "pool"), pool))) {
@@ -58,7 +58,7 @@ int destination_keep_pool(struct sql *sql, const struct instance *now, const cha
         settings_set(&own->options, from->options.items[i].key, from->options.items[i].value, arena);
     }
     settings_set(&own->options, "pool", pool, arena);
-    return expand(sql, there, arena, err);
+    return expand_settings(sql, there, arena, err);
 }
 
 static const char *pool_of(const struct spec *expanded)
@@ -67,7 +67,7 @@ static const char *pool_of(const struct spec *expanded)
     return root != NULL ? settings_get(&root->options, "pool") : NULL;
 }
 
-/* Its root is in the pool that was asked for, else in the one where it is. */
+/* The root goes to the requested pool, or else stays in its present one. */
 static int choose_pool(struct sql *sql, const struct instance *now, const Covey__Internal__V1__MoveRequest *more,
                        struct arena *arena, struct instance *there, struct error *err)
 {
@@ -96,7 +96,7 @@ static int apply_request(struct sql *sql, const struct instance *now, const Cove
     settings_from_map(&there->own.config, more->config, more->n_config, arena);
     devices_from_map(&there->own.devices, more->devices, more->n_devices, arena);
     if (choose_profiles(sql, now, more->profiles, arena, there, err) != STATUS_OK ||
-        expand(sql, there, arena, err) != STATUS_OK) {
+        expand_settings(sql, there, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     return choose_pool(sql, now, more, arena, there, err);
@@ -111,14 +111,14 @@ int destination_compose(struct sql *sql, const struct instance *now, const struc
     if (to->member != 0 && to->member != now->member) {
         there->member = to->member;
         if (name_member(sql, arena, there, err) != STATUS_OK) {
-            return err->code;
+            return (int)err->code;
         }
     }
     there->name = to->name != NULL ? to->name : now->name;
     if (to->project != NULL && strcmp(to->project, now->project) != 0) {
         there->project = to->project;
         if (project_id(sql, to->project, &there->project_id, err) != STATUS_OK) {
-            return err->code;
+            return (int)err->code;
         }
     }
     if ((there->project_id != now->project_id || to->more != NULL) &&
@@ -152,12 +152,12 @@ int destination_store(struct sql *sql, const struct instance *now, const struct 
                    ? error_set(err, STATUS_ALREADY_EXISTS, "Name \"%s\" already in use", there->name)
                    : status;
     }
-    if (there->profile_ids != now->profile_ids) { /* it was composed anew */
+    if (there->profile_ids != now->profile_ids) { /* the settings were composed again */
         struct spec own = there->own;
         if (instance_fill_volatile(sql, &own, &there->expanded.devices, arena, err) != STATUS_OK ||
             spec_store(sql, "instance", now->id, &own, arena, err) != STATUS_OK ||
             instance_store_profiles(sql, now, there->profile_ids, there->profile_count, err) != STATUS_OK) {
-            return err->code;
+            return (int)err->code;
         }
     }
     const bool renamed = strcmp(there->name, now->name) != 0 || there->project_id != now->project_id;
@@ -166,15 +166,17 @@ int destination_store(struct sql *sql, const struct instance *now, const struct 
         warnings_follow(sql, instance_url(arena, "instances", now->project, now->name),
                         instance_url(arena, "instances", there->project, there->name), there->project_id,
                         err) != STATUS_OK) {
-        return err->code;
+        return (int)err->code;
     }
     if (strcmp(there->name, now->name) == 0) {
         return STATUS_OK;
     }
     struct settings renewed = {0};
     guest_renew_id(&renewed, arena);
-    status = config_put(sql, now->id, GUEST_ID_KEY, settings_get(&renewed, GUEST_ID_KEY), err);
-    return status == STATUS_OK ? instance_defer_template(sql, now->id, "rename", err) : status;
+    if (config_put(sql, now->id, GUEST_ID_KEY, settings_get(&renewed, GUEST_ID_KEY), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return instance_defer_template(sql, now->id, "rename", err);
 }
 
 static int write_ran(struct sql *sql, void *ud, struct buf *result, struct error *err)

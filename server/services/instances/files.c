@@ -1,5 +1,5 @@
-/* Files of a container, sent and received by the member that it is on (ROUTE_HOLDER): handlers work on their own threads and
- * may wait for the client and for the disk. */
+/* The files of a container. The member that holds it sends and receives them (ROUTE_HOLDER). The handlers have threads
+ * of their own, and may wait for the client and for the disk. */
 #include "handlers.h"
 #include "holder.h"
 #include "instance.h"
@@ -10,9 +10,9 @@
 #include "server/core/listener/gateway_socket.h"
 #include <string.h>
 
-/* What the request is about; an error when this member cannot do it. */
-static int find(const struct rpc_call *call, const char *path, Covey__Internal__V1__InstanceSpec **spec,
-                struct error *err)
+/* Finds the instance of the request. Fails if this member does not hold it. */
+static int find_local_spec(const struct rpc_call *call, const char *path, Covey__Internal__V1__InstanceSpec **spec,
+                           struct error *err)
 {
     if (instance_held_here(call, spec, err) != STATUS_OK) {
         return (int)err->code;
@@ -20,8 +20,8 @@ static int find(const struct rpc_call *call, const char *path, Covey__Internal__
     return *path != '\0' ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Missing path argument");
 }
 
-static void tell(const struct rpc_call *call, const Covey__Internal__V1__InstanceSpec *spec, const char *action,
-                 const char *path)
+static void emit_file_event(const struct rpc_call *call, const Covey__Internal__V1__InstanceSpec *spec,
+                            const char *action, const char *path)
 {
     struct buf context = {0};
     buf_puts(&context, "{\"path\":");
@@ -31,8 +31,8 @@ static void tell(const struct rpc_call *call, const Covey__Internal__V1__Instanc
     buf_free(&context);
 }
 
-/* Whether the gateway of this member, which asks for its client, has our end of the helper's pipe: then the bytes of
- * the file do not pass this process. What passed on calls say is about another member's gateway. */
+/* Passes the helper's pipe to this member's gateway, if that is the caller, so that the file's bytes bypass this
+ * process. A forwarded call comes from another member's gateway. */
 static bool gateway_has_pipe(const struct rpc_call *call, int fd, bool writes)
 {
     const char *passage = rpc_call_forwarded(call) == 0 ? rpc_metadata(call, PASSAGE_KEY) : NULL;
@@ -73,7 +73,7 @@ int get_instance_file(struct rpc_call *call, const Covey__V1__InstanceFileReques
     struct host_file *file = NULL;
     struct host_file_info info = {0};
     int fd = -1;
-    if (find(call, request->path, &spec, err) != STATUS_OK ||
+    if (find_local_spec(call, request->path, &spec, err) != STATUS_OK ||
         host_file_read(the_daemon->host, spec, request->path, &file, &info, &fd, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -88,11 +88,11 @@ int get_instance_file(struct rpc_call *call, const Covey__V1__InstanceFileReques
     struct error why = ERROR_INIT;
     if (host_file_end(file, status == STATUS_OK, &why) != STATUS_OK &&
         (status == STATUS_OK || status == STATUS_DATA_LOSS)) {
-        *err = why; /* the helper knows why there were too few bytes */
+        *err = why; /* the helper knows why bytes are missing */
         status = (int)why.code;
     }
     if (status == STATUS_OK) {
-        tell(call, spec, "instance-file-retrieved", request->path);
+        emit_file_event(call, spec, "instance-file-retrieved", request->path);
     }
     return status;
 }
@@ -118,9 +118,9 @@ static int read_change(const Covey__V1__WriteInstanceFileRequest *request, struc
     return STATUS_OK;
 }
 
-/* Everything that the client sends; nothing but the end when the gateway writes the file itself. *taken: false when the
- * helper took no more of it. */
-static int receive(struct rpc_call *call, struct host_file *file, bool *taken, struct error *err)
+/* Receives everything that the client sends, which is only the end if the gateway writes the file itself. *taken is
+ * false if the helper stopped accepting data. */
+static int receive_content(struct rpc_call *call, struct host_file *file, bool *taken, struct error *err)
 {
     struct arena arena;
     int status = STATUS_OK;
@@ -134,10 +134,11 @@ static int receive(struct rpc_call *call, struct host_file *file, bool *taken, s
         *taken = part != NULL ? host_file_put(file, part->data.data, part->data.len) : written >= 0;
     }
     arena_clear(&arena);
-    if (status == STATUS_OUT_OF_RANGE && !rpc_call_cancelled(call)) { /* a broken connection is no end of the file */
+    /* a broken connection is not the end of the file */
+    if (status == STATUS_OUT_OF_RANGE && !rpc_call_cancelled(call)) {
         return STATUS_OK;
     }
-    return status == STATUS_OUT_OF_RANGE ? error_set(err, STATUS_CANCELLED, "the file was broken off") : status;
+    return status == STATUS_OUT_OF_RANGE ? error_set(err, STATUS_CANCELLED, "The file upload was interrupted") : status;
 }
 
 int write_instance_file(struct rpc_call *call, const Covey__V1__WriteInstanceFileRequest *streamed,
@@ -151,11 +152,12 @@ int write_instance_file(struct rpc_call *call, const Covey__V1__WriteInstanceFil
         return (int)err->code;
     }
     const Covey__V1__WriteInstanceFileRequest *request = (const Covey__V1__WriteInstanceFileRequest *)first;
-    if (find(call, request->path, &spec, err) != STATUS_OK || read_change(request, &change, err) != STATUS_OK ||
+    if (find_local_spec(call, request->path, &spec, err) != STATUS_OK ||
+        read_change(request, &change, err) != STATUS_OK ||
         host_file_write(the_daemon->host, spec, &change, &file, err) != STATUS_OK) {
         return (int)err->code;
     }
-    /* Nobody begins to read its root from here on. Who has begun before does not see this file. */
+    /* No move can begin to read the root from here on, but one that has already begun would miss this file. */
     if (host_file_rests(file) && instance_stays(call, spec, err) != STATUS_OK) {
         host_file_end(file, false, ERROR_IGNORED);
         return (int)err->code;
@@ -163,19 +165,19 @@ int write_instance_file(struct rpc_call *call, const Covey__V1__WriteInstanceFil
     bool taken = host_file_put(file, request->data.data, request->data.len);
     if (taken) {
         (void)gateway_has_pipe(call, host_file_pipe(file),
-                               true); /* it may use the call all the same, for a small file */
+                               true); /* the gateway may still send a small file through the call */
     }
-    int status = receive(call, file, &taken, err);
+    int status = receive_content(call, file, &taken, err);
     struct error why = ERROR_INIT;
     if (host_file_end(file, status == STATUS_OK && taken, &why) != STATUS_OK && status == STATUS_OK) {
         *err = why;
         return (int)why.code;
     }
     if (status == STATUS_OK && !taken) {
-        return error_set(err, STATUS_INTERNAL, "The file could not be written to its end");
+        return error_set(err, STATUS_INTERNAL, "The file could not be written completely");
     }
     if (status == STATUS_OK) {
-        tell(call, spec, "instance-file-pushed", request->path);
+        emit_file_event(call, spec, "instance-file-pushed", request->path);
     }
     return status;
 }
@@ -184,11 +186,11 @@ int delete_instance_file(struct rpc_call *call, const Covey__V1__InstanceFileReq
                          Covey__V1__Empty **response, struct error *err, void *ud)
 {
     Covey__Internal__V1__InstanceSpec *spec = NULL;
-    if (find(call, request->path, &spec, err) != STATUS_OK ||
+    if (find_local_spec(call, request->path, &spec, err) != STATUS_OK ||
         host_file_remove(the_daemon->host, spec, request->path, err) != STATUS_OK ||
-        instance_stays(call, spec, err) != STATUS_OK) { /* else it may be there again after the move */
+        instance_stays(call, spec, err) != STATUS_OK) { /* a move might bring the file back */
         return (int)err->code;
     }
-    tell(call, spec, "instance-file-deleted", request->path);
+    emit_file_event(call, spec, "instance-file-deleted", request->path);
     return STATUS_OK;
 }

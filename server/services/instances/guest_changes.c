@@ -1,13 +1,14 @@
-/* When a configuration changes: from two expanded ones to the events that the container is told, and its socket as the later one says. On the leader. */
+/* Turns a configuration change into events for the container, and adds or removes its guest socket. On the leader. */
 #include "guest_changes.h"
 #include "instance.h"
-#include "server/core/base/project.h"
 #include "server/cluster/members.h"
+#include "server/core/base/project.h"
 #include "server/core/events/events.h"
 #include <jansson.h>
 #include <string.h>
 
-static void tell_key(const char *project, const char *instance, const char *key, const char *before, const char *after)
+static void emit_key_change(const char *project, const char *instance, const char *key, const char *before,
+                            const char *after)
 {
     before = before != NULL ? before : "";
     after = after != NULL ? after : "";
@@ -17,8 +18,8 @@ static void tell_key(const char *project, const char *instance, const char *key,
     }
 }
 
-static void tell_device(const char *project, const char *instance, const char *action,
-                        const struct device_settings *device)
+static void emit_device_change(const char *project, const char *instance, const char *action,
+                               const struct device_settings *device)
 {
     json_t *config = json_object();
     for (size_t i = 0; i < device->options.count; i++) {
@@ -32,16 +33,17 @@ void guest_tell_changes(const char *project, const char *instance, const struct 
 {
     const struct settings *old = &before->config, *now = &after->config;
     for (size_t i = 0; i < now->count; i++) {
-        tell_key(project, instance, now->items[i].key, settings_get(old, now->items[i].key), now->items[i].value);
+        emit_key_change(project, instance, now->items[i].key, settings_get(old, now->items[i].key),
+                        now->items[i].value);
     }
     for (size_t i = 0; i < old->count; i++) {
         if (settings_get(now, old->items[i].key) == NULL) {
-            tell_key(project, instance, old->items[i].key, old->items[i].value, NULL);
+            emit_key_change(project, instance, old->items[i].key, old->items[i].value, NULL);
         }
     }
     for (size_t i = 0; i < before->devices.count; i++) {
         if (devices_find(&after->devices, before->devices.items[i].name) == NULL) {
-            tell_device(project, instance, "removed", &before->devices.items[i]);
+            emit_device_change(project, instance, "removed", &before->devices.items[i]);
         }
     }
     static const char *const actions[] = {"updated", "added"};
@@ -51,7 +53,7 @@ void guest_tell_changes(const char *project, const char *instance, const struct 
             const struct device_settings *former = devices_find(&before->devices, device->name);
             bool added = former == NULL, wanted = added == (action == 1);
             if (wanted && (added || !settings_same(&former->options, &device->options))) {
-                tell_device(project, instance, actions[action], device);
+                emit_device_change(project, instance, actions[action], device);
             }
         }
     }
@@ -70,7 +72,7 @@ void guest_follow_socket(const char *project, const char *instance)
         status = agent_call(the_daemon, found->member, "FollowGuestSocket", &spec->base, &answer, &arena, 0, &err);
     }
     arena_clear(&arena);
-    /* It may be deleted since; an older member has no guest sockets. */
+    /* The instance may have been deleted since, and an older member has no guest sockets. */
     if (status != STATUS_OK && status != STATUS_NOT_FOUND && status != STATUS_UNIMPLEMENTED) {
         log_warn("guest.socket", "instance=%s project=%s error=\"%s\"", instance, project, err.text);
     }

@@ -1,4 +1,4 @@
-/* The id by which cloud-init knows whether it has seen this machine before: a new one makes it run again. */
+/* cloud-init recognizes a machine by its instance ID. A new ID makes it run again. */
 #include "guest_changes.h"
 #include "proto/core/core.h"
 #include <string.h>
@@ -10,7 +10,7 @@ void guest_renew_id(struct settings *own, struct arena *arena)
     settings_set(own, GUEST_ID_KEY, uuid, arena);
 }
 
-/* What a NIC is called inside. */
+/* The name of a NIC inside the container. */
 static const char *nic_name(const struct device_settings *device)
 {
     const char *name = settings_get(&device->options, "name");

@@ -4,9 +4,9 @@
 
 #include "lifecycle.h"
 #include "ready.h"
-#include "server/core/base/ask.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
+#include "server/core/base/ask.h"
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -143,7 +143,7 @@ static int handle_exit(const struct report *report, const struct instance *insta
 }
 
 /* With the instance locked. */
-static int examine(const struct report *report, struct arena *arena, bool *restart, struct error *err)
+static int examine_instance(const struct report *report, struct arena *arena, bool *restart, struct error *err)
 {
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
@@ -151,7 +151,8 @@ static int examine(const struct report *report, struct arena *arena, bool *resta
     if (instance_find(report->project, report->name, arena, &instance, &spec, err) != STATUS_OK) {
         return (int)err->code;
     }
-    /* What stopped on an evacuated member is to run again there. A member that returns reports its exits again. */
+    /* An instance that stopped on an evacuated member must run again later. A member that returns reports its exits
+     * again. */
     if (instance->id != report->id || instance->phase != PHASE_CREATED || instance->member_state == MEMBER_EVACUATED ||
         !str_eq(settings_get(&instance->own.config, "volatile.last_state.power"), "RUNNING") ||
         !member_online(the_daemon, instance->member) || attach_member_stopping(instance->member)) {
@@ -170,8 +171,8 @@ static int examine(const struct report *report, struct arena *arena, bool *resta
     return handle_exit(report, instance, spec, arena, restart, err);
 }
 
-/* False: the report has to wait. */
-static bool settle(struct report *report)
+/* Returns false if the report has to wait. */
+static bool handle_report(struct report *report)
 {
     const bool was_idle = report->seen_idle;
     if (report->id == 0) {
@@ -189,7 +190,7 @@ static bool settle(struct report *report)
         return false;
     }
     arena_init(&arena);
-    int status = examine(report, &arena, &restart, &err);
+    int status = examine_instance(report, &arena, &restart, &err);
     instance_leave(report->id);
     if (status == STATUS_OK && restart) {
         status = request_start(report, &arena, &err);
@@ -259,7 +260,7 @@ static bool run_round(void)
     }
     HASH_ITER(hh, halted.reports, report, next)
     {
-        if (!leads || (background_pause(0) && settle(report))) {
+        if (!leads || (background_pause(0) && handle_report(report))) {
             HASH_DEL(halted.reports, report); // NOLINT(clang-analyzer-unix.Malloc): it misreads uthash
             free(report->key);
             free(report->project);

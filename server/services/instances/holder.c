@@ -1,4 +1,4 @@
-/* Where an instance is: the leader's answer, and how the members that get calls for its bytes use it (ROUTE_HOLDER). */
+/* Routes calls to the member that holds an instance (ROUTE_HOLDER). The leader says which member that is. */
 #include "holder.h"
 
 #include "covey/internal/v1/instance.rpc.h"
@@ -26,8 +26,8 @@ static int locate_instance(struct rpc_call *call, const Covey__Internal__V1__Loc
     return STATUS_OK;
 }
 
-/* Whether that member runs such calls: those before this level do not. */
-static bool takes_calls(uint64_t member)
+/* Members below this API level cannot serve such calls. */
+static bool serves_holder_calls(uint64_t member)
 {
     const struct view *view = view_get();
     const Covey__Internal__V1__ViewMember *known = view_member_by_id(view, member);
@@ -36,8 +36,8 @@ static bool takes_calls(uint64_t member)
     return takes;
 }
 
-static int ask_where(struct rpc_call *call, const char *project, const char *name, ProtobufCMessage **response,
-                     struct error *err)
+static int request_location(struct rpc_call *call, const char *project, const char *name, ProtobufCMessage **response,
+                            struct error *err)
 {
     Covey__Internal__V1__LocateInstanceRequest question = COVEY__INTERNAL__V1__LOCATE_INSTANCE_REQUEST__INIT;
     question.project = (char *)project;
@@ -49,8 +49,8 @@ static int ask_where(struct rpc_call *call, const char *project, const char *nam
 static int find_holder(struct rpc_call *call, const ProtobufCMessage *request, uint64_t *member, struct error *err)
 {
     ProtobufCMessage *response = NULL;
-    int status = ask_where(call, project_or_default(codec_get_string(request, "project")),
-                           codec_get_string(request, "name"), &response, err);
+    int status = request_location(call, project_or_default(codec_get_string(request, "project")),
+                                  codec_get_string(request, "name"), &response, err);
     if (status == STATUS_UNIMPLEMENTED) { /* an older leader runs the call itself */
         uint64_t leader = daemon_leader_id(the_daemon);
         *member = leader != 0 ? leader : attach_known_leader();
@@ -61,7 +61,7 @@ static int find_holder(struct rpc_call *call, const ProtobufCMessage *request, u
     }
     uint64_t holder = ((const Covey__Internal__V1__LocateInstanceResponse *)response)->member;
     rpc_call_set_object(call, response);
-    *member = takes_calls(holder) ? holder : 0;
+    *member = serves_holder_calls(holder) ? holder : 0;
     return STATUS_OK;
 }
 
@@ -80,20 +80,21 @@ int instance_held_here(const struct rpc_call *call, Covey__Internal__V1__Instanc
     return member == daemon_id(the_daemon)
                ? STATUS_OK
                : error_set(err, STATUS_UNIMPLEMENTED,
-                           "The instance's cluster member has a version that cannot do this yet");
+                           "The instance's cluster member must be upgraded to support this request");
 }
 
 int instance_stays(struct rpc_call *call, const Covey__Internal__V1__InstanceSpec *spec, struct error *err)
 {
     ProtobufCMessage *response = NULL;
-    if (ask_where(call, spec->project, spec->name, &response, err) != STATUS_OK) {
+    if (request_location(call, spec->project, spec->name, &response, err) != STATUS_OK) {
         return (int)err->code;
     }
     const Covey__Internal__V1__LocateInstanceResponse *now =
         (const Covey__Internal__V1__LocateInstanceResponse *)response;
     return !now->moves && now->member == daemon_id(the_daemon) && str_eq(now->spec->volume, spec->volume)
                ? STATUS_OK
-               : error_set(err, STATUS_UNAVAILABLE, "The instance is being moved: try again when that has ended");
+               : error_set(err, STATUS_UNAVAILABLE,
+                           "The instance is being moved: try again when the move has finished");
 }
 
 void instance_tell(const struct rpc_call *call, const Covey__Internal__V1__InstanceSpec *spec, const char *action,
@@ -113,8 +114,8 @@ void instance_tell(const struct rpc_call *call, const Covey__Internal__V1__Insta
     }
 }
 
-/* On the leader: events start there. */
-static int tell_event(struct rpc_call *call, const Covey__Internal__V1__TellInstanceEventRequest *request,
+/* On the leader, which emits all events. */
+static int emit_event(struct rpc_call *call, const Covey__Internal__V1__TellInstanceEventRequest *request,
                       Covey__V1__Empty **response, struct error *err, void *ud)
 {
     const char *url = instance_url(rpc_arena(call), "instances", request->project, request->name);
@@ -124,7 +125,7 @@ static int tell_event(struct rpc_call *call, const Covey__Internal__V1__TellInst
 
 static const struct rpc_binding bindings[] = {
     RPC_METHOD(Internal_Instances, LocateInstance, locate_instance),
-    RPC_METHOD(Internal_Instances, TellInstanceEvent, tell_event),
+    RPC_METHOD(Internal_Instances, TellInstanceEvent, emit_event),
 };
 
 void instance_holder_bind(void)

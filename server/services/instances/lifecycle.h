@@ -1,18 +1,19 @@
-/* Between the files that start, stop and delete instances. */
+/* What the files that start, stop and delete instances share. */
 #ifndef COVEY_SERVER_INSTANCES_LIFECYCLE_H
 #define COVEY_SERVER_INSTANCES_LIFECYCLE_H
 
 #include "instance.h"
 
-struct steps { /* what database steps need */
+struct steps { /* the argument of their writes */
     const struct instance *instance;
     const Covey__Internal__V1__StartInstanceResponse *started;
 };
-/* A write for the instance with this id: of the operation, or (NULL) of the sweep. */
+/* A write for the instance `id`, as a step of the operation. `op` is NULL for the sweep. */
 int instance_step(struct op *op, const char *what, db_write_fn fn, void *ud, int64_t id, struct error *err);
-/* Records that the instance has stopped. `to_delete` also marks it for deletion, which the sweep completes if need be. */
+/* Records that the instance has stopped. `to_delete` also marks it for deletion, which the sweep completes if
+ * necessary. */
 int instance_record_stop(struct op *op, const struct instance *instance, bool to_delete, struct error *err);
-/* Deletes an instance that is marked like that, and emits the event. */
+/* Deletes an instance that has this mark, and emits the event. */
 int instance_remove_ephemeral(struct op *op, const struct instance *instance,
                               const Covey__Internal__V1__InstanceSpec *spec, struct error *err);
 

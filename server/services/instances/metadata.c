@@ -1,5 +1,4 @@
-/* What an instance's image says about it, and its templates: files on the instance's member. The leader finds the instance
- * and asks that member. */
+/* The image metadata and the templates of an instance. They are files on its member, which the leader calls. */
 #include "handlers.h"
 #include "instance.h"
 #include "server/cluster/members.h"
@@ -17,17 +16,19 @@ static int find_reachable(struct rpc_call *call, const char *project, const char
     return instance_reachable(*instance, err);
 }
 
-/* After a change: a move takes along what was there when it began. */
+/* Call this after a change: a move copies only what existed when it began. */
 static int check_stays(struct rpc_call *call, const struct instance *instance, struct error *err)
 {
     struct instance *now = NULL;
-    const bool moves = busy_with(BUSY_INSTANCE, instance->id, "migrate"); /* first: it may end meanwhile */
+    /* read first, because the move may end meanwhile */
+    const bool moves = busy_with(BUSY_INSTANCE, instance->id, "migrate");
     if (instance_find(instance->project, instance->name, rpc_arena(call), &now, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     return !moves && now->member == instance->member && str_eq(now->volume, instance->volume)
                ? STATUS_OK
-               : error_set(err, STATUS_UNAVAILABLE, "The instance is being moved: try again when that has ended");
+               : error_set(err, STATUS_UNAVAILABLE,
+                           "The instance is being moved: try again when the move has finished");
 }
 
 static int call_agent(struct rpc_call *call, const struct instance *instance, const char *method,
@@ -81,7 +82,7 @@ int list_instance_templates(struct rpc_call *call, const Covey__V1__ListInstance
     return STATUS_OK;
 }
 
-/* One file: the agent does `method` on it. */
+/* Calls the agent's `method` for one template file. */
 static int call_for_template(struct rpc_call *call, const Covey__V1__InstanceTemplateRequest *request,
                              const char *method, const char *event, ProtobufCMessage **answer, struct error *err)
 {

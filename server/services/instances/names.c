@@ -1,4 +1,4 @@
-/* The host links an instance's volumes by its name and those of its snapshots: after each change of one of them. */
+/* Sends a host the names of an instance and its snapshots after they have changed, so that it can link the volumes. */
 #include "snapshots.h"
 
 #include "server/services/volumes/volumes.h"
@@ -13,7 +13,7 @@ struct naming {
     size_t count;
 };
 
-static int look(struct sql *sql, void *ud, struct error *err)
+static int read_names(struct sql *sql, void *ud, struct error *err)
 {
     struct naming *in = ud;
     const struct snapshot_filter filter = {.instance = in->id, .operation = ""};
@@ -53,7 +53,7 @@ void instance_names_follow(int64_t id)
     struct naming in = {.arena = &arena, .id = id};
     Covey__Internal__V1__VolumeNames names = COVEY__INTERNAL__V1__VOLUME_NAMES__INIT;
     arena_init(&arena);
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, look, &in, NULL, ERROR_IGNORED) == STATUS_OK &&
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_names, &in, NULL, ERROR_IGNORED) == STATUS_OK &&
         in.spec->pool != NULL) {
         const struct instance *one = in.instance;
         const char *name = link_name(one, &arena);

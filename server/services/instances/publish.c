@@ -1,4 +1,5 @@
-/* Images of instances and snapshots: what server/services/images leaves to us (struct image_publisher). Runs on the leader, in the operation that makes the image. */
+/* Publishes an instance or a snapshot as an image, for server/services/images (struct image_publisher). Runs on the
+ * leader, in the operation that creates the image. */
 #include "copy_source.h"
 #include "handlers.h"
 
@@ -29,7 +30,8 @@ static int find_source(struct sql *sql, const Covey__V1__CreateImageRequest *req
     return copy_source_load(sql, request->project, &source, arena, out, err);
 }
 
-static int check(struct sql *sql, const Covey__V1__CreateImageRequest *request, uint64_t *member, struct error *err)
+static int check_source(struct sql *sql, const Covey__V1__CreateImageRequest *request, uint64_t *member,
+                        struct error *err)
 {
     struct arena arena;
     struct copy_source from = {0};
@@ -46,12 +48,14 @@ static int read_source(struct sql *sql, void *ud, struct error *err)
 {
     struct publishing *in = ud;
     in->from = (struct copy_source){0};
-    int status = find_source(sql, in->request, in->arena, &in->from, err);
-    return status == STATUS_OK ? instance_agent_spec(sql, in->from.instance, in->arena, &in->spec, err) : status;
+    if (find_source(sql, in->request, in->arena, &in->from, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return instance_agent_spec(sql, in->from.instance, in->arena, &in->spec, err);
 }
 
-static int ask_member(struct op *op, const struct publishing *in, const Covey__Internal__V1__ImageFacts **facts,
-                      struct error *err)
+static int pack_on_member(struct op *op, const struct publishing *in, const Covey__Internal__V1__ImageFacts **facts,
+                          struct error *err)
 {
     const Covey__V1__CreateImageRequest *request = in->request;
     const struct copy_source *from = &in->from;
@@ -87,16 +91,17 @@ static int publish(struct op *op, const Covey__V1__CreateImageRequest *request, 
     }
     const int64_t id = in.from.instance->id;
     status =
-        daemon_read(the_daemon, DB_LINEARIZABLE, read_source, &in, NULL, err); /* it may have moved while we waited */
+        /* it may have moved while the lock was awaited */
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_source, &in, NULL, err);
     if (status == STATUS_OK) {
         *member = in.from.instance->member;
-        status = ask_member(op, &in, facts, err);
+        status = pack_on_member(op, &in, facts, err);
     }
     instance_leave(id);
     return status;
 }
 
-static const struct image_publisher publisher = {.check = check, .publish = publish};
+static const struct image_publisher publisher = {.check = check_source, .publish = publish};
 
 void publish_register(void)
 {

@@ -1,5 +1,5 @@
-/* Rebuilding a stopped instance: it gets the root of an image, or an empty one, and keeps its name, settings and devices. The new root is a volume of its own;
- * one transaction lets the instance change over, so whoever dies leaves the former or the new one, whole. Handler and run on the leader. */
+/* Rebuilds a stopped instance. It gets a new root volume, from an image or empty, and keeps its name, settings and
+ * devices. One transaction switches it over, so a crash leaves either the former root or the new one. On the leader. */
 #include "admission.h"
 #include "create.h"
 #include "handlers.h"
@@ -16,7 +16,7 @@ struct rebuild {
     struct op *op;
     const char *image, *volume;
     const struct instance *instance;
-    const Covey__Internal__V1__InstanceSpec *spec; /* as it was */
+    const Covey__Internal__V1__InstanceSpec *spec; /* before the rebuild */
     struct transfer transfer;
     const Covey__V1__InstanceSource *source;
 };
@@ -28,7 +28,7 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     const struct rebuild *in = ud;
     bool known = false;
     if (volume_ids(sql, &known, err) != STATUS_OK) {
-        return err->code;
+        return (int)err->code;
     }
     if (!known) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
@@ -81,26 +81,26 @@ static int store_image(struct sql *sql, const struct rebuild *in, struct error *
     return spec_replace(sql, "instance", now->id, &now->own, &(struct spec){config, now->own.devices}, err);
 }
 
-static int write_over(struct sql *sql, void *ud, struct buf *result, struct error *err)
+static int write_switch(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct rebuild *in = ud;
     const int64_t id = in->instance->id;
     const Covey__Internal__V1__InstanceKeys *keys = in->transfer.keys;
-    /* It has never run with this root: its templates are applied as to a new one. */
+    /* The instance has never run with this root, so its templates apply as to a new one. */
     if (sql_exec(sql, err, "UPDATE instances SET volume = ?2, last_use_date = 0 WHERE id = ?1 AND phase = 0", "is", id,
                  in->volume) != STATUS_OK) {
-        return err->code;
+        return (int)err->code;
     }
     if (sql_changes(sql) != 1) {
         return error_set(err, STATUS_NOT_FOUND, "Instance not found");
     }
     if (store_image(sql, in, err) != STATUS_OK ||
         config_put(sql, id, "volatile.apply_template", *in->image != '\0' ? "create" : NULL, err) != STATUS_OK) {
-        return err->code;
+        return (int)err->code;
     }
     for (size_t i = 0; keys != NULL && i < keys->n_volatile_; i++) {
         if (config_put(sql, id, keys->volatile_[i]->key, keys->volatile_[i]->value, err) != STATUS_OK) {
-            return err->code;
+            return (int)err->code;
         }
     }
     if (transfer_claim(sql, &in->transfer, err) != STATUS_OK) {
@@ -109,7 +109,7 @@ static int write_over(struct sql *sql, void *ud, struct buf *result, struct erro
     return copy_add(sql, instance_owner(in->instance), VOLUME_ROOT, in->instance->member, in->spec->volume, "", err);
 }
 
-/* ---- the run; the instance is held ---- */
+/* ---- the run; the instance is locked ---- */
 
 static int make_root(struct rebuild *in, struct error *err)
 {
@@ -127,10 +127,10 @@ static int make_root(struct rebuild *in, struct error *err)
         return (int)err->code;
     }
     crash_point("rebuild:made");
-    return op_write(in->op, "rebuilt", write_over, in, NULL, err);
+    return op_write(in->op, "rebuilt", write_switch, in, NULL, err);
 }
 
-static int rebuild_held(struct rebuild *in, struct error *err)
+static int rebuild_locked(struct rebuild *in, struct error *err)
 {
     if (str_eq(in->spec->volume, in->volume)) {
         return STATUS_OK; /* an earlier run came this far */
@@ -155,20 +155,21 @@ static int rebuild_run(struct op *op, struct error *err)
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     if (list == NULL) {
-        return err->code;
+        return (int)err->code;
     }
     if (list->n_values != ARG_COUNT) {
-        return error_set(err, STATUS_INTERNAL, "stored request of a rebuild is not valid");
+        return error_set(err, STATUS_INTERNAL, "The stored request of a rebuild is invalid");
     }
     const char *project = list->values[ARG_PROJECT], *name = list->values[ARG_NAME];
     if (instance_find(project, name, op_arena(op), &instance, NULL, err) != STATUS_OK ||
         instance_enter(instance->id, "rebuild", false, err) != STATUS_OK) {
-        return err->code;
+        return (int)err->code;
     }
     const int64_t id = instance->id;
     int status =
-        instance_find(project, name, op_arena(op), &instance, &spec, err); /* whoever held it may have changed it */
-    if (status == STATUS_OK && instance->id != id) {                       /* another one has the name by now */
+        /* the former holder of the lock may have changed it */
+        instance_find(project, name, op_arena(op), &instance, &spec, err);
+    if (status == STATUS_OK && instance->id != id) { /* another instance has the name now */
         status = error_set(err, STATUS_NOT_FOUND, "Instance not found");
     }
     if (status == STATUS_OK) {
@@ -178,7 +179,7 @@ static int rebuild_run(struct op *op, struct error *err)
                              .volume = list->values[ARG_VOLUME],
                              .instance = instance,
                              .spec = spec};
-        status = rebuild_held(&in, err);
+        status = rebuild_locked(&in, err);
     }
     instance_leave(id);
     return status;
@@ -189,14 +190,14 @@ static const struct op_kind rebuild_kind = {
 
 /* ---- the handler ---- */
 
-static int judge(struct sql *sql, void *ud, struct error *err)
+static int check_rebuild(struct sql *sql, void *ud, struct error *err)
 {
     struct rebuild *in = ud;
     struct image_record image = {0};
     int64_t snapshots = 0;
     if (sql_get_int(sql, &snapshots, err, "SELECT count(*) FROM instances_snapshots WHERE instance_id = ?1", "i",
                     in->instance->id) != STATUS_OK) {
-        return err->code;
+        return (int)err->code;
     }
     if (snapshots > 0) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot rebuild an instance with snapshots");
@@ -204,7 +205,7 @@ static int judge(struct sql *sql, void *ud, struct error *err)
     in->image = "";
     if (str_eq(in->source->type, "image")) {
         if (image_find(sql, in->instance->project_id, in->source, in->arena, &image, err) != STATUS_OK) {
-            return err->code;
+            return (int)err->code;
         }
         in->image = arena_strdup(in->arena, image.fingerprint);
     }
@@ -223,10 +224,11 @@ int rebuild_instance(struct rpc_call *call, const Covey__V1__RebuildInstanceRequ
     struct rebuild in = {.arena = arena, .source = request->source, .image = ""};
     char volume[37];
     if (source_check(request->source, err) != STATUS_OK) {
-        return err->code;
+        return (int)err->code;
     }
     if (!str_eq(request->source->type, "image") && !str_eq(request->source->type, "none")) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "An instance can be rebuilt from an image, or empty");
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "source.type: an instance can be rebuilt only from \"image\" or \"none\"");
     }
     int checks = instance_find(project, request->name, arena, &instance, &spec, err);
     if (checks == STATUS_OK) {
@@ -237,7 +239,7 @@ int rebuild_instance(struct rpc_call *call, const Covey__V1__RebuildInstanceRequ
     }
     if (checks == STATUS_OK) {
         in.instance = instance;
-        checks = daemon_read(the_daemon, DB_LINEARIZABLE, judge, &in, NULL, err);
+        checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_rebuild, &in, NULL, err);
     }
     uuid_new(volume);
     Covey__V1__StringList stored = COVEY__V1__STRING_LIST__INIT;

@@ -1,15 +1,16 @@
-/* The place of existing instances: chosen anew, and explained. Thread: any; may block outside of transactions. */
+/* Chooses a new member for an existing instance, and explains its placement. Thread: any; may block outside
+ * transactions. */
 #include "relocate.h"
 #include "handlers.h"
 #include "server/core/base/project.h"
 
-static void fill(struct relocation *relocation)
+static void fill_query(struct relocation *relocation)
 {
     const struct instance *instance = relocation->instance;
     struct placement_query *query = &relocation->query;
     query->project = instance->project_id;
     query->instance = instance->id;
-    query->leaves = query->reason != REASON_REBALANCE ? instance->member : 0; /* it may stay then */
+    query->leaves = query->reason != REASON_REBALANCE ? instance->member : 0; /* a rebalance may leave it where it is */
     query->architecture = architecture_name((int)instance->architecture);
     query->config = &instance->expanded.config;
     query->devices = &instance->expanded.devices;
@@ -19,21 +20,19 @@ static void fill(struct relocation *relocation)
 static int read_members(struct sql *sql, void *ud, struct error *err)
 {
     struct relocation *relocation = ud;
-    int status = placement_load(sql, &relocation->query, relocation->arena, err);
-    status = status == STATUS_OK
-                 ? instance_avoid_namesakes(sql, relocation->instance, &relocation->query, relocation->arena, err)
-                 : status;
-    if (status == STATUS_OK) {
-        placement_decide(&relocation->query);
+    if (placement_load(sql, &relocation->query, relocation->arena, err) != STATUS_OK ||
+        instance_avoid_namesakes(sql, relocation->instance, &relocation->query, relocation->arena, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status;
+    placement_decide(&relocation->query);
+    return STATUS_OK;
 }
 
 int relocation_consult(struct relocation *relocation, const struct rpc_call *call, struct error *err)
 {
     const struct instance *instance = relocation->instance;
     relocation->query.named = 0;
-    fill(relocation);
+    fill_query(relocation);
     if (relocation->query.target != 0 || !scriptlet_configured()) {
         return STATUS_OK;
     }
@@ -57,7 +56,7 @@ int relocation_consult(struct relocation *relocation, const struct rpc_call *cal
 int relocation_decide(struct sql *sql, struct relocation *relocation, const char *operation, struct error *err)
 {
     struct placement_query *query = &relocation->query;
-    fill(relocation);
+    fill_query(relocation);
     int status = read_members(sql, relocation, err);
     if (status != STATUS_OK) {
         return status;
@@ -70,7 +69,7 @@ int relocation_decide(struct sql *sql, struct relocation *relocation, const char
 
 /* ---- GetInstancePlacement ---- */
 
-struct question {
+struct placement_lookup {
     const char *project, *name;
     struct arena *arena;
     Covey__V1__Placement *answer;
@@ -78,7 +77,7 @@ struct question {
 
 static int read_placement(struct sql *sql, void *ud, struct error *err)
 {
-    struct question *in = ud;
+    struct placement_lookup *in = ud;
     int64_t project = 0, id = 0;
     int status = project_id(sql, in->project, &project, err);
     if (status != STATUS_OK) {
@@ -89,13 +88,16 @@ static int read_placement(struct sql *sql, void *ud, struct error *err)
     if (status == STATUS_NOT_FOUND) {
         return error_set(err, STATUS_NOT_FOUND, "Instance not found");
     }
-    return status == STATUS_OK ? placement_kept(sql, id, in->arena, &in->answer, err) : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return placement_kept(sql, id, in->arena, &in->answer, err);
 }
 
 int get_instance_placement(struct rpc_call *call, const Covey__V1__GetInstancePlacementRequest *request,
                            Covey__V1__Placement **response, struct error *err, void *ud)
 {
-    struct question in = {
+    struct placement_lookup in = {
         .project = project_or_default(request->project), .name = request->name, .arena = rpc_arena(call)};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_placement, &in, NULL, err);
     if (status != STATUS_OK) {

@@ -1,4 +1,5 @@
-/* Where an instance that exists goes next. The user's scriptlet is asked before the write, the choice is made in it. */
+/* Chooses the next member of an existing instance. The placement scriptlet runs before the write that makes the choice.
+ */
 #ifndef COVEY_SERVER_INSTANCES_RELOCATE_H
 #define COVEY_SERVER_INSTANCES_RELOCATE_H
 
@@ -8,20 +9,21 @@
 struct relocation {
     const struct instance *instance;
     struct arena *arena;
-    struct placement_query query; /* the caller sets reason, group or target, and who is online */
-    bool unsuitable;              /* the member that the scriptlet named takes none since then: ask again */
+    struct placement_query query; /* the caller sets the reason, the group or target, and the online members */
+    bool unsuitable;              /* the member that the scriptlet chose has become unsuitable: try again */
 };
 
 enum { RELOCATION_TRIES_MAX = 3 };
 
-/* Members where one of its networks has an instance of its name, of another project, come last. Before the decision; of `who` id, project, name and
- * expanded devices count. (nics.c) */
+/* In nics.c; call it before the decision. Ranks a member last if one of the instance's networks there has an instance
+ * of the same name in another project. Uses the ID, project, name and expanded devices of `who`. */
 int instance_avoid_namesakes(struct sql *sql, const struct instance *who, struct placement_query *query,
                              struct arena *arena, struct error *err);
 
-/* Outside of transactions; may take seconds. `call`: who waits, NULL = nobody. */
+/* Runs the scriptlet, outside transactions; may take seconds. `call` is the request that waits, or NULL. */
 int relocation_consult(struct relocation *relocation, const struct rpc_call *call, struct error *err);
-/* Inside a write: chooses, and keeps the decision for the operation. query.member 0: nobody may take it. */
+/* Inside a write: chooses a member and records the decision for the operation. query.member is 0 if none is suitable.
+ */
 int relocation_decide(struct sql *sql, struct relocation *relocation, const char *operation, struct error *err);
 
 #endif

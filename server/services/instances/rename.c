@@ -94,7 +94,7 @@ static int change_unpack(struct op *op, struct change *out, struct error *err)
     if (stored->n_values < ARG_GROUP || stored->n_values > ARG_COUNT ||
         parse_i64(stored->values[ARG_ID], 1, INT64_MAX, &out->id) != 0 ||
         parse_i64(stored->values[ARG_TARGET], 0, INT64_MAX, &out->target) != 0) {
-        return error_set(err, STATUS_INTERNAL, "stored request of a rename is not valid");
+        return error_set(err, STATUS_INTERNAL, "The stored request of a rename is invalid");
     }
     out->project = stored->values[ARG_PROJECT];
     out->name = stored->values[ARG_NAME];

@@ -119,7 +119,7 @@ static int check_setting(const struct restricted_subject *subject, const struct 
     return STATUS_OK;
 }
 
-/* A container shares the ids of all others unless it says otherwise; a profile may leave it to others to say so. */
+/* A container shares its UID/GID map unless it is isolated. A profile may leave that key to other profiles. */
 static int check_isolation(const struct restricted_subject *subject, const struct settings *config, struct error *err)
 {
     const char *value = settings_get(config, "security.idmap.isolated");
@@ -149,7 +149,7 @@ static const char *forbidden_nic(const struct restricted_subject *subject, const
                : "Network not allowed in project";
 }
 
-/* Whether the folder is one of the list, or below one; a path with ".." in it is below none. */
+/* Whether the path is one of the listed directories or below one. A path that contains ".." is below none. */
 static bool is_below(const char *path, const char *list)
 {
     char *copy = xstrdup(list), *rest = copy, *one;

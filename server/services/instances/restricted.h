@@ -13,7 +13,7 @@ struct restricted_subject {
 /* Checks the keys and devices of `spec` that differ from `before` (NULL: all of them). */
 int restricted_check(const struct restricted_subject *subject, const struct spec *before, const struct spec *spec,
                      struct error *err);
-/* Rules that released versions did not have. What `accepted` has in spite of the `former` rules may stay. */
+/* Rules that released versions did not have. Values that `accepted` has despite the `former` rules may stay. */
 int restricted_check_new(const struct restricted_subject *subject, const struct restrictions *former,
                          const struct spec *accepted, const struct spec *spec, struct error *err);
 /* Refuses protected volatile.* keys of `next` that differ from `now`. */

@@ -82,7 +82,10 @@ static int store_snapshot(struct sql *sql, const struct transfer_part *part, int
     if (status == STATUS_ALREADY_EXISTS) { /* requested during the transfer, and still waiting for the lock */
         return error_set(err, STATUS_ALREADY_EXISTS, "Snapshot \"%s\" was taken meanwhile", part->name);
     }
-    return status != STATUS_OK ? status : store_received_settings(sql, part, instance, arena, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return store_received_settings(sql, part, instance, arena, err);
 }
 
 int root_transfer_store(struct sql *sql, const struct transfer *transfer, int64_t instance, struct error *err)

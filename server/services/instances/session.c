@@ -30,7 +30,7 @@ int session_check_running(const struct instance *instance, const Covey__Internal
     if (code == CODE_FROZEN) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is frozen");
     }
-    if (code == CODE_ERROR) { /* it may well run */
+    if (code == CODE_ERROR) { /* it may be running */
         return error_set(err, STATUS_UNAVAILABLE, "The state of the instance is not known: see cluster member %s",
                          instance->member_name);
     }

@@ -8,7 +8,8 @@
 
 enum { RELEASE_MS = 60000 };
 
-static int ask(const char *method, uint64_t member, const Covey__Internal__V1__VolumeSpec *root, struct arena *arena)
+static int call_for_root(const char *method, uint64_t member, const Covey__Internal__V1__VolumeSpec *root,
+                         struct arena *arena)
 {
     ProtobufCMessage *answer = NULL;
     return agent_call_leading(the_daemon, member, method, &root->base, &answer, arena, RELEASE_MS, ERROR_IGNORED);
@@ -21,14 +22,15 @@ bool shared_root_bring(const Covey__Internal__V1__InstanceSpec *spec, uint64_t m
     }
     const Covey__Internal__V1__VolumeSpec *root = root_volume(spec, arena);
     struct online_members online;
-    if (ask("GetVolumeUsage", member, root, arena) == STATUS_OK) {
-        return false; /* it has failed for another reason */
+    if (call_for_root("GetVolumeUsage", member, root, arena) == STATUS_OK) {
+        return false; /* the failure had another cause */
     }
     online_members(&online, arena);
     for (size_t i = 0; i < online.count; i++) {
         if (online.ids[i] != member) {
-            ask("ReleaseVolume", online.ids[i], root, arena); /* those that do not have it say so */
+            /* members that do not have it return an error */
+            call_for_root("ReleaseVolume", online.ids[i], root, arena);
         }
     }
-    return ask("GetVolumeUsage", member, root, arena) == STATUS_OK;
+    return call_for_root("GetVolumeUsage", member, root, arena) == STATUS_OK;
 }

@@ -4,11 +4,11 @@
 
 #include "server/agent/registry/statuses.h"
 #include "server/cluster/cluster.h"
+#include "server/model/key_table.h"
 #include <pthread.h>
 #include <stdlib.h>
 
 enum {
-    STOP_DEFAULT_S = 30, /* boot.host_shutdown_timeout */
     STOP_MAX_S = 3600,
     STOP_PARALLEL = 32,
     CONFIG_WAIT_MS = 3000, /* for the configuration, on a member without a copy of the database */
@@ -17,7 +17,7 @@ enum {
 int64_t instance_shutdown_s(const struct settings *config)
 {
     const char *value = settings_get(config, "boot.host_shutdown_timeout");
-    int64_t seconds = STOP_DEFAULT_S;
+    int64_t seconds = key_integer(&instance_keys, "boot.host_shutdown_timeout", NULL);
     /* A negative value asks for no limit, and gets the longest. */
     return value == NULL || parse_i64(value, 0, STOP_MAX_S, &seconds) == 0 ? seconds : STOP_MAX_S;
 }

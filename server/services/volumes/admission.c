@@ -21,7 +21,7 @@ struct check {
     const char *driver;
 };
 
-static atomic_bool changed_since, waived_since; /* the last volume_take_changes() */
+static atomic_bool changed_since, waived_since; /* both are reset by volume_take_changes() */
 
 void volume_note_change(void)
 {

@@ -13,7 +13,7 @@ struct volume_admission {
     const struct settings *inherited; /* stored values that a new volume takes over, as of a copy's source; or NULL */
     const struct volume_snapshot *snapshots; /* those that the request adds to the project */
     size_t snapshot_count;
-    const char *project;         /* that the request names, which may use the volumes of another; or NULL */
+    const char *project;         /* the one that the request names, which may use the volumes of another; or NULL */
     const struct caller *caller; /* NULL in an operation: the caller was admitted with the request */
     bool targeted;               /* the caller chose the member */
     bool external;               /* the files come from a backup, another server or another project */

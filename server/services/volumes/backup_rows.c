@@ -6,7 +6,7 @@ int backups_known(struct sql *sql, bool *known, struct error *err)
     return db_schema_has(sql, STEP, known, err);
 }
 
-/* By a struct backup_filter. */
+/* The condition for a struct backup_filter. */
 #define CHOSEN                                                                                                         \
     "(?1 = 0 OR id = ?1) AND (?2 = 0 OR instance_id = ?2) AND (?3 = 0 OR storage_volume_id = ?3)"                      \
     " AND (?4 IS NULL OR name = ?4) AND (?5 IS NULL OR operation = ?5)"

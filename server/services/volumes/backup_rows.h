@@ -1,5 +1,5 @@
-/* Rows of backups: files on members that hold an instance or a custom volume as it was. Inside of transactions; everything
- * loaded lives in the arena that was given. What makes them is in server/services/backups. */
+/* The rows of backups: files on members that contain an instance or a custom volume. server/services/backups creates
+ * them. These functions run inside transactions, and allocate in the given arena. */
 #ifndef COVEY_SERVER_VOLUMES_BACKUP_ROWS_H
 #define COVEY_SERVER_VOLUMES_BACKUP_ROWS_H
 
@@ -13,14 +13,14 @@ struct backup {
 };
 struct backup_filter { /* 0 and NULL = all */
     int64_t id, instance, volume;
-    const char *name, *operation; /* of the one that makes it; "" = those that are there */
+    const char *name, *operation; /* `operation` is creating it; "" = complete backups */
 };
 
-int backups_known(struct sql *sql, bool *known, struct error *err); /* by all members */
-/* In order of creation. Nothing before all members know them. */
+int backups_known(struct sql *sql, bool *known, struct error *err); /* whether all members have the table */
+/* In order of creation. Empty until all members have the table. */
 int backups_load(struct sql *sql, const struct backup_filter *filter, struct arena *arena, struct backup **out,
                  size_t *count, struct error *err);
-/* Their rows go; their files are for copies_remove() of the instance's uuid, or of the volume's id. */
+/* Deletes the rows, and marks the files for copies_remove() with the instance's UUID or the volume's ID. */
 int backups_drop(struct sql *sql, const struct backup_filter *filter, struct error *err);
 
 #endif

@@ -1,4 +1,4 @@
-/* Settings and names of custom volumes. On the leader, on worker threads. */
+/* Updates and renames custom volumes. On the leader, on worker threads. */
 #include "admission.h"
 #include "handlers.h"
 
@@ -9,7 +9,7 @@
 #include "server/core/base/project.h"
 #include <string.h>
 
-struct change {
+struct volume_change {
     struct arena *arena;
     const struct caller *requestor;
     struct volume_filter filter;
@@ -19,30 +19,30 @@ struct change {
     struct settings next;
     Covey__Internal__V1__VolumeSpec *spec;
     const struct volume *prepared; /* the volume as it was when its host was prepared for the change; or NULL */
-    bool held;                     /* by this request (volume_hold) */
+    bool held;                     /* this request has called volume_hold() */
     /* rename */
     const char *name;
 };
 
 /* ---- update ---- */
 
-static bool flag_changes(const struct change *in, const char *key)
+static bool flag_changes(const struct volume_change *in, const char *key)
 {
     return volume_flag(&in->volume->config, key) != volume_flag(&in->next, key);
 }
 
-static bool sharing_changes(const struct change *in)
+static bool sharing_changes(const struct volume_change *in)
 {
     return flag_changes(in, VOLUME_SHIFTED) || flag_changes(in, VOLUME_UNMAPPED);
 }
 
-static bool concerns_host(const struct change *in)
+static bool concerns_host(const struct volume_change *in)
 {
     return volume_size(&in->volume->config) != volume_size(&in->next) || sharing_changes(in);
 }
 
-/* A move, a refresh and a restore create the volume's new content by the settings that it had when they began. */
-static int check_content_stays(struct sql *sql, const struct change *in, struct error *err)
+/* A move, a refresh or a restore creates the new content with the settings that the volume had when it began. */
+static int check_content_stays(struct sql *sql, const struct volume_change *in, struct error *err)
 {
     if (volume_check_not_moving(sql, in->volume, "", in->arena, err) != STATUS_OK) {
         return (int)err->code;
@@ -55,9 +55,9 @@ static int check_content_stays(struct sql *sql, const struct change *in, struct 
 }
 
 /* Loads the volume, computes its next configuration and admits it. */
-static int plan(struct sql *sql, void *ud, struct error *err)
+static int plan_update(struct sql *sql, void *ud, struct error *err)
 {
-    struct change *in = ud;
+    struct volume_change *in = ud;
     const Covey__V1__UpdateStorageVolumeRequest *request = in->request;
     if (volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK ||
         volume_spec(sql, in->volume, in->arena, &in->spec, err) != STATUS_OK) {
@@ -82,7 +82,7 @@ static int plan(struct sql *sql, void *ud, struct error *err)
     return concerns_host(in) ? check_content_stays(sql, in, err) : STATUS_OK;
 }
 
-static bool host_is_prepared(const struct change *in)
+static bool host_is_prepared(const struct volume_change *in)
 {
     return in->prepared != NULL && str_eq(in->prepared->volume, in->volume->volume) &&
            volume_size(&in->prepared->config) == volume_size(&in->volume->config) && (in->held || !sharing_changes(in));
@@ -90,8 +90,8 @@ static bool host_is_prepared(const struct change *in)
 
 static int write_update(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    struct change *in = ud;
-    if (plan(sql, in, err) != STATUS_OK) {
+    struct volume_change *in = ud;
+    if (plan_update(sql, in, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (concerns_host(in) && !host_is_prepared(in)) {
@@ -110,7 +110,8 @@ static int write_update(struct sql *sql, void *ud, struct buf *result, struct er
     return STATUS_OK;
 }
 
-static int apply_on_host(const struct change *in, Covey__Internal__V1__VolumeSpec spec, int64_t size, struct error *err)
+static int apply_on_host(const struct volume_change *in, Covey__Internal__V1__VolumeSpec spec, int64_t size,
+                         struct error *err)
 {
     ProtobufCMessage *answer = NULL;
     spec.size = size;
@@ -119,7 +120,7 @@ static int apply_on_host(const struct change *in, Covey__Internal__V1__VolumeSpe
 
 /* The host gets the new size before the database, because it may refuse. It learns of security.unmapped afterwards,
  * because forgetting the UID/GID map of the files cannot be undone. */
-static int update_planned(struct rpc_call *call, struct change *in, struct error *err)
+static int update_planned(struct rpc_call *call, struct volume_change *in, struct error *err)
 {
     Covey__Internal__V1__VolumeSpec spec = *in->spec;
     const int64_t before = spec.size;
@@ -142,9 +143,9 @@ static int update_planned(struct rpc_call *call, struct change *in, struct error
     return status;
 }
 
-static int update_locked(struct rpc_call *call, struct change *in, struct error *err)
+static int update_locked(struct rpc_call *call, struct volume_change *in, struct error *err)
 {
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, plan, in, NULL, ERROR_IGNORED) != STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, plan_update, in, NULL, ERROR_IGNORED) != STATUS_OK) {
         /* The transaction refuses the request, unless an earlier try of it has succeeded. */
         return daemon_write_call(call, "update", write_update, in, NULL, NULL, err);
     }
@@ -161,11 +162,11 @@ static int update_locked(struct rpc_call *call, struct change *in, struct error 
 }
 
 /* Updates of one volume take turns, because a disk that has grown for a refused update cannot shrink again. */
-static int update(struct rpc_call *call, struct change *in, struct error *err)
+static int update_volume(struct rpc_call *call, struct volume_change *in, struct error *err)
 {
     static const char what[] = "Storage volume";
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, plan, in, NULL, ERROR_IGNORED) != STATUS_OK) {
-        return update_locked(call, in, err); /* refused there, with the reason */
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, plan_update, in, NULL, ERROR_IGNORED) != STATUS_OK) {
+        return update_locked(call, in, err); /* it reports the reason */
     }
     const char *id = arena_printf(in->arena, "%lld", (long long)in->volume->id);
     if (name_lock(what, id, err) != STATUS_OK) {
@@ -177,23 +178,23 @@ static int update(struct rpc_call *call, struct change *in, struct error *err)
 }
 
 /* The request's configuration applies after the restore, but a refused one must leave the content as it is. */
-static int restore_and_update(struct rpc_call *call, struct change *in, struct error *err)
+static int restore_and_update(struct rpc_call *call, struct volume_change *in, struct error *err)
 {
     const bool updates = in->request->n_config > 0;
     struct error refusal = ERROR_INIT;
     if (updates) {
-        daemon_read(the_daemon, DB_LINEARIZABLE, plan, in, NULL, &refusal);
+        daemon_read(the_daemon, DB_LINEARIZABLE, plan_update, in, NULL, &refusal);
     }
     if (volume_restore(call, &in->filter, in->request->restore, &refusal, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return updates ? update(call, in, err) : STATUS_OK;
+    return updates ? update_volume(call, in, err) : STATUS_OK;
 }
 
 int update_storage_volume(struct rpc_call *call, const Covey__V1__UpdateStorageVolumeRequest *request,
                           Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    struct change in = {
+    struct volume_change in = {
         .arena = rpc_arena(call),
         .requestor = rpc_caller(call),
         .request = request,
@@ -209,14 +210,14 @@ int update_storage_volume(struct rpc_call *call, const Covey__V1__UpdateStorageV
         target_resolve(the_daemon, request->target, &in.filter.member, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return restores ? restore_and_update(call, &in, err) : update(call, &in, err);
+    return restores ? restore_and_update(call, &in, err) : update_volume(call, &in, err);
 }
 
 /* ---- rename ---- */
 
 static int write_rename(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    struct change *in = ud;
+    struct volume_change *in = ud;
     Covey__Internal__V1__VolumeTask task = COVEY__INTERNAL__V1__VOLUME_TASK__INIT;
     if (volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK ||
         volume_check_not_moving(sql, in->volume, "", in->arena, err) != STATUS_OK) {
@@ -238,12 +239,12 @@ static int write_rename(struct sql *sql, void *ud, struct buf *result, struct er
 int rename_storage_volume(struct rpc_call *call, const Covey__V1__RenameStorageVolumeRequest *request,
                           Covey__V1__RenameStorageVolumeResponse **response, struct error *err, void *ud)
 {
-    struct change in = {.arena = rpc_arena(call),
-                        .requestor = rpc_caller(call),
-                        .name = request->name,
-                        .filter = {.pool = request->from_pool,
-                                   .project = project_or_default(request->project),
-                                   .name = request->old_name}};
+    struct volume_change in = {.arena = rpc_arena(call),
+                               .requestor = rpc_caller(call),
+                               .name = request->name,
+                               .filter = {.pool = request->from_pool,
+                                          .project = project_or_default(request->project),
+                                          .name = request->old_name}};
     Covey__V1__RenameStorageVolumeResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__v1__rename_storage_volume_response__init(out);
     *response = out;

@@ -19,16 +19,16 @@ struct copying {
     struct arena *arena;
     const Request *request;
     const struct caller *caller;
-    const Covey__V1__StorageVolumeSource *from; /* what it means, when it shows an offer (offer.c) */
+    const Covey__V1__StorageVolumeSource *from; /* the real source, if the request presents an offer (offer.c) */
     bool offered;
-    char offer[37]; /* its operation */
+    char offer[37]; /* the operation of that offer */
     uint64_t source_member;
-    uint64_t from_member, member; /* 0 = any; 0 = where the source is */
+    uint64_t from_member, member; /* 0 = any member; 0 = the source's member */
     uint64_t asked;
     Task task;
 };
 
-/* Of several of one name that on the new one's member is meant. */
+/* If several members have a volume of that name, the one on the destination is meant. */
 static int find_source(struct sql *sql, const struct copying *in, const char *name, struct volume **out,
                        struct error *err)
 {
@@ -47,7 +47,7 @@ static int find_source(struct sql *sql, const struct copying *in, const char *na
     return volume_find(sql, &filter, in->arena, out, err);
 }
 
-/* Where it is to be, under a name that is free there, unless that volume is to be refreshed. */
+/* Finds the destination. The name must be free there, unless that volume is to be refreshed. */
 static int find_place(struct sql *sql, struct copying *in, struct error *err)
 {
     struct phased_row pool = {0};
@@ -63,7 +63,7 @@ static int find_place(struct sql *sql, struct copying *in, struct error *err)
         return (int)err->code;
     }
     in->task.pool = pool.id;
-    if (pool_driver_remote(pool.type)) { /* all see it there */
+    if (pool_driver_remote(pool.type)) { /* a shared pool has no member of its own */
         in->task.member = count > 0 ? there->member : in->source_member;
     }
     in->task.refreshed = count > 0 ? there->id : 0;
@@ -127,7 +127,7 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     in->task.volume_only = in->from->volume_only;
     in->task.member = in->member != 0 ? in->member : source->remote ? in->asked : source->member;
     in->task.name = in->request->name;
-    /* Clients send the source's settings; who sends none means these. */
+    /* Clients send the source's configuration. A request without one inherits it. */
     struct settings config = {0};
     settings_from_map(&config, in->request->config, in->request->n_config, in->arena);
     const struct settings *was = snapshot != NULL ? &snapshot->config : &source->config;
@@ -238,7 +238,7 @@ int volume_copy(struct rpc_call *call, const Request *request, Covey__V1__Operat
                          .ud = &in};
     int status = op_create_checked(call, &op, checks, out, err);
     if (status == STATUS_OK && in.offer[0] != '\0') {
-        migration_cancel(in.source_member, in.offer); /* it waits for another server */
+        migration_cancel(in.source_member, in.offer); /* the offer still waits for another server */
     }
     return status;
 }

@@ -1,5 +1,5 @@
-/* Making and removing custom volumes. A row stands for the name while the member makes the volume, marked with the
- * leader's term; the sweep of a later leader removes what was never finished. Handlers run on the leader, on worker
+/* Creates and deletes custom volumes. While the member creates a volume, a row that is marked with the leader's term
+ * reserves the name. The sweep of a later leader removes unfinished ones. Handlers run on the leader, on worker
  * threads. */
 #include "admission.h"
 #include "backup_rows.h"
@@ -15,12 +15,12 @@
 
 enum { EARLIER_POLL_MS = 100 };
 
-struct creation {
+struct volume_creation {
     struct arena *arena;
     const Covey__V1__CreateStorageVolumeRequest *request;
     struct volume volume;
     Covey__Internal__V1__VolumeSpec *spec;
-    int64_t term, found; /* `found`: of the row that an earlier try has made; -1 = there is none */
+    int64_t term, found; /* `found`: the term in the row of an earlier try; -1 = no such row */
     bool done;           /* by an earlier try */
     const struct caller *requestor;
 };
@@ -76,7 +76,7 @@ int volume_add_defaults(struct sql *sql, struct volume *volume, const char *driv
                                                            : error_prefix(err, "Default of the storage pool");
 }
 
-static int admit_creation(struct sql *sql, struct creation *in, const struct phased_row *pool, struct error *err)
+static int admit_creation(struct sql *sql, struct volume_creation *in, const struct phased_row *pool, struct error *err)
 {
     struct settings defaults = {0};
     const struct volume_admission admission = {.next = &in->volume,
@@ -137,7 +137,7 @@ int volume_insert(struct sql *sql, struct volume *volume, int64_t term, struct e
     return volume_store_config(sql, volume->id, &volume->config, err);
 }
 
-static int load_names(struct sql *sql, struct creation *in, struct error *err)
+static int load_names(struct sql *sql, struct volume_creation *in, struct error *err)
 {
     char *project = NULL, *member = NULL;
     if (sql_get_text(sql, &project, err, "SELECT name FROM projects WHERE id = ?1", "i", in->volume.project_id) ==
@@ -154,7 +154,7 @@ static int load_names(struct sql *sql, struct creation *in, struct error *err)
 
 static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    struct creation *in = ud;
+    struct volume_creation *in = ud;
     struct phased_row pool = {0};
     bool known = false;
     char id[37];
@@ -186,11 +186,11 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
 
 static int write_made(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct creation *in = ud;
+    const struct volume_creation *in = ud;
     int status = sql_exec(sql, err, "UPDATE storage_volumes SET term = 0 WHERE id = ?1 AND term = ?2", "ii",
                           in->volume.id, in->term);
     if (status == STATUS_OK && sql_changes(sql) != 1) {
-        return error_set(err, STATUS_ABORTED, "The creation was given up meanwhile");
+        return error_set(err, STATUS_ABORTED, "The creation was abandoned meanwhile");
     }
     if (status == STATUS_OK) {
         volume_lifecycle(in->requestor, "storage-volume-created", &in->volume, NULL, NULL);
@@ -203,13 +203,15 @@ static int write_dropped(struct sql *sql, void *ud, struct buf *result, struct e
     return drop_volume(sql, ud, err);
 }
 
-static int create_on_member(struct creation *in, struct error *err)
+static int create_on_member(struct volume_creation *in, struct error *err)
 {
     ProtobufCMessage *answer = NULL;
     int status = agent_call(the_daemon, in->volume.member, "CreateVolume", &in->spec->base, &answer, in->arena,
                             VOLUME_MAKE_MS, err);
     crash_point("volume:made");
-    status = status == STATUS_OK ? daemon_write(the_daemon, NULL, write_made, in, NULL, NULL, NULL, err) : status;
+    if (status == STATUS_OK) {
+        status = daemon_write(the_daemon, NULL, write_made, in, NULL, NULL, NULL, err);
+    }
     if (status == STATUS_OK || err->not_leader) {
         return status; /* the next leader's sweep removes it */
     }
@@ -223,7 +225,7 @@ static int create_on_member(struct creation *in, struct error *err)
 
 static int read_earlier(struct sql *sql, void *ud, struct error *err)
 {
-    struct creation *in = ud;
+    struct volume_creation *in = ud;
     int64_t project = 0;
     int status =
         project_using(sql, project_or_default(in->request->project), "features.storage.volumes", &project, err);
@@ -239,9 +241,9 @@ static int read_earlier(struct sql *sql, void *ud, struct error *err)
     return status == STATUS_NOT_FOUND ? STATUS_OK : status;
 }
 
-/* The row, once for each request and leader: an earlier try of it may have ended, be at it, or have died with its leader.
- */
-static int reserve_name(struct rpc_call *call, struct creation *in, struct error *err)
+/* Inserts the row, once per request and leader. An earlier try of the request may have finished, may still be running,
+ * or may have died with its leader. */
+static int reserve_name(struct rpc_call *call, struct volume_creation *in, struct error *err)
 {
     char step[40];
     bool again = false;
@@ -286,11 +288,12 @@ static int check_request(const Covey__V1__CreateStorageVolumeRequest *request, s
 int create_storage_volume(struct rpc_call *call, const Covey__V1__CreateStorageVolumeRequest *request,
                           Covey__V1__CreateStorageVolumeResponse **response, struct error *err, void *ud)
 {
-    struct creation in = {.arena = rpc_arena(call),
-                          .request = request,
-                          .volume = {.name = request->name, .pool = request->pool, .description = request->description},
-                          .term = (int64_t)daemon_term(the_daemon),
-                          .requestor = rpc_caller(call)};
+    struct volume_creation in = {
+        .arena = rpc_arena(call),
+        .request = request,
+        .volume = {.name = request->name, .pool = request->pool, .description = request->description},
+        .term = (int64_t)daemon_term(the_daemon),
+        .requestor = rpc_caller(call)};
     Covey__V1__CreateStorageVolumeResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__v1__create_storage_volume_response__init(out);
     *response = out;
@@ -309,13 +312,12 @@ int create_storage_volume(struct rpc_call *call, const Covey__V1__CreateStorageV
     if (!member_online(the_daemon, in.volume.member)) {
         return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", request->target);
     }
-    int status = reserve_name(call, &in, err);
-    status = status == STATUS_OK && !in.done ? create_on_member(&in, err) : status;
-    if (status == STATUS_OK && !in.done) {
-        volume_describe(volume_url(&in.volume, "custom", in.arena), in.volume.project);
-        volume_name_follow(&in.volume);
+    if (reserve_name(call, &in, err) != STATUS_OK || in.done || create_on_member(&in, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status;
+    volume_describe(volume_url(&in.volume, "custom", in.arena), in.volume.project);
+    volume_name_follow(&in.volume);
+    return STATUS_OK;
 }
 
 /* ---- removal ---- */
@@ -356,9 +358,9 @@ static int read_removal(struct sql *sql, void *ud, struct error *err)
     return volume_spec(sql, in->volume, in->arena, &in->spec, err);
 }
 
-/* Nothing else works on it. One that is not there is for the transaction to refuse, which knows whether this request was
- * done already. */
-static int delete_held(struct rpc_call *call, struct removal *in, struct error *err)
+/* Deletes the volume under its lock. A missing volume is left to the transaction, which knows whether this request has
+ * already been done. */
+static int delete_locked(struct rpc_call *call, struct removal *in, struct error *err)
 {
     bool there = daemon_read(the_daemon, DB_LINEARIZABLE, read_removal, in, NULL, ERROR_IGNORED) == STATUS_OK;
     int64_t id = there ? in->volume->id : 0;
@@ -388,10 +390,10 @@ int delete_storage_volume(struct rpc_call *call, const Covey__V1__StorageVolumeR
                          "Storage volumes of type \"%.64s\" cannot be deleted with the storage API", request->type);
     }
     if (target_resolve(the_daemon, request->target, &in.filter.member, err) != STATUS_OK ||
-        delete_held(call, &in, err) != STATUS_OK) {
+        delete_locked(call, &in, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (in.volume != NULL) { /* else an earlier try has done it */
+    if (in.volume != NULL) { /* otherwise an earlier try has done it */
         copies_remove(in.volume->volume);
     }
     return STATUS_OK;
@@ -399,14 +401,15 @@ int delete_storage_volume(struct rpc_call *call, const Covey__V1__StorageVolumeR
 
 /* ---- the leader's sweep ---- */
 
-/* The database may be older than the volume, which was made meanwhile: that is looked into before it goes (server/ha/recovery/left.c). */
+/* The database may be older than the volume, which may have been completed since. Epoch 0 has that examined before the
+ * removal (server/ha/recovery/left.c). */
 static int write_unfinished(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct volume *volume = ud;
-    int status = drop_volume(sql, volume, err);
-    return status == STATUS_OK
-               ? sql_exec(sql, err, "UPDATE volume_copies SET epoch = 0 WHERE volume = ?1", "s", volume->volume)
-               : status;
+    if (drop_volume(sql, volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "UPDATE volume_copies SET epoch = 0 WHERE volume = ?1", "s", volume->volume);
 }
 
 struct sweep {
@@ -453,7 +456,7 @@ void volumes_sweep(void)
         status = daemon_write(the_daemon, NULL, write_unfinished, &in.list[i], NULL, NULL, NULL, &err);
     }
     if (status != STATUS_OK) {
-        log_info("volumes.sweep", "error=\"%s\"", err.text); /* again in the next round */
+        log_info("volumes.sweep", "error=\"%s\"", err.text); /* the next round tries again */
     }
     arena_clear(&arena);
 }

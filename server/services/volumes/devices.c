@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* The volume's name when the device attaches one. */
+/* The name of the volume that the device attaches, or NULL. */
 static const char *volume_of(const struct device_settings *device)
 {
     const struct settings *options = &device->options;
@@ -16,9 +16,9 @@ static const char *volume_of(const struct device_settings *device)
     return attaches ? source : NULL;
 }
 
-/* member 0: wherever it is. NULL: it is not there. */
-static int find(struct sql *sql, int64_t project, uint64_t member, const struct device_settings *device,
-                struct arena *arena, struct volume **out, struct error *err)
+/* Member 0 means any member. *out is NULL if the volume does not exist. */
+static int find_device_volume(struct sql *sql, int64_t project, uint64_t member, const struct device_settings *device,
+                              struct arena *arena, struct volume **out, struct error *err)
 {
     char *name = NULL;
     size_t count = 0;
@@ -47,7 +47,7 @@ int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, con
         const char *name = volume_of(device);
         struct volume *volume = NULL;
         bool serves = false;
-        status = name != NULL ? find(sql, project, member, device, &arena, &volume, err) : STATUS_OK;
+        status = name != NULL ? find_device_volume(sql, project, member, device, &arena, &volume, err) : STATUS_OK;
         if (status == STATUS_OK && name != NULL && volume == NULL) {
             status =
                 error_set(err, STATUS_INVALID_ARGUMENT,
@@ -82,13 +82,19 @@ int volumes_of_devices(struct sql *sql, int64_t project, uint64_t member, const 
         const struct device_settings *device = &devices->items[i];
         struct volume *volume = NULL;
         if (volume_of(device) == NULL ||
-            (status = find(sql, project, member, device, arena, &volume, err)) != STATUS_OK || volume == NULL) {
+            (status = find_device_volume(sql, project, member, device, arena, &volume, err)) != STATUS_OK ||
+            volume == NULL) {
             continue;
         }
         bool serves = false;
-        status = volume_serves(sql, volume->id, &serves, err);
+        volume->member = volume->remote ? member : volume->member; /* it comes there before it is used (remote.h) */
         Covey__Internal__V1__DeviceVolume *one = arena_alloc(arena, sizeof *one);
         covey__internal__v1__device_volume__init(one);
+        if (volume_serves(sql, volume->id, &serves, err) != STATUS_OK ||
+            volume_spec(sql, volume, arena, &one->volume, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+
         one->device = (char *)device->name;
         if (busy_is(BUSY_VOLUME_CONTENT, volume->id)) {
             one->busy = arena_printf(arena, "The content of storage volume \"%s\" is being replaced", volume->name);
@@ -96,8 +102,7 @@ int volumes_of_devices(struct sql *sql, int64_t project, uint64_t member, const 
         if (serves) {
             one->busy = arena_printf(arena, "Storage volume \"%s\" is used by LXD itself", volume->name);
         }
-        volume->member = volume->remote ? member : volume->member; /* comes there before it is used (remote.h) */
-        status = status == STATUS_OK ? volume_spec(sql, volume, arena, &one->volume, err) : status;
+
         *out = arena_grow(arena, *out, *count, sizeof(void *));
         (*out)[(*count)++] = one;
     }
@@ -113,7 +118,7 @@ int volumes_lacking(struct sql *sql, int64_t project, uint64_t member, const str
         const char *wanted = volume_of(&devices->items[i]);
         struct volume *volume = NULL;
         if (wanted != NULL) {
-            status = find(sql, project, member, &devices->items[i], arena, &volume, err);
+            status = find_device_volume(sql, project, member, &devices->items[i], arena, &volume, err);
             *name = volume == NULL ? wanted : NULL;
         }
     }

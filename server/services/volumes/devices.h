@@ -1,4 +1,4 @@
-/* Disks of instances that are custom volumes, against the database. Inside of transactions. `project`: the instance's.
+/* Checks disk devices that name custom volumes against the database, inside transactions. `project` is the instance's.
  */
 #ifndef COVEY_SERVER_VOLUMES_DEVICES_H
 #define COVEY_SERVER_VOLUMES_DEVICES_H
@@ -6,10 +6,10 @@
 #include "covey/internal/v1/agent.pb-c.h"
 #include "server/core/base/settings.h"
 
-/* Every volume is there, on the member (0 = on some). `Invalid devices: Device validation failed for "data": …`. */
+/* Checks that every volume exists on the member (0 = on any member) and may be attached. */
 int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
                           struct error *err);
-/* What the member has for them; those that it has not are left out, and refused by its host at the start. */
+/* Describes the volumes for the member's agent. Missing ones are left out, and the host refuses them at the start. */
 int volumes_of_devices(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
                        struct arena *arena, Covey__Internal__V1__DeviceVolume ***out, size_t *count, struct error *err);
 /* The first volume that the member lacks; NULL: none. */

@@ -1,4 +1,4 @@
-/* What watchers hear of volumes, and what these say of themselves. */
+/* Lifecycle events of volumes, and the descriptions that are stored beside their files. */
 #include "volumes.h"
 
 #include "server/cluster/members.h"
@@ -43,7 +43,8 @@ int volume_about(uint64_t member, const Covey__Internal__V1__VolumeSpec *volume,
     if (status == STATUS_OK) {
         json_t *found = json_loads(((const Covey__Internal__V1__VolumeDescription *)answer)->text, 0, NULL);
         const char *id = json_string_value(json_object_get(json_object_get(found, ABOUT_OWN), ABOUT_VOLUME));
-        *about = str_eq(id, volume->id) ? json_incref(found) : NULL; /* else of what it is a copy of */
+        /* otherwise it describes the volume that this one was copied from */
+        *about = str_eq(id, volume->id) ? json_incref(found) : NULL;
         json_decref(found);
     }
     return status;

@@ -1,6 +1,7 @@
-/* Volumes whose content is about to be replaced, or to go elsewhere. An instance that starts takes its own lock and
- * then looks at its volumes (volumes_of_devices); here the volume is marked first, and then each instance's lock waited
- * for: one of the two sees the other. What runs is known to the member's host. On the leader, thread: any. */
+/* Keeps instances away from a volume whose content is about to be replaced or moved. A starting instance takes its own
+ * lock and then checks its volumes (volumes_of_devices). This file marks the volume first and then waits for each
+ * instance's lock, so one side always sees the other. The member's host knows which instances run. On the leader;
+ * thread: any. */
 #include "volumes.h"
 
 #include "server/cluster/members.h"
@@ -18,8 +19,10 @@ struct holding {
 static int read_users(struct sql *sql, void *ud, struct error *err)
 {
     struct holding *in = ud;
-    int status = volume_users(sql, in->volume, in->arena, &in->users, &in->count, err);
-    return status == STATUS_OK ? volume_spec(sql, in->volume, in->arena, &in->spec, err) : status;
+    if (volume_users(sql, in->volume, in->arena, &in->users, &in->count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_spec(sql, in->volume, in->arena, &in->spec, err);
 }
 
 static int check_users(struct holding *in, struct error *err)

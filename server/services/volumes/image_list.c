@@ -1,18 +1,18 @@
-/* See image_list.h. A host unpacks an image when the first instance is made of it, and no row says so. */
+/* See image_list.h. A host unpacks an image when it creates the first instance from it, and no row records that. */
 #include "image_list.h"
 
-#include "server/core/base/project.h"
 #include "server/cluster/members.h"
+#include "server/core/base/project.h"
 #include "server/model/volume_kinds.h"
 #include "server/services/pools/pools.h"
 #include <string.h>
 
-enum { LOOK_MS = 3000 };
+enum { LIST_MS = 3000 };
 
-struct looking {
+struct image_search {
     const struct volume_filter *filter;
     struct arena *arena;
-    struct volume *members; /* one for each that has the pool: what its volumes have in common */
+    struct volume *members; /* one per member that has the pool, with the fields that its volumes share */
     Covey__Internal__V1__PoolSpec **pools;
     size_t member_count;
     const char **images;
@@ -20,7 +20,7 @@ struct looking {
     size_t image_count;
 };
 
-static int read_images(struct sql *sql, struct looking *in, int64_t project, struct error *err)
+static int read_images(struct sql *sql, struct image_search *in, int64_t project, struct error *err)
 {
     struct sql_stmt *s =
         sql_query(sql,
@@ -38,7 +38,7 @@ static int read_images(struct sql *sql, struct looking *in, int64_t project, str
 
 static int read_places(struct sql *sql, void *ud, struct error *err)
 {
-    struct looking *in = ud;
+    struct image_search *in = ud;
     struct phased_row pool = {0};
     int64_t project = 0;
     in->member_count = in->image_count = 0;
@@ -46,7 +46,7 @@ static int read_places(struct sql *sql, void *ud, struct error *err)
         project_using(sql, in->filter->project, "features.images", &project, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (str_eq(pool.type, "dir")) { /* has no clones */
+    if (str_eq(pool.type, "dir")) { /* this driver keeps no unpacked images */
         return STATUS_OK;
     }
     struct sql_stmt *s = sql_query(sql,
@@ -68,10 +68,13 @@ static int read_places(struct sql *sql, void *ud, struct error *err)
     for (size_t i = 0; i < in->member_count && status == STATUS_OK; i++) {
         status = pool_spec_of(sql, pool.id, in->members[i].member, &in->pools[i], in->arena, err);
     }
-    return status == STATUS_OK ? read_images(sql, in, project, err) : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return read_images(sql, in, project, err);
 }
 
-static bool has(const Covey__Internal__V1__ListVolumesResponse *there, const char *fingerprint)
+static bool lists_image(const Covey__Internal__V1__ListVolumesResponse *there, const char *fingerprint)
 {
     for (size_t i = 0; i < there->n_volumes; i++) {
         if ((int)there->volumes[i]->kind == VOLUME_IMAGE && str_eq(there->volumes[i]->id, fingerprint)) {
@@ -84,7 +87,7 @@ static bool has(const Covey__Internal__V1__ListVolumesResponse *there, const cha
 int volumes_of_images(const struct volume_filter *filter, struct arena *arena, struct volume **out, size_t *count,
                       struct error *err)
 {
-    struct looking in = {.filter = filter, .arena = arena};
+    struct image_search in = {.filter = filter, .arena = arena};
     *out = NULL;
     *count = 0;
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_places, &in, NULL, err) != STATUS_OK) {
@@ -94,10 +97,10 @@ int volumes_of_images(const struct volume_filter *filter, struct arena *arena, s
     for (size_t i = 0; i < in.member_count; i++) {
         questions[i] = (struct agent_question){.member = in.members[i].member, .request = &in.pools[i]->base};
     }
-    agent_ask_each(questions, in.image_count > 0 ? in.member_count : 0, "ListVolumes", LOOK_MS, arena);
+    agent_ask_each(questions, in.image_count > 0 ? in.member_count : 0, "ListVolumes", LIST_MS, arena);
     for (size_t i = 0; i < in.member_count; i++) {
         for (size_t k = 0; questions[i].answer != NULL && k < in.image_count; k++) {
-            if (has((const Covey__Internal__V1__ListVolumesResponse *)questions[i].answer, in.images[k])) {
+            if (lists_image((const Covey__Internal__V1__ListVolumesResponse *)questions[i].answer, in.images[k])) {
                 *out = arena_grow(arena, *out, *count, sizeof **out);
                 (*out)[*count] = in.members[i];
                 (*out)[*count].created_ns = in.made_ns[k];

@@ -4,7 +4,8 @@
 
 #include "volumes.h"
 
-/* Those of the images that the filter's project has; only members know them, and those that cannot be reached are left out. Not within a transaction. */
+/* Lists the images of the filter's project. Only the members know them, and unreachable members are left out. Not
+ * inside a transaction. */
 int volumes_of_images(const struct volume_filter *filter, struct arena *arena, struct volume **out, size_t *count,
                       struct error *err);
 

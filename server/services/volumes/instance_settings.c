@@ -1,5 +1,5 @@
-/* What users set on the volume of an instance: description and their own keys. It goes with the instance, its snapshots
- * keep what it was (instances.volume_settings, instances_snapshots.volume_settings). */
+/* The settings of an instance's root volume: a description and user.* keys. They are stored with the instance, and each
+ * snapshot keeps a copy (instances.volume_settings, instances_snapshots.volume_settings). */
 #include "volumes.h"
 
 #include "server/cluster/members.h"
@@ -10,19 +10,19 @@
 #include "server/services/pools/pools.h"
 #include <string.h>
 
-struct change {
+struct settings_change {
     struct arena *arena;
     const Covey__V1__UpdateStorageVolumeRequest *request;
     struct volume_filter filter;
 };
 
-static int check(const struct settings *next, struct error *err)
+static int check_keys(const struct settings *next, struct error *err)
 {
     for (size_t i = 0; i < next->count; i++) {
         const char *key = next->items[i].key;
         if (strcmp(key, "size") == 0) {
             return error_set(err, STATUS_INVALID_ARGUMENT,
-                             "Instance volume \"size\" property cannot be changed: the instance's root disk says it");
+                             "Instance volume \"size\" property cannot be changed: set it on the instance's root disk");
         }
         if (!str_prefix(key, "user.")) {
             return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid option for the volume of an instance: \"%.200s\"",
@@ -34,7 +34,7 @@ static int check(const struct settings *next, struct error *err)
 
 static int write_settings(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct change *in = ud;
+    const struct settings_change *in = ud;
     const Covey__V1__UpdateStorageVolumeRequest *request = in->request;
     struct volume *volume = NULL;
     struct settings next = {0};
@@ -52,7 +52,7 @@ static int write_settings(struct sql *sql, void *ud, struct buf *result, struct 
     const char *description =
         mask_has(request->update_mask, "description") ? request->description : volume->description;
     const void *packed = volume_settings_pack(&next, description, in->arena, &len);
-    return check(&next, err) == STATUS_OK
+    return check_keys(&next, err) == STATUS_OK
                ? sql_exec(sql, err, "UPDATE instances SET volume_settings = ?2 WHERE id = ?1", "ib", volume->id, packed,
                           len)
                : (int)err->code;
@@ -61,7 +61,7 @@ static int write_settings(struct sql *sql, void *ud, struct buf *result, struct 
 int volume_of_instance_update(struct rpc_call *call, const Covey__V1__UpdateStorageVolumeRequest *request,
                               struct error *err)
 {
-    struct change in = {
+    struct settings_change in = {
         .arena = rpc_arena(call),
         .request = request,
         .filter = {.pool = request->pool, .project = project_or_default(request->project), .name = request->name}};
@@ -109,7 +109,7 @@ static int write_snapshot(struct sql *sql, void *ud, struct buf *result, struct 
     }
     if (request->expires_at != NULL && in->expires_ns != was.expires_ns) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "\"expires_at\" cannot be changed here: the snapshot of the instance says it");
+                         "\"expires_at\" cannot be changed here: set it on the instance's snapshot");
     }
     return mask_has(request->update_mask, "description")
                ? volume_settings_write(sql, volume->id, request->name, &was.config, request->description, err)
@@ -162,7 +162,7 @@ int volume_settings_write(struct sql *sql, int64_t instance, const char *snapsho
 {
     struct arena arena;
     size_t len = 0;
-    if (check(config, err) != STATUS_OK || volume_snapshots_ready(sql, err) != STATUS_OK) {
+    if (check_keys(config, err) != STATUS_OK || volume_snapshots_ready(sql, err) != STATUS_OK) {
         return (int)err->code;
     }
     arena_init(&arena);
@@ -177,7 +177,7 @@ int volume_settings_write(struct sql *sql, int64_t instance, const char *snapsho
     return status;
 }
 
-/* ---- its place ---- */
+/* ---- for the agent ---- */
 
 int volume_of_instance_spec(struct sql *sql, const struct volume *volume, struct arena *arena,
                             Covey__Internal__V1__VolumeSpec **out, struct error *err)
@@ -195,6 +195,8 @@ int volume_of_instance_spec(struct sql *sql, const struct volume *volume, struct
         (*out)->id = arena_strdup(arena, sql_text(s, 0));
         (*out)->uuid = arena_strdup(arena, sql_text(s, 1));
     }
-    int status = sql_done(s, err);
-    return status == STATUS_OK ? pool_spec_of(sql, volume->pool_id, volume->member, &(*out)->pool, arena, err) : status;
+    if (sql_done(s, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return pool_spec_of(sql, volume->pool_id, volume->member, &(*out)->pool, arena, err);
 }

@@ -1,4 +1,4 @@
-/* Rows of custom volumes, and who uses them. Inside of transactions. */
+/* Reads the rows of custom volumes and finds their users, inside transactions. */
 #include "volumes.h"
 
 #include "server/core/base/project.h"
@@ -32,7 +32,7 @@ static int load_config(struct sql *sql, struct volume *volume, struct arena *are
     " JOIN projects p ON p.id = v.project_id JOIN storage_pools o ON o.id = v.storage_pool_id WHERE v.type = 2 AND "   \
     "v.term = 0"
 
-/* The rows of a query with these columns, and their configuration. */
+/* Reads the rows of a query with these columns, and their configuration. */
 static int take_rows(struct sql *sql, struct sql_stmt *s, struct arena *arena, struct volume **out, size_t *count,
                      struct error *err)
 {
@@ -179,7 +179,7 @@ int volume_find(struct sql *sql, const struct volume_filter *filter, struct aren
     return status == STATUS_OK && count == 0 ? not_found(err) : status;
 }
 
-/* What the volume says for itself goes before what its pool says for new volumes. */
+/* The volume's own keys override the pool's defaults for new volumes. */
 static void prefer_own(Covey__Internal__V1__PoolSpec *pool, const struct settings *config, struct arena *arena)
 {
     for (size_t i = 0; i < config->count; i++) {
@@ -244,8 +244,10 @@ char *volume_snapshot_url(const struct volume *volume, const char *type, const c
 int volume_replace(struct sql *sql, const struct volume *volume, const char *id, const char *owner, struct error *err)
 {
     const struct copy_owner former = {.uuid = owner, .project = "", .name = "", .pool_id = volume->pool_id};
-    int status = sql_exec(sql, err, "UPDATE storage_volumes SET volume = ?2 WHERE id = ?1", "is", volume->id, id);
-    return status == STATUS_OK ? copy_add(sql, former, VOLUME_CUSTOM, volume->member, volume->volume, "", err) : status;
+    if (sql_exec(sql, err, "UPDATE storage_volumes SET volume = ?2 WHERE id = ?1", "is", volume->id, id) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return copy_add(sql, former, VOLUME_CUSTOM, volume->member, volume->volume, "", err);
 }
 
 /* ---- operations ---- */
@@ -270,7 +272,7 @@ char *volume_resources(const struct volume_filter *filter, struct arena *arena)
 
 /* ---- users ---- */
 
-/* A device that names the volume ?1 of the pool ?2, of a table's objects. */
+/* Joins the devices of a table's objects that name the volume ?1 in the pool ?2. */
 #define NAMING(table, reference)                                                                                       \
     table "_devices d JOIN " table "_devices_config s ON s." reference " = d.id AND s.key = 'source' AND s.value = ?1" \
           " JOIN " table "_devices_config q ON q." reference " = d.id AND q.key = 'pool' AND q.value = ?2"
@@ -298,7 +300,7 @@ int volume_users(struct sql *sql, const struct volume *volume, struct arena *are
     if (volume_serves(sql, volume->id, &serves, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (serves) { /* and nobody else */
+    if (serves) { /* it can have no other users */
         *out = arena_grow(arena, *out, 0, sizeof **out);
         (*out)[(*count)++] = (struct volume_user){.server = true, .url = "/1.0"};
         return STATUS_OK;
@@ -318,7 +320,7 @@ int volume_users(struct sql *sql, const struct volume *volume, struct arena *are
                                         .url = project_url(arena, path, sql_text(s, 3))};
     }
     int status = sql_done(s, err);
-    for (size_t i = 0; i < n && status == STATUS_OK; i++) { /* others mean a volume of another project */
+    for (size_t i = 0; i < n && status == STATUS_OK; i++) { /* other projects mean another volume of that name */
         if (project_of_feature(sql, projects[i], FEATURE) == volume->project_id) {
             all[(*count)++] = all[i];
         }

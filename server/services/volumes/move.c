@@ -14,7 +14,7 @@ typedef Covey__Internal__V1__VolumeTask Task;
 
 /* ---- rules, also for a rename ---- */
 
-/* Instances would lose a volume that goes where they do not see it. */
+/* A volume must not move to where the instances that use it cannot see it. */
 static int check_users(struct sql *sql, const struct volume_user *users, size_t count, const struct volume *volume,
                        const Task *task, struct error *err)
 {
@@ -156,7 +156,7 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     in->task.source = volume->id;
     in->task.pool = pool.id;
     in->task.project = volume->project_id;
-    in->task.member = pool_driver_remote(pool.type) ? volume->member /* all see it there */
+    in->task.member = pool_driver_remote(pool.type) ? volume->member /* a shared pool has no member of its own */
                       : in->member != 0             ? in->member
                       : volume->remote              ? in->asked
                                                     : volume->member;

@@ -1,5 +1,5 @@
-/* Hosts link their volumes by the names that users know (server/agent/storage/links.c). Nothing depends on that: what fails is
- * logged. On the leader, after the change; may block. */
+/* Sends hosts the names by which they link their volumes (server/agent/storage/links.c). Nothing depends on the links,
+ * so a failure is only logged. On the leader, after the change; blocks. */
 #include "backup_rows.h"
 #include "volumes.h"
 
@@ -38,8 +38,10 @@ static int read_spec(struct sql *sql, void *ud, struct error *err)
 {
     struct naming *in = ud;
     const struct backup_filter backups = {.volume = in->volume->id, .operation = ""};
-    int status = backups_load(sql, &backups, in->arena, &in->backups, &in->backup_count, err);
-    return status == STATUS_OK ? volume_spec(sql, in->volume, in->arena, &in->spec, err) : status;
+    if (backups_load(sql, &backups, in->arena, &in->backups, &in->backup_count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_spec(sql, in->volume, in->arena, &in->spec, err);
 }
 
 void volume_name_follow(const struct volume *volume)

@@ -136,7 +136,7 @@ static const struct op_kind push_kind = {.type = KIND_VOLUME_MIGRATE_PUSHING,
 struct offer {
     struct arena *arena;
     struct volume_filter filter;
-    const char *secret; /* NULL: another server waits */
+    const char *secret; /* NULL in push mode */
     bool volume_only;
     struct op_spec *op;
 };
@@ -207,7 +207,7 @@ int volume_offer_snapshot(struct rpc_call *call, const Covey__V1__RenameStorageV
     return volume_offer(call, &whole, &snapshot, out, err);
 }
 
-/* ---- the other request ---- */
+/* ---- the request that uses the offer ---- */
 
 static const char *secret_of(const Covey__V1__StorageVolumeSource *source)
 {
@@ -250,10 +250,13 @@ int volume_offered(struct sql *sql, const Covey__V1__StorageVolumeSource *source
     if (status == STATUS_NOT_FOUND) {
         return error_set(err, STATUS_ABORTED, "The offer of the volume was used already");
     }
-    json_t *what = status == STATUS_OK ? json_loads(text, 0, NULL) : NULL;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    json_t *what = json_loads(text, 0, NULL);
     free(text);
     if (what == NULL) {
-        return status != STATUS_OK ? status : error_set(err, STATUS_INTERNAL, "The offer of a volume is not valid");
+        return error_set(err, STATUS_INTERNAL, "The stored offer of a volume is invalid");
     }
     *out = arena_alloc(arena, sizeof **out);
     covey__v1__storage_volume_source__init(*out);
@@ -277,7 +280,10 @@ int volume_offer_take(struct sql *sql, const Covey__V1__StorageVolumeSource *sou
                               (int64_t)TOKEN_VOLUME, hash);
     snprintf(uuid, 37, "%s", text != NULL ? text : "");
     free(text);
-    return status == STATUS_OK ? sql_exec(sql, err, "DELETE FROM tokens WHERE uuid = ?1", "s", uuid) : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return sql_exec(sql, err, "DELETE FROM tokens WHERE uuid = ?1", "s", uuid);
 }
 
 void volume_offer_register(void)

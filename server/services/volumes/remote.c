@@ -1,4 +1,5 @@
-/* See remote.h. Whatever a dying leader leaves between the two steps of a change, the pool lets one member alone have a volume. */
+/* See remote.h. Even if the leader dies between the two steps of a handover, the pool gives a volume to one member
+ * only. */
 #include "remote.h"
 
 #include "server/cluster/members.h"
@@ -8,7 +9,7 @@
 
 enum { COME_TRIES = 5 };
 
-struct handing {
+struct handover {
     struct arena *arena;
     int64_t id;
     uint64_t to;
@@ -20,7 +21,7 @@ struct handing {
 
 static int read_volume(struct sql *sql, void *ud, struct error *err)
 {
-    struct handing *in = ud;
+    struct handover *in = ud;
     const struct volume_snapshot_filter all = {.volume = in->id, .operation = ""};
     if (volume_load(sql, in->id, in->arena, &in->volume, err) != STATUS_OK ||
         volume_spec(sql, in->volume, in->arena, &in->spec, err) != STATUS_OK) {
@@ -31,26 +32,26 @@ static int read_volume(struct sql *sql, void *ud, struct error *err)
 
 static int write_holder(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct handing *in = ud;
+    const struct handover *in = ud;
     return sql_exec(sql, err, "UPDATE storage_volumes SET node_id = ?2 WHERE id = ?1", "ii", in->id, (int64_t)in->to);
 }
 
-static int release(const struct handing *in, Covey__Internal__V1__VolumeSpec *spec, struct error *err)
+static int release_volume(const struct handover *in, Covey__Internal__V1__VolumeSpec *spec, struct error *err)
 {
     ProtobufCMessage *answer = NULL;
     return agent_call_leading(the_daemon, in->volume->member, "ReleaseVolume", &spec->base, &answer, in->arena,
                               VOLUME_MAKE_MS, err);
 }
 
-static int hand_held(struct handing *in, struct error *err)
+static int hand_over_locked(struct handover *in, struct error *err)
 {
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_volume, in, NULL, err) != STATUS_OK ||
         in->volume->member == in->to) {
         return (int)err->code;
     }
-    int status = release(in, in->spec, err);
+    int status = release_volume(in, in->spec, err);
     for (size_t i = 0; i < in->snapshot_count && status == STATUS_OK; i++) {
-        status = release(in, volume_snapshot_spec(&in->snapshots[i], in->spec, in->arena), err);
+        status = release_volume(in, volume_snapshot_spec(&in->snapshots[i], in->spec, in->arena), err);
     }
     crash_point("volume:released");
     if (status != STATUS_OK) {
@@ -59,15 +60,15 @@ static int hand_held(struct handing *in, struct error *err)
     return daemon_write(the_daemon, NULL, write_holder, in, NULL, NULL, NULL, err);
 }
 
-/* No other operation works on it meanwhile, and no instance is about to attach it. */
-static int hand(struct handing *in, struct error *err)
+/* The locks exclude other operations, and instances that are about to attach the volume. */
+static int hand_over(struct handover *in, struct error *err)
 {
     if (busy_enter(BUSY_VOLUME, in->id, "move", NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     int status = busy_enter(BUSY_VOLUME_PLACE, in->id, "move", NULL, err);
     if (status == STATUS_OK) {
-        status = hand_held(in, err);
+        status = hand_over_locked(in, err);
         busy_leave(BUSY_VOLUME_PLACE, in->id);
     }
     busy_leave(BUSY_VOLUME, in->id);
@@ -76,7 +77,7 @@ static int hand(struct handing *in, struct error *err)
 
 /* ---- for an instance ---- */
 
-static int come(struct handing *in, struct error *err)
+static int bring_to_member(struct handover *in, struct error *err)
 {
     const char *name = "";
     for (unsigned tries = 0; tries < COME_TRIES; tries++) {
@@ -90,41 +91,40 @@ static int come(struct handing *in, struct error *err)
         }
         name = status == STATUS_OK ? in->volume->name : name;
         busy_leave(BUSY_VOLUME_PLACE, in->id);
-        status = status == STATUS_OK ? hand(in, err) : status;
-        if (status != STATUS_OK) {
-            return status;
+        if (status != STATUS_OK || hand_over(in, err) != STATUS_OK) {
+            return (int)err->code;
         }
     }
-    return error_set(err, STATUS_FAILED_PRECONDITION, "Other members take storage volume \"%s\" again and again", name);
+    return error_set(err, STATUS_FAILED_PRECONDITION, "Other members keep taking storage volume \"%s\"", name);
 }
 
-struct finding {
+struct id_lookup {
     Covey__Internal__V1__DeviceVolume *const *list;
     size_t count;
     struct remote_volumes *out;
     struct arena *arena;
 };
 
-/* In one order for all instances, so that no two wait for each other. */
+/* All instances lock in the same order, which prevents deadlocks. */
 static int by_id(const void *a, const void *b)
 {
     const int64_t x = *(const int64_t *)a, y = *(const int64_t *)b;
     return x < y ? -1 : x > y;
 }
 
-static bool is_meant(const Covey__Internal__V1__DeviceVolume *one)
+static bool is_shared(const Covey__Internal__V1__DeviceVolume *one)
 {
-    return str_empty(one->busy) && pool_driver_remote(one->volume->pool->driver); /* else its host refuses it */
+    return str_empty(one->busy) && pool_driver_remote(one->volume->pool->driver); /* the host refuses a busy volume */
 }
 
 static int find_ids(struct sql *sql, void *ud, struct error *err)
 {
-    const struct finding *in = ud;
+    const struct id_lookup *in = ud;
     int status = STATUS_OK;
     in->out->ids = arena_alloc(in->arena, (in->count + 1) * sizeof *in->out->ids);
     in->out->count = 0;
     for (size_t i = 0; i < in->count && status == STATUS_OK; i++) {
-        if (is_meant(in->list[i])) {
+        if (is_shared(in->list[i])) {
             status = sql_get_int(sql, &in->out->ids[in->out->count++], err,
                                  "SELECT id FROM storage_volumes WHERE volume = ?1", "s", in->list[i]->volume->id);
         }
@@ -136,18 +136,18 @@ static int find_ids(struct sql *sql, void *ud, struct error *err)
 int remote_volumes_come(Covey__Internal__V1__DeviceVolume *const *list, size_t count, uint64_t member,
                         struct arena *arena, struct remote_volumes *out, struct error *err)
 {
-    struct finding finding = {list, count, out, arena};
+    struct id_lookup finding = {list, count, out, arena};
     bool any = false;
     *out = (struct remote_volumes){0};
     for (size_t i = 0; i < count; i++) {
-        any = any || is_meant(list[i]);
+        any = any || is_shared(list[i]);
     }
     int status = any ? daemon_read(the_daemon, DB_LINEARIZABLE, find_ids, &finding, NULL, err) : STATUS_OK;
     const size_t all = out->count;
     out->count = 0;
     for (size_t i = 0; i < all && status == STATUS_OK; i++) {
-        struct handing in = {.arena = arena, .id = out->ids[i], .to = member};
-        status = come(&in, err);
+        struct handover in = {.arena = arena, .id = out->ids[i], .to = member};
+        status = bring_to_member(&in, err);
         out->count += status == STATUS_OK;
     }
     if (status != STATUS_OK) {
@@ -164,7 +164,7 @@ void remote_volumes_leave(const struct remote_volumes *volumes)
     }
 }
 
-/* ---- for a member that goes ---- */
+/* ---- for a member that leaves ---- */
 
 struct leaving {
     struct arena *arena;
@@ -192,8 +192,8 @@ static int read_leaving(struct sql *sql, void *ud, struct error *err)
     return sql_done(s, err);
 }
 
-/* One that is there; 0: nobody else. */
-static uint64_t other_than(uint64_t member)
+/* Returns 0 if no other member is online. */
+static uint64_t other_online_member(uint64_t member)
 {
     const struct view *view = view_get();
     uint64_t found = daemon_id(the_daemon) != member ? daemon_id(the_daemon) : 0;
@@ -211,11 +211,11 @@ int remote_volumes_hand_on(uint64_t member, struct error *err)
     struct arena arena;
     arena_init(&arena);
     struct leaving leaving = {.arena = &arena, .member = member};
-    const uint64_t to = other_than(member);
+    const uint64_t to = other_online_member(member);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_leaving, &leaving, NULL, err);
     for (size_t i = 0; i < leaving.count && status == STATUS_OK && to != 0; i++) {
-        struct handing in = {.arena = &arena, .id = leaving.ids[i], .to = to};
-        status = hand(&in, err);
+        struct handover in = {.arena = &arena, .id = leaving.ids[i], .to = to};
+        status = hand_over(&in, err);
         if (status == STATUS_NOT_FOUND) { /* deleted meanwhile */
             *err = (struct error)ERROR_INIT;
             status = STATUS_OK;

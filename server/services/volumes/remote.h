@@ -1,4 +1,5 @@
-/* Custom volumes of pools that all members see: their rows name the member that has one, or had it last, and only that one works on it. On the leader; blocks. */
+/* Custom volumes in pools that all members share. The row names the member that has the volume or had it last, and only
+ * that member works on it. On the leader; blocks. */
 #ifndef COVEY_SERVER_VOLUMES_REMOTE_H
 #define COVEY_SERVER_VOLUMES_REMOTE_H
 
@@ -9,12 +10,12 @@ struct remote_volumes {
     int64_t *ids;
     size_t count;
 };
-/* Those among an instance's volumes come to its member, and stay there until remote_volumes_leave(), when the instance has attached them.
- * FAILED_PRECONDITION when an instance that runs on another member has one. */
+/* Hands the shared volumes in the list over to the instance's member. They stay there until remote_volumes_leave(),
+ * which follows their attachment. FAILED_PRECONDITION if an instance on another member is using one. */
 int remote_volumes_come(Covey__Internal__V1__DeviceVolume *const *list, size_t count, uint64_t member,
                         struct arena *arena, struct remote_volumes *out, struct error *err);
 void remote_volumes_leave(const struct remote_volumes *volumes);
-/* This member is about to go: others have its volumes afterwards, but those that running instances use. */
+/* Hands the volumes of a member that is about to leave over to another. Fails for one that a running instance uses. */
 int remote_volumes_hand_on(uint64_t member, struct error *err);
 
 #endif

@@ -6,7 +6,7 @@ int replicas_known(struct sql *sql, bool *known, struct error *err)
     return db_schema_has(sql, STEP, known, err);
 }
 
-/* By a struct replica_filter. */
+/* The condition for a struct replica_filter. */
 #define CHOSEN "(?1 = 0 OR r.id = ?1) AND (?2 = 0 OR r.instance_id = ?2) AND (?3 = 0 OR r.node_id = ?3)"
 #define ORPHAN                                                                                                         \
     "(r.instance_id NOT IN (SELECT id FROM instances)"                                                                 \
@@ -42,7 +42,7 @@ int replicas_load(struct sql *sql, const struct replica_filter *filter, struct a
     return sql_done(s, err);
 }
 
-/* What their members are to remove: roots by a name that no instance has. */
+/* Marks the volumes for removal. A root is recorded under a name that no instance has. */
 #define NOTE                                                                                                           \
     "INSERT INTO volume_copies (kind, volume, node_id, storage_pool_id, project, name, uuid, operation, epoch)"        \
     " SELECT CASE r.snapshot_id WHEN 0 THEN 0 ELSE 2 END, r.volume, r.node_id, r.storage_pool_id, 'default',"          \
@@ -64,8 +64,10 @@ int replicas_drop(struct sql *sql, const struct replica_filter *filter, struct e
 
 int replicas_drop_orphans(struct sql *sql, struct error *err)
 {
-    int status = sql_exec(sql, err, NOTE ORPHAN, "");
-    return status == STATUS_OK ? sql_exec(sql, err, DROP ORPHAN, "") : status;
+    if (sql_exec(sql, err, NOTE ORPHAN, "") != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, DROP ORPHAN, "");
 }
 
 int replicas_orphans(struct sql *sql, int64_t *count, struct error *err)

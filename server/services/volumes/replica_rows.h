@@ -1,5 +1,5 @@
-/* Rows of replicas: volumes on other members with what an instance, or one of its snapshots, was. Inside of transactions;
- * everything loaded lives in the arena that was given. What makes and uses them is in server/ha/replicas. */
+/* The rows of replicas: copies of an instance's root volume or snapshots on other members. server/ha/replicas creates
+ * and uses them. These functions run inside transactions, and allocate in the given arena. */
 #ifndef COVEY_SERVER_VOLUMES_REPLICA_ROWS_H
 #define COVEY_SERVER_VOLUMES_REPLICA_ROWS_H
 
@@ -15,17 +15,17 @@ struct replica_filter { /* 0 = all */
     uint64_t member;
 };
 
-int replicas_known(struct sql *sql, bool *known, struct error *err); /* by all members */
-/* Newest first, then by member. Nothing before all members know them. */
+int replicas_known(struct sql *sql, bool *known, struct error *err); /* whether all members have the table */
+/* Newest first, then by member. Empty until all members have the table. */
 int replicas_load(struct sql *sql, const struct replica_filter *filter, struct arena *arena, struct replica **out,
                   size_t *count, struct error *err);
-/* Their rows go; their volumes are for copies_remove() of the instance's uuid. */
+/* Deletes the rows, and marks the volumes for copies_remove() with the instance's UUID. */
 int replicas_drop(struct sql *sql, const struct replica_filter *filter, struct error *err);
-/* Those whose instance, or the snapshot that they are of, is no more. */
+/* Replicas whose instance or snapshot no longer exists. */
 int replicas_orphans(struct sql *sql, int64_t *count, struct error *err);
 int replicas_drop_orphans(struct sql *sql, struct error *err);
 
-/* By what name a host knows the volume while no instance has it: no instance is ever called so. */
+/* A host knows a replica by this prefix and its volume ID. No instance has such a name. */
 #define REPLICA_NAME_PREFIX "replica-"
 
 #endif

@@ -1,4 +1,4 @@
-/* covey.v1.StorageVolumes: what is bound where. */
+/* Binds the methods of covey.v1.StorageVolumes. */
 #include "handlers.h"
 #include "remote.h"
 #include "server/cluster/noun.h"
@@ -35,7 +35,7 @@ static int secure(struct daemon *daemon, uint64_t member, bool force, struct err
     if (force) {
         return STATUS_OK;
     }
-    copies_remove_from(member); /* what is to be removed there is locked by that member, if all members see it */
+    copies_remove_from(member); /* in a shared pool, that member holds the locks of these volumes */
     return remote_volumes_hand_on(member, err);
 }
 

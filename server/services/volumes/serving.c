@@ -1,6 +1,6 @@
 /* Custom volumes that hold a member's own image files or backups (the server keys storage.images_volume and
- * storage.backups_volume). The member moves the files (server/services/config/own_volumes.c); here a key of the volume's
- * configuration says that it is taken, so that whoever changes volumes sees it in his transaction. */
+ * storage.backups_volume). The member moves the files (server/services/config/own_volumes.c). This file marks the
+ * volume with a configuration key, so that every transaction that changes volumes sees the use. */
 #include "serving.h"
 #include "admission.h"
 #include "handlers.h"
@@ -16,8 +16,7 @@ typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 enum { USES = 2 };
 static const char *const keys[USES] = {VOLUME_SERVES "images", VOLUME_SERVES "backups"};
 
-struct using
-{
+struct volume_uses {
     const Request *request;
     struct arena *arena;
     VolumeSpec *specs[USES];
@@ -43,7 +42,7 @@ int volume_check_copy(struct sql *sql, const struct volume *volume, struct error
                : status;
 }
 
-/* It has nothing and nobody else. */
+/* The volume must have no snapshots and no other users. */
 static int check_free(struct sql *sql, const struct volume *volume, struct arena *arena, struct error *err)
 {
     struct volume_user *users = NULL;
@@ -72,7 +71,7 @@ static int check_free(struct sql *sql, const struct volume *volume, struct arena
 }
 
 /* NULL on error. */
-static struct volume *find(struct sql *sql, const struct using *in, const char *path, struct error *err)
+static struct volume *find_by_path(struct sql *sql, const struct volume_uses *in, const char *path, struct error *err)
 {
     struct volume *volume = NULL;
     struct phased_row pool = {0};
@@ -94,10 +93,10 @@ static struct volume *find(struct sql *sql, const struct using *in, const char *
     return volume_find(sql, &filter, in->arena, &volume, err) == STATUS_OK ? volume : NULL;
 }
 
-/* One of the two uses: `path` is the volume's from now on, "" = none. */
-static int take(struct sql *sql, struct using *in, size_t use, const char *path, struct error *err)
+/* Assigns one of the two uses to the volume at `path`, or to none if that is "". */
+static int assign_use(struct sql *sql, struct volume_uses *in, size_t use, const char *path, struct error *err)
 {
-    struct volume *volume = str_empty(path) ? NULL : find(sql, in, path, err);
+    struct volume *volume = str_empty(path) ? NULL : find_by_path(sql, in, path, err);
     int64_t marked = 0;
     if (!str_empty(path) &&
         (volume == NULL ||
@@ -123,40 +122,41 @@ static int take(struct sql *sql, struct using *in, size_t use, const char *path,
                : status;
 }
 
-/* They come again from other members; what no other one has comes again from its source. */
+/* The member fetches its images again from other members. An image that no other member has is deleted, and comes again
+ * from its source. */
 static int forget_images(struct sql *sql, const Request *request, struct error *err)
 {
     if (!request->images_lost) {
         return STATUS_OK;
     }
-    int status = sql_exec(sql, err, "DELETE FROM images_nodes WHERE node_id = ?1", "i", (int64_t)request->member);
-    return status == STATUS_OK
-               ? sql_exec(sql, err, "DELETE FROM images WHERE id NOT IN (SELECT image_id FROM images_nodes)", "")
-               : status;
+    if (sql_exec(sql, err, "DELETE FROM images_nodes WHERE node_id = ?1", "i", (int64_t)request->member) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "DELETE FROM images WHERE id NOT IN (SELECT image_id FROM images_nodes)", "");
 }
 
 static int write_uses(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    struct using *in = ud;
+    struct volume_uses *in = ud;
     if (volume_snapshots_ready(sql, err) != STATUS_OK || forget_images(sql, in->request, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (take(sql, in, 0, in->request->images, err) != STATUS_OK) {
+    if (assign_use(sql, in, 0, in->request->images, err) != STATUS_OK) {
         return error_prefix(err, "Failed validation of \"storage.images_volume\"");
     }
-    return take(sql, in, 1, in->request->backups, err) == STATUS_OK
+    return assign_use(sql, in, 1, in->request->backups, err) == STATUS_OK
                ? STATUS_OK
                : error_prefix(err, "Failed validation of \"storage.backups_volume\"");
 }
 
-/* The same, when an earlier try of the request has written it. */
+/* Reads the result, if an earlier try of the request has written it. */
 static int read_uses(struct sql *sql, void *ud, struct error *err)
 {
-    struct using *in = ud;
+    struct volume_uses *in = ud;
     const char *const paths[USES] = {in->request->images, in->request->backups};
     int status = STATUS_OK;
     for (size_t i = 0; i < USES && status == STATUS_OK; i++) {
-        const struct volume *volume = str_empty(paths[i]) ? NULL : find(sql, in, paths[i], err);
+        const struct volume *volume = str_empty(paths[i]) ? NULL : find_by_path(sql, in, paths[i], err);
         if (!str_empty(paths[i])) {
             status = volume != NULL ? volume_spec(sql, volume, in->arena, &in->specs[i], err) : (int)err->code;
         }
@@ -167,14 +167,15 @@ static int read_uses(struct sql *sql, void *ud, struct error *err)
 int use_volumes(struct rpc_call *call, const Covey__Internal__V1__UseVolumesRequest *request,
                 Covey__Internal__V1__UseVolumesResponse **response, struct error *err, void *ud)
 {
-    struct using in = {.request = request, .arena = rpc_arena(call)};
+    struct volume_uses in = {.request = request, .arena = rpc_arena(call)};
     bool again = false;
     Covey__Internal__V1__UseVolumesResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__internal__v1__use_volumes_response__init(out);
     *response = out;
     int status = daemon_write_call(call, "use", write_uses, &in, NULL, &again, err);
-    status =
-        status == STATUS_OK && again ? daemon_read(the_daemon, DB_LINEARIZABLE, read_uses, &in, NULL, err) : status;
+    if (status == STATUS_OK && again) {
+        status = daemon_read(the_daemon, DB_LINEARIZABLE, read_uses, &in, NULL, err);
+    }
     out->images = in.specs[0];
     out->backups = in.specs[1];
     return status;

@@ -1,4 +1,4 @@
-/* What callers see of volumes: custom ones, and those of instances, which are listed beside them. */
+/* Lists and shows volumes: custom volumes, the root volumes of instances, and unpacked images. */
 #include "handlers.h"
 #include "image_list.h"
 
@@ -49,7 +49,7 @@ StorageVolume *volume_show(const struct volume *volume, const struct volume_user
     return out;
 }
 
-static void add(struct listing *in, StorageVolume *volume, const char *url)
+static void add_volume(struct listing *in, StorageVolume *volume, const char *url)
 {
     in->list = arena_grow(in->arena, in->list, in->count, sizeof *in->list);
     in->list[in->count++] = (struct shown){volume, url};
@@ -65,9 +65,9 @@ static void add_of_instance(struct listing *in, const struct volume *volume, con
     StorageVolume *out = volume_show(volume, &user, 1, arena);
     out->type = "container";
     out->name = snapshot != NULL ? arena_printf(arena, "%s/%s", volume->name, snapshot) : (char *)volume->name;
-    add(in, out,
-        snapshot != NULL ? volume_snapshot_url(volume, "container", snapshot, arena)
-                         : volume_url(volume, "container", arena));
+    add_volume(in, out,
+               snapshot != NULL ? volume_snapshot_url(volume, "container", snapshot, arena)
+                                : volume_url(volume, "container", arena));
 }
 
 static int list_of_instances(struct sql *sql, struct listing *in, struct error *err)
@@ -92,9 +92,9 @@ static int list_of_instances(struct sql *sql, struct listing *in, struct error *
     }
     char *text = arena_printf(in->arena, snapshots, settings ? "s.volume_settings" : "NULL");
     const int64_t member =
-        str_empty(roots->member_name) ? 0 : (int64_t)in->filter.member; /* of a pool that all members see */
+        str_empty(roots->member_name) ? 0 : (int64_t)in->filter.member; /* a shared pool lists all members */
     struct sql_stmt *s = sql_query(sql, text, "iii", roots->pool_id, roots->project_id, member);
-    while (sql_next(s)) { /* both by the instance's name */
+    while (sql_next(s)) { /* both lists are sorted by instance name */
         while (next < count && strcmp(roots[next].name, sql_text(s, 0)) <= 0) {
             add_of_instance(in, &roots[next++], NULL);
         }
@@ -124,15 +124,15 @@ static int list_of_custom(struct sql *sql, struct listing *in, struct error *err
              volume_snapshots_load(sql, &filter, in->arena, &snapshots, &snapshot_count, err) != STATUS_OK)) {
             return (int)err->code;
         }
-        add(in, volume_show(&list[i], users, user_count, in->arena), volume_url(&list[i], "custom", in->arena));
+        add_volume(in, volume_show(&list[i], users, user_count, in->arena), volume_url(&list[i], "custom", in->arena));
         for (size_t k = 0; k < snapshot_count; k++) {
             struct volume was = list[i];
             was.name = arena_printf(in->arena, "%s/%s", list[i].name, snapshots[k].name);
             was.description = snapshots[k].description;
             was.config = snapshots[k].config;
             was.created_ns = snapshots[k].created_ns;
-            add(in, volume_show(&was, NULL, 0, in->arena),
-                volume_snapshot_url(&list[i], "custom", snapshots[k].name, in->arena));
+            add_volume(in, volume_show(&was, NULL, 0, in->arena),
+                       volume_snapshot_url(&list[i], "custom", snapshots[k].name, in->arena));
         }
     }
     return status;
@@ -147,7 +147,7 @@ static int read_list(struct sql *sql, void *ud, struct error *err)
     return status == STATUS_OK && (all || strcmp(in->type, "custom") == 0) ? list_of_custom(sql, in, err) : status;
 }
 
-/* What no transaction knows. */
+/* Unpacked images are not in the database. */
 static int add_images(struct listing *in, struct error *err)
 {
     struct volume *list = NULL;
@@ -161,7 +161,7 @@ static int add_images(struct listing *in, struct error *err)
         const struct volume_user user = {.url = project_url(in->arena, path, list[i].project)};
         StorageVolume *out = volume_show(&list[i], &user, 1, in->arena);
         out->type = "image";
-        add(in, out, volume_url(&list[i], "image", in->arena));
+        add_volume(in, out, volume_url(&list[i], "image", in->arena));
     }
     return status;
 }
@@ -214,16 +214,15 @@ static int read_all_projects(struct sql *sql, void *ud, struct error *err)
     if (phased_load(sql, &pool_kind, in->filter.pool, &pool, in->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = STATUS_OK;
     struct sql_stmt *s = sql_query(sql, "SELECT id, name FROM projects ORDER BY name", "");
-    while (status == STATUS_OK && sql_next(s)) {
-        if (rpc_sees(all->caller, sql_text(s, 1))) {
-            in->filter.project = arena_strdup(in->arena, sql_text(s, 1));
-            status = list_of_project(sql, all, sql_int(s, 0), err);
+    while (sql_next(s)) {
+        in->filter.project = arena_strdup(in->arena, sql_text(s, 1));
+        if (rpc_sees(all->caller, in->filter.project) && list_of_project(sql, all, sql_int(s, 0), err) != STATUS_OK) {
+            sql_done(s, ERROR_IGNORED);
+            return (int)err->code;
         }
     }
-    const int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
-    return status == STATUS_OK ? done : status;
+    return sql_done(s, err);
 }
 
 static int list_all_projects(const struct caller *caller, struct listing *in, struct error *err)
@@ -271,7 +270,7 @@ int list_storage_volumes(struct rpc_call *call, const Covey__V1__ListStorageVolu
     return STATUS_OK;
 }
 
-/* ---- one ---- */
+/* ---- one volume ---- */
 
 static struct listing one_of(struct rpc_call *call, const Covey__V1__StorageVolumeRequest *request)
 {
