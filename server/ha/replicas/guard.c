@@ -5,7 +5,6 @@
 #include "replicas.h"
 
 #include "server/agent/registry/statuses.h"
-#include "server/core/base/ask.h"
 #include "server/cluster/members.h"
 #include "server/core/base/ask.h"
 #include "server/services/pools/rules.h"

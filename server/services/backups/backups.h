@@ -1,4 +1,4 @@
-/* Between the files of this folder. Everything loaded lives in the arena that was given. */
+/* What the files of this directory share. Everything that is loaded lives in the given arena. */
 #ifndef COVEY_SERVER_BACKUPS_BACKUPS_H
 #define COVEY_SERVER_BACKUPS_BACKUPS_H
 
@@ -12,39 +12,37 @@ enum {
     BACKUPS_MAX = 1000, /* of one instance or volume */
     BACKUP_NAME_BYTES_MAX = 255,
     BACKUP_SWEEP_S = 20,
-    BACKUPS_KEPT = 3, /* of backups.schedule, unless backups.keep says it */
 };
 
-struct backup_owner { /* what a backup is of: an instance, or else a volume */
+struct backup_owner { /* the instance or custom volume that a backup contains */
     const char *project, *name;
     struct instance *instance;
     struct volume *volume;
     uint64_t member;
-    const char *uuid; /* of files that are to be removed */
+    const char *uuid; /* for copies_remove() */
 };
 
 /* ---- show.c ---- */
-/* What the request is about, by its fields "instance" or "pool", "type" and "volume"; inside of a transaction. NOT_FOUND
- * `Instance not found`. */
+/* Inside a transaction: loads the owner that the request names with "instance", or with "pool", "type" and "volume". */
 int backup_owner_load(struct sql *sql, const ProtobufCMessage *request, struct arena *arena, struct backup_owner *out,
                       struct error *err);
 struct backup_filter backup_filter_of(const struct backup_owner *owner);
-/* NOT_FOUND `Instance backup not found`, `Storage volume backup not found`. */
+/* Finds a complete backup of the owner, or returns NOT_FOUND. */
 int backup_find(struct sql *sql, const struct backup_owner *owner, const char *name, struct arena *arena,
                 struct backup **out, struct error *err);
-/* JSON, of what the request names; `name`: of the backup, NULL = none */
+/* The resources of an operation, as JSON. `name` is the backup's, or NULL. */
 char *backup_resources(const ProtobufCMessage *request, const char *name, struct arena *arena);
 bool backup_of_volume(const ProtobufCMessage *request);
-/* `action`: "created", … */
+/* Emits a lifecycle event. `action` is "created", "renamed" or "deleted". */
 void backup_event(const char *action, const struct backup_owner *owner, const char *name,
                   const struct caller *requestor, const char *context_json);
 
-/* ---- index.c: inside of a transaction ---- */
-/* index.yaml of a backup of the instance, as JSON; in the arena. */
+/* ---- index.c: inside a transaction ---- */
+/* Builds the index.yaml of an instance's backup, as JSON in the arena. */
 int backup_index(struct sql *sql, const struct instance *instance, const struct backup *backup,
                  const struct snapshot *snapshots, size_t count, struct arena *arena, const char **out,
                  struct error *err);
-/* The same of a custom volume. */
+/* The same for a custom volume. */
 int backup_volume_index(struct sql *sql, const struct volume *volume, const struct backup *backup,
                         const struct volume_snapshot *snapshots, size_t count, struct arena *arena, const char **out,
                         struct error *err);
@@ -60,7 +58,7 @@ int backup_check_driver(struct sql *sql, const char *pool, const char *needed, s
 
 /* ---- schedule.c ---- */
 void backups_scheduled(void); /* each round of the sweep */
-/* Of those that a schedule has made; the others' files are for copies_remove(). Inside of a transaction. */
+/* Inside a write: deletes the scheduled backups beyond backups.keep, and marks their files for copies_remove(). */
 int backups_keep_newest(struct sql *sql, const struct instance *instance, struct arena *arena, struct error *err);
 
 /* ---- handlers ---- */

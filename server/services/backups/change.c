@@ -1,5 +1,5 @@
-/* Renaming and removing backups: rows change with the operation, files are removed behind it. And the leader's sweep of those that have expired or were
- * never finished. */
+/* Renames and deletes backups. The rows change in the transaction that creates the operation, which then removes the
+ * files. The leader's sweep removes expired and unfinished backups. */
 #include "backups.h"
 
 #include "server/core/base/project.h"
@@ -15,7 +15,7 @@ struct backup_change {
     struct backup *backup;
 };
 
-/* ---- with the operation ---- */
+/* ---- the transaction that creates the operation ---- */
 
 static int find_backup(struct sql *sql, struct backup_change *in, struct error *err)
 {
@@ -115,7 +115,7 @@ static int delete_volume_run(struct op *op, struct error *err)
     return finish_delete(op, &covey__v1__volume_backup_request__descriptor, err);
 }
 
-/* Of an instance's backup, and of a volume's. */
+/* Each array has the kind for an instance, then that for a volume. */
 static const struct op_kind rename_kinds[] = {
     {.type = KIND_BACKUP_RENAME, .description = "Renaming instance backup", .class = OP_TASK, .run = rename_run},
     {.type = KIND_VOLUME_BACKUP_RENAME,
@@ -160,8 +160,10 @@ static int rename_backup(struct rpc_call *call, const ProtobufCMessage *message,
                                .arena = rpc_arena(call),
                                .name = codec_get_string(message, "old_name"),
                                .next = codec_get_string(message, "name")};
-    if (in.next[0] != '\0' ? backup_name_check(in.next, err)
-                           : error_set(err, STATUS_INVALID_ARGUMENT, "name: a backup needs one") != STATUS_OK) {
+    if (in.next[0] == '\0') {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "name: must not be empty");
+    }
+    if (backup_name_check(in.next, err) != STATUS_OK) {
         return (int)err->code;
     }
     return start_operation(call, rename_kinds, &in, response, rename_prepare, err);
@@ -257,7 +259,7 @@ static void run_sweep(void)
         copies_sweep();
     }
     if (status != STATUS_OK) {
-        log_info("backups.sweep", "error=\"%s\"", err.text); /* again in the next round */
+        log_info("backups.sweep", "error=\"%s\"", err.text); /* the next round tries again */
     }
     arena_clear(&arena);
     backups_scheduled();

@@ -1,4 +1,4 @@
-/* covey.v1.Backups and its counterpart between members: what is bound where. */
+/* Binds covey.v1.Backups and its internal counterpart. */
 #include "backups.h"
 
 #include "server/cluster/noun.h"

@@ -112,7 +112,7 @@ static int unpack_image(struct transfer *transfer, const struct instance *instan
 
 const struct instance_source source_image = {.trigger = "create", .resolve = resolve_image, .fill = unpack_image};
 
-/* ---- an image of another server: it is downloaded to the member that is likely to get the instance, and cached ---- */
+/* ---- an image of another server: it is cached on the member that is likely to get the instance ---- */
 
 static void to_image_source(const Covey__V1__InstanceSource *from, Covey__V1__ImageSource *out)
 {

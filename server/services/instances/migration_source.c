@@ -1,7 +1,10 @@
 /* Another server as the source of a new instance. */
 #include "create.h"
+#include "guest_changes.h"
 #include "root_transfer.h"
+#include "server/core/base/timestamp.h"
 #include "server/services/transfer/migration.h"
+#include <fnmatch.h>
 #include <string.h>
 
 static int check_migration(const Covey__V1__InstanceSource *source, struct error *err)
@@ -19,6 +22,12 @@ static int check_migration(const Covey__V1__InstanceSource *source, struct error
     return migration_check_pull(source->operation, source->n_websockets, err);
 }
 
+/* LXD writes "never" as the year 1 or 1970. */
+static bool is_real_time(const Google__Protobuf__Timestamp *time)
+{
+    return time != NULL && time->seconds > 0;
+}
+
 /* The request has the sender's volatile keys. The ID map and the power state are decided again here. */
 static int drop_sender_state(struct sql *sql, struct creation *creation, struct error *err)
 {
@@ -29,7 +38,60 @@ static int drop_sender_state(struct sql *sql, struct creation *creation, struct 
     }
     const char *image = settings_get(&creation->own.config, "volatile.base_image");
     creation->base_image = image != NULL ? image : "";
-    return STATUS_OK;
+    const Covey__V1__InstanceSource *source = creation->request->source;
+    if (source->keep_identity && !creation->admin) {
+        return error_set(err, STATUS_PERMISSION_DENIED, "source.keep_identity: only administrators can set it");
+    }
+    return source->keep_identity && is_real_time(source->created_at)
+               ? timestamp_read(source->created_at, "source.created_at", &creation->created_ns, err)
+               : STATUS_OK;
+}
+
+/* A volume that is still being removed could have the UUID of a deleted instance. */
+static bool is_uuid_free(struct sql *sql, const char *uuid)
+{
+    int64_t used = 1;
+    return uuid != NULL && uuid_valid(uuid) &&
+           sql_get_int(sql, &used, ERROR_IGNORED,
+                       "SELECT EXISTS (SELECT 1 FROM instances_config WHERE key = 'volatile.uuid' AND value = ?1)"
+                       " OR EXISTS (SELECT 1 FROM instances WHERE volume = ?1)"
+                       " OR EXISTS (SELECT 1 FROM volume_copies WHERE uuid = ?1 OR volume = ?1)",
+                       "s", uuid) == STATUS_OK &&
+           used == 0;
+}
+
+static void keep_sender_identity(struct sql *sql, struct creation *creation)
+{
+    const Covey__V1__CreateInstanceRequest *request = creation->request;
+    struct settings sent = {0}, *config = &creation->own.config;
+    if (!request->source->keep_identity) {
+        return;
+    }
+    settings_from_map(&sent, request->config, request->n_config, creation->arena);
+    for (size_t i = 0; i < sent.count; i++) {
+        if (fnmatch("volatile.*.name", sent.items[i].key, 0) == 0) {
+            settings_set(config, sent.items[i].key, sent.items[i].value, creation->arena);
+        }
+    }
+    settings_set(config, GUEST_ID_KEY, settings_get(&sent, GUEST_ID_KEY), creation->arena);
+    settings_set(config, TEMPLATE_TRIGGER, settings_get(&sent, TEMPLATE_TRIGGER), creation->arena);
+    if (is_uuid_free(sql, settings_get(&sent, "volatile.uuid"))) {
+        settings_set(config, "volatile.uuid", settings_get(&sent, "volatile.uuid"), creation->arena);
+    }
+}
+
+static int store_last_use(struct sql *sql, struct creation *creation, int64_t id, const char *operation,
+                          struct error *err)
+{
+    const Covey__V1__InstanceSource *source = creation->request->source;
+    int64_t last_used_ns = 0;
+    if (!source->keep_identity || !is_real_time(source->last_used_at)) {
+        return STATUS_OK;
+    }
+    if (timestamp_read(source->last_used_at, "source.last_used_at", &last_used_ns, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "UPDATE instances SET last_use_date = ?2 WHERE id = ?1", "ii", id, last_used_ns);
 }
 
 struct arrival {
@@ -68,5 +130,7 @@ const struct instance_source source_migration = {.has_original = true,
                                                  .trigger = "copy",
                                                  .check = check_migration,
                                                  .adjust = drop_sender_state,
+                                                 .keep_volatile = keep_sender_identity,
+                                                 .insert = store_last_use,
                                                  .fill = receive_volumes,
                                                  .resume_created = confirm_to_sender};

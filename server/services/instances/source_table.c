@@ -28,6 +28,9 @@ int source_check(const Covey__V1__InstanceSource *source, struct error *err)
     if (found == NULL || found == &source_backup) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Unknown source type %.64s", source != NULL ? source->type : "");
     }
+    if (source->keep_identity && found != &source_migration) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "source.keep_identity: only a migration can set it");
+    }
     return found->check != NULL ? found->check(source, err) : STATUS_OK;
 }
 

@@ -1,5 +1,5 @@
-/* Custom volumes: rows of storage_volumes and what is known of them. Everything loaded lives in the arena that was
- * given. */
+/* Custom volumes: their rows, and what other services need of them. Everything that is loaded lives in the given arena.
+ * handlers.h has the requests, and task.h the operations that transfer data. */
 #ifndef COVEY_SERVER_VOLUMES_VOLUMES_H
 #define COVEY_SERVER_VOLUMES_VOLUMES_H
 
@@ -12,7 +12,7 @@
 enum {
     VOLUME_NAME_BYTES_MAX = 63,
     VOLUME_MAKE_MS = 600000,
-    VOLUME_COPY_MS = 24 * 3600 * 1000, /* of any size */
+    VOLUME_COPY_MS = 24 * 3600 * 1000, /* for a volume of any size */
 };
 
 #define VOLUME_SHIFTED "security.shifted"
@@ -20,68 +20,69 @@ enum {
 
 struct volume {
     int64_t id, pool_id, project_id, created_ns;
-    uint64_t member; /* that has it, or of a remote one: that had it last */
+    uint64_t member; /* the member that has it; in a shared pool, the one that had it last */
     const char *pool, *project, *name, *description;
-    const char *volume;      /* id on the disk, used once */
-    const char *member_name; /* "" = all members see it */
-    bool remote;             /* its pool is one that all members see */
+    const char *volume;      /* its ID on disk, which is used once */
+    const char *member_name; /* "" in a shared pool */
+    bool remote;             /* its pool is shared by all members */
     struct settings config;
-    bool block; /* a disk */
+    bool block; /* its content type is "block" */
 };
 
-/* ---- load.c: inside of a transaction ---- */
+/* ---- load.c: inside a transaction ---- */
 struct volume_filter { /* 0 and NULL = all */
     const char *pool, *project, *name;
     uint64_t member;
 };
-/* By its row; NOT_FOUND `Storage pool volume not found`. */
+/* Loads a volume by its row ID. */
 int volume_load(struct sql *sql, int64_t id, struct arena *arena, struct volume **out, struct error *err);
-/* Whether all members know them. */
+/* Whether all members support custom volumes. */
 int volumes_known(struct sql *sql, bool *known, struct error *err);
-/* Those that are there, by name, then by member. NOT_FOUND for an unknown pool or project. `project`: whose requests
- * they answer; it may use those of the default one. */
+/* Lists complete volumes by name, then by member. The filter needs a pool and a project; NOT_FOUND if one is unknown.
+ * The project is the request's, and may use the volumes of the default project. */
 int volumes_load(struct sql *sql, const struct volume_filter *filter, struct arena *arena, struct volume **out,
                  size_t *count, struct error *err);
 /* The volumes of all pools and projects. */
 int volumes_load_all(struct sql *sql, struct arena *arena, struct volume **out, size_t *count, struct error *err);
-/* The one that a request means: NOT_FOUND `Storage pool volume not found`, or which members have one each. */
+/* Finds the one volume that a request means. Fails if there is none, or if several members have one. */
 int volume_find(struct sql *sql, const struct volume_filter *filter, struct arena *arena, struct volume **out,
                 struct error *err);
 int volume_ambiguous(const char *name, struct error *err);
-/* ALREADY_EXISTS when a volume that is there, or is being made, has the name where `volume` is to be. */
+/* ALREADY_EXISTS if another volume, complete or not, has this name in the pool, project and member of `volume`. */
 int volume_name_free(struct sql *sql, const struct volume *volume, struct error *err);
 int volume_spec(struct sql *sql, const struct volume *volume, struct arena *arena,
                 Covey__Internal__V1__VolumeSpec **out, struct error *err);
 struct volume_user {
     const char *url;
-    int64_t source;   /* row of the device's option that names the volume; 0: a profile's, listed by itself */
-    int64_t instance; /* 0: a profile */
+    /* the row of the device option that names the volume; 0 if the instance has the device from a profile */
+    int64_t source;
+    int64_t instance; /* 0 for a profile */
     uint64_t member;  /* of the instance */
     bool profile;
-    bool server; /* the member itself, which has no other users beside it */
+    bool server; /* the member itself uses the volume, and is then its only user */
 };
-/* Instances that see it, and profiles, with a device that names it. */
+/* Lists the profiles with a device that names the volume, and the instances that have such a device and can see it. */
 int volume_users(struct sql *sql, const struct volume *volume, struct arena *arena, struct volume_user **out,
                  size_t *count, struct error *err);
 /* ---- serving.c: volumes that hold a member's own images or backups ---- */
-#define VOLUME_SERVES "volatile.server." /* keys of such a volume's configuration, which nobody else sees */
+#define VOLUME_SERVES "volatile.server." /* the prefix of the hidden configuration keys that mark such a volume */
 int volume_serves(struct sql *sql, int64_t id, bool *serves, struct error *err);
 
 char *volume_url(const struct volume *volume, const char *type, struct arena *arena);
 char *volume_snapshot_url(const struct volume *volume, const char *type, const char *snapshot, struct arena *arena);
-/* Volumes of instances, by name, then by member: `id` is the instance's row, `volume` is not set. */
+/* Lists the root volumes of instances by name, then by member. `id` is the instance's row, and `volume` is not set. */
 int volumes_of_instances(struct sql *sql, const struct volume_filter *filter, struct arena *arena, struct volume **out,
                          size_t *count, struct error *err);
-/* The one that a request means. */
+/* Finds the one root volume that a request means. */
 int volume_find_instance(struct sql *sql, const struct volume_filter *filter, struct arena *arena, struct volume **out,
                          struct error *err);
-/* In the transaction that makes an operation: its work is done on this member. */
+/* In the transaction that creates an operation: sets the member on which its work is done. */
 int volume_op_place(struct sql *sql, const char *uuid, struct op_spec *op, uint64_t member, struct error *err);
 char *volume_resources(const struct volume_filter *filter, struct arena *arena); /* JSON, for operations */
 
-/* ---- hold.c: its content is to be replaced, or to go elsewhere ---- */
-/* Nothing works on the volume and no instance attaches it until volume_release(). FAILED_PRECONDITION when one that runs
- * has it. */
+/* ---- hold.c: before a volume's content is replaced or moved ---- */
+/* Excludes other operations and new attachments until volume_release(). FAILED_PRECONDITION if a running instance uses
+ * the volume. */
 int volume_hold(const struct volume *volume, const char *action, struct error *err);
 void volume_release(const struct volume *volume);
 
@@ -89,49 +90,49 @@ void volume_release(const struct volume *volume);
  * member that cannot be asked does not prevent it: the files are removed when it is back. Blocks. */
 int volume_check_pool_mounted(uint64_t member, const Covey__Internal__V1__VolumeSpec *volume, struct error *err);
 
-/* ---- snapshots.c: those of custom volumes, inside of a transaction ---- */
+/* ---- snapshots.c: the snapshots of custom volumes, inside a transaction ---- */
 struct volume_snapshot {
     int64_t id, volume_id, created_ns, expires_ns; /* expires_ns 0 = never */
     const char *name, *description;
-    const char *volume;     /* id on the disk, on the member and in the pool of its volume */
-    struct settings config; /* what the volume had then */
+    const char *volume;     /* its ID on disk, in the pool and on the member of its volume */
+    struct settings config; /* the volume's configuration at the time */
 };
 struct volume_snapshot_filter {   /* 0 and NULL = all */
     int64_t id, volume;           /* rows */
-    const char *name, *operation; /* of the one that makes it; "" = those that are there */
-    bool leaving;                 /* of this volume also those that a deletion has hidden, which may still fail */
+    const char *name, *operation; /* `operation` is creating it; "" = complete snapshots */
+    bool leaving;                 /* include those that a deletion has hidden, because it may still fail */
 };
-/* By volume, then by creation. Nothing before all members know them (storage/schema/011). */
+/* By volume, then by creation time. Empty until all members support them (storage/schema/011). */
 int volume_snapshots_load(struct sql *sql, const struct volume_snapshot_filter *filter, struct arena *arena,
                           struct volume_snapshot **out, size_t *count, struct error *err);
-/* One that is there; NOT_FOUND `Snapshot not found`. */
+/* Loads a complete snapshot, or returns NOT_FOUND. */
 int volume_snapshot_load(struct sql *sql, int64_t volume, const char *name, struct arena *arena,
                          struct volume_snapshot **out, struct error *err);
-/* Adds the row of `snapshot` (its `id` is set), made by `operation`; "" = it is there. */
+/* Inserts the row and sets snapshot->id. `operation` is creating it, or is "" for a complete snapshot. */
 int volume_snapshot_add(struct sql *sql, struct volume_snapshot *snapshot, const char *operation, struct error *err);
-/* Their rows go; what members have of them is for copies_remove(<id of the volume>). *count, if not NULL: how many. */
+/* Deletes the rows, and marks their volumes for copies_remove() with the volume's ID. `count` may be NULL. */
 int volume_snapshots_drop(struct sql *sql, const struct volume_snapshot_filter *filter, int64_t *count,
                           struct error *err);
-/* Whether all members know them: `Wait for other cluster nodes to upgrade their versions`. */
+/* FAILED_PRECONDITION until all members support these snapshots. */
 int volume_snapshots_ready(struct sql *sql, struct error *err);
-/* What the host of `of` has for it. */
+/* Describes the snapshot for the host that has the volume `of`. */
 Covey__Internal__V1__VolumeSpec *volume_snapshot_spec(const struct volume_snapshot *snapshot,
                                                       const Covey__Internal__V1__VolumeSpec *of, struct arena *arena);
 Covey__Internal__V1__VolumeSettings *volume_settings_message(const struct settings *config, const char *description,
                                                              struct arena *arena);
-/* Settings as rows keep them, packed, in arena; and back. */
+/* Converts settings to and from the packed form that rows store. */
 const void *volume_settings_pack(const struct settings *config, const char *description, struct arena *arena,
                                  size_t *len);
 void volume_settings_unpack(struct sql_stmt *s, int column, struct arena *arena, struct settings *config,
                             const char **description);
 
-/* ---- show.c: the same for callers ---- */
+/* ---- show.c ---- */
 Covey__V1__StorageVolume *volume_show(const struct volume *volume, const struct volume_user *users, size_t user_count,
                                       struct arena *arena);
 
-/* ---- create.c, change.c ---- */
-#define VOLUME_CREATE_STEP "create" /* of the request: the key of its first write */
-/* In a transaction: adds the volume.* keys of its pool to a new volume's configuration, and those to `defaults`. */
+/* ---- create.c ---- */
+#define VOLUME_CREATE_STEP "create" /* the key of a creation request's first write */
+/* Inside a transaction: adds the pool's volume.* defaults to a new volume's configuration, and also to `defaults`. */
 int volume_add_defaults(struct sql *sql, struct volume *volume, const char *driver, struct arena *arena,
                         struct settings *defaults, struct error *err);
 /* Inside a write: inserts the volume's rows, and sets its `id` and `created_ns`. `term` is 0 for a complete volume, and
@@ -142,23 +143,23 @@ int volume_insert(struct sql *sql, struct volume *volume, int64_t term, struct e
 int volume_drop_named(struct sql *sql, const struct volume *place, int64_t term, struct arena *arena,
                       struct error *err);
 int volume_store_config(struct sql *sql, int64_t id, const struct settings *config, struct error *err);
-/* Those that a former leader was making, whose rows go. On the leader's sweep. */
+/* For the leader's sweep: deletes the volumes that a former leader left unfinished. */
 void volumes_sweep(void);
 
-/* ---- instance_settings.c: volumes of instances ---- */
+/* ---- instance_settings.c: the root volumes of instances ---- */
 int volume_of_instance_update(struct rpc_call *call, const Covey__V1__UpdateStorageVolumeRequest *request,
                               struct error *err);
-/* The description that a snapshot of one has. */
+/* Changes the description of such a volume's snapshot. */
 int volume_of_instance_snapshot_update(struct rpc_call *call,
                                        const Covey__V1__UpdateStorageVolumeSnapshotRequest *request, struct error *err);
 /* Inside a transaction: gives the instance's volume the settings that the snapshot has recorded. */
 int volume_settings_restore(struct sql *sql, int64_t instance, int64_t snapshot, struct error *err);
-/* What they are now, and by a backup. `snapshot`: NULL for the instance. */
+/* Read and write the settings, inside a transaction. `snapshot` is NULL for the instance's own volume. */
 int volume_settings_read(struct sql *sql, int64_t instance, const char *snapshot, struct arena *arena,
                          struct settings *config, const char **description, struct error *err);
 int volume_settings_write(struct sql *sql, int64_t instance, const char *snapshot, const struct settings *config,
                           const char *description, struct error *err);
-/* What its member's host needs. `volume`: from volume_find_instance(). */
+/* Describes the root volume for its host. `volume` comes from volume_find_instance(). */
 int volume_of_instance_spec(struct sql *sql, const struct volume *volume, struct arena *arena,
                             Covey__Internal__V1__VolumeSpec **out, struct error *err);
 
@@ -170,7 +171,7 @@ int volume_offer_snapshot(struct rpc_call *call, const Covey__V1__RenameStorageV
                           const struct volume_filter *filter, Covey__V1__Operation **out, struct error *err);
 
 /* ---- restore.c: PUT with `restore` ---- */
-/* `refusal`: what the admission of the rest of the request has found. If that is an error, nothing is restored. */
+/* `refusal` is the result of admitting the rest of the request. If that is an error, nothing is restored. */
 int volume_restore(struct rpc_call *call, const struct volume_filter *filter, const char *snapshot,
                    const struct error *refusal, struct error *err);
 
@@ -179,43 +180,44 @@ Covey__V1__StorageVolumeSnapshot *volume_snapshot_show(const struct volume *volu
                                                        const struct volume_snapshot *snapshot, struct arena *arena);
 
 /* ---- names.c: links on hosts ---- */
-/* After a custom volume came into being or got another name or place. */
+/* Updates the links after a custom volume has been created, renamed or moved. */
 void volume_name_follow(const struct volume *volume);
-/* The same for volumes of other objects. `name`: as covey.internal.v1.VolumeName has it. */
+/* The same for the volumes of other objects. `name` has the form of covey.internal.v1.VolumeName. */
 void volume_name_add(Covey__Internal__V1__VolumeNames *names, Covey__Internal__V1__VolumeKind kind, const char *id,
                      const char *name, struct arena *arena);
 void volume_names_tell(uint64_t member, Covey__Internal__V1__VolumeNames *names, struct arena *arena);
 
 /* ---- events.c ---- */
-/* `snapshot` NULL: of the volume itself. requestor NULL: the cluster. */
+/* Emits a lifecycle event. `snapshot` is NULL for the volume itself, and `requestor` is NULL for the cluster. */
 void volume_lifecycle(const struct caller *requestor, const char *action, const struct volume *volume,
                       const char *snapshot, const char *context_json);
-/* Has an object described beside its files (server/ha/recovery), so that an older database finds it again: once it is made or has moved, before anybody hears of that,
- * and before its former copy goes. `source`: its URL. Blocks; a failure is logged. */
+/* Stores the description of an object beside its files, so that a recovery with an older database finds it
+ * (server/ha/recovery). Call it after a creation or a move, before the event and before the former copy is removed.
+ * `source` is the object's URL. Blocks; a failure is logged. */
 void volume_describe(const char *source, const char *project);
 void volumes_described_by(void (*fn)(const char *source, const char *project));
 /* The part of a description that only covey has. */
 #define ABOUT_OWN "covey"
-#define ABOUT_VOLUME "volume"       /* its id: a copy has another one, and this file says nothing of it */
-#define ABOUT_PROJECT "project"     /* where it belongs */
-#define ABOUT_SNAPSHOTS "snapshots" /* ids of their volumes, by name */
-/* The description of a volume, which the caller releases; *about NULL: it has none, so no object has ever had it. NOT_FOUND: there is no such volume; other
- * errors: that is not known. */
+#define ABOUT_VOLUME "volume"       /* its ID; a copy has another, so the copied file does not describe it */
+#define ABOUT_PROJECT "project"     /* the project that it belongs to */
+#define ABOUT_SNAPSHOTS "snapshots" /* the IDs of their volumes, by name */
+/* Reads the description of a volume; the caller releases it. *about is NULL if there is none, which means that no
+ * object has ever named the volume. NOT_FOUND if the volume does not exist. After other errors, that is unknown. */
 int volume_about(uint64_t member, const Covey__Internal__V1__VolumeSpec *volume, struct arena *arena, json_t **about,
                  struct error *err);
-/* The same with the former name; `snapshot` is the new one. */
+/* Emits a lifecycle event with the former name. `snapshot` is the new name of a renamed snapshot. */
 void volume_renamed(const struct caller *requestor, const char *action, const struct volume *volume,
                     const char *snapshot, const char *former);
 
 /* ---- rules.c: pure ---- */
 int volume_type_check(const char *type, struct error *err);
-/* Whether there are volumes of this type; NOT_FOUND otherwise. */
+/* NOT_FOUND unless volumes of this type can exist. */
 int volume_has_rows(const char *type, struct error *err);
-/* Whether what it names is made and changed here, and not with its instance or image. */
+/* Fails for types whose volumes change only with their instance or image. */
 int volume_changeable(const char *type, struct error *err);
 int volume_name_check(const char *name, struct error *err);
 int volume_config_check(const struct settings *config, struct error *err);
-/* Refuses keys of another driver than the pool's, unless the volume has them from `before`, as those that came from another pool. */
+/* Refuses keys of a driver other than the pool's, unless `before` has them, as after a move from another pool. */
 int volume_config_fits(const struct settings *config, const struct settings *before, const char *driver,
                        struct error *err);
 /* Whether a volume in a pool of this driver can have the key. Other servers and their backups have more keys. */

@@ -159,6 +159,8 @@ def snapshots_stay_out(admin, tenant):
     tenant.post("/1.0/instances/c?project=free",
                 {"migration": True, "project": "t", "name": "bare", "instance_only": True, "allow_inconsistent": True})
     assert tenant.get("/1.0/instances/bare/snapshots?project=t") == []
+    refused(403, "doesn't allow cluster member targeting", tenant.post, "/1.0/instances?project=t&target=node1",
+            backup("new", Rule(""), {}), headers={"Content-Type": "application/octet-stream"})
     import_backup(admin, with_snapshot)  # an administrator's backups always come back whole
     assert len(tenant.get("/1.0/instances/new/snapshots?project=t")) == 1
     for name in ("bare", "new"):
@@ -184,6 +186,27 @@ def members_outside_the_groups(cluster, tenant):
     admin.post("/1.0/cluster/members/node2/state", {"action": "restore"})
     assert admin.get("/1.0/instances/away?project=t")["location"] == "node1"
     refused(403, 'this cluster member: "node2"', import_backup, cluster[2].rest, backup("new", Rule("")))
+
+
+def rebalance_keeps_to_the_rules(cluster, tenant):
+    """A rebalance changes only the member. It obeys the project's cluster groups, and moves stored settings that would
+    be refused today without making them usable."""
+    admin = cluster[1].rest
+    for url in admin.get("/1.0/instances?all-projects=true"):
+        admin.patch(url, {"config": {"cluster.evacuate": "stop"}})  # only the next instance may move
+    import_backup(admin, backup("planted", Rule(""), RULES))
+    url = "/1.0/instances/planted?project=t"
+    before = admin.get(url)
+    assert before["location"] == "node1", before
+    refused(403, "", tenant.post, "/1.0/cluster/rebalance", {})
+    for groups, location in (("first", "node1"), ("first,default", "node2")):
+        admin.patch("/1.0/projects/t", {"config": {"restricted.cluster.groups": groups}})
+        admin.post("/1.0/cluster/rebalance", {})
+        after = admin.get(url)
+        assert (after["location"], after["expanded_devices"]) == (location, before["expanded_devices"]), (groups, after)
+    for name, rule in RULES.items():
+        if NIC["network"] not in str(rule.devices):  # that network has been deleted
+            refused((400, 403, 404), rule.error, paths(tenant)["restore"], name, rule)
 
 
 def import_asks_the_host(admin):
@@ -219,6 +242,7 @@ def admission_on_every_path():
     cluster[2].join(cluster[1])
     cluster.wait_online()
     members_outside_the_groups(cluster, tenant)
+    rebalance_keeps_to_the_rules(cluster, tenant)
 
 
 main()

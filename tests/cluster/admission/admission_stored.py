@@ -22,7 +22,8 @@ def open_state(member):
 
 def warnings(member):
     """Entity → message, of the warnings about stored values that are not resolved."""
-    return {one["entity_url"]: one["last_message"] for one in member.rest.get("/1.0/warnings?recursion=1&project=t")
+    return {one["entity_url"].split("&target=")[0]: one["last_message"]
+            for one in member.rest.get("/1.0/warnings?recursion=1&project=t")
             + member.rest.get("/1.0/warnings?recursion=1&project=packed")
             if one["type"] == "Stored value is no longer valid" and one["status"] != "resolved"}
 
@@ -67,6 +68,7 @@ def admission_of_stored_values():
     found = warnings(first)  # they are written together, but read with two requests
     expected = {OLD: "snapshots.pattern", "/1.0/instances/kept?project=t": "snapshots.pattern",
                 "/1.0/profiles/routed?project=t": "restricted.devices.nic.routes",
+                "/1.0/storage-pools/default/volumes/custom/unlimited?project=t": 'Custom volume "unlimited"',
                 "/1.0/projects/t": 'Custom volume "unlimited"', "/1.0/projects/packed": "backups.compression_algorithm"}
     assert set(found) == set(expected) and all(expected[url] in found[url] for url in found), found
     with inside(first):

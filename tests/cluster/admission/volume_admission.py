@@ -4,7 +4,8 @@ import json
 import tarfile
 import urllib.parse
 
-from harness import Cluster, RestError, certificate_body, client_certificate, main, needs_covey, refused, test
+from harness import (Cluster, RestError, certificate_body, client_certificate, main, needs_covey, refused, test,
+                     wait_until)
 
 POOL = "/1.0/storage-pools/default/volumes"
 VOLUMES = f"{POOL}/custom"
@@ -102,7 +103,7 @@ RULES = [
      "doesn't allow security.unmapped"),
     ("snapshots", {"snapshot", "copy", "refresh", "move", "import_", "migration"}, FITS, True, None,
      "doesn't allow for snapshot creation"),
-    ("target", PLACING, FITS, False, "node2", "doesn't allow cluster member targeting"),
+    ("target", PLACING | {"import_"}, FITS, False, "node2", "doesn't allow cluster member targeting"),
     ("volatile", OWN_CONFIG, FITS | {"volatile.server.images": "1"}, False, None, "volatile.* keys"),
     ("no size", ANY_CONFIG | {"move"}, {"user.a": "b"}, False, None, '"size"'),
     ("size 0", ANY_CONFIG | {"move"}, {"size": "0"}, False, None, "size"),
@@ -153,13 +154,22 @@ def check_groups(paths):
     set_project(paths.admin, restricted_cluster_groups="")
 
 
+def volume_warnings(admin):
+    """The messages of unresolved warnings about the stored values of the volume `new`."""
+    return [one["last_message"] for one in admin.get("/1.0/warnings?recursion=1&project=t")
+            if one["entity_url"].startswith(f"{VOLUMES}/new?") and one["status"] != "resolved"]
+
+
 def check_accepted(paths):
     """An administrator imports what a tenant may not; with the restrictions lifted, every path works."""
     paths.import_({"size": "0", "snapshots.pattern": "{{ x }}", "zfs.use_refquota": "true"}, True, None, paths.admin)
     assert paths.admin.get(f"{VOLUMES}/new?project=t")["config"] == {"size": "0"}
+    wait_until(lambda: volume_warnings(paths.admin), 60, "a warning about the imported volume")
+    assert "size" in volume_warnings(paths.admin)[0]
     paths.tenant.patch(f"{VOLUMES}/new?project=t", {"config": {"user.a": "the stored size is not checked again"}})
     paths.tenant.post(f"{VOLUMES}/new?project=t", {"name": "renamed"})
     paths.admin.delete(f"{VOLUMES}/renamed?project=t")
+    wait_until(lambda: not volume_warnings(paths.admin), 60, "the resolved warning")
     set_project(paths.admin, restricted_snapshots="allow")
     for path in PATHS:
         foreign = {"volatile.idmap.next": "[]"} if path in ("import_", "migration") else {}

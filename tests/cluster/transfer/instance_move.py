@@ -52,6 +52,29 @@ def run(member, name, command):
     return out.decode()
 
 
+def moves_are_always_consistent(cluster):
+    """A move stops the instance before it reads a file, so allow_inconsistent has nothing to permit."""
+    client = cluster[2]
+    launch(cluster, "busy", "node1")
+    state(client, "busy", "start")
+    for target, allowed in (("node2", False), ("node1", True)):
+        # Each file is created before its predecessor is deleted: at any one moment there are one or two.
+        run(client, "busy", "rm -rf /root/turn; mkdir /root/turn; cd /root/turn; touch 0; "
+            "(i=0; while touch $((i+1)) && rm $i; do i=$((i+1)); done) </dev/null >/dev/null 2>&1 &")
+        events = client.events("lifecycle")
+        client.rest.post(f"/1.0/instances/busy?target={target}",
+                         {"migration": True, "live": False, "allow_inconsistent": allowed})
+        events.wait_for(lambda one: one["metadata"]["action"] == "instance-started", 30)
+        actions = [one["metadata"]["action"] for one in events.events]
+        events.close()
+        assert actions.index("instance-shutdown") < actions.index("instance-updated"), actions
+        files = sorted(map(int, run(client, "busy", "ls /root/turn").split()))
+        assert files and files[-1] - files[0] <= 1, files
+        assert client.rest.get("/1.0/instances/busy")["location"] == target
+    state(client, "busy", "stop")
+    client.rest.delete("/1.0/instances/busy")
+
+
 def to_other_pools_and_projects(cluster):
     """Of c5 on node3, with a snapshot, and back; its copy in the former pool goes."""
     client, rest = cluster[2], cluster[1].rest
@@ -130,6 +153,7 @@ def instance_moves_and_renames():
     client.covey("rename", "c4", "c5")
 
     to_other_pools_and_projects(cluster)
+    moves_are_always_consistent(cluster)
 
     # Refusals change nothing.
     move = {"name": "c5", "migration": True}
