@@ -1,6 +1,6 @@
 /* The leader's periodic work for replicas: it requests those that are due, deletes those that are no longer wanted, and
  * starts a takeover for members that have been silent for too long. */
-#include "replicas.h"
+#include "takeover.h"
 
 #include "server/cluster/members.h"
 #include "server/core/base/ask.h"

@@ -1,5 +1,6 @@
 #include "watchdog.h"
 
+#include "proto/core/program.h"
 #include "server/agent/system/helper.h"
 #include "server/core/base/daemon.h"
 #include <stdio.h>
@@ -13,13 +14,15 @@ enum { START_MS = 5000, ANSWER_MS = 2000 };
 
 int watchdog_start(struct error *err)
 {
-    const char *helper = host_helper_path(the_daemon->host);
-    char *program = xasprintf("%.*s/covey-watchdog", (int)(strrchr(helper, '/') - helper), helper);
+    char *program = program_find("covey-watchdog", err);
+    if (program == NULL) {
+        return (int)err->code;
+    }
     const char *const command[] = {program, the_daemon->dir, NULL}, *const environment[] = {NULL};
     struct process_result result = {0};
     int status = process_run(command, environment, NULL, 0, START_MS, &result, err);
     if (status == STATUS_OK && result.exit_code != 0) {
-        status = error_set(err, STATUS_INTERNAL, "covey-watchdog does not start: %.300s", result.err.data);
+        status = error_set(err, STATUS_INTERNAL, "covey-watchdog failed to start:  %.300s", result.err.data);
     }
     process_result_free(&result);
     free(program);
@@ -35,7 +38,7 @@ int watchdog_ask(const char *message, char *answer, size_t size, struct error *e
     int status = STATUS_OK;
     ssize_t got = -1;
     if (fd < 0 || connect(fd, (const struct sockaddr *)&address, sizeof address) != 0) {
-        status = error_set(err, STATUS_UNAVAILABLE, "covey-watchdog is not there");
+        status = error_set(err, STATUS_UNAVAILABLE, "covey-watchdog is not running");
     } else {
         setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
         got = send(fd, message, strlen(message), MSG_NOSIGNAL) > 0 ? recv(fd, answer, size - 1, 0) : -1;

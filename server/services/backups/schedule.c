@@ -1,6 +1,7 @@
 /* Creates the backups that backups.schedule asks for, and keeps the newest backups.keep of them. */
 #include "backups.h"
 
+#include "server/model/key_table.h"
 #include "server/services/instances/scheduled.h"
 
 static const ProtobufCMessage *scheduled_request(const struct instance *instance, struct arena *arena)
@@ -32,11 +33,9 @@ void backups_scheduled(void)
 int backups_keep_newest(struct sql *sql, const struct instance *instance, struct arena *arena, struct error *err)
 {
     const char *text = settings_get(&instance->expanded.config, "backups.keep");
-    int64_t keep = BACKUPS_KEPT, *old = NULL;
+    const int64_t keep = key_integer(&instance_keys, "backups.keep", text);
+    int64_t *old = NULL;
     size_t count = 0;
-    if (text != NULL && parse_i64(text, 1, BACKUPS_MAX, &keep) != 0) {
-        keep = BACKUPS_KEPT;
-    }
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT id FROM backups WHERE instance_id = ?1 AND scheduled = 1 AND operation = ''"
                                    " ORDER BY creation_date DESC, id DESC LIMIT -1 OFFSET ?2",

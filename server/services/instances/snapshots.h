@@ -7,7 +7,6 @@
 #include "instance.h"
 #include "server/services/snapshots/names.h"
 #include "server/services/snapshots/snapshots.h"
-#include "server/services/volumes/bring.h"
 
 struct snapshot {
     int64_t id, instance_id, created_ns, expires_ns;
@@ -46,22 +45,6 @@ Covey__Internal__V1__VolumeSpec *snapshot_volume(const char *volume, const Covey
 Covey__Internal__V1__VolumeSpec *root_volume(const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena);
 Api_Instances_ListInstanceSnapshots list_instance_snapshots;
 Api_Instances_GetInstanceSnapshot get_instance_snapshot;
-
-/* ---- snapshot_move.c: what a move of the instance does with them ---- */
-struct moving { /* one volume, from the former member to the new one */
-    const char *from, *to;
-};
-/* With the move's first write: the volumes that its target is to have. `there`: the instance as it will be. */
-int snapshots_move_begin(struct sql *sql, const struct instance *now, const struct instance *there,
-                         const char *operation, struct arena *arena, struct moving **out, size_t *count,
-                         struct error *err);
-/* The target gets them. */
-int snapshots_move_bring(struct op *op, const struct moving *list, size_t count, const struct volume_way *way,
-                         const Covey__Internal__V1__InstanceSpec *from, const Covey__Internal__V1__InstanceSpec *to,
-                         struct error *err);
-/* When the instance changes over: its snapshots are the new ones, the former are to be removed. */
-int snapshots_move_over(struct sql *sql, const struct moving *list, size_t count, const struct instance *former,
-                        const char *operation, struct error *err);
 
 /* ---- snapshot_owner.c ---- */
 struct snapshot_instance { /* the record of a struct snapshot_object */

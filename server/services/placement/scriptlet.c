@@ -521,7 +521,7 @@ int scriptlet_choose(const struct placement_ask *ask, struct arena *arena, uint6
 /* ---- calls that wait for a scriptlet ---- */
 
 struct served {
-    rpc_handler handler;
+    const struct rpc_binding *binding;
     struct rpc_call *call;
     const ProtobufCMessage *request;
 };
@@ -544,7 +544,7 @@ static void *serve(void *ud)
     struct error err = ERROR_INIT;
     ProtobufCMessage *response = NULL;
     const uint64_t ticket = scriptlet_reads_instances() ? scriptlet_turn_take() : 0;
-    int status = served->handler(served->call, served->request, &response, &err, NULL);
+    int status = served->binding->adapter(served->binding->typed, served->call, served->request, &response, &err, NULL);
     scriptlet_turn_release(ticket);
     rpc_finish(served->call, response, status, &err);
     rpc_call_unref(served->call);
@@ -553,10 +553,11 @@ static void *serve(void *ud)
     return NULL;
 }
 
-int scriptlet_serve(rpc_handler handler, struct rpc_call *call, const ProtobufCMessage *request, struct error *err)
+int scriptlet_serve(const struct rpc_binding *binding, struct rpc_call *call, const ProtobufCMessage *request,
+                    struct error *err)
 {
     struct served *served = xmalloc(sizeof(*served));
-    *served = (struct served){handler, call, request};
+    *served = (struct served){binding, call, request};
     if (atomic_fetch_add(&serving, 1) < SERVED_MAX && background_start("placement", serve, served) == 0) {
         return RPC_LATER;
     }

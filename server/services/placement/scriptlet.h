@@ -50,10 +50,11 @@ struct placement_ask {
 int scriptlet_choose(const struct placement_ask *ask, struct arena *arena, uint64_t *member, struct error *err);
 
 /*
- * For handlers that may ask one: runs `handler` on a thread of its own, since the workers that serve calls are for all
+ * For handlers that may ask one: runs the typed handler of `binding` on a thread of its own, since the workers that serve calls are for all
  * of them, and returns RPC_LATER. An error when too many wait already.
  */
-int scriptlet_serve(rpc_handler handler, struct rpc_call *call, const ProtobufCMessage *request, struct error *err);
+int scriptlet_serve(const struct rpc_binding *binding, struct rpc_call *call, const ProtobufCMessage *request,
+                    struct error *err);
 
 /* Whether a scriptlet has to run; never on a standalone server. This is cheap, so callers can skip gathering the facts.
  */
