@@ -49,10 +49,8 @@ struct placement_ask {
  * block. */
 int scriptlet_choose(const struct placement_ask *ask, struct arena *arena, uint64_t *member, struct error *err);
 
-/*
- * For handlers that may ask one: runs the typed handler of `binding` on a thread of its own, since the workers that serve calls are for all
- * of them, and returns RPC_LATER. An error when too many wait already.
- */
+/* For handlers that may run the scriptlet: runs the handler of `binding` on its own thread, so that it does not occupy
+ * a shared RPC worker, and returns RPC_LATER. Fails if too many calls are waiting. */
 int scriptlet_serve(const struct rpc_binding *binding, struct rpc_call *call, const ProtobufCMessage *request,
                     struct error *err);
 
