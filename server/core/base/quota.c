@@ -2,6 +2,7 @@
  * and a device overrides the whole device of the same name. */
 #include "quota.h"
 
+#include "restrictions.h"
 #include "server/model/device_rules.h"
 #include <stdlib.h>
 #include <string.h>
@@ -240,6 +241,37 @@ static int each_limit(struct sql *sql, int64_t project, limit_fn *check, const v
     return sql_done(s, err);
 }
 
+static int images_size(struct sql *sql, int64_t project, int64_t *bytes, struct error *err)
+{
+    return sql_get_int(sql, bytes, err, "SELECT coalesce(sum(size), 0) FROM images WHERE project_id = ?1", "i",
+                       project);
+}
+
+/* In a restricted project, root disks and volumes must fit beside the images. Otherwise a tenant could fill limits.disk
+ * with images first and then again with volumes. Other projects follow LXD, which does not count images here. */
+static int check_beside_images(struct sql *sql, int64_t project, const struct limit *limit, int64_t total,
+                               struct error *err)
+{
+    struct arena arena;
+    struct restrictions restrictions = {0};
+    int64_t images = 0;
+    arena_init(&arena);
+    const int status = restrictions_load(sql, project, &restrictions, &arena, err);
+    arena_clear(&arena);
+    if (status != STATUS_OK || !restrictions.on) {
+        return status;
+    }
+    if (images_size(sql, project, &images, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (add_saturated(total, images) <= limit->amount) {
+        return STATUS_OK;
+    }
+    struct error refusal = ERROR_INIT;
+    refuse_exceeded(sql, project, limit->quota, limit->text, &refusal);
+    return error_set(err, refusal.code, "%.900s, including %lld bytes of images", refusal.text, (long long)images);
+}
+
 /* Checks that the stored total can grow by `growth`. */
 static int check_total(struct sql *sql, int64_t project, const struct limit *limit, int64_t growth, struct error *err)
 {
@@ -250,7 +282,7 @@ static int check_total(struct sql *sql, int64_t project, const struct limit *lim
     if (add_saturated(used, growth) > limit->amount) {
         return refuse_exceeded(sql, project, limit->quota, limit->text, err);
     }
-    return STATUS_OK;
+    return limit->quota == QUOTA_DISK ? check_beside_images(sql, project, limit, used + growth, err) : STATUS_OK;
 }
 
 /* Returns an instance's value for a quota. For the quotas that count instances, every instance counts. */
@@ -373,8 +405,7 @@ int quota_left(struct sql *sql, int64_t project, int64_t *bytes, struct error *e
         return status;
     }
     if (quota_used(sql, project, QUOTA_DISK, false, &used, err) != STATUS_OK ||
-        sql_get_int(sql, &images, err, "SELECT coalesce(sum(size), 0) FROM images WHERE project_id = ?1", "i",
-                    project) != STATUS_OK) {
+        images_size(sql, project, &images, err) != STATUS_OK) {
         return (int)err->code;
     }
     used = add_saturated(used, images);
