@@ -1,12 +1,13 @@
-/* Names and numbers of machine architectures. The numbers are stored in databases and the same as LXD's: never change one. */
+/* Names and numbers of machine architectures. The numbers are LXD's and are stored in databases, so they must never
+ * change. */
 #include "core.h"
 #include <stdio.h>
 #include <string.h>
 
 static const struct {
     int id;
-    const char *name;    /* as shown */
-    const char *aliases; /* what makers of images write besides, each between blanks */
+    const char *name;    /* the canonical name */
+    const char *aliases; /* other names that images use, each enclosed in spaces */
 } architectures[] = {
     {1, "i686", " i386 i586 386 x86 generic_32 "},
     {2, "x86_64", " amd64 x64 generic_64 "},

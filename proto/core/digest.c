@@ -1,4 +1,4 @@
-/* SHA-256. Thread: any. Apart from the other basics, so that programs without digests load no libcrypto. */
+/* SHA-256. Any thread. It has its own file, so that programs without digests do not load libcrypto. */
 #include "core.h"
 #include <openssl/evp.h>
 

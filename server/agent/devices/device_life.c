@@ -1,11 +1,11 @@
-/* See device_parts.h: what happens to a container's parts when it starts, ends or reboots, and when the daemon comes back. */
+/* Handles a container's parts when it starts, stops or reboots, and when the daemon restarts. */
 #include "device_parts.h"
 #include "devices.h"
 #include "server/agent/registry/registry.h"
 #include "server/model/id_ranges.h"
 #include <stdlib.h>
 
-/* What belongs to others must not get into the record: devices__ended() removes what stands there. */
+/* Parts that belong to others must stay out of the record, because devices__ended() removes what is recorded. */
 static int check_places(const json_t *parts, struct error *err)
 {
     json_t *part = NULL;
@@ -73,7 +73,7 @@ int devices__started(struct host *host, const char *key, int64_t pid, struct err
     return status;
 }
 
-/* The last one first: what a device has of another part is given back to that. */
+/* Ends the parts in reverse order, so that each can return what it took from an earlier one. */
 static void end_parts(const struct part_owner *owner, const json_t *parts, const json_t *but)
 {
     for (size_t i = json_array_size(parts); i > 0; i--) {
@@ -99,7 +99,7 @@ void devices__ended(struct host *host, const char *key)
     device_record__remove(host, key);
 }
 
-/* liblxc has just made this interface anew, as it was at the start: it is changed to what it is to be, not taken away. */
+/* Whether liblxc has just created this interface again as it was at the start. It is then updated, not removed. */
 static bool is_made_again(const json_t *present, const json_t *part)
 {
     const char *host_name = part_text(part, "host_name");
@@ -151,10 +151,10 @@ void devices__restore(struct host *host, const char *key, int64_t pid)
     json_decref(record);
 }
 
-/* ---- after the daemon's start ---- */
+/* ---- after a restart of the daemon ---- */
 
-/* The daemon before this one has died during a change: which parts had changed by then is not known, so each of them is taken away, and what there was
- * before is given again. */
+/* Rolls back a change during which the previous daemon died. It is unknown which parts had changed, so all affected
+ * parts are detached, and the earlier ones attached again. */
 static void take_back(const struct part_owner *owner, json_t *record)
 {
     json_t *before = json_object_get(record, "now");

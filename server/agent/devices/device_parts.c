@@ -1,4 +1,4 @@
-/* See device_parts.h: kinds of parts, and how a container comes from one list of them to another. */
+/* The kinds of parts, and the change of a container from one list of parts to another. */
 #include "device_parts.h"
 
 enum { KINDS = 9 };
@@ -35,7 +35,7 @@ bool parts__have(const json_t *parts, const json_t *part)
     return false;
 }
 
-/* What the device of this part becomes, if that has not been given yet. */
+/* Returns the wanted part that replaces this one, unless it is already attached. */
 static json_t *successor(const json_t *wanted, const json_t *present, const json_t *part)
 {
     json_t *one = NULL;
@@ -61,7 +61,7 @@ static bool is_released_with(const json_t *started, const json_t *part)
     if (kind == NULL || parts__kind(started) != kind) {
         return false;
     }
-    if (kind == &mount_part) { /* the monitor gives up all of its mounts of this source */
+    if (kind == &mount_part) { /* the monitor drops all its mounts of this source */
         return str_eq(part_text(started, "source"), part_text(part, "source"));
     }
     return kind == &nic_part ? str_eq(part_text(started, "device"), part_text(part, "device"))
@@ -86,8 +86,8 @@ void parts__release(const struct part_owner *owner, json_t *started, const json_
     }
 }
 
-/* A part of the start that the container has again is no longer released. Mounts and nodes stay so, because the monitor
- * has given up its own. */
+/* Clears the "released" mark of a part from the start that is attached again. Mounts and nodes keep the mark, because
+ * the monitor has dropped its own. */
 static void reclaim(const struct part_owner *owner, json_t *started, json_t *part)
 {
     const struct part_kind *kind = parts__kind(part);
@@ -95,7 +95,7 @@ static void reclaim(const struct part_owner *owner, json_t *started, json_t *par
         if (!json_equal(json_object_get(json_array_get(started, i), "released"), part)) {
             continue;
         }
-        if (kind->release != NULL) { /* as if it had been changed into itself */
+        if (kind->release != NULL) { /* as if the part had been changed into itself */
             json_t *copy = json_copy(part);
             kind->release(owner, copy, part);
             json_decref(copy);
@@ -104,7 +104,7 @@ static void reclaim(const struct part_owner *owner, json_t *started, json_t *par
     }
 }
 
-/* The part at `index` of what the container has is not wanted any more. */
+/* Detaches the part at `index` of `present`, or changes it in place into its successor. */
 static int give_up(const struct part_owner *owner, json_t *started, json_t *present, size_t index, const json_t *wanted,
                    struct error *err)
 {
@@ -182,7 +182,7 @@ int parts__change(const struct part_owner *owner, json_t *record, const json_t *
     json_t *present = json_copy(before);
     struct error why = ERROR_INIT, undone = ERROR_INIT;
     int status = STATUS_OK;
-    if (!same(before, wanted)) { /* whoever finds this after the daemon's death takes it back */
+    if (!same(before, wanted)) { /* after a crash, the next daemon finds "next" and rolls the change back */
         json_object_set_new(record, "next", json_copy((json_t *)wanted));
         status = device_record__write(owner->host, owner->key, record, &why);
         json_object_del(record, "next");

@@ -6,7 +6,7 @@
 #include <sys/pidfd.h>
 #include <unistd.h>
 
-enum { END_MS_MAX = 3000 /* of a process from SIGTERM to SIGKILL */ };
+enum { END_MS_MAX = 3000 /* from SIGTERM to SIGKILL */ };
 
 int device_process_find(const char *lock_file)
 {
@@ -14,7 +14,7 @@ int device_process_find(const char *lock_file)
     struct flock lock = {.l_type = F_WRLCK}, again = {.l_type = F_WRLCK};
     if (file >= 0 && fcntl(file, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK && lock.l_pid > 0) {
         process = pidfd_open(lock.l_pid, 0);
-        /* Still the holder: the number is no other process's by now. */
+        /* If the same PID still holds the lock, it was not reused before pidfd_open(). */
         if (process >= 0 &&
             (fcntl(file, F_GETLK, &again) < 0 || again.l_type == F_UNLCK || again.l_pid != lock.l_pid)) {
             close(process);

@@ -1,10 +1,11 @@
-/* Processes that serve a device of a container, and outlive the daemon: a file that each has locked tells who it is. Thread: any. */
+/* Finds and stops the processes that serve a container's devices. They outlive the daemon, and each is identified by a
+ * file that it has locked. Any thread. */
 #ifndef COVEY_SERVER_HOST_DEVICE_PROCESS_H
 #define COVEY_SERVER_HOST_DEVICE_PROCESS_H
 
-/* The process that holds the lock, as a pidfd that the caller closes; -1: none does. */
+/* Returns a pidfd of the process that holds the lock, or -1. The caller closes it. */
 int device_process_find(const char *lock_file);
-/* Ends it, by force after some seconds, and removes the file. */
+/* Stops the process, by force after a few seconds, and removes the file. */
 void device_process_end(const char *lock_file);
 
 #endif

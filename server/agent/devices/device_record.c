@@ -1,5 +1,5 @@
-/* See device_parts.h: devices.json beside a container's liblxc configuration. One operation at a time works on a container, so records
- * have one writer. */
+/* devices.json in a container's run-time directory. Only one operation at a time works on a container, so each record
+ * has one writer. */
 #include "device_parts.h"
 #include "devices.h"
 #include "proto/core/passing.h"
@@ -35,7 +35,7 @@ int device_record__write(const struct host *host, const char *key, const json_t 
     if (text == NULL) {
         core_oom();
     }
-    /* What parts leave on the host's disk must be found after a power cut, too. */
+    /* What parts leave on the host's disk must be found after a power failure too. */
     const bool leaves = json_array_size(json_object_get(record, "started")) > 0 ||
                         json_array_size(json_object_get(record, "now")) > 0 ||
                         json_array_size(json_object_get(record, "next")) > 0;

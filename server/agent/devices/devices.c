@@ -1,5 +1,5 @@
-/* See device_parts.h: which parts a container is to have by its devices, at its start and, when these change or hardware comes and
- * goes, while it runs. */
+/* Computes the parts that a container's devices require: at its start, when its devices change, and when hardware
+ * appears or disappears. */
 #include "devices.h"
 
 #include "device_parts.h"
@@ -29,7 +29,7 @@ bool devices__flag(const struct device *device, const char *key, bool otherwise)
 void devices__decide(struct device_view *view, const char *device, const char *key, const char *value)
 {
     char *name = xasprintf("volatile.%s.%s", device, key);
-    if (str_eq(config__get(view->spec, name), value)) { /* it is so already */
+    if (str_eq(config__get(view->spec, name), value)) { /* unchanged */
         free(name);
         return;
     }
@@ -71,7 +71,7 @@ int devices__describe(struct device_view *view, struct error *err)
     return disk_limits__describe(view, err);
 }
 
-/* ---- changes of a container that runs ---- */
+/* ---- changes to a running container ---- */
 
 static void free_keys(struct device_view *view)
 {
@@ -126,7 +126,7 @@ static int follow(struct device_view *view, const struct part_owner *owner, json
     return status;
 }
 
-/* Interfaces that the container is to lose: their names go too, not the hardware address, which has leases. */
+/* Clears the names of the NICs that are being removed. Their MAC addresses stay, because leases refer to them. */
 static void undecide(struct device_view *view, const json_t *now)
 {
     static const char *const keys[] = {"name", "host_name"};
@@ -182,7 +182,7 @@ int devices__judge(struct host *host, const InstanceSpec *spec, struct error *er
 {
     struct arena arena;
     if (spec->n_devices == 0 || !instances__alive(instances__status(host, spec, NULL))) {
-        return STATUS_OK; /* the start judges */
+        return STATUS_OK; /* the start validates them */
     }
     char *key = instances__key(spec->project, spec->name);
     json_t *record = device_record__read(host, key);
@@ -203,7 +203,7 @@ int devices__judge(struct host *host, const InstanceSpec *spec, struct error *er
     return status;
 }
 
-/* ---- hardware that comes and goes ---- */
+/* ---- hotplug ---- */
 
 static struct device device_of(const char *name, const json_t *options, struct arena *arena)
 {

@@ -1,6 +1,7 @@
-/* Devices of containers. Each means one or several parts on this host: things that a container gets from it, a mount, an interface, a process that forwards
- * connections. What a container has is remembered beside its liblxc configuration (devices.json), and a change of a running one is the difference
- * between two lists of parts. devices.c and device_*.c know lists, the files of the kinds know what a part is. Thread: the call's; may block. */
+/* Container devices. Each device consists of one or more parts on this host, such as a mount, an interface or a process
+ * that forwards connections. devices.json in the run-time directory records the parts that a container has, and a live
+ * update applies the difference between two lists. devices.c and device_*.c handle the lists; the other files implement
+ * the kinds of parts. All functions run on the calling thread and may block. */
 #ifndef COVEY_SERVER_HOST_DEVICES_H
 #define COVEY_SERVER_HOST_DEVICES_H
 
@@ -8,32 +9,34 @@
 #include "server/model/id_ranges.h"
 #include <jansson.h>
 
-/* ---- parts: JSON objects {"device": its name, "kind": …}; equal objects are the same part ---- */
+/* ---- parts: JSON objects with at least "device" and "kind"; equal objects are the same part ---- */
 
 struct part_owner { /* a running container */
     struct host *host;
     const char *key;
-    int64_t pid; /* of its init; 0: it has ended */
+    int64_t pid; /* of its init process; 0 if it is not running */
 };
 
 struct part_kind {
     const char *name;
-    bool by_start; /* liblxc gives it at each start, a reboot from within too */
-    /* All or nothing; what is there or gone already is fine. */
+    bool by_start; /* liblxc attaches it at each start, including a reboot from inside */
+    /* Both are atomic, and succeed if there is nothing to do. */
     int (*attach)(const struct part_owner *owner, const json_t *part, struct error *err);
     int (*detach)(const struct part_owner *owner, const json_t *part, struct error *err);
-    /* Turns a part into another one of its device in place. NULL, or *done left false: it is taken away, and the new one given. */
+    /* Changes a part in place into another of the same device. If this is NULL or leaves *done false, the old part is
+     * detached and the new one attached. */
     int (*change)(const struct part_owner *owner, const json_t *from, const json_t *to, bool *done, struct error *err);
-    /* The container has ended, and with it what was inside; what is left on the host goes. A part that is
-     * marked "released" may belong to another container by now. May be NULL. */
+    /* Removes what is left on the host after the container has stopped. A part that is marked "released" may belong to
+     * another container by now. May be NULL. */
     void (*ended)(const struct part_owner *owner, const json_t *part);
-    /* Refuses it when the host has something else in its place, before anything of the container is made. May be NULL. */
+    /* Before anything is created: refuses the part if the host has something else in its place. May be NULL. */
     int (*check)(const json_t *part, struct error *err);
-    /* What must be there before liblxc starts it. May be NULL. */
+    /* Creates what must exist before liblxc starts the container. May be NULL. */
     int (*prepare)(const struct part_owner *owner, const json_t *part, struct error *err);
-    /* The running container has lost a part of its start, which liblxc still makes at a reboot from within. Changes
-     * `started`, a marked copy of it, and the host, so that neither that nor the container's end touches what another
-     * container may have by then. `successor`: what it was changed into in place, else NULL. May be NULL. */
+    /* Called when a running container loses a part of its start, which liblxc would create again at a reboot from
+     * inside. Changes the host and `started`, a marked copy of the part, so that neither a reboot nor the container's
+     * stop touches what another container may own by then. `successor` is the part that it was changed into in place,
+     * or NULL. May be NULL. */
     void (*release)(const struct part_owner *owner, json_t *started, const json_t *successor);
 };
 extern const struct part_kind mount_part;    /* disks.c */
@@ -48,23 +51,23 @@ extern const struct part_kind nat_part;
 
 /* ---- from devices to parts ---- */
 
-struct device_view { /* whose devices are looked at */
+struct device_view { /* the container whose devices are being described */
     struct host *host;
     const InstanceSpec *spec;
     const char *key;
-    const struct device *devices; /* all of them */
+    const struct device *devices; /* all its devices */
     size_t count;
-    const struct id_ranges *ids; /* of the container */
-    const json_t *now;           /* parts that it has; NULL: it does not run */
-    bool judges;                 /* whether it could be had: nothing is changed */
+    const struct id_ranges *ids; /* its ID map */
+    const json_t *now;           /* its current parts; NULL if it is not running */
+    bool judges;                 /* only validate, and change nothing */
     struct arena *arena;
-    json_t *parts;             /* they are added here */
-    struct volatile_key *keys; /* what was decided for the instance; the caller frees them */
+    json_t *parts;             /* receives the wanted parts */
+    struct volatile_key *keys; /* receives the values that the host has chosen; the caller frees them */
     size_t key_count;
 };
-/* Each adds the parts of one device, or none when it is not there and need not be. */
+/* Each adds the parts of one device, or none if an optional device is missing. */
 int disks__describe(struct device_view *view, const struct device *device, struct error *err);
-int disk_limits__describe(struct device_view *view, struct error *err); /* of all disks, once those are described */
+int disk_limits__describe(struct device_view *view, struct error *err); /* for all disks, after they are described */
 int nodes__describe(struct device_view *view, const struct device *device,
                     struct error *err); /* unix-char, unix-block */
 int hardware__describe(struct device_view *view, const struct device *device,
@@ -73,60 +76,63 @@ int tpms__describe(struct device_view *view, const struct device *device, struct
 int nics__describe(struct device_view *view, const struct device *device, struct error *err);
 int proxies__describe(struct device_view *view, const struct device *device, struct error *err);
 
-/* All devices of view->spec. */
+/* Describes all devices of the view. */
 int devices__describe(struct device_view *view, struct error *err);
-/* For describers. */
+/* Sets volatile.<device>.<key>. */
 void devices__decide(struct device_view *view, const char *device, const char *key,
-                     const char *value); /* volatile.<device>.<key> */
+                     const char *value);
 int disks__judge(const struct device *device,
-                 struct error *err); /* of a container that does not run: whether its source is there */
-/* A running container that has attached the custom volume in this folder; NULL: none. */
+                 struct error *err); /* checks that the source of a disk exists */
+/* Returns the name of a running container that has attached the custom volume at this path, or NULL. */
 const char *disks__user(struct host *host, const char *volume, struct arena *arena);
 bool devices__flag(const struct device *device, const char *key, bool otherwise);
-const char *part_text(const json_t *part, const char *key); /* "" when absent */
-/* What the container has of this device and kind; NULL: nothing. */
+const char *part_text(const json_t *part, const char *key); /* "" if absent */
+/* Returns the container's current part of this device and kind, or NULL. */
 const json_t *devices__now(const struct device_view *view, const char *device, const char *kind);
 json_t *devices__recorded(const struct host *host, const char *key,
-                          const char *list); /* "now", "started"; NULL: no record */
+                          const char *list); /* `list` is "now" or "started"; NULL without a record */
 
-/* ---- a container's life ---- */
+/* ---- the container's life cycle ---- */
 
-/* Before liblxc starts it: what its parts need on the host, and the record. */
+/* Before liblxc starts the container: prepares its parts on the host and writes the record. */
 int devices__begin(struct host *host, const char *key, const struct id_ranges *ids, const struct device_view *view,
                    struct error *err);
-/* It runs: it gets what liblxc does not give. */
+/* After the start: attaches the parts that liblxc does not provide. */
 int devices__started(struct host *host, const char *key, int64_t pid, struct error *err);
-/* It has ended, or did not start. */
+/* Cleans up after the container has stopped or has failed to start. */
 void devices__ended(struct host *host, const char *key);
-/* A running container after a reboot from within, for which liblxc took the configuration of the start. */
+/* Restores the current parts after a reboot from inside, for which liblxc used the configuration of the start. */
 void devices__restore(struct host *host, const char *key, int64_t pid);
-/* Hardware has come or gone: those devices that may do so are looked for again. */
+/* Rescans the hotplug devices after hardware has appeared or disappeared. */
 void devices__look_again(struct host *host, const char *key);
-/* A running container gets what its devices say by now: all of it, or it keeps what it had. *out: what was decided for it. */
+/* Applies the devices of `spec` to a running container: all changes or none. *out receives the values that the host has
+ * chosen. */
 int devices__follow(struct host *host, const InstanceSpec *spec, struct arena *arena,
                     Covey__Internal__V1__InstanceKeys **out, struct error *err);
-/* Whether a running container could get these devices now. */
+/* Checks that a running container could get these devices now. */
 int devices__judge(struct host *host, const InstanceSpec *spec, struct error *err);
 /* Catches up with what a container did while no daemon was watching. Marks it as busy meanwhile. If it has rebooted, calls `rebooted` before restoring its devices. */
 void devices__resume(struct host *host, const char *key, void (*rebooted)(struct host *host, const char *key));
 void devices__bind(struct host *host);
 
-/* ---- sriov.c. A free virtual function of at->parent, as a part; *at names its interface from now on ---- */
+/* ---- sriov.c: adds a free virtual function of at->parent as a part, and points *at to its interface ---- */
 struct network_nic;
 int sriov__choose(struct device_view *view, const struct device *device, struct network_nic *at, struct error *err);
 
 /* ---- nics.c ---- */
 const char *nics__random_address(struct arena *arena, const char *head);
-/* The name under which liblxc makes the host's end of a pair; the script of the NIC renames it to its host_name. */
+/* Returns the name under which liblxc creates the host's end of a pair. The NIC's script renames it to its host_name.
+ */
 const char *nics__first_name(const json_t *nic);
 bool nics__has_script(const json_t *nic);                                             /* that liblxc runs */
 bool nic_is_pair(const char *type);                                                   /* one end stays on the host */
 char *nics__script_path(const struct host *host, const char *key, const json_t *nic); /* caller frees */
-/* After a failed start: when a script of an interface is the reason, the error says so. */
+/* After a failed start: extends the error if the script of a NIC caused it. */
 void nics__explain(const struct host *host, const char *key, const json_t *parts, struct error *err);
 
 /* ---- mounts, for disks and nodes ---- */
-json_t *mounts__binds(const json_t *parts); /* what the start binds on the host first, with numbers, for the helper */
+/* Returns the numbered mounts that the helper binds on the host before a start. */
+json_t *mounts__binds(const json_t *parts);
 int mounts__ask_helper(const struct part_owner *owner, const json_t *part, bool attach, struct error *err);
 
 /* ---- mount_places.c ---- */
@@ -142,24 +148,25 @@ int mount_places__check_change(const json_t *from, const json_t *to, struct erro
 void hairpin__apply(struct host *host, const char *key);
 void hairpin__apply_all(struct host *host);
 
-/* ---- nodes.c, for interfaces of type infiniband: what programs reach the card by ---- */
+/* ---- nodes.c, for infiniband devices: the nodes through which programs reach the card ---- */
 int nodes__add_infiniband(struct device_view *view, const struct device *device, const char *interface,
                           struct error *err);
-/* ---- nodes.c, for tpms.c: numbers that are known when the device's process runs, in a file ---- */
+/* ---- nodes.c, for tpms.c: a node whose numbers the TPM's process writes to the file `numbers` ---- */
 int nodes__add_tpm(struct device_view *view, const struct device *device, const char *path, const char *numbers,
                    bool shared, struct error *err);
 /* Returns the cgroup rule of a part whose device numbers are known only after devices__begin(), or NULL. */
 int nodes__late_rule(const json_t *part, struct arena *arena, const char **rule, struct error *err);
 /* The cgroup rules that every privileged container has, ending with NULL. It may create other device nodes, as package scripts do, but cannot open them. */
 extern const char *const nodes__default_rules[];
-/* What TPMs have kept that the container has no more. */
+/* Removes the stored state of TPMs that the container no longer has. */
 void tpms__tidy(const struct device_view *view);
 
-/* ---- hotplug.c: files and hardware that come and go ---- */
-/* The container waits for a change of these (path: whether it was there), and for any hardware; replaces what was said before. */
+/* ---- hotplug.c ---- */
+/* Replaces what the container waits for: changes of `paths`, which maps each path to whether it exists, and any
+ * hardware event. */
 void hotplug__watch(struct host *host, const char *key, json_t *paths, bool hardware);
 void hotplug__start(struct host *host);
 void hotplug__stop(struct host *host);
-bool hotplug__event(struct host *host, int fd); /* whether this descriptor of the watcher's is its own */
+bool hotplug__event(struct host *host, int fd); /* handles a readable descriptor; false if it is not hotplug's */
 
 #endif

@@ -1,5 +1,5 @@
-/* Limits on reading and writing of disks. Control groups have them by block device, so that disks which share one share its limits, too: the average of what
- * they say. Given after the start, when all is mounted. */
+/* Read and write limits of disks. cgroups limit block devices, so disks on the same device share the average of their
+ * limits. The limits are applied after the start, when everything is mounted. */
 #include "devices.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/volumes.h"
@@ -11,7 +11,7 @@
 
 enum { RATES = 4 };
 
-/* What is limited, by its names in both versions of control groups. */
+/* The limited rates, with their names in cgroup v1 and v2. */
 static const struct {
     const char *key, *v1, *v2;
     bool operations;
@@ -42,7 +42,7 @@ static bool is_limited(const struct device *device)
             device_get(device, "limits.max") != NULL);
 }
 
-/* Where its files are on this host; NULL: the disk is not there, and need not be. */
+/* Finds the disk's files on this host. *out is NULL if an optional disk is missing. */
 static int find_source(struct device_view *view, const struct device *device, const char **out, struct error *err)
 {
     const json_t *part = NULL;
@@ -65,7 +65,7 @@ static int find_source(struct device_view *view, const struct device *device, co
     return STATUS_OK;
 }
 
-/* The part that limits this block device. Its rates are lists until all disks have been asked. */
+/* Finds or adds the part that limits this block device. Its rates are lists until all disks have been added. */
 static json_t *part_of(json_t *parts, const char *block)
 {
     json_t *part = NULL;
@@ -144,7 +144,7 @@ int disk_limits__describe(struct device_view *view, struct error *err)
 
 /* ---- parts ---- */
 
-/* What the files of the control group get; `given` false: no limit. */
+/* Returns the values for the cgroup files. If `given` is false, they remove the limits. */
 static json_t *values_of(const struct host *host, const json_t *part, bool given)
 {
     json_t *values = json_array();
@@ -182,7 +182,7 @@ static int detach(const struct part_owner *owner, const json_t *part, struct err
 static int attach(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     if (set_limits(owner, part, true, err) != STATUS_OK) {
-        detach(owner, part, ERROR_IGNORED); /* of several files the first ones may have been written */
+        detach(owner, part, ERROR_IGNORED); /* some of the files may have been written */
     }
     return (int)err->code;
 }

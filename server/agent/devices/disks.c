@@ -1,4 +1,5 @@
-/* Disks of containers beside their roots: files and folders of the host, and custom volumes. Also how anything of the host is mounted in a container. */
+/* Disk devices other than the root: files and directories of the host, and custom volumes. Also mounts any part in a
+ * running container. */
 #include "devices.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/links.h"
@@ -20,10 +21,10 @@ struct found {
     const struct device_view *view;
     const Covey__Internal__V1__VolumeSpec *volume;
     char *folder;
-    json_t *ids; /* of an idmapped mount; NULL: it needs none */
+    json_t *ids; /* the map of an idmapped mount, or NULL */
 };
 
-/* Another running container that has this source; NULL: none. */
+/* Returns the name of another running container that has this source, or NULL. */
 static const char *user_of(const struct device_view *view, const char *source)
 {
     InstanceStatus **list = NULL;
@@ -51,7 +52,7 @@ const char *disks__user(struct host *host, const char *volume, struct arena *are
     return user_of(&view, arena_printf(arena, "%s/rootfs", volume));
 }
 
-/* The files get the ids of the container's users, if nobody else works with them. */
+/* Shifts the volume's files to the container's ID map, unless another container is using them. */
 static int give_owners(const struct found *found, const char *path, struct error *err)
 {
     const struct device_view *view = found->view;
@@ -81,7 +82,7 @@ static int take_folder(void *ud, const char *path, struct error *err)
     return volume_ids__for_mount(found->view->host, found->volume, path, found->view->ids, &found->ids, err);
 }
 
-/* Where the custom volume of a disk is on this host. The caller releases *ids, the map of a shifted one. */
+/* Finds the path of a disk's custom volume. The caller releases *ids, the map of a shifted volume. */
 static int find_volume(const struct device_view *view, const struct device *device, const char **out, json_t **ids,
                        struct error *err)
 {
@@ -97,7 +98,7 @@ static int find_volume(const struct device_view *view, const struct device *devi
                              spec->volumes[i]->busy);
         }
         if (view->judges && volumes__is_elsewhere(view->host, spec->volumes[i]->volume)) {
-            *out = NULL; /* it comes when the device does */
+            *out = NULL; /* attaching the device makes the volume available here */
             return STATUS_OK;
         }
         found.volume = spec->volumes[i]->volume;
@@ -113,7 +114,7 @@ static int find_volume(const struct device_view *view, const struct device *devi
                      name);
 }
 
-/* ---- what a disk is ---- */
+/* ---- describing a disk ---- */
 
 static int check_source(const struct device *device, const char *source, struct stat *st, bool *there,
                         struct error *err)
@@ -137,7 +138,7 @@ int disks__judge(const struct device *device, struct error *err)
                : STATUS_OK;
 }
 
-/* Options of mount() that a folder of the host can have in the container, too: everything else is of file systems. */
+/* The mount options that apply to a bind mount. All others are specific to a file system. */
 static const struct {
     const char *name;
     json_int_t set, clear;
@@ -172,7 +173,7 @@ static int add_bind_option(json_int_t *set, json_int_t *clear, const char *optio
     return -1;
 }
 
-/* raw.mount.options: a file system gets them as they are. */
+/* Applies raw.mount.options. A file system gets them unchanged. */
 static int add_options(json_t *part, const struct device *device, struct error *err)
 {
     const char *options = device_get(device, "raw.mount.options");
@@ -199,7 +200,7 @@ static int add_options(json_t *part, const struct device *device, struct error *
     return STATUS_OK;
 }
 
-/* Memory as a file system, whose root is the container's. */
+/* Describes a tmpfs whose root belongs to the container's root. */
 static json_t *memory_part(const struct device_view *view, const struct device *device, const char *path)
 {
     const char *size = device_get(device, "size"), *more = device_get(device, "raw.mount.options");
@@ -220,7 +221,8 @@ static json_t *memory_part(const struct device_view *view, const struct device *
     return part;
 }
 
-/* In a project that shares some folders only: the helper opens the source from there, so that no link leads out of it. */
+/* If the project restricts disk paths, the helper opens the source beneath an allowed directory, so that no link can
+ * lead out of it. */
 static int confine(const struct device_view *view, const struct device *device, json_t *part, struct error *err)
 {
     const char *source = part_text(part, "source"), *at = view->spec != NULL ? view->spec->disk_paths : "";
@@ -229,7 +231,7 @@ static int confine(const struct device_view *view, const struct device *device, 
         return STATUS_OK;
     }
     if (devices__flag(device, "shift", false) || json_is_true(json_object_get(part, "filesystem"))) {
-        /* Else its root could leave programs there that run as the host's. */
+        /* Otherwise the container's root could leave programs there that run as the host's root. */
         return error_set(err, STATUS_PERMISSION_DENIED,
                          "Failed to start device \"%s\": Disks of this project may not shift ids, nor mount devices",
                          device->name);
@@ -240,7 +242,7 @@ static int confine(const struct device_view *view, const struct device *device, 
             folder[--length] = '\0';
         }
         if (strncmp(source, folder, length) == 0 &&
-            (length == 1 || source[length] == '/' || source[length] == '\0')) { /* 1: "/" */
+            (length == 1 || source[length] == '/' || source[length] == '\0')) { /* length 1 is "/" */
             json_object_set_new(part, "beneath", json_string(folder));
             return STATUS_OK;
         }
@@ -249,7 +251,7 @@ static int confine(const struct device_view *view, const struct device *device, 
                      device->name);
 }
 
-/* `ids`: the map of a shifted volume, else NULL. */
+/* `ids` is the map of a shifted volume, or NULL. */
 static int add_source(struct device_view *view, const struct device *device, const char *source, const char *path,
                       json_t *ids, struct error *err)
 {
@@ -262,7 +264,7 @@ static int add_source(struct device_view *view, const struct device *device, con
     if (!there) {
         return STATUS_OK;
     }
-    const bool device_file = S_ISBLK(st.st_mode); /* then its file system is meant */
+    const bool device_file = S_ISBLK(st.st_mode); /* mount the file system on it */
     json_t *part =
         json_pack("{s:s, s:s, s:s, s:s, s:b, s:b, s:b, s:b}", "device", device->name, "kind", "mount", "source", source,
                   "path", path, "filesystem", device_file, "folder", device_file || S_ISDIR(st.st_mode), "recursive",
@@ -288,7 +290,7 @@ int disks__describe(struct device_view *view, const struct device *device, struc
     const char *path = device_get(device, "path");
     json_t *ids = NULL;
     if (source == NULL) {
-        return STATUS_OK; /* the root */
+        return STATUS_OK; /* the root disk */
     }
     path += strspn(path, "/");
     if (device_get(device, "pool") == NULL && str_eq(source, DEVICE_TMPFS)) {

@@ -1,5 +1,6 @@
-/* Notices when files that running containers wait for come or go, and when hardware does. The containers' watcher thread holds the descriptors; looking again
- * is done by a thread of its own, one at a time. Nothing is open and nothing wakes up while no container waits. */
+/* Notices when hardware, or a file that a running container waits for, appears or disappears. The watcher thread polls
+ * the descriptors, and one separate thread rescans the devices. While no container is waiting, nothing is open and
+ * nothing wakes up. */
 #include "devices.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/system/threads.h"
@@ -13,25 +14,25 @@
 
 enum {
     EVENT_BYTES_MAX = 64 << 10,
-    PAUSE_MS = 50, /* between two looks: a busy folder must not keep a processor busy */
+    PAUSE_MS = 50, /* between two scans, so that a busy directory cannot occupy a CPU */
 };
 
-struct waiting { /* a container's */
+struct waiting { /* what one container waits for */
     struct waiting *next;
     char *key;
-    json_t *paths; /* path: whether it is there */
+    json_t *paths; /* maps each path to whether it exists */
     bool hardware;
 };
 
 struct hotplug {
     pthread_mutex_t lock; /* protects all fields */
     struct waiting *first;
-    int files, hardware; /* inotify, uevents of the kernel; -1 */
-    bool changed;        /* there are other paths to watch */
+    int files, hardware; /* the inotify and uevent descriptors, or -1 */
+    bool changed;        /* the set of paths has changed */
     bool files_told, hardware_told, runs;
 };
 
-/* ---- what is watched; with the lock held ---- */
+/* ---- descriptors; the caller holds the lock ---- */
 
 static void close_watched(struct host *host, int *fd)
 {
@@ -49,7 +50,7 @@ static void watch_fd(struct host *host, int fd)
     }
 }
 
-/* The nearest folder that is there: the path may come with those above it. */
+/* Watches the nearest existing parent, because the directories above the path may be created with it. */
 static void watch_above(int fd, const char *path)
 {
     char *folder = xstrdup(path);
@@ -93,9 +94,9 @@ static void watch_anew(struct host *host)
     }
 }
 
-/* ---- looking again ---- */
+/* ---- rescanning ---- */
 
-/* A container whose files have come or gone since it was told of them; its key is the caller's. NULL: none. */
+/* Returns the key of a container for which a path has appeared or disappeared, or NULL. The caller frees it. */
 static char *find_changed(struct hotplug *hotplug)
 {
     for (struct waiting *one = hotplug->first; one != NULL; one = one->next) {
@@ -118,7 +119,7 @@ static char *find_changed(struct hotplug *hotplug)
 
 static void look(struct host *host, bool hardware)
 {
-    json_t *done = json_object(); /* hardware is looked for once in each container */
+    json_t *done = json_object(); /* each container is scanned once for hardware */
     for (;;) {
         pthread_mutex_lock(&host->hotplug->lock);
         char *key = find_changed(host->hotplug);
@@ -146,7 +147,7 @@ static void run(struct host *host, void *arg)
     for (;;) {
         pthread_mutex_lock(&host->hotplug->lock);
         if (hotplug->files_told || hotplug->changed) {
-            watch_anew(host); /* before looking, so that nothing is missed */
+            watch_anew(host); /* before the scan, so that no event is missed */
         }
         bool hardware = hotplug->hardware_told, more = hardware || hotplug->files_told || hotplug->changed;
         hotplug->files_told = hotplug->hardware_told = hotplug->changed = false;
@@ -176,7 +177,7 @@ static void wake(struct host *host)
     }
 }
 
-/* ---- for others ---- */
+/* ---- interface ---- */
 
 static bool forget(struct hotplug *hotplug, const char *key)
 {

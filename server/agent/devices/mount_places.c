@@ -31,7 +31,7 @@ static void set_path(json_t *parts, size_t index, const char *path)
     json_array_set_new(parts, index, copy);
 }
 
-/* What is mounted stays where it is, even if the container has changed a link since. */
+/* A mounted part keeps its place, even if the container has changed a link since. */
 static void keep_present_places(struct device_view *view)
 {
     for (size_t i = 0; i < json_array_size(view->parts); i++) {
@@ -46,7 +46,7 @@ static void keep_present_places(struct device_view *view)
     }
 }
 
-/* The /dev of a container that starts is empty, so paths in it need no helper. */
+/* The /dev of a starting container is empty, so paths in it need no helper. */
 static bool may_meet_links(const struct device_view *view)
 {
     for (size_t i = 0; i < json_array_size(view->parts); i++) {
@@ -92,7 +92,7 @@ static size_t path_depth(const char *path)
     return depth;
 }
 
-/* Disks go first, outer ones before inner ones; all other parts keep their order behind them. */
+/* Sorts disks first, outer ones before inner ones. All other parts follow in their original order. */
 static void sort_disks(json_t *parts)
 {
     size_t sorted = 0;
@@ -139,7 +139,7 @@ static bool is_below(const char *path, const char *directory)
     }
 }
 
-/* Whether the part lies in a disk of `parts` that `others` lacks. */
+/* Whether the part is inside a disk of `parts` that `others` lacks. */
 static bool is_in_missing_disk(const json_t *part, const json_t *parts, const json_t *others)
 {
     for (size_t i = 0; i < json_array_size(parts); i++) {

@@ -15,7 +15,7 @@ struct search {
     size_t count;
 };
 
-/* `numbers`: "189:1", as files called dev have it. */
+/* `numbers` has the format of a `dev` file in /sys, such as "189:1". */
 static void add(struct search *search, const char *path, bool block, const char *numbers)
 {
     struct node node = {.path = path, .block = block};
@@ -25,7 +25,7 @@ static void add(struct search *search, const char *path, bool block, const char 
     }
 }
 
-/* Whether the option is absent, or is what a file in this folder of /sys says; numbers of PCI devices have a 0x there. */
+/* Whether the option is unset or equals a file in this directory of /sys. PCI IDs have the prefix 0x there. */
 static bool matches(const struct search *search, const char *key, const char *folder, const char *file)
 {
     const char *wanted = device_get(search->device, key);
@@ -60,9 +60,9 @@ static void find_usb(struct search *search)
     json_decref(names);
 }
 
-/* ---- unix-hotplug: what drivers of the kernel make of hardware ---- */
+/* ---- unix-hotplug: the nodes that kernel drivers create for hardware ---- */
 
-/* The nearest device above that has a vendor decides. */
+/* The nearest parent device that has a vendor decides. */
 static bool hardware_matches(const struct search *search, char *folder)
 {
     const size_t root = strlen(search->root), top = strlen("/sys/devices");
@@ -90,7 +90,7 @@ static void find_hotplug(struct search *search, bool block)
         const char *numbers = json_string_value(name);
         char *link = arena_printf(search->arena, "%s%s/%s", search->root, all, numbers);
         char *event = sysfs_text(search->root, "%s/%s/uevent", all, numbers), *file = strstr(event, "DEVNAME=");
-        bool bus = strstr(event, "DEVTYPE=usb_device") != NULL; /* devices of type usb are for these */
+        bool bus = strstr(event, "DEVTYPE=usb_device") != NULL; /* these belong to devices of type usb */
         if (file != NULL && !bus && realpath(link, folder) != NULL && hardware_matches(search, folder)) {
             file += strlen("DEVNAME=");
             add(search, arena_printf(search->arena, "/dev/%.*s", (int)strcspn(file, "\n"), file), block, numbers);
@@ -128,7 +128,7 @@ static void find_gpu(struct search *search)
 
 /* ---- infiniband ---- */
 
-/* `card` is what the kernel calls the card's InfiniBand side: mlx5_0. */
+/* `card` is the kernel's name for the InfiniBand device, such as mlx5_0. */
 static void find_infiniband(struct search *search, const char *class, const char *card, int64_t port)
 {
     json_t *names = sysfs_names(search->root, class, ""), *name = NULL;

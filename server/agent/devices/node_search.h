@@ -1,5 +1,5 @@
-/* Device nodes of the host's hardware, as /sys tells of them: for devices that name a vendor, a product or a kind and not a path. `root`: "" on a host, a folder
- * with a copy of /sys in tests. Thread: any. */
+/* Searches /sys for device nodes, for devices that name a vendor, a product or a kind instead of a path. `root` is "",
+ * or in tests a directory with a copy of /sys. Any thread. */
 #ifndef COVEY_SERVER_HOST_NODE_SEARCH_H
 #define COVEY_SERVER_HOST_NODE_SEARCH_H
 
@@ -7,15 +7,15 @@
 #include "proto/core/core.h"
 
 struct node {
-    const char *path; /* on the host, and inside */
+    const char *path; /* both on the host and in the container */
     bool block;
     unsigned major, minor;
-    const char *numbers; /* of a TPM: a file that tells them later (nodes.c); else NULL */
+    const char *numbers; /* for a TPM, the file that will hold the numbers; otherwise NULL */
 };
 
-/* Of a device of type usb, unix-hotplug or gpu; in the arena, sorted by path. */
+/* Returns the nodes for a device of type usb, unix-hotplug or gpu, sorted by path and allocated in `arena`. */
 struct node *node_search(const char *root, const struct device *device, struct arena *arena, size_t *count);
-/* Those of the InfiniBand port that has this interface: for its subnet's manager, for management and for verbs. */
+/* Returns the subnet manager, management and verbs nodes of the InfiniBand port that has this interface. */
 struct node *node_search_infiniband(const char *root, const char *interface, struct arena *arena, size_t *count);
 
 #endif

@@ -1,5 +1,6 @@
-/* Device nodes of containers. Each is a file of the host, devices/<container>/unix.<device>.<path>, with the owner and mode that the container is to see,
- * which is mounted at its place: the container's root cannot make nodes. */
+/* Device nodes of containers. The container's root cannot create nodes, so each is a file on the host,
+ * devices/<container>/unix.<device>.<path>, which is mounted into the container. It has the owner and mode that the
+ * container should see. */
 #include "devices.h"
 #include "node_search.h"
 #include "server/agent/system/host_context.h"
@@ -15,10 +16,10 @@
 
 enum { MODE_USUAL = 0660, FILE_NAME_MAX = 255, NUMBERS_BYTES_MAX = 128 };
 
-/* ---- what a device is ---- */
+/* ---- describing a device ---- */
 
 const char *const nodes__default_rules[] = {
-    "b *:* m",      "c *:* m",                                               /* make nodes */
+    "b *:* m",      "c *:* m",                                               /* mknod */
     "c 1:3 rwm",    "c 1:5 rwm",    "c 1:7 rwm", "c 1:8 rwm",   "c 1:9 rwm", /* null, zero, full, random, urandom */
     "c 5:0 rwm",    "c 5:1 rwm",    "c 5:2 rwm", "c 136:* rwm",              /* tty, console, ptmx, pts */
     "c 10:229 rwm", "c 10:200 rwm",                                          /* fuse, net/tun */
@@ -35,7 +36,7 @@ static bool is_default_rule(const char *rule)
     return str_prefix(rule, "c 136:");
 }
 
-/* Names and paths as parts of one file name. */
+/* Escapes a name or a path for use in a file name. */
 static void add_escaped(struct buf *out, const char *text)
 {
     for (const char *c = text; *c != '\0'; c++) {
@@ -57,7 +58,7 @@ static char *host_file(const struct device_view *view, const char *device, const
     return file;
 }
 
-/* Two devices may want one place; the first one has it. */
+/* If two devices have the same path, the first one gets it. */
 static bool place_taken(const struct device_view *view, const char *path)
 {
     const json_t *part = NULL;
@@ -78,7 +79,7 @@ static int64_t number(const struct device *device, const char *key, int64_t othe
     return text != NULL && parse_i64(text, 0, INT64_MAX, &value) == 0 ? value : otherwise;
 }
 
-/* `c 1:3 rwm`, as control groups have it. */
+/* Formats a cgroup rule such as `c 1:3 rwm`. */
 static const char *rule_of(struct arena *arena, const struct node *node)
 {
     return arena_printf(arena, "%c %u:%u rwm", node->block ? 'b' : 'c', node->major, node->minor);
@@ -146,7 +147,7 @@ int nodes__describe(struct device_view *view, const struct device *device, struc
     struct node node = {.path = path != NULL ? path : source,
                         .block = str_eq(device_get(device, "type"), "unix-block")};
     source = source != NULL ? source : path;
-    covey_assert(source != NULL); /* device_check() */
+    covey_assert(source != NULL); /* guaranteed by device_check() */
     bool there = stat(source, &st) == 0, numbered = device_get(device, "major") != NULL;
     if (there && (node.block ? !S_ISBLK(st.st_mode) : !S_ISCHR(st.st_mode))) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start device \"%s\": \"%.200s\" is no %s device",
@@ -184,9 +185,10 @@ int hardware__describe(struct device_view *view, const struct device *device, st
     return STATUS_OK;
 }
 
-/* ---- what a container gets ---- */
+/* ---- attaching a node ---- */
 
-/* The numbers of a TPM are known only when its process runs: that has written them down, and the part's minor says which ones are meant. */
+/* The numbers of a TPM are known only once its process has written them to a file. The part's minor number selects one
+ * of the two pairs. */
 static int find_numbers(const json_t *part, struct node *out, struct error *err)
 {
     const char *file = part_text(part, "numbers");
@@ -223,7 +225,7 @@ int nodes__late_rule(const json_t *part, struct arena *arena, const char **rule,
     return STATUS_OK;
 }
 
-/* Of a running container, with what its control group is to allow. */
+/* Mounts or unmounts the node in a running container, and updates its cgroup rule. */
 static int ask_helper(const struct part_owner *owner, const json_t *part, bool comes, struct error *err)
 {
     struct node node;

@@ -1,6 +1,8 @@
-/* Devices of type proxy. Without NAT a process forwards connections (instance-helper/proxy.c): it ends with the container's init and outlives the daemon, which
- * knows it by the lock that it holds on a file beside the container's configuration. With NAT the kernel forwards, by a table of nftables, unless the
- * listener is on loopback: to route that, the kernel would let containers reach the host's own loopback services. There the process forwards. */
+/* Devices of type proxy. Without NAT, a helper process forwards the connections. It exits with the container's init and
+ * outlives the daemon, which finds it by its lock on a file in the run-time directory.
+ *
+ * With NAT, an nftables table forwards them. A listener on loopback still gets a process, because routing it would let
+ * containers reach the host's own loopback services. */
 #include "device_process.h"
 #include "devices.h"
 #include "server/agent/network/nat_rules.h"
@@ -16,7 +18,7 @@
 
 /* ---- NAT ---- */
 
-/* The NIC with the fixed address that `connect` means, which is written to `out`; NULL: there is none. */
+/* Returns the NIC whose static address `connect` refers to, or NULL, and writes that address to `out`. */
 static const struct device *find_target(const struct device_view *view, const struct proxy_address *connect,
                                         char out[SUBNET_TEXT_MAX])
 {
@@ -45,7 +47,7 @@ static int describe_nat(struct device_view *view, const struct device *device, s
     char target[SUBNET_TEXT_MAX];
     char digest[65];
     if (view->judges) {
-        return STATUS_OK; /* its interface is not among the devices that are asked about */
+        return STATUS_OK; /* a validation does not include the NIC among its devices */
     }
     if (proxy_address_parse(device_get(device, "listen"), &listen, err) != STATUS_OK ||
         proxy_address_parse(device_get(device, "connect"), &connect, err) != STATUS_OK) {
@@ -73,7 +75,7 @@ static int describe_nat(struct device_view *view, const struct device *device, s
     return STATUS_OK;
 }
 
-/* add and delete: one that is there already is replaced, one that is gone is no error. */
+/* Replaces the table by `rules`. Adding it first lets the deletion succeed if it does not exist. */
 static int write_table(const json_t *part, const char *rules, struct error *err)
 {
     char *text = xasprintf("add table inet %.26s\ndelete table inet %.26s\n%s", part_text(part, "table"),
@@ -120,7 +122,7 @@ static void nat_ended(const struct part_owner *owner, const json_t *part)
 
 const struct part_kind nat_part = {.name = "nat", .attach = attach_nat, .detach = detach_nat, .ended = nat_ended};
 
-/* ---- a process that forwards ---- */
+/* ---- a forwarding process ---- */
 
 static json_int_t number(const struct device *device, const char *key, json_int_t otherwise, int base)
 {
@@ -156,7 +158,7 @@ static char *lock_path(const struct part_owner *owner, const json_t *part)
     return path;
 }
 
-/* The file of a socket on the host: the process has no right to remove it. */
+/* Removes the socket file on the host, which the process has no permission to do. */
 static void remove_socket(const json_t *part)
 {
     struct proxy_address listen;
@@ -171,7 +173,7 @@ static void remove_socket(const json_t *part)
 static void ended(const struct part_owner *owner, const json_t *part)
 {
     char *path = lock_path(owner, part);
-    if (access(path, F_OK) == 0) { /* else it never listened, and the socket is somebody else's */
+    if (access(path, F_OK) == 0) { /* otherwise it never listened, and the socket is not its own */
         device_process_end(path);
         remove_socket(part);
     }
@@ -189,7 +191,7 @@ static int attach(const struct part_owner *owner, const json_t *part, struct err
 {
     char *path = lock_path(owner, part), *log = xasprintf("%s.log", path);
     int process = device_process_find(path), status = STATUS_OK;
-    if (process >= 0) { /* it has outlived a daemon */
+    if (process >= 0) { /* the previous daemon started it */
         close(process);
     } else {
         json_t *in = instances__container_args(owner->host, owner->key);
@@ -197,7 +199,7 @@ static int attach(const struct part_owner *owner, const json_t *part, struct err
         json_object_set_new(in, "lock", json_string(path));
         json_object_set_new(in, "log", json_string(log));
         status = host__helper(owner->host, "proxy", in, HELPER_QUICK_MS_MAX, NULL, err);
-        if (status != STATUS_OK) { /* its answer may have been late */
+        if (status != STATUS_OK) { /* it may have started after the time limit */
             device_process_end(path);
         }
     }

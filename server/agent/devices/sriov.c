@@ -1,5 +1,6 @@
-/* Interfaces of nictype sriov: a free virtual function of the parent, set up there and then given as a physical interface. Who has one is a file,
- * functions/<interface>, with what the function was like before: that comes back when the container gives it up. */
+/* NICs of nictype sriov. A free virtual function of the parent is configured and then passed in as a physical
+ * interface. The file functions/<interface> records its owner and its previous settings, which are restored when the
+ * container releases it. */
 #include "devices.h"
 #include "server/agent/network/networks.h"
 #include "server/agent/system/host_context.h"
@@ -18,7 +19,7 @@ enum { RECORD_BYTES_MAX = 64 << 10 };
 
 const char *host_sysfs = "";
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* from the look at a file to its making */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* held from checking for a record until writing it */
 
 static char *file_of(const struct host *host, const char *name)
 {
@@ -58,13 +59,14 @@ int sriov__choose(struct device_view *view, const struct device *device, struct 
                                                  "filter", devices__flag(device, "security.mac_filtering", false)));
     snprintf(at->parent, sizeof at->parent, "%s", found.name != NULL ? found.name : "");
     at->kind = "physical";
-    at->vlan[0] = '\0'; /* the card sets it */
+    at->vlan[0] = '\0'; /* the card applies the VLAN */
     return STATUS_OK;
 }
 
-/* ---- what the card does with its packets ---- */
+/* ---- settings on the card ---- */
 
-/* As `ip` tells of it; NULL: the card's driver does not. The caller's. */
+/* Returns the function's settings as `ip` reports them, or NULL if the driver reports none. The caller releases them.
+ */
 static json_t *read_settings(const json_t *part)
 {
     json_t *links =
@@ -155,7 +157,7 @@ static void ended(const struct part_owner *owner, const json_t *part)
     free(file);
 }
 
-/* lock held */
+/* The caller holds the lock. */
 static int take(const struct part_owner *owner, const json_t *part, const char *file, struct error *err)
 {
     json_t *settings = read_settings(part);

@@ -1,5 +1,5 @@
-/* Devices of type tpm: a process for each (instance-helper/tpm.c), which ends with the container, and one or two device nodes (nodes.c). What the TPM keeps is
- * in the folder tpm.<device> of the instance's volume, and so goes where that goes. */
+/* Devices of type tpm. Each has a process, which exits with the container, and one or two device nodes. The TPM's state
+ * is in the directory tpm.<device> of the root volume, so it is copied and moved with the instance. */
 #include "device_process.h"
 #include "devices.h"
 #include "server/agent/storage/volumes.h"
@@ -16,7 +16,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define STATE_MARK "tpm." /* of the folders in a volume */
+#define STATE_MARK "tpm." /* the prefix of those directories */
 #define MODULE "tpm_vtpm_proxy"
 
 static int check_host(const struct device *device, struct error *err)
@@ -59,7 +59,7 @@ int tpms__describe(struct device_view *view, const struct device *device, struct
     return status;
 }
 
-/* Removes what a TPM has kept; swtpm makes no folders in there. */
+/* Removes a TPM's state. swtpm creates no subdirectories. */
 static void forget(int volume, const char *name)
 {
     int fd = openat(volume, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
@@ -107,7 +107,7 @@ static int attach(const struct part_owner *owner, const json_t *part, struct err
 {
     char *lock = lock_path(owner->host, owner->key, part_text(part, "device")), *log = xasprintf("%s.log", lock);
     int process = device_process_find(lock), status = STATUS_OK;
-    if (process >= 0) { /* it has outlived a daemon */
+    if (process >= 0) { /* the previous daemon started it */
         close(process);
     } else if (access("/dev/vtpmx", F_OK) == 0 || kernel_modules_need(MODULE, true, err) == STATUS_OK) {
         json_t *in = json_copy((json_t *)part);
@@ -115,7 +115,7 @@ static int attach(const struct part_owner *owner, const json_t *part, struct err
         json_object_set_new(in, "log", json_string(log));
         json_object_set_new(in, "ms", json_integer((json_int_t)HELPER_QUICK_MS_MAX * host_patience));
         status = host__helper(owner->host, "tpm", in, HELPER_START_MS_MAX, NULL, err);
-        if (status != STATUS_OK) { /* its answer may have been late */
+        if (status != STATUS_OK) { /* it may have started after the time limit */
             device_process_end(lock);
         }
     }

@@ -25,7 +25,7 @@ static bool has_addresses(const char *name)
     return found;
 }
 
-/* Cards with several ports show the functions of all of them at each. */
+/* A card with several ports lists the functions of all ports under each of them. */
 static bool same_port(const struct function_search *search, const char *name)
 {
     static const char *const files[] = {"dev_port", "dev_id"};
@@ -48,7 +48,7 @@ static bool is_free(const struct function_search *search, const char *name)
     return !up && same_port(search, name) && !has_addresses(name) && !search->taken(search->ud, name);
 }
 
-/* What is in a container is not in the host's list; what a driver of virtual machines has, has no interface. */
+/* A function has no interface on the host while it is in a container or is bound to a driver for virtual machines. */
 static bool look(const struct function_search *search, int64_t count, struct arena *arena, struct virtual_function *out)
 {
     for (unsigned id = 0; id < count; id++) {
@@ -82,7 +82,7 @@ int virtual_function_find(const struct function_search *search, struct arena *ar
     if (look(search, count, arena, out) || (count == 0 && total > 0 && !search->makes)) {
         return STATUS_OK;
     }
-    if (count == 0 && total > 0) { /* the kernel changes their number from 0 only */
+    if (count == 0 && total > 0) { /* the kernel only allows changing their number from 0 */
         const char *file = arena_printf(arena, "%s/sys/class/net/%s/device/sriov_numvfs", search->root, parent);
         FILE *numbers = fopen(file, "we");
         bool written = numbers != NULL && fprintf(numbers, "%d", (int)total) > 0;

@@ -1,5 +1,5 @@
-/* Virtual functions of network cards (SR-IOV): interfaces of their own that the card itself tells apart. `root`: "" on a host, a folder with a copy of /sys in
- * tests. Thread: any. */
+/* Finds free virtual functions of SR-IOV network cards. `root` is "", or in tests a directory with a copy of /sys. Any
+ * thread. */
 #ifndef COVEY_SERVER_HOST_VIRTUAL_FUNCTIONS_H
 #define COVEY_SERVER_HOST_VIRTUAL_FUNCTIONS_H
 
@@ -8,16 +8,17 @@
 #include <stdbool.h>
 
 struct virtual_function {
-    unsigned id;      /* at its card */
+    unsigned id;      /* on its card */
     const char *name; /* of its interface on the host */
 };
 struct function_search {
-    const char *root, *parent; /* the card's own interface */
+    const char *root, *parent; /* `parent` is the card's own interface */
     bool (*taken)(void *ud, const char *name);
     void *ud;
-    bool makes; /* a card that has none yet gets all that it can have */
+    bool makes; /* enable all functions of a card that has none yet */
 };
-/* One that nobody uses: its interface is on the host, is down and has no addresses. The name is in the arena. */
+/* Finds an unused function: its interface is on the host, is down and has no addresses. The name is allocated in
+ * `arena`. */
 int virtual_function_find(const struct function_search *search, struct arena *arena, struct virtual_function *out,
                           struct error *err);
 

@@ -1,6 +1,7 @@
-/* Images of other servers: covey-download (server/helpers/download) asks them and writes what they send to a pipe. Here it is received like an upload: counted,
- * checked by its fingerprint, stored whole or not at all. Nothing else that a foreign server says comes into this process but a short JSON object that
- * covey-download has made. Thread: the call's; blocks as long as that takes, or until the call is cancelled. */
+/* Exchanges images with other servers. covey-download (server/helpers/download) talks to them and writes the files to a
+ * pipe. They are received like an upload: counted, verified by fingerprint and stored atomically. Apart from that data,
+ * this process sees only a short JSON object that covey-download builds. Blocks until it is done or the call is
+ * cancelled. */
 #include "images.h"
 #include "proto/core/program.h"
 #include "server/agent/system/helper.h"
@@ -54,7 +55,7 @@ static json_t *request_for(const Server *server)
                      server->proxy_ignore);
 }
 
-/* ---- what is meant ---- */
+/* ---- resolving a name ---- */
 
 static char *text_in(const json_t *object, const char *key, struct arena *arena)
 {
@@ -103,7 +104,7 @@ static Remote *remote_of(const json_t *image, struct arena *arena)
     return out;
 }
 
-/* What containers of this host can be, the wanted one first. */
+/* Lists the architectures that this host can run, with the preferred one first. */
 static json_t *architectures(const char *wanted)
 {
     struct utsname host;
@@ -140,7 +141,7 @@ int images__resolve(struct host *host, const Covey__Internal__V1__ResolveImageRe
     return STATUS_OK;
 }
 
-/* ---- its bytes ---- */
+/* ---- downloading ---- */
 
 struct download {
     struct host *host;
@@ -150,7 +151,7 @@ struct download {
     struct host_image_upload *upload;
 };
 
-/* Exactly so many bytes; *end: there was none at all. */
+/* Reads exactly `size` bytes. *end reports that the stream ended before the first one. */
 static int read_all(struct download *in, void *data, size_t size, bool *end, struct error *err)
 {
     *end = false;
@@ -223,7 +224,7 @@ static int receive(struct download *in, const Covey__Internal__V1__DownloadImage
     status = take_files(in, err);
     int ended = worker__end(&worker, &answer, &why);
     json_decref(answer);
-    if (ended && !status) { /* what we found first tells more than that nobody listened */
+    if (ended && !status) { /* an error on this side is the cause of the helper's broken pipe */
         *err = why;
         return ended;
     }
@@ -254,7 +255,7 @@ int images__download(struct host *host, const Covey__Internal__V1__DownloadImage
     return status;
 }
 
-/* ---- to another server ---- */
+/* ---- pushing ---- */
 
 int images__push(struct host *host, const Covey__Internal__V1__PushImageRequest *request, struct error *err)
 {

@@ -1,4 +1,4 @@
-/* What an image says about itself, as the daemon keeps it. The text is read by the helper. Pure; any thread. */
+/* Converts an image's metadata.yaml, as the helper parsed it, into struct host_image_info. Pure functions. */
 #include "images.h"
 
 static void take_properties(const json_t *properties, struct host_image_info *out)

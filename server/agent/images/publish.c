@@ -1,5 +1,5 @@
-/* Images of instances and snapshots of this host: the helper packs and compresses the volume beside a pipe, what comes is received like an upload, and
- * checked like one. Thread: the call's; blocks as long as that takes, or until the call is cancelled. */
+/* Creates an image from an instance or a snapshot. The helper packs and compresses the volume into a pipe, and the data
+ * is stored and verified like an upload. Blocks until it is done or the call is cancelled. */
 #include "images.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/system/host_context.h"
@@ -29,7 +29,7 @@ static json_t *helper_request(const struct publishing *in, const char *volume)
                      "expires_at", (json_int_t)request->expires_at);
 }
 
-/* Everything that comes from the helper. */
+/* Stores everything that the helper writes. */
 static int take(const struct publishing *in, int pipe, struct error *err)
 {
     char *data = xmalloc(IMAGE_CHUNK_BYTES);
@@ -52,7 +52,7 @@ static int pack(void *ud, const char *volume, struct error *err)
     if (status)
         return status;
     status = take(in, worker.ours, err);
-    int ended = worker__end(&worker, &answer, status ? ERROR_IGNORED : err); /* what broke first tells why */
+    int ended = worker__end(&worker, &answer, status ? ERROR_IGNORED : err); /* the first error is the cause */
     json_decref(answer);
     return status ? status : ended;
 }

@@ -1,6 +1,6 @@
-/* What a change of configuration means for a container of this host: whether it can have it, and limits at once. What its control group has is
- * remembered beside its liblxc configuration (limits.json), so that an unchanged container costs no process, and a reboot from within, for which liblxc
- * takes the configuration of the start, can be put right. Thread: the call's; may block. */
+/* Validates a container's configuration for this host, and applies its limits while it runs. The current cgroup values
+ * are recorded in limits.json in the run-time directory. An unchanged container therefore costs no process, and the
+ * limits can be restored after a reboot from inside, for which liblxc uses the configuration of the start. */
 #include "instance.h"
 #include "proto/core/passing.h"
 #include "server/agent/devices/devices.h"
@@ -21,14 +21,13 @@
 
 enum { LIMITS_FILE_BYTES_MAX = 64 << 10 };
 
-/* ---- limits ---- */
 
 static char *record_path(const struct host *host, const char *key)
 {
     return xasprintf("%s/containers/%s/limits.json", host->state_dir, key);
 }
 
-/* NULL with an error. What raw.lxc sets is its author's. */
+/* Returns the cgroup values, or NULL with an error. Leaves out the files that raw.lxc sets. */
 static json_t *values_of(const struct host *host, const InstanceSpec *spec, struct error *err)
 {
     const struct host_groups groups = {GROUPS_ROOT, host->kernel.cgroup2};
@@ -129,7 +128,7 @@ void limits__restore(struct host *host, const char *key)
     json_decref(values);
 }
 
-/* The container runs and is busy with this. */
+/* The container is running, and the caller has marked it as busy. */
 static int change(struct host *host, const char *key, const InstanceSpec *spec, struct error *err)
 {
     json_t *now = values_of(host, spec, err), *before = recorded(host, key);

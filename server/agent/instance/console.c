@@ -1,5 +1,5 @@
-/* Consoles of containers: sessions like those of commands, one at a time for each container, and what the console has
- * shown, which liblxc writes to console.log and, when that is full, keeps once more as console.log.1. */
+/* Container consoles. A console session works like an exec session, but each container has at most one. liblxc writes
+ * the output to console.log and rotates that to console.log.1. */
 #include "exec.h"
 #include "exec_private.h"
 #include "logs.h"
@@ -11,7 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { RELEASE_MS_MAX = 10000 }; /* until a session that was ended has let go */
+enum { RELEASE_MS_MAX = 10000 }; /* for a cancelled session to release the console */
 
 int console__handle(struct rpc_call *call, const Covey__Internal__V1__ConsoleRequest *in,
                     Covey__Internal__V1__ExecResponse **response, struct error *err, void *ud)
@@ -81,7 +81,7 @@ int console__claim(struct exec_session *session, struct error *err)
     return STATUS_OK;
 }
 
-/* ---- what it has shown ---- */
+/* ---- the console log ---- */
 
 static int open_log(int folder, const char *name, int flags, int *out, int64_t *size, struct error *err)
 {
@@ -98,7 +98,7 @@ static int open_log(int folder, const char *name, int flags, int *out, int64_t *
     return STATUS_OK;
 }
 
-/* -1: it was never started. */
+/* Returns -1, without an error if the container was never started. */
 static int open_folder(struct host *host, const InstanceSpec *spec, struct error *err)
 {
     if (instances__check_spec(spec, err) != STATUS_OK) {

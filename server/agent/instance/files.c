@@ -1,5 +1,5 @@
-/* Single files of containers for their users. The helper does the work (server/helpers/instance/files/files.c); here are the way
- * to the container's root folder and the pipe. Thread: the call's; blocks on the container's disk. */
+/* See files.h. The helper does the work (server/helpers/instance/files); this file finds the container's root directory
+ * and manages the pipes. */
 #include "files.h"
 
 #include "instance.h"
@@ -19,17 +19,17 @@ enum { HEAD_BYTES_MAX = 4096 };
 
 struct host_file {
     struct host *host;
-    const InstanceSpec *spec; /* the caller's */
+    const InstanceSpec *spec; /* borrowed */
     char *path;
     struct worker worker;
-    struct instance *held; /* the stopped container that is written to; NULL */
-    int root;              /* the running one's root folder; -1 */
-    int64_t pid;           /* its init */
-    int aside[2];          /* a pipe to the helper: whether all was sent, or a client's SFTP; -1 */
+    struct instance *held; /* the stopped container that is being written to, or NULL */
+    int root;              /* the root directory of a running container, or -1 */
+    int64_t pid;           /* its init process */
+    int aside[2];          /* a second pipe to the helper, for the verdict on a write or for SFTP requests; or -1 */
 };
 
-/* The root folder that the container has now, -1 when it does not run. The init is watched by a descriptor: its number
- * cannot have become another process's when it still lives after the folder was opened. */
+/* Opens the root directory of a running container, or returns -1. If the pidfd shows that init is still alive
+ * afterwards, its PID cannot have been reused. */
 static int running_root(struct host *host, const InstanceSpec *spec, int64_t *pid)
 {
     char *key = instances__key(spec->project, spec->name), path[64];
@@ -69,7 +69,7 @@ static void release(struct host_file *file)
     free(file);
 }
 
-/* Where the container's files are, as fields for the helper. */
+/* Builds the helper's arguments that locate the container's files. */
 static int find_files(struct host_file *file, json_t **args, struct error *err)
 {
     char *volume = NULL, root[64] = "";
@@ -96,12 +96,12 @@ static struct host_file *file_new(struct host *host, const InstanceSpec *spec, c
 
 /* ---- reading ---- */
 
-/* The line before the bytes; false when the helper ended without one. */
+/* Reads the header line that precedes the data. Returns false if the helper exited without one. */
 static bool read_head(int fd, struct host_file_info *info)
 {
     char line[HEAD_BYTES_MAX];
     size_t len = 0;
-    for (char byte; len < sizeof(line); line[len++] = byte) { /* one by one: what follows is the caller's */
+    for (char byte; len < sizeof(line); line[len++] = byte) { /* byte by byte, because the caller reads the rest */
         ssize_t n = read(fd, &byte, 1);
         if (n < 0 && errno == EINTR) {
             continue;
@@ -239,7 +239,7 @@ int host_sftp_begin(struct host *host, const InstanceSpec *spec, struct host_fil
         status = host_file_end(file, false, err);
         return status != STATUS_OK ? status : error_set(err, STATUS_INTERNAL, "The file's helper said nothing");
     }
-    close(file->aside[0]); /* so that writing ends when the helper does */
+    close(file->aside[0]); /* so that writes fail once the helper exits */
     file->aside[0] = -1;
     *from = file->worker.ours;
     *to = file->aside[1];
@@ -257,7 +257,7 @@ bool host_sftp_lasts(const struct host_file *file)
     return instances__alive(instances__status(file->host, file->spec, &pid)) && pid == file->pid;
 }
 
-/* What was written to a container that was stopped meanwhile may not be part of what was moved or copied then. */
+/* If the container stopped during the write, a move or copy made since may lack the file. */
 static int check_running(const struct host_file *file, struct error *err)
 {
     int64_t pid = 0;
@@ -272,7 +272,7 @@ int host_file_end(struct host_file *file, bool whole, struct error *err)
 {
     bool writes = str_eq(file->worker.command, "file-write");
     json_t *answer = NULL;
-    if (writes && whole && write(file->aside[1], "w", 1) != 1) { /* into an empty pipe */
+    if (writes && whole && write(file->aside[1], "w", 1) != 1) { /* the pipe is empty, so this cannot block */
         log_warn("file.verdict", "instance=%s errno=%d", file->spec->name, errno);
     }
     if (writes) {

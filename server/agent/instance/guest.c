@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-/* Whether the folder is to be seen inside. What the container made there itself is another one. */
+/* Whether /dev/lxd in the container is the host's directory, and not one that the container created. */
 static bool is_shown(int64_t pid, const char *folder)
 {
     char path[64];

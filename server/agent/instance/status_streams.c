@@ -37,7 +37,7 @@ int status_streams__open(struct rpc_call *call, const Covey__Internal__V1__ListI
     *watch = (struct status_stream){host->watcher->streams, call, true, false};
     host->watcher->streams = watch;
     pthread_mutex_unlock(&host->watcher->lock);
-    rpc_call_on_done(call, stream_closed, host); /* the watcher thread sends the first message at its next round */
+    rpc_call_on_done(call, stream_closed, host); /* the watcher thread sends the first message */
     return RPC_LATER;
 }
 
@@ -64,7 +64,7 @@ static int send_list(struct host *host, struct status_stream *watch, const struc
     return rc;
 }
 
-/* Watcher thread only (which alone removes entries, so the list can be walked without the lock while it sends). */
+/* Only the watcher thread removes entries, so it can walk the list without the lock while it sends. */
 void status_streams__send(struct host *host, const struct status_event *event)
 {
     pthread_mutex_lock(&host->watcher->lock);
@@ -73,7 +73,7 @@ void status_streams__send(struct host *host, const struct status_event *event)
     for (struct status_stream *one = first; one; one = one->next) {
         if (one->gone || (!event && !one->fresh))
             continue;
-        if (send_list(host, one, event)) { /* too slow or gone: it may come again and gets the whole */
+        if (send_list(host, one, event)) { /* a client that reconnects gets the full list again */
             struct error err = ERROR_INIT;
             error_set(&err, STATUS_RESOURCE_EXHAUSTED, "The watcher is too slow");
             rpc_finish(one->call, NULL, err.code, &err);

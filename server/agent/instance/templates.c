@@ -1,5 +1,5 @@
-/* What an image says about itself goes with its instances: metadata.yaml and templates in the instance's folder. The
- * helper reads, writes and applies them. Thread: the call's; may block. */
+/* See templates.h. An instance inherits metadata.yaml and the templates from its image. The helper reads, writes and
+ * renders them. */
 #include "templates.h"
 
 #include "proto/rpc/codec.h"
@@ -16,7 +16,8 @@
 enum { DESCRIPTION_BYTES_MAX = 1 << 20 };
 #define TRIGGER "volatile.apply_template"
 
-/* Spares most starts a process: whether the word is there at all. What it means is the helper's business. */
+/* Whether metadata.yaml contains the word "templates" at all, which saves most starts a process. The helper parses the
+ * file. */
 static bool has_templates(const char *volume)
 {
     char *path = xasprintf("%s/metadata.yaml", volume), *text = xmalloc(DESCRIPTION_BYTES_MAX);
@@ -74,14 +75,14 @@ int templates__apply(struct host *host, const InstanceSpec *spec, const char *vo
         json_object_set_new(in, "variables", variables_of(spec));
         status = host__helper(host, "templates", in, HELPER_START_MS_MAX, NULL, err);
     }
-    if (status == STATUS_OK && trigger) { /* once */
+    if (status == STATUS_OK && trigger) { /* the trigger applies only once */
         *keys = xrealloc(*keys, (*key_count + 1) * sizeof(**keys));
         (*keys)[(*key_count)++] = (struct volatile_key){xstrdup(TRIGGER), xstrdup("")};
     }
     return status;
 }
 
-/* ---- what clients read and change ---- */
+/* ---- requests of clients ---- */
 
 static int ask(struct host *host, const InstanceSpec *spec, const char *command, json_t *more, json_t **answer,
                struct error *err)
@@ -96,7 +97,7 @@ static int ask(struct host *host, const InstanceSpec *spec, const char *command,
         json_object_update(in, more);
         status = host__helper(host, command, in, HELPER_QUICK_MS_MAX, answer, err);
     }
-    if (status == STATUS_OK && answer == NULL) { /* something was changed */
+    if (status == STATUS_OK && answer == NULL) { /* commands without a response change files */
         status = driver__keep_volume(volume, err);
     }
     json_decref(more);

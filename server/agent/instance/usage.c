@@ -1,4 +1,4 @@
-/* What the host and its running containers use, read from /proc and their control groups. Thread: any; never blocks. */
+/* See usage.h. */
 #include "usage.h"
 
 #include "server/agent/devices/devices.h"
@@ -93,7 +93,7 @@ static uint64_t cpu_of(int64_t pid)
     return used;
 }
 
-/* The first line of /proc/stat: time in each state; all but `idle` and `iowait` is work. */
+/* Sums the first line of /proc/stat, which has the time in each state, except for `idle` and `iowait`. */
 static uint64_t busy_ns(void)
 {
     enum { STATES = 8, IDLE = 3, IOWAIT = 4 };

@@ -1,5 +1,4 @@
-/* The thread that notices when a container's init dies, and tells of changes in their order. It never asks liblxc itself: a thread for
- * each question does, by the helper. */
+/* See watcher.h. The watcher thread never queries liblxc itself: each query runs the helper in a thread of its own. */
 #include "watcher.h"
 
 #include "exec.h"
@@ -23,7 +22,8 @@ struct settle {
     uint64_t generation;
 };
 
-/* A thread's work: the init of a container died; is it stopped or did it reboot? A monitor that does not answer is asked again later. */
+/* Finds out whether a container whose init exited has stopped or rebooted. A monitor that does not answer is queried
+ * again later. */
 static void settle_run(struct host *host, void *arg)
 {
     struct settle *settle = arg;
@@ -43,13 +43,13 @@ static void settle_run(struct host *host, void *arg)
     registry__lock(host);
     struct instance *one = instances__find(host, settle->key);
     bool ends = status == INSTANCE_STOPPED && one && one->generation == settle->generation && !one->busy;
-    if (ends) { /* what it had on the host is gone before anybody hears that it has stopped */
+    if (ends) { /* release its devices before anyone learns that it has stopped */
         one->busy = true;
         registry__unlock(host);
         devices__ended(host, settle->key);
         registry__lock(host);
     }
-    if (one && one->generation == settle->generation) { /* else someone knows better meanwhile */
+    if (one && one->generation == settle->generation) { /* otherwise the status has been updated meanwhile */
         one->halted = alone;
         if (status == INSTANCE_ERROR)
             instances__unsettle(host, one, HOST_SETTLE_AGAIN_MS);
@@ -58,10 +58,10 @@ static void settle_run(struct host *host, void *arg)
     }
     if (ends)
         instances__release(host, one);
-    const bool found = pid > 0 && settle->pid <= 0; /* its state was not known: it may have run all the time */
+    const bool found = pid > 0 && settle->pid <= 0; /* its status was unknown, so it may have been running all along */
     bool rebooted = pid > 0 && pid != settle->pid, late = status == INSTANCE_STOPPED && !ends;
     bool works = one && (rebooted || late) && instances__take(host, one, ERROR_IGNORED) == STATUS_OK;
-    one = works ? instances__find(host, settle->key) : NULL; /* it may have waited */
+    one = works ? instances__find(host, settle->key) : NULL; /* instances__take() may have released the lock */
     registry__unlock(host);
     if (one && found) {
         instances__note_run(host, one->key);
@@ -77,13 +77,14 @@ static void settle_run(struct host *host, void *arg)
     if (one && found)
         devices__resume(host, settle->key, limits__restore);
     if (status == INSTANCE_STOPPED)
-        own_groups__remove(settle->groups); /* a monitor that was killed left them */
+        own_groups__remove(settle->groups); /* a killed monitor leaves them behind */
     json_decref(settle->groups);
     free(settle->key);
     free(settle);
 }
 
-/* registry lock held: a container whose init ended: the one behind this descriptor, or (fd -1) one that could not be watched. */
+/* Finds the container whose init has this pidfd or, with -1, an unsettled one that is due. The caller holds the
+ * registry lock. */
 static struct settle *init_died(struct host *host, int fd)
 {
     int64_t now = time_mono_ms();
@@ -121,7 +122,7 @@ static void report_events(struct host *host)
     }
 }
 
-/* Asks what became of the container in a thread of its own; false if there was none to ask for. */
+/* Queries the container's status in a new thread. Returns false if there is no such container. */
 static bool settle_start(struct host *host, int fd)
 {
     struct error err = ERROR_INIT;

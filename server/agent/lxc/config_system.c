@@ -1,5 +1,5 @@
-/* What surrounds the processes of a container, as lines of its liblxc configuration: what keeps them from the host, and what an operating system
- * expects to find. Looks at the host, writes nothing. */
+/* The liblxc settings that confine a container and provide what an operating system expects. Reads the host's files and
+ * writes nothing. */
 #include "config.h"
 #include "config_build.h"
 #include "server/agent/devices/devices.h"
@@ -20,7 +20,7 @@ static int devices(struct config_builder *b, struct error *err)
     return STATUS_OK;
 }
 
-/* Lines of raw.apparmor, one after another; *at starts as the value. */
+/* Copies the next rule of raw.apparmor to `out`. *at starts as the key's value. */
 static bool next_rule(const char **at, char out[1024])
 {
     while (*at && **at) {
@@ -43,8 +43,8 @@ int apparmor__judge(const struct host *host, const InstanceSpec *spec, struct er
     return STATUS_OK; /* without AppArmor everything is allowed anyway */
 }
 
-/* What liblxc's profile lacks, and what users add. systemd gives its services file systems of their own, by more kinds of mounts than that profile
- * has; what an unprivileged container may mount is for its user namespace to say. */
+/* Adds the rules that liblxc's profile lacks, and the user's. systemd sandboxes its services with more kinds of mounts
+ * than that profile allows. For an unprivileged container, its user namespace decides what it may mount. */
 static int apparmor_rules(struct config_builder *b, struct error *err)
 {
     char rule[1024];
@@ -57,7 +57,7 @@ static int apparmor_rules(struct config_builder *b, struct error *err)
     return STATUS_OK;
 }
 
-/* Libraries and programs of NVIDIA's driver, as the host has them; devices are those of type gpu. */
+/* Mounts the libraries and programs of the host's NVIDIA driver. Device nodes come from devices of type gpu. */
 static int nvidia(struct config_builder *b, struct error *err)
 {
     static const char hook[] = "/usr/share/lxc/hooks/nvidia";
@@ -97,8 +97,8 @@ int config__confinement(struct config_builder *b, struct error *err)
     if (b->privileged && kernel->devices && !kernel->user_namespace && devices(b, err))
         return err->code;
     if (kernel->apparmor == APPARMOR_UNUSABLE)
-        CONFIG_LINE("name", "lxc.apparmor.profile = unconfined"); /* else liblxc insists on one */
-    if (kernel->apparmor == APPARMOR_ON) { /* liblxc writes the profile, loads it, and refuses to start without it */
+        CONFIG_LINE("name", "lxc.apparmor.profile = unconfined"); /* otherwise liblxc requires a profile */
+    if (kernel->apparmor == APPARMOR_ON) { /* liblxc generates and loads the profile, and does not start without it */
         CONFIG_LINE("name", "lxc.apparmor.profile = generated");
         CONFIG_LINE("name", "lxc.apparmor.allow_nesting = %d", b->nesting);
         return apparmor_rules(b, err);
@@ -106,7 +106,8 @@ int config__confinement(struct config_builder *b, struct error *err)
     return STATUS_OK;
 }
 
-/* A file or folder of the host at the same place inside. Containers start without it where the kernel does not let them have it. */
+/* Mounts a file or directory of the host at the same path inside. If the kernel refuses, the container starts without
+ * it. */
 static int host_place(struct config_builder *b, const char *path, struct error *err)
 {
     struct stat st;
@@ -135,7 +136,8 @@ static int kernel_mounts(struct config_builder *b, struct error *err)
     } else {
         if (host_place(b, "/dev/mqueue", err))
             return err->code;
-        /* Formats of its own, where the kernel has them (6.7). Never the host's: systemd clears all of them when it stops. */
+        /* A private binfmt_misc, if the kernel supports it (6.7). Never bind the host's, because systemd clears all
+         * formats when it stops. */
         CONFIG_LINE(
             "name",
             "lxc.mount.entry = binfmt_misc proc/sys/fs/binfmt_misc binfmt_misc rw,nosuid,nodev,noexec,optional 0 0");
@@ -147,7 +149,7 @@ static int kernel_mounts(struct config_builder *b, struct error *err)
     return STATUS_OK;
 }
 
-/* What `uname -m` says inside: 32-bit systems on a 64-bit host ask it for the names of their packages. */
+/* Decides what `uname -m` prints inside. 32-bit systems on a 64-bit host use that to choose their packages. */
 static bool is_32bit(const char *architecture)
 {
     static const char *const names[] = {"i686", "armv6l", "armv7l", "armv8l", "ppc", "mips", "riscv32"};
@@ -157,7 +159,8 @@ static bool is_32bit(const char *architecture)
     return false;
 }
 
-/* Snippets that programs of the host have for all containers. That of lxcfs runs scripts at each start and stop: only while it serves. */
+/* Includes the snippets that packages of the host provide for all containers. That of lxcfs runs scripts at each start
+ * and stop, so it is included only while lxcfs is running. */
 static int snippets(struct config_builder *b, struct error *err)
 {
     glob_t found;

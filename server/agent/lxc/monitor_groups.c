@@ -1,5 +1,5 @@
-/* Control groups that liblxc leaves when a container does not start: its monitor cannot remove them, because the helper that asked for the start is in
- * them too. Thread: any; may block for a moment. */
+/* See monitor_groups.h. The monitor cannot remove these cgroups, because the helper that requested the start is in them
+ * too. Any thread; may block briefly. */
 #include "monitor_groups.h"
 
 #include "proto/core/core.h"
@@ -11,11 +11,11 @@
 #include <unistd.h>
 
 enum {
-    MONITOR_END_MS_MAX = 2000, /* for a monitor to go after its start failed */
+    MONITOR_END_MS_MAX = 2000, /* for a monitor to exit after a failed start */
     MONITOR_POLL_MS = 5,
 };
 
-/* liblxc adds "-1", "-2"… to a name that is taken, by another member of this host for example. */
+/* liblxc appends "-1", "-2" and so on to a name that is taken, for example by another member on this host. */
 static bool numbered(const char *suffix)
 {
     return !*suffix || (*suffix == '-' && suffix[1] && !suffix[1 + strspn(suffix + 1, "0123456789")]);
@@ -23,7 +23,7 @@ static bool numbered(const char *suffix)
 
 json_t *monitor_groups__find(const char *name)
 {
-    static const char *const places[] = {"/sys/fs/cgroup", "/sys/fs/cgroup/*"}; /* one hierarchy or many */
+    static const char *const places[] = {"/sys/fs/cgroup", "/sys/fs/cgroup/*"}; /* cgroup v2 and v1 */
     json_t *groups = json_object();
     char *stem = xasprintf("/lxc.monitor.%s", name);
     for (size_t i = 0; i < sizeof(places) / sizeof(places[0]); i++) {

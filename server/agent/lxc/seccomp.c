@@ -1,4 +1,5 @@
-/* Which system calls a container may make, as a policy of liblxc's second format, and those that are made for it (instance-helper/syscalls.c). */
+/* See seccomp.h. The policy uses version 2 of liblxc's format. server/helpers/instance/syscalls handles intercepted
+ * calls. */
 #include "seccomp.h"
 
 #include "server/agent/system/host_context.h"
@@ -11,12 +12,13 @@
 
 enum { SOCKETS_BYTES_MAX = 64 << 20 };
 
-/* What no container has a use for, and what would let it out of its folder. */
+/* The default policy denies calls that no container needs, and calls that would let it escape from its root directory.
+ */
 static const char usual[] = "reject_force_umount\n[all]\nkexec_load errno 38\nkexec_file_load errno 38\n"
                             "open_by_handle_at errno 38\ninit_module errno 38\nfinit_module errno 38\n"
                             "delete_module errno 38\n";
 
-/* A key by its present or its former name. */
+/* Returns a key's value under its current or its former name. */
 static const char *either(const InstanceSpec *spec, const char *now, const char *former)
 {
     const char *value = config__get(spec, now);
@@ -36,15 +38,15 @@ bool seccomp__denies_compat(const InstanceSpec *spec)
 
 /* ---- intercepted calls ---- */
 
-/* Keys, and the calls that they are for: of mknod character devices but 0:0, which everybody may make; of setxattr attributes with a value of one byte. The
- * process that is asked looks closer. */
+/* The calls that each key intercepts. For mknod, these are character devices other than 0:0, which anyone may create.
+ * For setxattr, they are attributes with a value of one byte. The handling process checks further. */
 static const struct {
     const char *key, *calls;
 } interceptions[] = {
     {"security.syscalls.intercept.mknod", "mknod notify [1,8192,SCMP_CMP_MASKED_EQ,61440][2,0,SCMP_CMP_NE]\n"
                                           "mknodat notify [2,8192,SCMP_CMP_MASKED_EQ,61440][3,0,SCMP_CMP_NE]\n"},
     {"security.syscalls.intercept.setxattr", "setxattr notify [3,1,SCMP_CMP_EQ]\n"},
-    /* New mounts only, and by the old call: programs fall back to it. */
+    /* Only new mounts. fsopen fails, so programs fall back to mount(). */
     {"security.syscalls.intercept.mount", "mount notify [3,0,SCMP_CMP_MASKED_EQ,1978400]\nfsopen errno 38\n"},
     {"security.syscalls.intercept.bpf", "bpf notify [0,5,SCMP_CMP_EQ]\n"   /* BPF_PROG_LOAD */
                                         "bpf notify [0,8,SCMP_CMP_EQ]\n"   /* BPF_PROG_ATTACH */
@@ -53,14 +55,14 @@ static const struct {
     {"security.syscalls.intercept.sched_setscheduler", "sched_setscheduler notify\n"},
 };
 
-/* Privileged containers make these calls themselves; where this daemon runs in a container, its host makes them. */
+/* Privileged containers make these calls themselves. If the daemon runs in a container, its own host handles them. */
 static bool may_intercept(const struct host *host, const InstanceSpec *spec)
 {
     return !config__get(spec, "raw.seccomp") && !config__bool(spec, "security.privileged") &&
            !host->kernel.user_namespace;
 }
 
-/* Lines of the policy for all of them; the caller frees. "": none. */
+/* Returns the policy lines for all intercepted calls, or "". The caller frees them. */
 static char *list_intercepted(const struct host *host, const InstanceSpec *spec)
 {
     struct buf lines = {0};
@@ -95,7 +97,7 @@ json_t *seccomp__rules(const InstanceSpec *spec)
                      config__bool(spec, "security.syscalls.intercept.bpf.devices"));
 }
 
-/* A type is mounted by the kernel or by a program. */
+/* A file system type is mounted either by the kernel or by a FUSE program, not by both. */
 static int check_types(const InstanceSpec *spec, struct error *err)
 {
     const char *types = config__get(spec, "security.syscalls.intercept.mount.allowed"),

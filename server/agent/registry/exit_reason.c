@@ -1,6 +1,6 @@
-/* Whether a container has ended by itself, which is a decision: it stays stopped. Beside its liblxc configuration a file
- * tells of each run that nobody has been asked to end: of which run of the host it is, and its control groups, which stay
- * when its monitor is killed. So the next daemon knows what became of it meanwhile. */
+/* See exit_reason.h. A container that shuts itself down stays stopped. While no stop has been requested, run.json in
+ * its run-time directory records the host's boot and the container's cgroups, which remain if its monitor is killed.
+ * The next daemon can therefore tell why the container stopped. */
 #include "exit_reason.h"
 
 #include "proto/core/passing.h"
@@ -11,7 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { RUN_BYTES_MAX = 64 << 10, STAT_BYTES_MAX = 4096, START_FIELD = 20 /* behind the name, in /proc/PID/stat */ };
+enum { RUN_BYTES_MAX = 64 << 10, STAT_BYTES_MAX = 4096, START_FIELD = 20 /* counted after the name in /proc/PID/stat */ };
 
 static char *run_path(const struct host *host, const char *key)
 {
@@ -44,7 +44,8 @@ int64_t ends__start_ticks(int64_t pid)
     return ticks;
 }
 
-/* The boot of the kernel and the start of process 1: a host that is a container itself starts again without a boot. */
+/* Identifies the host's current run by the kernel's boot ID and the start time of process 1. A host that is itself a
+ * container restarts without a boot. */
 static char *host_run(void)
 {
     char *boot = first_line("/proc/sys/kernel/random/boot_id", STAT_BYTES_MAX);
@@ -77,7 +78,7 @@ void ends__ask(const struct host *host, const char *key)
     free(path);
 }
 
-/* A monitor that saw the end has removed the container's own. */
+/* A monitor that saw the container exit has removed the container's cgroups. */
 static bool groups_left(const json_t *groups)
 {
     const char *path = NULL;

@@ -1,17 +1,19 @@
-/* Whether a container's end was its own decision. Thread: any; the caller works on the container, or the daemon starts. */
+/* Records whether a container stopped by its own decision. Any thread; the caller has marked the container as busy, or
+ * the daemon is starting. */
 #ifndef COVEY_SERVER_HOST_ENDS_H
 #define COVEY_SERVER_HOST_ENDS_H
 
 #include "server/agent/system/specs.h"
 #include <jansson.h>
 
-/* It runs, with these control groups, and nobody wants it to end. */
+/* Records that the container is running in these cgroups and that no stop was requested. */
 void ends__expect_none(const struct host *host, const char *key, const json_t *groups);
-/* Somebody does, from now on. */
+/* Records that a stop was requested. */
 void ends__ask(const struct host *host, const char *key);
-/* It has ended: nobody had asked for that. `seen`: this process watched it, so that a killed monitor counts, too. */
+/* Whether the container stopped without a request. With `seen`, this process watched it exit, so a killed monitor
+ * counts too. */
 bool ends__was_alone(const struct host *host, const char *key, bool seen);
-/* When a process started, in clock ticks since the boot; -1 when it is gone. */
+/* Returns the start time of a process in clock ticks since the boot, or -1 if it is gone. */
 int64_t ends__start_ticks(int64_t pid);
 
 #endif

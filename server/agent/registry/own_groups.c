@@ -1,5 +1,6 @@
-/* Control groups of a running container and its monitor: who kills the monitor leaves them, as it removes them at the end. They are known by path and
- * inode, so that another container's of the same name are not touched. Thread: any; the removal may block for a moment. */
+/* See own_groups.h. The monitor normally removes the cgroups when the container exits. They are identified by path and
+ * inode, so that those of another container with the same name are left alone. Any thread; the removal may block
+ * briefly. */
 #include "own_groups.h"
 
 #include "proto/core/core.h"
@@ -16,12 +17,12 @@
 enum {
     STAT_BYTES_MAX = 4096,
     CGROUP_BYTES_MAX = 64 << 10,
-    END_MS_MAX = 2000, /* for the last processes to go */
+    END_MS_MAX = 2000, /* for the last processes to exit */
     POLL_MS = 5,
     OPEN_FOLDERS_MAX = 16,
 };
 
-/* Text of /proc/PID/NAME; empty if there is none. */
+/* Reads /proc/PID/NAME. The text is empty if the file is missing. */
 static void read_proc(int64_t pid, const char *name, size_t size_max, struct buf *out)
 {
     char *path = xasprintf("/proc/%lld/%s", (long long)pid, name);
@@ -45,10 +46,10 @@ static int64_t parent_of(int64_t pid)
     return parent;
 }
 
-/* The group `path` in every hierarchy that has it. */
+/* Adds the cgroup `path` of every hierarchy that has it. */
 static void add_path(json_t *groups, const char *path)
 {
-    static const char *const places[] = {"/sys/fs/cgroup", "/sys/fs/cgroup/*"}; /* one hierarchy or many */
+    static const char *const places[] = {"/sys/fs/cgroup", "/sys/fs/cgroup/*"}; /* cgroup v2 and v1 */
     for (size_t i = 0; i < sizeof(places) / sizeof(places[0]); i++) {
         char *pattern = xasprintf("%s%s", places[i], path);
         glob_t found;
@@ -65,7 +66,7 @@ static void add_path(json_t *groups, const char *path)
     }
 }
 
-/* The part of each path up to liblxc's own group: an init makes others in it. */
+/* Adds the cgroups of a process, each cut at liblxc's own cgroup, because init creates others below it. */
 static void add_process(json_t *groups, int64_t pid, const char *kind)
 {
     struct buf text = {0};

@@ -1,5 +1,4 @@
-/* Custom volumes of content type block: a sparse file that has the size of the disk. It is copied, sent and counted like
- * any file of a volume. Any thread. */
+/* See disk.h. The disk image is a sparse file, which is copied, sent and counted like any other file of a volume. */
 #include "disk.h"
 
 #include "proto/core/core.h"
@@ -16,7 +15,7 @@ int disk__resize(const char *folder, int64_t bytes, struct error *err)
     char *path = xasprintf("%s/" VOLUME_DISK, folder), *top = xasprintf("%s/rootfs", folder);
     struct stat st = {0}, owner;
     int fd = open(path, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
-    /* Who copies it may do what the owner of the volume's folder may. */
+    /* Helpers that copy the image run as the owner of the volume's directory. */
     int status = fd < 0 || fstat(fd, &st) < 0 || stat(top, &owner) < 0 || fchown(fd, owner.st_uid, owner.st_gid) < 0
                      ? error_errno(err, errno, "Failed to open the disk")
                      : STATUS_OK;

@@ -1,6 +1,6 @@
-/* Which ids of the host a container's users have: all of the host's range, or one of its own (security.idmap.isolated, .size, .base), with what raw.idmap
- * puts in. Its volume remembers what it last ran with; a start with other ids gives the files to those first. Ranges of isolated containers are
- * remembered beside their liblxc configuration, so that no two have the same. */
+/* See idmaps.h. A container gets the host's whole range or an isolated one (security.idmap.isolated, .size, .base),
+ * plus the entries of raw.idmap. Its volume records the map that it last ran with. Isolated ranges are recorded in the
+ * run-time directories, so that no two containers get the same one. */
 #include "idmaps.h"
 
 #include "server/agent/registry/registry.h"
@@ -16,7 +16,7 @@ enum { ISOLATED_IDS = 65536, RECORD_BYTES_MAX = 64 };
 /* ---- ranges of isolated containers ---- */
 
 struct own_range {
-    int64_t offset, size; /* in the host's range; the first 65536 are left to all others */
+    int64_t offset, size; /* within the host's range, whose first 65536 IDs are left to the shared map */
 };
 
 static char *record_path(const struct host *host, const char *key)
@@ -24,7 +24,7 @@ static char *record_path(const struct host *host, const char *key)
     return xasprintf("%s/containers/%s/idmap", host->state_dir, key);
 }
 
-/* size 0: none. */
+/* Returns a size of 0 if there is no record. */
 static struct own_range recorded(const struct host *host, const char *key)
 {
     char *path = record_path(host, key);
@@ -61,7 +61,8 @@ static int by_offset(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
-/* idmap_lock held. The first gap that is wide enough; what it has had stays. */
+/* Keeps the container's recorded range if it still fits, and otherwise finds the first gap that is large enough. The
+ * caller holds idmap_lock. */
 static int find_range(struct host *host, const char *key, int64_t size, struct own_range *out, struct error *err)
 {
     *out = recorded(host, key);
@@ -89,7 +90,7 @@ static int find_range(struct host *host, const char *key, int64_t size, struct o
                            "This host has no %lld user ids left for another isolated instance", (long long)size);
 }
 
-/* `keep`: it is the container's from now on. */
+/* With `keep`, reserves the range for the container. */
 static int own_range(struct host *host, const InstanceSpec *spec, const char *key, bool keep, struct own_range *out,
                      struct error *err)
 {
@@ -116,7 +117,7 @@ static int own_range(struct host *host, const InstanceSpec *spec, const char *ke
 
 /* ---- what the host allows ---- */
 
-/* The first id from `first` on that no line of root has; `end` if there is none. */
+/* Returns the first ID from `first` on that no line delegates to root, or `end` if there is none. */
 static int64_t first_missing(const char *text, int64_t first, int64_t end)
 {
     for (bool found = true; found && first < end;) {
@@ -137,8 +138,8 @@ int idmap__check_allowed(const char *file, bool group, const struct id_range *ra
 {
     struct buf text = {0};
     if (range->host == 0 && range->size == 1)
-        return STATUS_OK; /* its own id is always root's to give: newuidmap has the same rule */
-    file_read(file, SUBID_FILE_BYTES_MAX, &text, ERROR_IGNORED); /* absent: allows nothing */
+        return STATUS_OK; /* root may always map its own ID, as with newuidmap */
+    file_read(file, SUBID_FILE_BYTES_MAX, &text, ERROR_IGNORED); /* a missing file allows nothing */
     int64_t end = range->host + range->size, missing = first_missing(text.data, range->host, end);
     buf_free(&text);
     return missing == end ? STATUS_OK
@@ -161,9 +162,9 @@ static int check_allowed(const struct host *host, const struct id_ranges *ids, s
     return STATUS_OK;
 }
 
-/* ---- the ids of one container ---- */
+/* ---- the map of one container ---- */
 
-/* *base: of its own range, 0 without one. The caller frees *out, whatever is returned. */
+/* *base is the start of an isolated range, or 0. The caller frees *out, after a failure too. */
 static int wanted(struct host *host, const InstanceSpec *spec, const char *key, bool keep, struct id_ranges *out,
                   int64_t *base, struct error *err)
 {
@@ -177,7 +178,7 @@ static int wanted(struct host *host, const InstanceSpec *spec, const char *key, 
             return err->code;
         *base = host->map.uid + own.offset;
     }
-    bool chosen = *base && config__get(spec, "security.idmap.base"); /* for users and groups alike */
+    bool chosen = *base && config__get(spec, "security.idmap.base"); /* applies to users and groups */
     id_ranges_plain(out, host->map.uid + own.offset, chosen ? *base : host->map.gid + own.offset, own.size);
     if (id_ranges_add_lines(out, config__get(spec, "raw.idmap"), err))
         return error_prefix(err, "Invalid config: raw.idmap");
@@ -205,7 +206,7 @@ void idmap__new(struct host *host, const InstanceSpec *spec, struct id_ranges *o
 {
     int64_t base;
     char *key = instances__key(spec->project, spec->name);
-    if (wanted(host, spec, key, false, out, &base, ERROR_IGNORED)) { /* the start tells why */
+    if (wanted(host, spec, key, false, out, &base, ERROR_IGNORED)) { /* the start reports the error */
         id_ranges_free(out);
         id_ranges_plain(out, host->map.uid, host->map.gid, host->map.size);
     }
@@ -277,7 +278,7 @@ void idmap__next(struct host *host, const InstanceSpec *spec, struct arena *aren
     struct id_ranges next, now;
     int64_t base;
     char *volume = NULL, *key = instances__key(spec->project, spec->name);
-    bool runs = instances__alive(instances__status(host, spec, NULL)); /* it has its range until it stops */
+    bool runs = instances__alive(instances__status(host, spec, NULL)); /* a running container keeps its range */
     *out = arena_alloc(arena, sizeof(**out));
     covey__internal__v1__instance_keys__init(*out);
     (*out)->volatile_ = arena_alloc(arena, KEYS * sizeof(void *));

@@ -1,5 +1,6 @@
-/* Unpacked images in pools whose driver clones volumes in constant time: the first instance of an image makes its volume, the others are clones of it. They go
- * with the image's files; in pools that all members see there is one for all, which the leader has removed. Any thread; blocks on the disk. */
+/* See image_volumes.h. In a pool whose driver clones in constant time, the first instance of an image unpacks it, and
+ * the others are clones. The volume is removed with the image file. A shared pool has one such volume for all members,
+ * whose removal the leader requests. */
 #include "image_volumes.h"
 
 #include "server/agent/system/host_context.h"
@@ -25,7 +26,7 @@ int image_volumes__get(const struct pool *pool, const char *fingerprint,
                        int (*fill)(void *ud, const char *folder, struct error *err), void *ud, char **path,
                        struct error *err)
 {
-    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* many instances of a new image unpack it once */
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* concurrent instances of a new image unpack it once */
     const struct volume_content content = {NULL, fill, ud};
     bool there = false;
     *path = place(pool->folder, fingerprint);
@@ -51,7 +52,7 @@ void image_volumes__drop(struct host *host, const char *fingerprint)
     char *pools = xasprintf("%s/storage-pools", host->state_dir);
     DIR *dir = opendir(pools);
     for (struct dirent *entry;
-         dir && (entry = readdir(dir));) { /* in one that is not mounted it goes when that is (volumes__clean) */
+         dir && (entry = readdir(dir));) { /* volumes__clean() handles an unmounted pool when it is mounted */
         if (!host__name_ok(entry->d_name))
             continue;
         struct error err = ERROR_INIT;

@@ -1,4 +1,4 @@
-/* See inner.h. What another server tells may be anything: paths are followed within the volume only, by the driver. */
+/* See inner.h. Paths from another server are untrusted; the driver resolves them only within the volume. */
 #include "inner.h"
 
 #include "pools.h"
@@ -16,7 +16,7 @@ json_t *inner__describe(struct host *host, const PoolSpec *spec, const char *vol
     json_t *out = NULL;
     int status = pool__open(host, spec, &pool, &why);
     if (!status && pool.driver->inner_list && pool.driver->inner_list(volume, &inner, &why))
-        log_warn("migration.subvolumes", "text=\"%s\"", why.text); /* they arrive as folders */
+        log_warn("migration.subvolumes", "text=\"%s\"", why.text); /* they arrive as directories */
     for (size_t i = 0; i < inner.count; i++) {
         out = out ? out : json_array();
         json_array_append_new(

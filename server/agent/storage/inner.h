@@ -1,16 +1,17 @@
-/* Volumes that lie in a volume (subvolumes of btrfs), when its files travel to another server: they are told beforehand, and made there before
- * the files come, where the pool's driver has such. */
+/* Nested volumes (btrfs subvolumes) in a migration. The sender lists them first, and the receiver creates them before
+ * the files arrive, if its driver supports them. */
 #ifndef COVEY_SERVER_HOST_INNER_H
 #define COVEY_SERVER_HOST_INNER_H
 
 #include "server/agent/system/specs.h"
 #include <jansson.h>
 
-/* A list as it is told; NULL: there are none. Caller releases. */
+/* Returns the list to send, or NULL if there are none. The caller releases it. */
 json_t *inner__describe(struct host *host, const PoolSpec *spec, const char *volume);
-/* Makes those that `told` names, and opens all to changes. What cannot be made becomes a folder. */
+/* Creates the nested volumes that `told` lists and makes all of them writable. One that cannot be created becomes a
+ * directory. */
 void inner__prepare(struct host *host, const PoolSpec *spec, const char *volume, const json_t *told);
-/* Those that may only be read at the sender may only be read here. */
+/* Makes those read-only that are read-only at the sender. */
 int inner__finish(struct host *host, const PoolSpec *spec, const char *volume, const json_t *told, struct error *err);
 
 #endif

@@ -174,7 +174,7 @@ void link_index_prune(struct link_index *index, const struct link_scope *scope)
 {
     pthread_mutex_lock(&index->lock);
     json_decref(scan(scope));
-    json_object_del(index->scopes, scope->directory); /* the directory may be about to go, with its pool */
+    json_object_del(index->scopes, scope->directory); /* the directory may be about to be deleted with its pool */
     pthread_mutex_unlock(&index->lock);
 }
 

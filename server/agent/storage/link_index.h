@@ -1,5 +1,5 @@
-/* Which link names which volume, so that setting or removing one link does not read all others. The index is kept in
- * memory and filled by one scan of each directory of links. Thread: any. */
+/* Maps volumes to their links, so that setting or removing one link does not read all others. The index is kept in
+ * memory and filled by one scan of each directory of links. Any thread. */
 #ifndef COVEY_SERVER_HOST_LINK_INDEX_H
 #define COVEY_SERVER_HOST_LINK_INDEX_H
 
@@ -22,11 +22,11 @@ void link_index_set(struct link_index *index, const struct link_scope *scope, co
                     const char *target);
 /* Removes the link of volume `id` if its target is gone. */
 void link_index_drop(struct link_index *index, const struct link_scope *scope, const char *id);
-/* Removes all links whose targets are gone, by a new scan. */
+/* Scans the directory again and removes all dangling links. */
 void link_index_prune(struct link_index *index, const struct link_scope *scope);
 /* Atomically makes `path` a link to `target`, outside the index. A file or directory of that name stays. */
 void link_replace(const char *path, const char *target);
-/* The id of the volume that a link names; NULL if `path` is no link. The caller frees it. */
+/* Returns the ID of the volume that a link names, or NULL if `path` is not a link. The caller frees it. */
 char *link_volume_id(const char *path);
 
 #endif

@@ -1,10 +1,10 @@
-/* Names by which people and their programs look for volumes on a host: links beside the volumes and in the state
- * directory, as LXD has them. Nothing here follows one; what fails is logged and leaves no link. Any thread.
+/* Symbolic links that let users and scripts find volumes by name, as in LXD. covey never follows them. A failure is
+ * logged and leaves no link. Any thread.
  *
- *   storage-pools/POOL/containers/INSTANCE, containers/INSTANCE/rootfs   the root of an instance
- *   storage-pools/POOL/custom/PROJECT_VOLUME                             a custom volume; owned by who owns that
- *   snapshots/INSTANCE/SNAPSHOT                                          a snapshot of an instance
- *   backups/custom/POOL/PROJECT_VOLUME/BACKUP                            the file of a custom volume's backup */
+ * The root of an instance: storage-pools/POOL/containers/INSTANCE and containers/INSTANCE/rootfs
+ * A custom volume: storage-pools/POOL/custom/PROJECT_VOLUME, with the volume's owner
+ * A snapshot of an instance: snapshots/INSTANCE/SNAPSHOT
+ * A backup of a custom volume: backups/custom/POOL/PROJECT_VOLUME/BACKUP */
 #include "links.h"
 
 #include "link_index.h"
@@ -21,7 +21,7 @@
 
 typedef Covey__Internal__V1__VolumeName VolumeName;
 
-/* Scripts ask for the owner of a custom volume without following the link. */
+/* Scripts read the owner of a custom volume without following the link. */
 static void give_owner(const char *folder, const char *name)
 {
     char *path = xasprintf("%s/%s", folder, name);
@@ -56,7 +56,7 @@ static bool name_ok(const char *name)
     return *name != '\0' && *name != '.' && strchr(name, '/') == NULL && strlen(name) < NAME_MAX - 16;
 }
 
-/* Of a privileged container only root sees anything: its files may be programs that run as root. */
+/* Only root may reach the files of a privileged container, because they may include set-user-ID programs. */
 static void guard(const char *run, const char *rootfs)
 {
     struct stat st;
@@ -94,7 +94,7 @@ static void set_custom(const struct pool *pool, const char *id, const char *name
     free(target);
 }
 
-/* "OBJECT/NAME" in `all`, where each object has a folder. */
+/* Sets the link "OBJECT/NAME" in the directory `all`, which has a subdirectory for each object. */
 static void set_below(const struct host *host, const char *all, const char *id, const char *name, const char *target)
 {
     const char *slash = strchr(name, '/');
@@ -132,7 +132,7 @@ void links__tidy_backups(const struct host *host)
         char *all = xasprintf("%s/%s", custom, entry->d_name);
         if (entry->d_name[0] != '.') {
             link_index_prune(host->storage->links, &(struct link_scope){all, true});
-            rmdir(all); /* stays while something is in it */
+            rmdir(all); /* fails unless it is empty */
         }
         free(all);
     }

@@ -1,10 +1,10 @@
-/* Image files and backups may lie on custom volumes. Then `images` or `backups` in the state directory is a link to a folder
- * of that name among the volume's files, and whoever works with them follows it. Each of these volumes is recorded in
- * own-volumes/, so that a start of the host can mount it, and belongs to root alone: what was ever attached to a container may
- * be open there still, and must not change under the server.
+/* When image files or backups are on a custom volume, `images` or `backups` in the state directory is a link to a
+ * directory of that name in the volume. Each such volume is recorded in own-volumes/, so that it can be mounted after a
+ * reboot. It belongs to root alone, because a container that once had it attached may still have it open and must not
+ * change its files.
  *
- * A move copies all, then keeps new files away for a moment, copies what has changed, and exchanges two names in one step: at
- * any moment the folder is whole in one place. `.next-NAME` is the other one, and is nothing to a start. Blocks on the disk. */
+ * A move copies everything, briefly blocks new files, copies the changes, and swaps two names atomically. The directory
+ * is therefore always complete in one place. The other place is `.next-NAME`, which startup removes. */
 #include "own_folders.h"
 
 #include "proto/rpc/codec.h"
@@ -36,7 +36,7 @@ static char *record_path(const struct host *host, const char *id)
     return xasprintf("%s/" RECORDS "/%s", host->state_dir, id);
 }
 
-/* Where a link leads; "" when it is none. */
+/* Reads the target of a link, or "" if the path is not a link. */
 static void link_read(const char *path, char target[PATH_MAX])
 {
     ssize_t length = readlink(path, target, PATH_MAX - 1);
@@ -61,7 +61,7 @@ struct claim {
     struct host *host;
     const VolumeSpec *volume;
     const char *folder;
-    char *place; /* the folder on it */
+    char *place; /* the directory on the volume */
 };
 
 static bool is_ours(const char *name, bool recorded)
@@ -89,7 +89,7 @@ static int check_empty(const char *root, bool recorded, struct error *err)
     return status;
 }
 
-/* What is needed to find the volume again, and whose its files were. */
+/* Records how to find the volume again, and the original owner and mode of its root. */
 static int record(const struct claim *in, const char *path, const struct stat *st, struct error *err)
 {
     struct buf text = {0};
@@ -155,7 +155,8 @@ static int mounted(void *ud, const char *path, struct error *err)
     return STATUS_OK;
 }
 
-/* Calls `use` with each recorded volume, or with those that no folder is on any more, whose records go. */
+/* Mounts all recorded volumes. With `left`, restores the owner of those that are no longer used, and deletes their
+ * records. */
 static void each_record(struct host *host, bool left)
 {
     char *all = xasprintf("%s/" RECORDS, host->state_dir);
@@ -197,7 +198,7 @@ static void each_record(struct host *host, bool left)
 
 /* ---- moving ---- */
 
-/* The place that is not the folder's: a link and what it leads to, or a folder. */
+/* Removes the unused place: a link and its target, or a directory. */
 static void clear_next(const char *next)
 {
     struct error err = ERROR_INIT;
@@ -221,7 +222,7 @@ static int copy(const char *from, const char *to, struct error *err)
     return status;
 }
 
-/* What is being received or made has a name that begins with a dot. */
+/* Fails while a file is being written. The names of such files begin with a dot. */
 static int check_rest(const char *here, const char *folder, struct error *err)
 {
     DIR *dir = opendir(here);
@@ -239,18 +240,18 @@ static int check_rest(const char *here, const char *folder, struct error *err)
     return status;
 }
 
-/* Its volume is gone or cannot be mounted: nothing can be copied from there. */
+/* Whether the directory's volume is gone or cannot be mounted, so that nothing can be copied from it. */
 static bool is_lost(struct host *host, const char *here)
 {
     char target[PATH_MAX];
     link_read(here, target);
     if (target[0] != '\0' && access(here, F_OK) < 0) {
-        each_record(host, false); /* perhaps it only was not mounted */
+        each_record(host, false); /* the volume may only need mounting */
     }
     return target[0] != '\0' && access(here, F_OK) < 0;
 }
 
-/* place: where what has changed is copied to; NULL: nothing is left to copy. */
+/* Copies the remaining changes to `place`, unless that is NULL, and swaps the two names. */
 static int change_over(struct host *host, const char *here, const char *next, const char *place, const char *folder,
                        struct error *err)
 {
@@ -308,7 +309,7 @@ int host_folder_move(struct host *host, const char *folder, const VolumeSpec *vo
     return status;
 }
 
-/* ---- at start ---- */
+/* ---- startup ---- */
 
 void own_folders__find(struct host *host)
 {

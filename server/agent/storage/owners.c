@@ -1,6 +1,6 @@
-/* New owners for the files of a container that starts with other ids than it last had. A large volume takes longer than any call may last, so a thread does
- * it and keeps the container busy; a start waits for it, and tells its progress to a leader that asks again. When nobody asks any more it goes on, and the
- * next start finds it done. Thread: the call's, and one for each such container. */
+/* See owners.h. Shifting a large volume takes longer than a call may last, so a thread does it and keeps the container
+ * busy. A start waits for the thread and reports its progress to a leader that calls again. If the calls stop, the
+ * thread continues, and the next start finds the work done. */
 #include "owners.h"
 
 #include "idmaps.h"
@@ -13,19 +13,19 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { PROGRESS_BYTES_MAX = 200, TELL_MS = 2000 /* a start is answered after so long, done or not */ };
+enum { PROGRESS_BYTES_MAX = 200, TELL_MS = 2000 /* a start reports progress after this time */ };
 
-struct owners_job {     /* protected by registry lock */
-    char operation[64]; /* whose start has begun it */
+struct owners_job {     /* protected by the registry lock */
+    char operation[64]; /* of the start that began the job */
     bool running;
-    struct error err; /* of one that has ended */
+    struct error err; /* the result, once the job has ended */
 };
-struct work { /* of the thread */
+struct work {
     char *key, *progress;
     json_t *in;
 };
 
-/* The helper tells there how far it is, and ends when the file is gone. */
+/* The helper writes its progress to this file, and exits when the file is removed. */
 static char *progress_path(const struct host *host, const char *key)
 {
     return xasprintf("%s/containers/%s/owners", host->state_dir, key);
@@ -41,7 +41,7 @@ static void run(struct host *host, void *arg)
     free(volume);
     unlink(work->progress);
     registry__lock(host);
-    struct instance *one = instances__find(host, work->key); /* busy until now: still there */
+    struct instance *one = instances__find(host, work->key); /* the busy mark has kept the entry */
     one->owners->running = false;
     one->owners->err = err;
     instances__release(host, one);
@@ -51,7 +51,7 @@ static void run(struct host *host, void *arg)
     free(work);
 }
 
-/* `one` is busy with this; the thread ends that. Takes `in`. */
+/* Starts the thread, which takes over the busy mark of `one`. Takes `in`. */
 static int begin(struct host *host, struct instance *one, const InstanceSpec *spec, json_t *in, struct error *err)
 {
     struct work *work = xcalloc(1, sizeof(*work));
@@ -81,7 +81,8 @@ static int begin(struct host *host, struct instance *one, const InstanceSpec *sp
     return status;
 }
 
-/* What is to be done before a start; *in stays NULL when that is nothing, or for the start to refuse. */
+/* Builds the helper's request. *in stays NULL if there is nothing to shift, or if the start itself will report the
+ * problem. */
 static int look(struct host *host, const InstanceSpec *spec, const char *key, json_t **in, struct error *err)
 {
     struct id_ranges ids = {0};
@@ -116,7 +117,7 @@ static char *read_progress(const struct host *host, const char *key)
     return out;
 }
 
-/* *progress: it is still at work when the call has to be answered. */
+/* Sets *progress if the job is still running when the call has to return. */
 static int wait_for_end(struct host *host, const InstanceSpec *spec, const char *key, char **progress,
                         struct error *err)
 {
@@ -132,7 +133,7 @@ static int wait_for_end(struct host *host, const InstanceSpec *spec, const char 
     if (job && job->running && host->stopping)
         error_set(err, STATUS_UNAVAILABLE, "This member is shutting down");
     late = job && job->running;
-    if (job && !job->running) { /* the error of another start is told to nobody: this one tries again */
+    if (job && !job->running) { /* the error of another start is dropped, and this start tries again */
         if (job->err.code && str_eq(job->operation, spec->operation))
             *err = job->err;
         free(job);
@@ -179,7 +180,7 @@ static bool is_unfinished(const char *volume, const char *progress)
     return unfinished;
 }
 
-/* While it is set, owners__stop_all() can interrupt the work. */
+/* While the job is set, owners__stop_all() can interrupt the work. */
 static void set_job(struct host *host, struct instance *one, bool running)
 {
     registry__lock(host);

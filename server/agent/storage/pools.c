@@ -1,6 +1,6 @@
-/* Storage pools of this host. What file systems differ in is a driver's (drivers/); here is what all pools have: a mark with their name that says whose folder it
- * is, folders for volumes, and a link in the state directory to those elsewhere, by which a start finds them. A pool that its driver mounts is mounted when it
- * is first needed. Any thread; blocks on the disk. */
+/* See pools.h. This file has what all pools share: a marker with the pool's name, the directories for volumes, and, for
+ * a pool outside the state directory, a link through which startup finds it. A pool that its driver mounts is mounted
+ * on first use. */
 #include "pools.h"
 
 #include "server/agent/storage/drivers/disks.h"
@@ -16,8 +16,8 @@
 #include <unistd.h>
 
 enum { MARK_BYTES_MAX = 4096 };
-#define POOL_MARK ".covey-pool"     /* in a pool's folder: the pool's name; says that the folder is ours */
-#define MOUNT_MARK ".covey-mounted" /* in one that its driver has mounted: the driver's name */
+#define POOL_MARK ".covey-pool"     /* holds the pool's name, and marks the directory as covey's */
+#define MOUNT_MARK ".covey-mounted" /* holds the driver's name if the driver mounted the directory */
 
 static int folder_empty(const char *path, bool *empty, struct error *err)
 {
@@ -32,7 +32,7 @@ static int folder_empty(const char *path, bool *empty, struct error *err)
     return STATUS_OK;
 }
 
-/* STATUS_OK when the folder carries this pool's mark, NOT_FOUND without a mark, ALREADY_EXISTS with another one's. */
+/* Returns NOT_FOUND if the directory has no marker, and ALREADY_EXISTS if it has another pool's. */
 static int mark_read(const char *path, const char *name, struct error *err)
 {
     char *file = xasprintf("%s/" POOL_MARK, path);
@@ -46,9 +46,9 @@ static int mark_read(const char *path, const char *name, struct error *err)
     return status;
 }
 
-/* ---- a pool for a call ---- */
+/* ---- opening ---- */
 
-/* Driver and place; the pool need not be there. */
+/* Finds the driver and the directory. The pool need not exist. */
 static int look_up(struct host *host, const PoolSpec *spec, struct pool *out, struct error *err)
 {
     *out = (struct pool){.host = host, .spec = spec, .drop_volume = volumes__drop};
@@ -69,7 +69,7 @@ void pool__close(struct pool *pool)
     pool->folder = NULL;
 }
 
-/* Who ends the host's work knows by it what to unmount: administrators mount disks there, too. */
+/* The marker tells the shutdown what to unmount, because administrators also mount disks there. */
 static int mark_mount(const struct pool *pool, struct error *err)
 {
     if (!pool->driver->mount || !disks__mounted(pool->folder))
@@ -80,10 +80,10 @@ static int mark_mount(const struct pool *pool, struct error *err)
     return status;
 }
 
-/* After a start of the host, or of the daemon on one whose pools somebody has unmounted. */
+/* Mounts a pool after a reboot, or after an administrator has unmounted it. */
 static int mount_again(const struct pool *pool, struct error *err)
 {
-    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* one mounts, the others find it done */
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* concurrent callers mount the pool only once */
     pthread_mutex_lock(&lock);
     int status = mark_read(pool->folder, pool->spec->name, ERROR_IGNORED);
     if (status == STATUS_NOT_FOUND) {
@@ -106,7 +106,7 @@ int pool__open(struct host *host, const PoolSpec *spec, struct pool *out, struct
     status = mark_read(out->folder, spec->name, &mark);
     if (status == STATUS_NOT_FOUND) {
         status = mount_again(out, err);
-        if (status == STATUS_NOT_FOUND) /* its disk, which may come back: what is in the pool is not gone */
+        if (status == STATUS_NOT_FOUND) /* the disk is missing and may return, so the volumes are not gone */
             err->code = status = STATUS_FAILED_PRECONDITION;
     } else if (status)
         *err = mark;
@@ -126,9 +126,9 @@ bool pool__clones(const struct pool *pool)
     return pool->driver->volume_clone && (!pool->driver->clones || pool->driver->clones(pool));
 }
 
-/* ---- making and removing ---- */
+/* ---- creating and removing ---- */
 
-/* A pool elsewhere gets a link among ours, so that the next start finds and cleans it. */
+/* Links a pool outside the state directory, so that the next start finds it. A NULL path removes the link. */
 static int set_link(const struct pool *pool, const char *path, struct error *err)
 {
     char *link = folder__own(pool->host, pool->spec->name);
@@ -329,7 +329,7 @@ void pools__clean(struct host *host)
         if (!host__name_ok(entry->d_name))
             continue;
         char *folder = folder__own(host, entry->d_name);
-        own_mount__begin_all(folder); /* one that was not mounted when the last daemon died */
+        own_mount__begin_all(folder); /* the last daemon may have died before mounting them */
         volumes__clean(host, folder);
         free(folder);
     }

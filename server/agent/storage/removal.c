@@ -1,5 +1,5 @@
-/* Frees the bytes of volumes that are gone by their names. One thread does that, one volume after another, and ends when there is none left; a start of the
- * daemon goes on with what remains. */
+/* See removal.h. One thread removes one volume after another, and exits when none is left. The next daemon continues
+ * with what remains. */
 #include "removal.h"
 
 #include "server/agent/storage/drivers/drivers.h"
@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* A volume of this folder that is to go; NULL: none but those of `failed`. Caller frees. */
+/* Returns a dropped volume in this directory that is not in `failed`, or NULL. The caller frees it. */
 static char *find_in(const char *folder, const json_t *failed)
 {
     DIR *dir = opendir(folder);
@@ -45,7 +45,7 @@ static char *find_next(const struct host *host, const json_t *failed)
     return found;
 }
 
-/* Whether there may be more to do; without it the thread counts as ended. */
+/* Whether there may be more work. If not, records that the thread has ended. */
 static bool go_on(struct host *host, bool found)
 {
     pthread_mutex_lock(&host->storage->removal_lock);
@@ -58,7 +58,7 @@ static bool go_on(struct host *host, bool found)
 
 static void run(struct host *host, void *arg)
 {
-    json_t *failed = json_object(); /* what cannot be removed waits for the next start */
+    json_t *failed = json_object(); /* these wait for the next start of the daemon */
     char *path;
     do {
         path = find_next(host, failed);

@@ -1,5 +1,5 @@
-/* A copy of a volume where the driver has none in constant time: one helper packs the source into a pipe, another unpacks it into the copy. Both are confined
- * to what the container's root may do (instance-helper/transfer.c). Thread: the call's, and one more. */
+/* Copies a volume file by file, for drivers that cannot clone. One helper packs the source into a pipe, and another
+ * unpacks it. Both have only the privileges of the container's root. Uses the calling thread and one more. */
 #include "idmaps.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/host_context.h"
@@ -17,13 +17,14 @@ static int pass(struct host *host, const char *from, const char *to, const struc
     if (worker__start(&packer, host, "pack", in, true, err))
         return err->code;
     json_t *stream =
-        json_sprintf("/proc/%d/fd/%d", (int)getpid(), packer.ours); /* the other helper reads in our place */
+        json_sprintf("/proc/%d/fd/%d", (int)getpid(), packer.ours); /* the second helper reads the pipe directly */
     int status = host__helper(host, "restore",
                               json_pack("{s:s, s:o, s:o, s:b}", "target", to, "ids", id_ranges_json(ids), "stream",
                                         stream, "open", (int)more),
                               HELPER_TRANSFER_MS_MAX, &made, err);
     int ended = worker__end(&packer, &packed, &why);
-    if (ended && (!status || ended != STATUS_UNAVAILABLE)) { /* that one means: the reader has ended, and knows why */
+    /* UNAVAILABLE means that the reader exited, and its error is the cause */
+    if (ended && (!status || ended != STATUS_UNAVAILABLE)) {
         *err = why;
         status = ended;
     }

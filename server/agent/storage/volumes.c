@@ -1,4 +1,4 @@
-/* How a volume comes into being and goes; see volumes.h. */
+/* See volumes.h. */
 #include "volumes.h"
 
 #include "image_volumes.h"
@@ -18,17 +18,17 @@
 
 enum {
     MARK_BYTES_MAX = 4096,
-    REMOVED_MAX = 16384, /* more than a cluster removes while a leader stands still */
-    READ_WAIT_MS = 3000, /* a backup that was given up ends by then */
+    REMOVED_MAX = 16384, /* more than a cluster removes while a former leader is stalled */
+    READ_WAIT_MS = 3000, /* enough for a cancelled backup to end */
     READ_POLL_MS = 50,
 };
-#define VOLUME_MARK "instance.uuid" /* in a volume: whose it is */
+#define VOLUME_MARK "instance.uuid" /* in a root volume: the UUID of its instance */
 
-/* ---- making ---- */
+/* ---- creating ---- */
 
 enum owner { OWNER_UNKNOWN, OWNER_SAME, OWNER_OTHER };
 
-/* Whose volume this folder is, by its mark; unknown without one, or when nothing is there. */
+/* Compares the volume's marker with `uuid`. The owner is unknown if the marker or the volume is missing. */
 static enum owner owner_of(const char *path, const char *uuid)
 {
     char *mark = xasprintf("%s/" VOLUME_MARK, path);
@@ -47,7 +47,7 @@ static char *temporary(const char *path, const char *prefix)
     return xasprintf("%.*s/%s%s", (int)(strrchr(path, '/') - path), path, prefix, hex);
 }
 
-/* Where the driver or the file system has no limits a volume goes without, as with LXD: its size only counts for its project. */
+/* Without quota support the volume has no limit, as in LXD; its size then only counts for its project. */
 static int set_limit(const struct pool *pool, const char *path, int64_t size, struct error *err)
 {
     struct error why = ERROR_INIT;
@@ -76,11 +76,11 @@ int volumes__limit(const struct pool *pool, const char *path, int64_t size, stru
 static int limit_new(const struct volume_plan *plan, const char *folder, struct error *err)
 {
     return !plan->size                ? STATUS_OK
-           : plan->content->is_volume ? set_limit(plan->pool, folder, plan->size, err) /* even if it holds as much */
+           : plan->content->is_volume ? set_limit(plan->pool, folder, plan->size, err) /* even if it is already full */
                                       : volumes__limit(plan->pool, folder, plan->size, err);
 }
 
-/* Makes of a clone what the volume is to be. */
+/* Updates a clone to the volume's final content. */
 static int fill_clone(const struct volume_plan *plan, const char *original, const char *folder, struct error *err)
 {
     const struct storage_driver *driver = plan->pool->driver;
@@ -111,13 +111,14 @@ static int fill(const struct volume_plan *plan, const char *folder, struct error
     return status;
 }
 
-/* A leader that was cut off, and the next one, may both have it made. Ids are used once: it is the same volume. */
+/* A former leader and the current one may both create the volume. IDs are never reused, so it is the same volume. */
 static bool made_meanwhile(const struct volume_plan *plan, int why)
 {
     return why == EEXIST && !plan->replace && (str_empty(plan->uuid) || owner_of(plan->path, plan->uuid) == OWNER_SAME);
 }
 
-/* For file systems that cannot exchange two names (ZFS before 2.2): the next start finishes what was broken off (go_on). */
+/* For file systems that cannot exchange two names (ZFS before 2.2). finish_replacement() completes an interrupted
+ * exchange at the next start. */
 static int exchange_by_steps(const char *folder, const char *path)
 {
     const char *slash = strrchr(path, '/');
@@ -129,24 +130,25 @@ static int exchange_by_steps(const char *folder, const char *path)
     return result;
 }
 
-/* errno is EEXIST where a new volume finds its place taken. */
+/* Sets errno to EEXIST if a new volume's path is taken. */
 static int put(const char *folder, const char *path, bool replace)
 {
     const bool exchange = replace && access(path, F_OK) == 0;
     int result = renameat2(AT_FDCWD, folder, AT_FDCWD, path, exchange ? RENAME_EXCHANGE : RENAME_NOREPLACE);
     if (result < 0 && errno == EINVAL)
         result = exchange ? exchange_by_steps(folder, path) : rename(folder, path);
-    if (result < 0 && errno == ENOTEMPTY) /* a volume never is */
+    if (result < 0 && errno == ENOTEMPTY) /* a volume is never empty */
         errno = EEXIST;
     return result;
 }
 
-/* What was removed for good, by its place, whose name is an id that is used once. A former leader that stood still may have it made still, or again: nobody would remove that. */
+/* The paths of permanently removed volumes, whose IDs are never reused. A former leader that was stalled may still
+ * create one of them, and nothing would remove it. */
 static struct {
-    pthread_mutex_t lock; /* held while a volume comes into its place */
+    pthread_mutex_t lock; /* also held while a volume is renamed into place */
     uint64_t ids[REMOVED_MAX];
     size_t next;
-    struct volume_reading *readings; /* of volumes that are not to go meanwhile */
+    struct volume_reading *readings; /* volumes that must not be removed now */
 } removed = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 static uint64_t number_of(const char *path)
@@ -157,7 +159,7 @@ static uint64_t number_of(const char *path)
     return hash;
 }
 
-/* removed.lock held */
+/* The caller holds removed.lock. */
 static bool is_read(uint64_t number)
 {
     const struct volume_reading *reading = removed.readings;
@@ -228,12 +230,12 @@ int volumes__remove(struct host *host, const char *path, struct error *err)
     if (note_removed(number, err))
         return err->code;
     const int status = volumes__drop(host, path, err);
-    if (status) /* its owner may keep it, and restore a snapshot of it */
+    if (status) /* the volume stays, and a snapshot of it may be restored later */
         forget_removed(number);
     return status;
 }
 
-/* removed.lock held */
+/* The caller holds removed.lock. */
 static bool was_removed(const char *path)
 {
     const uint64_t number = number_of(path);
@@ -255,7 +257,7 @@ int volumes__check_creation(const struct pool *pool, const char *path, struct er
 {
     const int status = pool__there(pool, err);
     if (status != STATUS_OK) {
-        struct error unused = ERROR_INIT; /* nobody reads a volume that does not exist */
+        struct error unused = ERROR_INIT; /* a volume that does not exist has no readers */
         note_removed(number_of(path), &unused);
     }
     return status;
@@ -276,7 +278,7 @@ static int put_new(const struct volume_plan *plan, const char *folder, struct er
     return status;
 }
 
-/* Calls put_new. On a shared pool, other members must not find a volume that did not take its place. */
+/* On a shared pool, other members must not find a volume that could not be renamed into place. */
 static int put_shared(const struct volume_plan *plan, const char *folder, struct error *err)
 {
     const struct storage_driver *driver = plan->pool->driver;
@@ -348,9 +350,9 @@ int volumes__drop(struct host *host, const char *path, struct error *err)
     return status;
 }
 
-/* ---- folders of a pool ---- */
+/* ---- directories of a pool ---- */
 
-/* Each volume of a folder, those half made or half removed included; links are none. */
+/* Visits each volume in a directory, including unfinished and dropped ones. Skips links. */
 static int each(const char *folder, int (*visit)(void *ud, const char *folder, const char *name, struct error *err),
                 void *ud, struct error *err)
 {
@@ -427,7 +429,8 @@ int volumes__release_all(struct host *host, const PoolSpec *spec, struct error *
     return status;
 }
 
-/* A whole volume that was to replace another one: that one is there still, or this one takes the place. */
+/* Handles a complete volume that was about to replace another: drops it if the other still exists, and otherwise
+ * renames it into place. */
 static void go_on(struct host *host, const char *folder, const char *name)
 {
     char *next = xasprintf("%s/%s", folder, name), *path = xasprintf("%s/%s", folder, name + strlen(VOLUME_NEXT));
@@ -438,7 +441,7 @@ static void go_on(struct host *host, const char *folder, const char *name)
     free(path);
 }
 
-/* Nobody works in the pool yet. */
+/* Nothing uses the pool yet. */
 static int clean_one(void *ud, const char *folder, const char *name, struct error *err)
 {
     struct host *host = ud;
@@ -474,7 +477,7 @@ int volumes__find(const struct pool *pool, const char *path, struct error *err)
 
 /* ---- roots of instances ---- */
 
-/* One that an older version named by its container is renamed. */
+/* Renames a volume that an older version named after its container. */
 static int root_place(const struct pool *pool, const InstanceSpec *spec, char **path, struct error *err)
 {
     char *id = instances__id(spec), *key = instances__key(spec->project, spec->name);
@@ -505,7 +508,7 @@ int volumes__root(struct host *host, const InstanceSpec *spec, char **path, stru
     return status;
 }
 
-/* The limit of the root disk in bytes, 0 = none; -1: the request says nothing of that disk. */
+/* Returns the limit of the root disk in bytes, 0 for none, or -1 if the request does not describe that disk. */
 static int64_t root_size(const InstanceSpec *spec)
 {
     struct arena arena;

@@ -1,4 +1,4 @@
-/* Limits as values of control groups; see group_limits.h. */
+/* See group_limits.h. */
 #include "group_limits.h"
 
 #include "server/model/device_rules.h"
@@ -22,7 +22,7 @@ enum {
     CONTROLLERS_BYTES_MAX = 4096,
 };
 
-struct place { /* of one value, in control groups of one version */
+struct place { /* a file and its default value in one cgroup version */
     const char *file, *usual;
 };
 
@@ -47,7 +47,7 @@ static bool v2_accounts_swap(const struct building *b)
     return accounts;
 }
 
-/* Whether the host's control groups have the file, as far as their root shows. */
+/* Whether the host's cgroups have this file, as far as the root cgroup shows. */
 static bool available(const struct building *b, const char *file)
 {
     const char *root = b->groups->root;
@@ -67,7 +67,7 @@ static bool available(const struct building *b, const char *file)
     return found && (!str_prefix(file, "memory.swap.") || v2_accounts_swap(b));
 }
 
-/* One value; NULL: the usual one. `places`: for v1 and v2. */
+/* Adds one value; NULL selects the default. `places` has the files for v1 and v2. */
 static int add(struct building *b, const char *key, const struct place places[2], const char *value, struct error *err)
 {
     const struct place *place = &places[b->groups->v2];
@@ -141,14 +141,14 @@ static int memory(struct building *b, struct error *err)
         return memory_v2(b, hard, soft, swapping, err);
     if (!swapping)
         eagerness = "0";
-    else if (level != PRIORITY_MAX) /* the lower the priority, the sooner its memory is swapped out */
+    else if (level != PRIORITY_MAX) /* a lower priority swaps the memory out sooner */
         eagerness = number(b, SWAPPINESS_USUAL + PRIORITY_MAX - level);
     if (memory_v1(b, hard, soft, err))
         return err->code;
     return add(b, swapping ? "limits.memory.swap.priority" : "limits.memory.swap", swappiness, eagerness, err);
 }
 
-/* `count` of the CPUs in `set`, as a list; containers start at different ones by their names. */
+/* Lists `count` of the CPUs in `set`. A hash of the container's name selects the first one. */
 static char *pick_cpus(const struct building *b, const cpu_set_t *set, int64_t count)
 {
     struct buf text = {0};
@@ -168,7 +168,7 @@ static char *pick_cpus(const struct building *b, const cpu_set_t *set, int64_t c
     return list;
 }
 
-/* Of a list like "0-3,5", which has been checked: the first CPU that the host does not have, -1 for none. */
+/* Returns the first CPU of a validated list such as "0-3,5" that the host lacks, or -1. */
 static long missing_cpu(const char *list, const cpu_set_t *set)
 {
     for (char *end; *list; list = *end ? end + 1 : end) {
@@ -199,7 +199,8 @@ static int cpus(struct building *b, struct error *err)
     return add(b, "limits.cpu", places, list, err);
 }
 
-/* "50%" (a soft share) or "25ms/100ms" (a hard one), and the priority, which only breaks ties between equal shares. */
+/* Applies an allowance of "50%" (a soft share) or "25ms/100ms" (a hard limit), and the priority, which only breaks ties
+ * between equal shares. */
 static int cpu_time(struct building *b, struct error *err)
 {
     static const struct place quota[] = {{"cpu.cfs_quota_us", "-1"}, {"cpu.max", "max 100000"}},

@@ -1,5 +1,5 @@
-/* Limits of a container as values of its control group: the same table serves its start and a change while it runs. Reads what the host's control
- * groups offer, writes nothing. Thread: any. */
+/* Translates a container's limits into cgroup values, both for a start and for a live update. Reads which controllers
+ * the host offers, and writes nothing. Any thread. */
 #ifndef COVEY_SERVER_HOST_GROUP_LIMITS_H
 #define COVEY_SERVER_HOST_GROUP_LIMITS_H
 
@@ -8,17 +8,18 @@
 #define GROUPS_ROOT "/sys/fs/cgroup"
 
 struct host_groups {
-    const char *root; /* GROUPS_ROOT, but in tests */
+    const char *root; /* GROUPS_ROOT except in tests */
     bool v2;
 };
 
 struct group_value {
     const char *file, *value; /* "memory.max", "268435456" */
-    bool usual;               /* what a group without this limit has: written only to take back another one */
+    bool usual;               /* the value is the default, which is written only to undo a limit */
 };
 enum { GROUP_VALUES_MAX = 16 };
 
-/* In the order in which they must be written. FAILED_PRECONDITION names a key that is set and that this host cannot apply. */
+/* Returns the values in the order in which they must be written. FAILED_PRECONDITION names a key that this host cannot
+ * apply. */
 int group_limits(const struct host_groups *groups, const InstanceSpec *spec, struct arena *arena,
                  struct group_value out[GROUP_VALUES_MAX], size_t *count, struct error *err);
 

@@ -32,7 +32,7 @@ const char *host_helper_path(const struct host *host)
     return host->helper;
 }
 
-/* Why a helper gave no answer. */
+/* Describes why a helper gave no response. */
 static int helper_died(const char *name, const char *const argv[], const struct process_result *result,
                        struct error *err)
 {
@@ -45,7 +45,7 @@ static int helper_died(const char *name, const char *const argv[], const struct 
                      signo == SIGKILL ? ", as happens when the host's memory runs out" : "");
 }
 
-/* The answer of a helper: its error becomes ours. */
+/* Parses a helper's response, and returns the error that it contains. */
 static int helper_answer(const char *name, const char *const argv[], const struct process_result *result, json_t **out,
                          struct error *err)
 {

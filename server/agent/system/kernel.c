@@ -1,4 +1,4 @@
-/* What the host's kernel offers for containers. Reads files below a root folder, so that tests can show it another host. */
+/* See kernel.h. */
 #include "kernel.h"
 
 #include "proto/core/core.h"
@@ -17,7 +17,7 @@ static bool exists(const char *root, const char *path)
     return there;
 }
 
-/* The start of a small file; "" when it cannot be read. */
+/* Reads the first line of a small file, or "" if it cannot be read. */
 static void first_line(const char *root, const char *path, char *out, size_t size)
 {
     char *full = xasprintf("%s%s", root, path);

@@ -1,11 +1,11 @@
-/* Kernel modules by name; see kernel_modules.h. */
+/* See kernel_modules.h. */
 #include "kernel_modules.h"
 
 #include "tools.h"
 #include <string.h>
 #include <unistd.h>
 
-enum { MODULE_NAME_MAX = 55 }; /* the kernel's longest */
+enum { MODULE_NAME_MAX = 55 }; /* the kernel's limit */
 
 static int need(const char *name, bool load, struct error *err)
 {

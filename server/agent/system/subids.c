@@ -10,7 +10,7 @@
 #define SUBID_SIZE_FALLBACK INT64_C(1000000000)
 #define SUBID_SIZE_MIN INT64_C(65536)
 
-/* The first entry of `user` that is large enough. */
+/* Finds the first entry of `user` that is large enough. */
 static bool subid_entry(const char *text, const char *user, int64_t *base, int64_t *size)
 {
     size_t len = strlen(user);
@@ -46,7 +46,7 @@ int host__find_idmap(const char *subuid, const char *subgid, struct idmap *map)
     struct error err = ERROR_INIT;
     if (file_read(subuid, SUBID_FILE_BYTES_MAX, &uids, &err) || file_read(subgid, SUBID_FILE_BYTES_MAX, &gids, &err))
         log_debug("host.subid", "text=\"%s\"",
-                  err.text); /* absent files are the normal case of a system without them */
+                  err.text); /* many systems lack these files */
     bool found = false;
     for (size_t i = 0; i < sizeof(users) / sizeof(users[0]) && !found; i++) {
         int64_t uid_size, gid_size;

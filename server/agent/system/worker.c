@@ -1,4 +1,4 @@
-/* Helpers beside a pipe. Threads: the caller's, and one that waits for the helper. */
+/* See worker.h. A second thread waits for the helper. */
 #include "worker.h"
 
 #include "helper.h"
@@ -40,10 +40,10 @@ int worker__start_program(struct worker *worker, worker_program run, struct host
     worker->theirs = ends[writes];
     worker->ours = ends[!writes];
     if (fcntl(worker->ours, F_SETPIPE_SZ, TRANSFER_PIPE_BYTES) < 0) {
-        log_debug("worker.pipe", "errno=%d", errno); /* the usual size does as well, slower */
+        log_debug("worker.pipe", "errno=%d", errno); /* the default size works, but is slower */
     }
     char path[64];
-    /* Opened anew by the helper, which inherits nothing. */
+    /* The helper inherits no descriptors, so it opens the pipe by this path. */
     snprintf(path, sizeof(path), "/proc/%d/fd/%d", (int)getpid(), worker->theirs);
     json_object_set_new(in, "stream", json_string(path));
     int failed = pthread_create(&worker->thread, NULL, worker_main, worker);

@@ -1,4 +1,4 @@
-/* A helper that works on one end of a pipe while we work on the other: for bytes that are too many for an answer. */
+/* Runs a helper on one end of a pipe while the caller uses the other, for data that is too large for a response. */
 #ifndef COVEY_SERVER_HOST_WORKER_H
 #define COVEY_SERVER_HOST_WORKER_H
 
@@ -14,21 +14,21 @@ struct worker {
     const char *command;
     json_t *in, *out;
     pthread_t thread;
-    int theirs, ours; /* theirs is closed when the helper has ended: whoever waits at ours wakes up */
+    int theirs, ours; /* `theirs` is closed when the helper exits, which wakes a thread that waits on `ours` */
     int status;
     struct error err;
 };
 
-/* Starts the command; the helper finds its end of the pipe by the field "stream". `in` is taken, NULL: it has a text that
- * is not UTF-8. `writes`: the helper writes to the pipe, we read. On success end it with worker__end. */
+/* Starts the command, which finds its end of the pipe in the field "stream". Takes `in`; NULL is reported as text that
+ * is not UTF-8. With `writes`, the helper writes and the caller reads. After success, call worker__end(). */
 int worker__start(struct worker *worker, struct host *host, const char *command, json_t *in, bool writes,
                   struct error *err);
-/* The same with another program than covey-instance. */
+/* The same for a program other than covey-instance and covey-archive. */
 int worker__start_program(struct worker *worker, worker_program run, struct host *host, const char *command, json_t *in,
                           bool writes, struct error *err);
-/* Closes our end and waits for the helper: its error, or its answer, which the caller releases. */
+/* Closes the caller's end and waits for the helper. Returns its error, or its response, which the caller releases. */
 int worker__end(struct worker *worker, json_t **out, struct error *err);
-/* Writes all; -1 when nobody reads any more (errno EPIPE), or another error of the descriptor. */
+/* Writes all of `data`. Returns -1 and sets errno on failure; EPIPE means that the reader has exited. */
 int worker__write(int fd, const void *data, size_t len);
 
 #endif

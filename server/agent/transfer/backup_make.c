@@ -1,5 +1,5 @@
-/* Making a backup takes as long as its volumes are large, so a thread does it and callers ask until it is done. When this daemon ends, the file that was
- * begun goes and the next question begins anew. Whoever removes the file ends the work. */
+/* Creates backups. That takes as long as the volumes are large, so a thread does it and the leader polls. If the daemon
+ * exits, the partial file is removed and the next call starts again. Removing the file cancels the work. */
 #include "backup_files.h"
 #include "backups.h"
 #include "server/agent/system/files.h"
@@ -16,30 +16,30 @@
 #include <unistd.h>
 
 enum {
-    ANSWER_MS = 1000,         /* a question is answered after so long, done or not */
-    VOLUME_STACK_BYTES = 8192 /* each volume is kept by calls within those of the one before (take_volumes) */
+    ANSWER_MS = 1000,         /* a call returns after this time, even if the backup is not done */
+    VOLUME_STACK_BYTES = 8192 /* for each volume, because hold_volumes() nests one call per volume */
 };
 
 typedef Covey__Internal__V1__MakeBackupRequest Request;
 
-struct backup_job { /* protected by host->transfers->lock */
+struct backup_job { /* protected by the transfers lock */
     struct backup_job *next;
     char id[HOST_NAME_BYTES_MAX + 1];
     bool running;
-    struct error err; /* of one that has ended */
+    struct error err; /* the result, once the job has ended */
 };
 
-struct work { /* of the thread */
+struct work {
     struct host *host;
     struct arena arena;
     const Request *request;
-    json_t *volumes; /* found until now */
+    json_t *volumes; /* those held so far */
     size_t next;
 };
 
-/* ---- the work ---- */
+/* ---- the thread ---- */
 
-/* All volumes are at hand. */
+/* Writes the archive while all volumes are held. */
 static int pack(struct work *in, struct error *err)
 {
     const Request *request = in->request;
@@ -77,7 +77,7 @@ static int pack(struct work *in, struct error *err)
 
 static int take_next(void *ud, const char *path, struct error *err);
 
-/* Each volume is kept as it is until all are packed. */
+/* Keeps each volume unchanged until all of them are packed. */
 static int take_volumes(struct work *in, struct error *err)
 {
     return in->next < in->request->n_volumes
@@ -139,7 +139,7 @@ static void run(struct host *host, void *arg)
     free(in);
 }
 
-/* ---- the question ---- */
+/* ---- the request ---- */
 
 static void forget(struct host *host, const char *id)
 {
@@ -192,7 +192,7 @@ static int begin(struct host *host, const Request *request, struct error *err)
     return status;
 }
 
-/* True: it has ended, with *err. */
+/* Returns true if the job has ended, with its result in *err. */
 static bool wait_for_end(struct host *host, const char *id, struct error *err)
 {
     int64_t until = time_mono_ms() + ANSWER_MS;

@@ -1,6 +1,7 @@
-/* Backups in the form of a pool's driver (`--optimized-storage`), as LXD has them: each volume is a stream, the later ones as differences to the one before.
- * A volume there has the shape that LXD gives it: without our marks, a custom one without `rootfs` above its files. So copies are sent, which have been
- * given that shape, and what is received gets ours. Any thread; blocks on the disk. */
+/* Optimized backups (`--optimized-storage`) in LXD's format. Each volume is a stream of its pool's driver, and later
+ * ones are incremental. The volumes have LXD's layout: no marker files, and no `rootfs` above the files of a custom
+ * volume. A backup therefore sends copies that were converted to that layout, and a restore converts back. Any thread;
+ * blocks on the disk. */
 #include "backups.h"
 #include "received_owners.h"
 #include "server/agent/storage/idmaps.h"
@@ -20,16 +21,16 @@ typedef Covey__Internal__V1__MakeBackupRequest Request;
 
 enum {
     ATTRIBUTES_BYTES_MAX = 65536,
-    STREAMS_MAX = 10000, /* of a backup: each is an open file until all are packed */
+    STREAMS_MAX = 10000, /* per backup; each is an open file until all are packed */
 };
 #define SNAPSHOTS COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT
 #define CONFIG_FILE "backup.yaml"
 #define ROOT_FOLDER "rootfs/"
-#define WHOLE "whole" /* in the folder of what was received: all of it is there */
+#define WHOLE "whole" /* marks a received backup as complete */
 
-/* ---- shapes ---- */
+/* ---- layouts ---- */
 
-/* Moves the entries of one folder into another one of the same volume; `except` (may be NULL) stays. */
+/* Moves the entries of a directory to another in the same volume, except for `except`, which may be NULL. */
 static int move_all(const char *from, const char *to, const char *except, struct error *err)
 {
     DIR *dir = opendir(from);
@@ -48,7 +49,7 @@ static int move_all(const char *from, const char *to, const char *except, struct
     return status;
 }
 
-/* What is beside the root: marks of the host, and what the volume says of itself. */
+/* Removes the host's marker files and backup.yaml. */
 static int remove_marks(const char *volume, struct error *err)
 {
     DIR *dir = opendir(volume);
@@ -62,7 +63,7 @@ static int remove_marks(const char *volume, struct error *err)
     return status;
 }
 
-/* Owner, mode, attributes and times: the one folder takes the other's place. */
+/* Copies the owner, mode, extended attributes and times of a directory to the one that replaces it. */
 static int copy_nature(const char *from, const char *to, struct error *err)
 {
     char *names = xmalloc(ATTRIBUTES_BYTES_MAX), *value = xmalloc(ATTRIBUTES_BYTES_MAX);
@@ -83,7 +84,7 @@ static int copy_nature(const char *from, const char *to, struct error *err)
     return status;
 }
 
-/* A name that nothing in the volume has. */
+/* Returns a path that does not exist in the volume. */
 static char *spare_folder(const char *volume)
 {
     char hex[17];
@@ -136,9 +137,9 @@ static int shape_in(const char *volume, bool custom, struct error *err)
     return status;
 }
 
-/* ---- making ---- */
+/* ---- creating ---- */
 
-/* Where the index tells which ids the files of a volume have. `snapshot`: NULL for the volume itself. */
+/* Writes a volume's ID map into the index. `snapshot` is NULL for the volume itself. */
 static void tell_ids(json_t *index, bool custom, const char *snapshot, const struct id_ranges *ids)
 {
     json_t *config = json_object_get(index, "config"), *one,
@@ -155,19 +156,19 @@ static void tell_ids(json_t *index, bool custom, const char *snapshot, const str
     free(text);
 }
 
-struct part {     /* a volume, or one that lies in it */
-    char *path;   /* in the volume that is sent; "" is that itself */
-    char *origin; /* whose copy was sent */
+struct part {     /* a volume or a nested volume */
+    char *path;   /* within the volume that is sent; "" for that volume itself */
+    char *origin; /* the volume whose copy was sent */
     char *still;
 };
 
 struct sending {
     struct host *host;
     const Request *request;
-    json_t *index, *volumes; /* in the end each stream is one of these */
+    json_t *index, *volumes; /* `volumes` receives one entry for each stream */
     struct pool pool;
     char hex[17];
-    struct part *sent; /* all until now: what comes later may be a difference to one of them */
+    struct part *sent; /* the parts sent so far, which later ones can use as their base */
     size_t count;
     struct backup_streams *out;
 };
@@ -186,7 +187,7 @@ static int open_file(const struct host *host, int *fd, struct error *err)
     return *fd < 0 ? error_errno(err, errno, "Failed to make a file for a stream") : STATUS_OK;
 }
 
-/* The path of a volume in a volume as part of a file's name: "/" is "-", and "-" is "--". */
+/* Escapes the path of a nested volume for a file name: "/" becomes "-", and "-" becomes "--". */
 static char *encode(const char *path)
 {
     char *out = xmalloc(2 * strlen(path) + 1), *to = out;
@@ -199,7 +200,7 @@ static char *encode(const char *path)
     return out;
 }
 
-/* What was sent last from the same place, if it is related; NULL: all of it travels. */
+/* Returns the last part with the same path as the base of an incremental stream, or NULL if it is unrelated. */
 static const char *sent_before(const struct sending *in, const struct part *part)
 {
     for (size_t i = in->count; i > 0; i--)
@@ -208,7 +209,7 @@ static const char *sent_before(const struct sending *in, const struct part *part
     return NULL;
 }
 
-/* Makes a stream of `from`; takes what `part` has. */
+/* Writes a stream of `from`. Takes the strings of `part`. */
 static int send_part(struct sending *in, const char *from, struct part part, json_t *made, struct error *err)
 {
     const struct storage_driver *driver = in->pool.driver;
@@ -235,7 +236,8 @@ static void tell_part(const struct sending *in, const char *path, const char *sn
                                           snapshot ? snapshot : "", "readonly", (int)read_only, "uuid", ""));
 }
 
-/* The volumes in it go each by itself. A custom volume's lie in its `rootfs`, which the shape of LXD lacks. */
+/* Sends each nested volume as a separate stream. Those of a custom volume are below `rootfs`, which LXD's layout lacks.
+ */
 static int send_inner(struct sending *in, const char *path, const char *shaped, const char *prefix, bool custom,
                       const char *snapshot, struct error *err)
 {
@@ -363,7 +365,7 @@ static int adopt(const struct pool *pool, const char *from, const char *to, cons
     return status;
 }
 
-/* A stream of the backup: a volume (`path` is ""), or one that lies in it. */
+/* Describes one stream of the backup: a volume if `path` is "", and otherwise a nested volume. */
 static json_t *stream(const struct unpacking *in, const char *snapshot, const char *path, bool read_only)
 {
     char *code = encode(path);
@@ -376,7 +378,7 @@ static json_t *stream(const struct unpacking *in, const char *snapshot, const ch
                      (int)read_only);
 }
 
-/* Those that the backup's header tells for the volume or its snapshot. It may be anybody's. */
+/* Adds the nested volumes that the backup's header lists for the volume or a snapshot. The header is untrusted. */
 static int add_inner(const struct unpacking *in, const json_t *index, const char *snapshot, json_t *out,
                      struct error *err)
 {
@@ -401,7 +403,7 @@ static int add_inner(const struct unpacking *in, const json_t *index, const char
     return STATUS_OK;
 }
 
-/* In the order in which they were sent; the volume itself is the last one, with what lies in it. */
+/* Lists the streams in the order in which they were sent. The volume itself and its nested volumes come last. */
 static int list_streams(const struct unpacking *in, const json_t *index, json_t *out, struct error *err)
 {
     const json_t *snapshots = json_object_get(index, "snapshots");
@@ -414,7 +416,7 @@ static int list_streams(const struct unpacking *in, const json_t *index, json_t 
     return status;
 }
 
-/* Puts a received stream where its volume is to be: those in it come behind it. */
+/* Moves a received stream to its final place. Nested volumes arrive after the volume that contains them. */
 static int place(const struct pool *pool, const struct unpacking *in, const json_t *index, const json_t *about,
                  const char *from, const char *folder, struct error *err)
 {
@@ -434,7 +436,7 @@ static int place(const struct pool *pool, const struct unpacking *in, const json
     return status;
 }
 
-/* When all are there: nothing can be put into one that may only be read. */
+/* Makes nested volumes read-only. This comes last, because nothing can be placed in a read-only volume. */
 static int lock_inner(const struct pool *pool, const struct unpacking *in, const json_t *streams, const char *folder,
                       struct error *err)
 {
@@ -494,7 +496,7 @@ int backup_streams__open(const struct pool *pool, const struct unpacking *in, co
                          char **volume, struct error *err)
 {
     static pthread_mutex_t lock =
-        PTHREAD_MUTEX_INITIALIZER; /* a new leader may ask while the former one's call still works */
+        PTHREAD_MUTEX_INITIALIZER; /* a new leader may call while the former leader's call is still running */
     char *folder = received_folder(pool->folder, in->id), *whole = xasprintf("%s/" WHOLE, folder);
     int status = STATUS_OK;
     *volume = NULL;

@@ -1,6 +1,6 @@
-/* Makes volumes of an uploaded backup. A compressed archive can only be read from its start, so all snapshots are unpacked
- * in one pass: one helper decompresses the file into a pipe, and each snapshot's helper takes its span from there.
- * Any thread; blocks on the disk. */
+/* Creates volumes from an uploaded backup. A compressed archive can only be read from its start, so all snapshots are
+ * unpacked in one pass: one helper decompresses the file into a pipe, and each snapshot's helper reads its span from
+ * there. Any thread; blocks on the disk. */
 #include "backup_files.h"
 #include "backups.h"
 #include "server/agent/instance/instance.h"
@@ -23,7 +23,7 @@ struct backup_pass {
     int64_t position; /* of the next byte in the pipe */
 };
 
-/* The ids that the files have in the archive: those that they last had on the disk of whoever made it. */
+/* The files in the archive have the IDs that they last had on the disk of the server that created it. */
 json_t *backups__owners(const json_t *index, const struct unpacking *in)
 {
     const json_t *config = json_object_get(index, "config"), *was = json_object_get(config, "container"), *one;
@@ -45,7 +45,7 @@ json_t *backups__owners(const json_t *index, const struct unpacking *in)
 
 /* ---- the pass ---- */
 
-/* Where the volume is in the archive. The caller frees it. */
+/* Returns the volume's path in the archive. The caller frees it. */
 static char *archive_path(const struct unpacking *in)
 {
     const char *end = in->disk ? ".img" : "";
@@ -55,7 +55,7 @@ static char *archive_path(const struct unpacking *in)
 }
 
 struct span {
-    int64_t start, end; /* in the uncompressed archive; both 0: the layout does not have it */
+    int64_t start, end; /* in the uncompressed archive; both are 0 if the layout lacks the volume */
 };
 
 static struct span span_of(const struct unpacking *in)
@@ -69,14 +69,15 @@ static struct span span_of(const struct unpacking *in)
 static void end_pass(struct backup_pass *pass)
 {
     json_t *answer = NULL;
-    if (pass->running) { /* whoever read from it has reported what was missing */
+    if (pass->running) { /* its readers have already reported missing data */
         worker__end(&pass->decompressor, &answer, ERROR_IGNORED);
     }
     json_decref(answer);
     *pass = (struct backup_pass){0};
 }
 
-/* Points the helper's `request` at the snapshot's span. The pass starts again if the entries of snapshots are mixed. */
+/* Points the helper's `request` at the snapshot's span. The pass starts again if the entries of snapshots are
+ * interleaved. */
 static int read_from_pass(const struct unpacking *in, json_t *request, struct error *err)
 {
     struct backup_pass *pass = in->pass;
@@ -122,7 +123,7 @@ static int unpack(const struct unpacking *in, const char *folder, const struct i
     return idmap__record(in->host, folder, ids, err);
 }
 
-/* An optimized backup is received into the pool as volumes, of which the new one is a clone. */
+/* An optimized backup is received into the pool as volumes, and the new volume is a clone of one of them. */
 static int find_received(void *ud, const struct pool *pool, char **volume, struct error *err)
 {
     const struct unpacking *in = ud;
@@ -151,7 +152,7 @@ static int fill_volume(void *ud, const char *folder, struct error *err)
     int status = unpack(in, folder, &ids, err);
     if (status == STATUS_OK && in->disk) {
         int64_t size = disk__size(folder);
-        status = size >= 0 ? disk__resize(folder, size, err) /* its owner and mode are ours */
+        status = size >= 0 ? disk__resize(folder, size, err) /* resets its owner and mode */
                            : error_set(err, STATUS_INVALID_ARGUMENT, "The backup has no disk of the volume");
     }
     id_ranges_free(&ids);
@@ -193,7 +194,7 @@ static int compare_starts(const void *one, const void *other)
     return (a->start > b->start) - (a->start < b->start);
 }
 
-/* The request's own volume and its `others`, in the order of the archive. */
+/* Restores the request's own volume and its `others`, in the order of the archive. */
 static int restore_volumes(const struct unpacking *backup, const Request *request, struct error *err)
 {
     struct backup_pass pass = {0};

@@ -1,5 +1,5 @@
-/* Files of backups: backups/ID in the state folder. What is being made or has been uploaded to be restored is `.tmp-ID`, which no daemon finds again after
- * its start. Any thread; blocks on the disk. */
+/* Backup files, stored as backups/ID in the state directory. An unfinished or uploaded backup is named `.tmp-ID`, and
+ * startup removes it. Any thread; blocks on the disk. */
 #include "backups.h"
 
 #include "backup_files.h"
@@ -23,7 +23,7 @@ char *backups__path(const struct host *host, const char *id, bool finished)
     return xasprintf("%s/" FOLDER "/%s%s", host->state_dir, finished ? "" : BACKUP_UNFINISHED, id);
 }
 
-/* Reading the index can take a pass over the whole file, so it is kept beside it. */
+/* Reading the index can take a pass over the whole backup, so it is cached in this file. */
 static char *index_path(const struct host *host, const char *id)
 {
     return xasprintf("%s/" FOLDER "/" BACKUP_UNFINISHED "%s.index", host->state_dir, id);
@@ -160,7 +160,7 @@ static void keep_index(const char *path, const json_t *index)
     struct error err = ERROR_INIT;
     char *text = json_dumps(index, JSON_COMPACT);
     if (text != NULL && file_write_atomic(path, text, strlen(text), 0600, &err) != STATUS_OK) {
-        log_warn("backup.index", "error=\"%s\"", err.text); /* it is read from the backup again */
+        log_warn("backup.index", "error=\"%s\"", err.text); /* it will be read from the backup again */
     }
     free(text);
 }

@@ -1,4 +1,4 @@
-/* Backups on this member: their files, and the work that makes and restores them. Private to server/agent. */
+/* Creates and restores backups. Private to the agent. */
 #ifndef COVEY_SERVER_HOST_BACKUPS_H
 #define COVEY_SERVER_HOST_BACKUPS_H
 
@@ -10,21 +10,21 @@
 struct unpacking { /* one volume of a backup */
     struct host *host;
     const char *id;
-    const InstanceSpec *spec; /* whose root it will be; NULL: another volume */
-    const char *snapshot;     /* its name; NULL: the instance or the volume itself */
+    const InstanceSpec *spec; /* the instance whose root it becomes; NULL for other volumes */
+    const char *snapshot;     /* NULL for the instance or the volume itself */
     bool custom, disk;
-    const Covey__Internal__V1__VolumeSpec *volume; /* that it will be, unless it is a root */
-    const char *file;                              /* of the backup */
+    const Covey__Internal__V1__VolumeSpec *volume; /* the target, unless it is a root */
+    const char *file;                              /* the backup's path */
     const json_t *index;
     struct backup_pass
-        *pass; /* shared by the snapshots that are unpacked together; NULL: the file is read for this one */
+        *pass; /* shared by snapshots that are unpacked together; NULL reads the file separately */
 };
 
 /* ---- backups.c ---- */
-char *backups__path(const struct host *host, const char *id, bool finished); /* caller frees */
-/* The path of the finished backup, or else of the upload; the caller frees it. NULL with NOT_FOUND. */
+char *backups__path(const struct host *host, const char *id, bool finished); /* the caller frees it */
+/* Returns the path of the finished backup or of the upload, which the caller frees, or NULL with NOT_FOUND. */
 char *backups__find(const struct host *host, const char *id, struct error *err);
-/* An empty file that is not finished. */
+/* Creates the empty file of an unfinished backup. */
 int backups__make_file(struct host *host, const char *id, int *fd, struct error *err);
 
 /* At startup: removes unfinished and uploaded backups, or all backups. */
@@ -41,21 +41,23 @@ void backups__free(struct host *host);
 int backups__restore_instance(struct host *host, const char *id, const InstanceSpec *spec, struct error *err);
 int backups__restore_volume(struct host *host, const Covey__Internal__V1__UnpackBackupRequest *request,
                             struct error *err);
-/* The ids that the files of this volume have in the archive, as JSON. */
+/* Returns the ID map that the volume's files have in the archive, as JSON. */
 json_t *backups__owners(const json_t *index, const struct unpacking *in);
 
 /* ---- backup_streams.c: volumes as streams of their pool's driver ---- */
 struct pool;
 struct backup_streams {
     json_t *header; /* for the archive */
-    int *files;     /* which the fields "stream" of the volumes name */
+    int *files;     /* the descriptors that the volumes' "stream" fields refer to */
     size_t count;
 };
-/* Completes the index and the list of volumes. Free *out, whatever is returned, when the archive is written. */
+/* Writes the streams, and completes the index and the list of volumes. Free *out after writing the archive, and after a
+ * failure. */
 int backup_streams__make(struct host *host, const Covey__Internal__V1__MakeBackupRequest *request, json_t *index,
                          json_t *volumes, struct backup_streams *out, struct error *err);
 void backup_streams__free(struct backup_streams *streams);
-/* A volume of a backup, received into the pool with all others of it; the caller frees *volume. They stay until the backup is forgotten. */
+/* Receives all volumes of a backup into the pool, once, and returns the path of one; the caller frees it. They stay
+ * until backup_streams__forget(). */
 int backup_streams__open(const struct pool *pool, const struct unpacking *in, const char *file, const json_t *index,
                          char **volume, struct error *err);
 void backup_streams__forget(struct host *host, const char *id);

@@ -1,4 +1,4 @@
-/* See custom_transfer.h. Thread: the call's; blocks on disk and network. */
+/* See custom_transfer.h. Blocks on the disk and the network. */
 #include "custom_transfer.h"
 
 #include "received_owners.h"
@@ -47,7 +47,7 @@ static bool is_zero(const uint8_t *data, size_t len)
     return len == 0 || (data[0] == 0 && memcmp(data, data + 1, len - 1) == 0);
 }
 
-/* Zeros are left out: the file begins as one hole. */
+/* Skips pieces that are all zeros, because the file starts as one hole. */
 static int write_piece(int fd, const uint8_t *data, size_t len, int64_t at, struct error *err)
 {
     while (len > 0 && !is_zero(data, len)) {
@@ -104,8 +104,8 @@ int custom__send(struct host *host, const struct custom_transfer *how, const cha
     return status;
 }
 
-/* Another covey sends the ids that containers see, and rsync maps them as it writes. LXD and Incus send those of their
- * disk, which no single map need cover: the files are received as they are and shifted afterwards. */
+/* Another covey sends the IDs that containers see, and rsync maps them as it writes. LXD and Incus send the IDs on
+ * their disk, which may not fit a single map, so those files are received unchanged and shifted afterwards. */
 static int receive_files(struct host *host, const struct custom_transfer *how, const char *folder,
                          const struct id_ranges *disk, const struct rsync_lane *lane, struct error *err)
 {

@@ -1,5 +1,5 @@
-/* Sessions with other servers; see migrate.h. A session is known by its operation's uuid, from its request until it is
- * taken or given up. Threads: the calls', and the watcher's for sessions that were left alone. */
+/* See migrate.h. A session is identified by its operation's UUID, and lasts from its request until it is completed or
+ * abandoned. Runs on the calls' threads; the watcher thread expires idle sessions. */
 #include "migrate.h"
 
 #include "custom_transfer.h"
@@ -30,13 +30,13 @@ enum { CONTROL, FS, STREAMS, LEFT_ALONE_MS = 60000, SESSIONS_MAX = 64 };
 static const char *const names[STREAMS] = {"control", "fs"};
 
 struct migration_session {
-    struct migration_session *next; /* host->transfers->migrations; host->transfers->lock */
+    struct migration_session *next; /* protected by the transfers lock */
     char *operation, *secrets[STREAMS];
     struct migration_stream *streams[STREAMS];
-    bool busy; /* a call works on it; host->transfers->lock */
+    bool busy; /* a call is using the session; protected by the transfers lock */
     int64_t left_ms;
     struct migration_watch watch;
-    struct arena arena; /* of the offer */
+    struct arena arena; /* holds the offer */
     struct migration_offer offer;
 };
 
@@ -67,14 +67,14 @@ static struct migration_session **find_locked(struct host *host, const char *ope
     return at;
 }
 
-/* Takes it out of the table for good. */
+/* Removes the session from the table and frees it. */
 static void session_end(struct host *host, struct migration_session *session)
 {
     transfers__lock(host);
     *find_locked(host, session->operation) = session->next;
     transfers__unlock(host);
     session_free(session);
-    malloc_trim(0); /* gRPC had megabytes on their way, which the allocator would keep */
+    malloc_trim(0); /* return the megabytes that gRPC's buffers occupied */
 }
 
 static int session_add(struct host *host, struct migration_session *session, struct error *err)
@@ -82,7 +82,7 @@ static int session_add(struct host *host, struct migration_session *session, str
     unsigned count = 0;
     transfers__lock(host);
     for (const struct migration_session *one = host->transfers->migrations; one != NULL; one = one->next) {
-        count += one->streams[CONTROL] != NULL; /* else a mark of migrate__cancel() */
+        count += one->streams[CONTROL] != NULL; /* entries without streams only mark a cancellation */
     }
     const bool known = *find_locked(host, session->operation) != NULL;
     const bool room = count < SESSIONS_MAX && !host->stopping;
@@ -91,7 +91,7 @@ static int session_add(struct host *host, struct migration_session *session, str
         host->transfers->migrations = session;
     }
     transfers__unlock(host);
-    if (known) { /* a leader before this one has begun it; the other server's streams are used up */
+    if (known) { /* a former leader began it, and the other server's streams cannot be reused */
         return error_set(err, STATUS_ABORTED, "The migration broke off: begin it again");
     }
     return room ? STATUS_OK
@@ -127,7 +127,7 @@ void migrate__tick(struct host *host, bool all)
         const int64_t now = time_mono_ms();
         transfers__lock(host);
         for (struct migration_session **at = &host->transfers->migrations; *at != NULL && left == NULL;) {
-            if ((*at)->busy && all) { /* its call ends it */
+            if ((*at)->busy && all) { /* its call then ends it */
                 migration_stream_close((*at)->streams[CONTROL]);
                 migration_stream_close((*at)->streams[FS]);
             }
@@ -146,7 +146,7 @@ void migrate__tick(struct host *host, bool all)
     }
 }
 
-/* The session may be on its way here: it finds its name taken. */
+/* Marks the operation as cancelled, so that a request that is still on its way is refused. */
 static void refuse_locked(struct host *host, const char *operation)
 {
     struct migration_session *mark = xcalloc(1, sizeof *mark);
@@ -169,7 +169,7 @@ int migrate__cancel(struct host *host, const char *operation, struct error *err)
         refuse_locked(host, operation);
     }
     transfers__unlock(host);
-    for (int i = 0; i < STREAMS && streams[i] != NULL; i++) { /* who works on it ends it */
+    for (int i = 0; i < STREAMS && streams[i] != NULL; i++) { /* the call that uses the session then ends it */
         migration_stream_close(streams[i]);
         migration_stream_unref(streams[i]);
     }
@@ -182,7 +182,7 @@ static int connect_all(struct host *host, struct migration_session *session, con
 {
     const int64_t until = time_mono_ms() + MIGRATION_CONNECT_MS;
     if (str_empty(request->url)) {
-        stream__offer(host, request->operation); /* a client may be quicker than the leader */
+        stream__offer(host, request->operation); /* a client can be faster than the leader */
     }
     for (int i = 0; i < STREAMS; i++) {
         int status = str_empty(request->url) ? migration_stream_wait(session->streams[i], until, err)
@@ -226,7 +226,7 @@ static int session_open(struct host *host, const Request *request, struct migrat
     return STATUS_OK;
 }
 
-/* Its next call takes it. */
+/* Leaves the session for its next call. */
 static void session_leave(struct host *host, struct migration_session *session)
 {
     transfers__lock(host);
@@ -235,7 +235,7 @@ static void session_leave(struct host *host, struct migration_session *session)
     transfers__unlock(host);
 }
 
-/* One that was opened and is left alone; NULL: none. */
+/* Claims an open, idle session, or returns NULL. */
 static struct migration_session *session_take(struct host *host, const char *operation)
 {
     transfers__lock(host);
@@ -288,9 +288,9 @@ struct sending {
     struct host *host;
     struct migration_session *session;
     json_t *ids;
-    json_t *inner; /* volumes that lie in the volumes: migration_index_send() */
+    json_t *inner; /* the nested volumes, for migration_index_send() */
     const PoolSpec *pool;
-    const char *name; /* of the snapshot that is looked at; "": the volume */
+    const char *name; /* the snapshot that is being inspected; "" for the volume */
     bool custom;
 };
 
@@ -429,10 +429,10 @@ struct taking {
     struct host *host;
     struct migration_session *session;
     const Covey__Internal__V1__TakeMigrationRequest *request;
-    const char *like; /* folder of the root that is replaced; NULL */
+    const char *like; /* the directory of the root that is replaced, or NULL */
     struct id_ranges ids;
-    const char *folder; /* what is being made */
-    json_t *inner;      /* volumes that lie in those that come: migration_index_receive() */
+    const char *folder; /* the volume that is being created */
+    json_t *inner;      /* the nested volumes, from migration_index_receive() */
     Covey__Internal__V1__TakenMigration *taken;
 };
 
@@ -448,8 +448,8 @@ static int copy_folder(void *ud, const char *folder, struct error *err)
     return volumes__copy_files(in->host, in->folder, folder, NULL, false, err);
 }
 
-/* The ids of the files that came. LXD leaves those of a snapshot as they were, whatever its instance got later: the
- * snapshot's configuration tells them. Who owns the container's root folder shows which are meant. */
+/* Records the ID map of the received files. LXD does not shift a snapshot when its instance gets another map, so the
+ * snapshot's configuration may have the right one. The owner of the root directory shows which map applies. */
 static int record_ids(struct taking *in, const char *snapshot, struct error *err)
 {
     struct id_ranges own = {0};
@@ -480,7 +480,7 @@ static int record_ids(struct taking *in, const char *snapshot, struct error *err
     return status;
 }
 
-/* The id map that the files of a custom volume's snapshot have at the sender; NULL if it does not tell. */
+/* Returns the sender's ID map for a snapshot of a custom volume, or NULL if it sent none. */
 static const char *volume_snapshot_ids(const struct taking *in, const char *snapshot)
 {
     for (size_t i = 0; snapshot != NULL && i < in->taken->n_snapshots; i++) {
@@ -518,7 +518,7 @@ static int receive_one(struct taking *in, const char *former, const char *snapsh
     return status == STATUS_OK ? record_ids(in, snapshot, err) : status;
 }
 
-/* Each snapshot comes into the folder, of which a copy is kept, and then the root as it is. */
+/* Receives each snapshot into the directory and stores a copy of it, then receives the current state. */
 static int fill(void *ud, const char *folder, struct error *err)
 {
     struct taking *in = ud;
@@ -557,7 +557,7 @@ static int make_like(void *ud, const char *path, struct error *err)
     return make(in, err);
 }
 
-/* The other server learns which snapshots are wanted, then sends them. */
+/* Tells the other server which snapshots are wanted, then receives them. */
 static int take_all(struct taking *in, struct error *err)
 {
     const Covey__Internal__V1__TakeMigrationRequest *request = in->request;

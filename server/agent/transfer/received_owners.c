@@ -17,7 +17,7 @@ static bool is_same_range(const struct id_range *a, const struct id_range *b)
 
 void received_owners__drop_duplicates(struct id_ranges *ids)
 {
-    enum { LOOK_BACK = 2 * ID_RANGES_MAX }; /* no usable map has more ranges */
+    enum { LOOK_BACK = 2 * ID_RANGES_MAX }; /* a usable map has fewer ranges */
     size_t kept = 0;
     for (size_t i = 0; i < ids->count; i++) {
         bool known = false;

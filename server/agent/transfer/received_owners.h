@@ -1,4 +1,5 @@
-/* Owners of files that have come from another server. Any thread; blocks on the disk. Nobody else may use the volume. */
+/* Sets the owners of files that came from another server. Nothing else may be using the volume. Any thread; blocks on
+ * the disk. */
 #ifndef COVEY_SERVER_HOST_RECEIVED_OWNERS_H
 #define COVEY_SERVER_HOST_RECEIVED_OWNERS_H
 
@@ -12,8 +13,8 @@ void received_owners__drop_duplicates(struct id_ranges *ids);
  * templates to the container's root. LXD leaves those to the host's root, whom the confined helpers cannot act as. */
 int received_owners__adopt(const struct host *host, const char *folder, const struct id_ranges *ids, struct error *err);
 
-/* Gives the files of a custom volume the ids `to`. `sender` is the id map that they had there, as JSON ("": none). Owners
- * below that map are taken as ids of a container: the sender has not shifted such files. */
+/* Shifts the files of a custom volume to the map `to`. `sender` is the map that they had there, as JSON, or "". Owners
+ * below that map count as container IDs, because the sender has not shifted those files. */
 int received_owners__shift(struct host *host, const char *folder, const char *sender, const struct id_ranges *to,
                            struct error *err);
 

@@ -1,6 +1,6 @@
-/* The helper's rsync between two pipes, and the pipes between two threads: what comes is written by the caller's, what
- * the program says is passed on by another, a third one waits for the helper. Whoever breaks off closes its pipe, by
- * which the program ends. */
+/* See rsync.h. The helper runs rsync between two pipes. The calling thread writes the incoming data, a second thread
+ * forwards rsync's output, and a third waits for the helper. A thread that fails closes its pipe, which makes rsync
+ * exit. */
 #include "rsync.h"
 
 #include "server/agent/storage/volumes.h"
@@ -17,7 +17,8 @@ struct exchange {
     struct host *host;
     const struct rsync_lane *lane;
     json_t *args;
-    int in[2], out[2]; /* pipes to and from the program: the daemon has in[1] and out[0], the helper opens the others */
+    /* pipes to and from rsync; the daemon uses in[1] and out[0], and the helper opens the other ends */
+    int in[2], out[2];
     struct error helper, writing;
 };
 
@@ -35,11 +36,12 @@ static json_t *arguments(const struct rsync_job *job, const char *other)
     return out;
 }
 
-/* What did not change is there, with its holes and capabilities, which rsync's own copies of local files lack. */
+/* Copies the former volume first. That keeps the holes and capabilities of unchanged files, which rsync's own local
+ * copies lose. */
 static int copy_former(struct host *host, const struct rsync_job *job, struct error *err)
 {
     char *files = xasprintf("%s/rootfs", job->volume);
-    const bool copies = job->former != NULL && access(files, F_OK) < 0; /* else it is a clone */
+    const bool copies = job->former != NULL && access(files, F_OK) < 0; /* otherwise the volume is already a clone */
     free(files);
     return copies ? volumes__copy_files(host, job->former, job->volume, NULL, true, err) : STATUS_OK;
 }
@@ -75,7 +77,7 @@ static void *out_main(void *ud)
     return NULL;
 }
 
-/* Also after the program has ended: what the other end still says belongs to this run. */
+/* Keeps reading after rsync has exited, because the peer's remaining data belongs to this run. */
 static int pass_in(const struct exchange *exchange, struct error *err)
 {
     const uint8_t *data = NULL;
@@ -108,9 +110,9 @@ static int open_pipes(struct exchange *exchange, struct error *err)
     }
     if (fcntl(exchange->in[1], F_SETPIPE_SZ, TRANSFER_PIPE_BYTES) < 0 ||
         fcntl(exchange->out[0], F_SETPIPE_SZ, TRANSFER_PIPE_BYTES) < 0) {
-        log_debug("rsync.pipe", "errno=%d", errno); /* the usual size does as well, slower */
+        log_debug("rsync.pipe", "errno=%d", errno); /* the default size works, but is slower */
     }
-    /* Opened anew by the helper, which inherits nothing. */
+    /* The helper inherits no descriptors, so it opens the pipes by these paths. */
     snprintf(from, sizeof from, "/proc/%d/fd/%d", (int)getpid(), exchange->in[0]);
     snprintf(to, sizeof to, "/proc/%d/fd/%d", (int)getpid(), exchange->out[1]);
     json_object_set_new(exchange->args, "from", json_string(from));
@@ -152,7 +154,8 @@ int rsync__exchange(struct host *host, const struct rsync_job *job, const struct
         close(exchange.out[0]);
     }
     pthread_join(helper, NULL);
-    /* What broke first tells why; but of a full disk the other end's program hears, too, and may hang up before ours has. */
+    /* The first failure is the cause. A full disk is the exception: the peer's rsync learns of it too, and may
+     * disconnect before the local one exits. */
     const bool full = exchange.helper.code == STATUS_RESOURCE_EXHAUSTED;
     const struct error *why[] = {full ? &exchange.helper : &reading, &exchange.writing, &exchange.helper};
     for (size_t i = 0; i < sizeof why / sizeof(void *); i++) {

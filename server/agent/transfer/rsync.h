@@ -1,37 +1,38 @@
-/* Folders that become what others are by the program rsync, which sends only what differs (instance-helper/rsync.c). */
+/* Synchronizes directories with rsync, which transfers only the differences. */
 #ifndef COVEY_SERVER_HOST_RSYNC_H
 #define COVEY_SERVER_HOST_RSYNC_H
 
 #include "server/agent/system/specs.h"
 #include "server/model/id_ranges.h"
 
-/* The way to the other end, where rsync runs, too. Both functions block; each is called by one thread. */
+/* The connection to the peer's rsync. Both functions block, and each is called by one thread. */
 struct rsync_lane {
-    /* What has come, valid until the next call; *len 0: the other end has said all. */
+    /* Returns data that is valid until the next call. A length of 0 ends the peer's data. */
     int (*read)(void *ud, const uint8_t **data, size_t *len, struct error *err);
-    int (*write)(void *ud, const void *data, size_t len, struct error *err); /* len 0: we have said all */
+    int (*write)(void *ud, const void *data, size_t len, struct error *err); /* a length of 0 ends this side's data */
     void *ud;
 };
 
-/* What was agreed with another server. All false: what members of one cluster use. */
+/* What was negotiated with another server. Members of one cluster leave all of them false. */
 struct rsync_options {
     bool no_xattrs, no_delete, compress;
 };
 
 struct rsync_job {
-    const char *volume; /* a folder */
-    bool receives;      /* it becomes what the other one is, else it is sent */
-    bool devices;       /* device nodes are kept, not only whiteouts: for privileged containers */
-    bool own;           /* the other end is a member of covey: hard links and access lists travel, too */
+    const char *volume; /* a directory */
+    bool receives;      /* update the volume from the peer instead of sending it */
+    bool devices;       /* keep device nodes and not only whiteouts, for privileged containers */
+    bool own;           /* the peer is covey, so hard links and ACLs are transferred too */
     struct rsync_options options;
-    const char *former; /* a folder much like the volume, whose files are copied first: they need not travel; NULL */
-    /* Of a custom volume only its files travel, not its folder: as `inside` of these ranges at the other end, and `host` on
-     * the disk (no ranges: the same on both). NULL: all, with the ids that they have here. */
+    const char *former; /* a similar volume whose files are copied first, or NULL */
+    /* If set, transfers only the files in `rootfs` of a custom volume. They have the `inside` IDs of these ranges at
+     * the peer, and the `host` IDs on the disk; an empty map changes nothing. NULL transfers the whole volume with its
+     * local IDs. */
     const struct id_ranges *custom;
 };
-/* Runs to the end of both sides. */
+/* Returns when both sides have finished. */
 int rsync__exchange(struct host *host, const struct rsync_job *job, const struct rsync_lane *lane, struct error *err);
-/* The other folder is here. */
+/* The same with another directory on this host. */
 int rsync__copy(struct host *host, const struct rsync_job *job, const char *other, struct error *err);
 
 #endif

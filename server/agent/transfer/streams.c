@@ -1,6 +1,7 @@
-/* Each side keeps what travelled for a while: as long as both have it, the next related volume (the next snapshot of the
- * same instance) is sent as a difference to it. The one who asks tells names, the source chooses. A stream that breaks off
- * leaves nothing but a folder that is removed; after a start of the daemon that is everything kept. */
+/* See streams.h. Both sides cache what was transferred for a few minutes. While both have it, the next related volume,
+ * such as the next snapshot of the same instance, is sent incrementally. The target lists what it has, and the source
+ * chooses the base. An interrupted stream leaves only a temporary directory, and startup removes those and the whole
+ * cache. */
 #include "streams.h"
 
 #include "server/agent/registry/registry.h"
@@ -19,17 +20,17 @@ typedef Covey__Internal__V1__VolumeFrame Frame;
 
 enum { KEPT_MS = 5 * 60 * 1000, NAME_RANDOM_BYTES = 8 };
 
-struct kept { /* host->transfers->lock */
+struct kept { /* protected by the transfers lock */
     struct kept *next;
     char *name;   /* the same on both sides */
-    char *volume; /* its path */
-    char *path;   /* of what is removed */
-    char *origin; /* what it was sent of; NULL: it was received */
+    char *volume; /* the volume's path */
+    char *path;   /* the path to remove when the entry expires */
+    char *origin; /* the volume of which this is a sent copy; NULL if it was received */
     int64_t used_ms;
     unsigned users;
 };
 
-/* ---- what is kept ---- */
+/* ---- the cache ---- */
 
 static void keep(struct host *host, const char *name, const char *volume, const char *path, const char *origin)
 {
@@ -90,7 +91,8 @@ static bool has_name(const json_t *names, const char *name)
     return false;
 }
 
-/* The newest that both sides have and that is related to `volume`; NULL: all of it travels. End with let_go(). */
+/* Returns the newest related stream that both sides have, or NULL for a full transfer. Call release_base() afterwards.
+ */
 static struct kept *find_before(struct host *host, const struct pool *pool, const json_t *names, const char *volume)
 {
     struct kept *found = NULL;
@@ -136,7 +138,7 @@ json_t *streams__ask(struct host *host, const PoolSpec *spec)
     return about;
 }
 
-/* ---- pipes between a thread of the driver and the call ---- */
+/* ---- pipes between the driver's thread and the call ---- */
 
 struct end {
     const struct storage_driver *driver;
@@ -167,7 +169,7 @@ static int open_pipe(int ends[2], struct error *err)
         return error_errno(err, errno, "Failed to make a pipe");
     }
     if (fcntl(ends[0], F_SETPIPE_SZ, TRANSFER_PIPE_BYTES) < 0) {
-        log_debug("stream.pipe", "errno=%d", errno); /* the usual size does as well, slower */
+        log_debug("stream.pipe", "errno=%d", errno); /* the default size works, but is slower */
     }
     return STATUS_OK;
 }
@@ -216,7 +218,7 @@ static int send_still(const struct pool *pool, const char *still, const char *be
     }
     int64_t bytes = 0;
     int status = pass_out(ends[0], talk, &bytes, err);
-    close(ends[0]); /* the thread ends by it */
+    close(ends[0]); /* makes the thread exit */
     pthread_join(thread, NULL);
     if (status == STATUS_OK && end.err.code != STATUS_OK) {
         *err = end.err;
@@ -229,8 +231,8 @@ struct freezing {
     const struct pool *pool;
     const VolumeSpec *volume;
     const char *still;
-    bool moves;   /* its instance must not run */
-    char *origin; /* the volume's path, when it was made; caller frees */
+    bool moves;   /* the instance is moving, so it must be stopped */
+    char *origin; /* receives the volume's path on success; the caller frees it */
 };
 
 static int make_still(void *ud, const char *path, struct error *err)
@@ -264,7 +266,7 @@ static int serve(struct host *host, const struct pool *pool, const VolumeSpec *v
     char *name = xasprintf(VOLUME_UNFINISHED "sent-%s", hex),
          *still = xasprintf("%s/%s/%s", pool->folder,
                             volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT), name);
-    /* An instance that runs stands still for this only, and not while its bytes travel. */
+    /* A running instance is frozen only for this copy, not during the transfer. */
     struct freezing freezing = {pool, volume, still, json_is_true(json_object_get(asked, "moves")), NULL};
     int status = volumes__read(host, volume, make_still, &freezing, err);
     if (status == STATUS_OK) {
@@ -334,7 +336,7 @@ static int receive_into(const struct pool *pool, const char *folder, struct sync
     int status = pass_in(ends[1], talk, err);
     close(ends[1]);
     pthread_join(thread, NULL);
-    if (end.err.code != STATUS_OK) { /* it knows why it takes no more */
+    if (end.err.code != STATUS_OK) { /* the driver's error explains the broken pipe */
         *err = end.err;
         return err->code;
     }

@@ -1,5 +1,5 @@
-/* Volumes from member to member as streams of their pools' driver (drivers/drivers.h), each as a difference to what was
- * sent before. Both functions block; see streams.c. */
+/* Transfers volumes between members as streams of their pools' driver, incrementally where possible. The functions
+ * block. */
 #ifndef COVEY_SERVER_HOST_STREAMS_H
 #define COVEY_SERVER_HOST_STREAMS_H
 
@@ -8,15 +8,15 @@
 #include "sync.h"
 #include <jansson.h>
 
-/* What a member that asks says of itself; NULL: its pool's driver has no streams. Caller releases. */
+/* Returns the target's request, or NULL if its pool's driver has no streams. The caller releases it. */
 json_t *streams__ask(struct host *host, const PoolSpec *spec);
-/* The source's answer to that. */
+/* Answers that request on the source. */
 int streams__serve(struct host *host, const Covey__Internal__V1__VolumeSpec *volume, const json_t *asked,
                    struct sync_talk *talk, struct error *err);
-/* What comes on the open stream, as a volume in the pool that others can be cloned from; *path is the caller's. It goes
- * by itself after a while. */
+/* Receives the open stream into a volume that others can be cloned from. The caller frees *path. The volume expires
+ * after a few minutes. */
 int streams__receive(struct host *host, const PoolSpec *spec, struct rpc_call *stream, char **path, struct error *err);
-/* About every second, on the watcher thread. */
+/* Expires cached streams. The watcher thread calls it about every second. */
 void streams__tick(struct host *host);
 
 #endif

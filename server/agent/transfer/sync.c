@@ -1,5 +1,5 @@
-/* Volumes that become like those of another member where this one has much of them already: SyncVolume. The files keep
- * the ids that they have there, which is noted; the next start gives them others if need be. */
+/* See sync.h. The files keep the IDs that they have on the source. The volume records that map, and the next start
+ * shifts the files if necessary. */
 #include "sync.h"
 
 #include "rsync.h"
@@ -16,14 +16,14 @@ typedef Covey__Internal__V1__VolumeFrame Frame;
 
 static const Frame no_frame = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
 
-/* ---- the stream as a lane ---- */
+/* ---- frames ---- */
 
 int sync__read_frame(struct sync_talk *talk, const Frame **out, struct error *err)
 {
     ProtobufCMessage *message = NULL;
     arena_clear(&talk->arena);
     int status = rpc_recv(talk->call, &message, &talk->arena, err);
-    if (status == STATUS_OUT_OF_RANGE && talk->serves) { /* it says there what went wrong */
+    if (status == STATUS_OUT_OF_RANGE && talk->serves) { /* the target reports its own error */
         return error_set(err, STATUS_CANCELLED, "The target takes no more");
     }
     if (status == STATUS_OUT_OF_RANGE) {
@@ -60,14 +60,15 @@ int sync__end(struct sync_talk *talk, int status, struct error *err)
     struct error theirs = ERROR_INIT;
     int ended = STATUS_OK;
     if (status != STATUS_OK) {
-        rpc_half_close(talk->call); /* the source hears that we take no more */
+        rpc_half_close(talk->call); /* tells the source to stop sending */
     }
     while (ended == STATUS_OK) {
         arena_clear(&talk->arena);
         ended = rpc_recv(talk->call, &message, &talk->arena, &theirs);
     }
     ended = ended == STATUS_OUT_OF_RANGE ? rpc_status(talk->call, &theirs) : ended;
-    if (ended != STATUS_OK && (status == STATUS_OK || ended != STATUS_CANCELLED)) { /* else we were the cause */
+    /* otherwise this side caused the failure */
+    if (ended != STATUS_OK && (status == STATUS_OK || ended != STATUS_CANCELLED)) {
         *err = theirs;
         return ended;
     }
@@ -123,14 +124,14 @@ int sync__serve(struct host *host, struct rpc_call *call, struct error *err)
     }
     if (status == STATUS_OK) {
         const VolumeSpec *volume = (const VolumeSpec *)codec_copy(&frame->volume->base, &asked);
-        json_t *about = json_loads(frame->about, 0, NULL); /* none: by rsync */
+        json_t *about = json_loads(frame->about, 0, NULL); /* without it, use rsync */
         status = about != NULL ? streams__serve(host, volume, about, &talk, err)
                                : volumes__read(host, volume, send_folder, &(struct sending){host, &talk}, err);
         json_decref(about);
     }
     arena_clear(&asked);
     arena_clear(&talk.arena);
-    malloc_trim(0); /* gRPC had megabytes on their way, which the allocator would keep */
+    malloc_trim(0); /* return the megabytes that gRPC's buffers occupied */
     return status;
 }
 
