@@ -383,7 +383,7 @@ int identity_create(const char *name, struct identity *out, struct error *err)
         out->key_pem = bio_text(key_bio);
         status = cert_fingerprint(out->cert_pem, out->fingerprint, err);
     } else {
-        status = openssl_error(err, "cannot make a certificate");
+        status = openssl_error(err, "cannot create a certificate");
     }
     BIO_free(key_bio);
     BIO_free(cert_bio);

@@ -121,11 +121,11 @@ int dir_make(const char *path, mode_t mode, struct error *err)
         struct stat st;
         if (*copy && mkdir(copy, mode) < 0) {
             if (errno != EEXIST)
-                status = error_errno(err, errno, "create folder %s", copy);
+                status = error_errno(err, errno, "create directory %s", copy);
             else if (stat(copy, &st) < 0)
-                status = error_errno(err, errno, "look at %s", copy);
+                status = error_errno(err, errno, "inspect %s", copy);
             else if (!S_ISDIR(st.st_mode))
-                status = error_errno(err, ENOTDIR, "create folder %s", copy);
+                status = error_errno(err, ENOTDIR, "create directory %s", copy);
         }
         *p = kept;
     }
@@ -169,7 +169,7 @@ static int remove_content(struct removal *removal, DIR *dir, int depth)
         if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
             status = remove_entry(removal, dirfd(dir), entry->d_name, depth);
     if (status == STATUS_OK && errno)
-        status = error_errno(removal->err, errno, "list a folder in %s", removal->path);
+        status = error_errno(removal->err, errno, "list a directory in %s", removal->path);
     return status;
 }
 
@@ -179,7 +179,7 @@ static int move_up(struct removal *removal, int parent, const char *name)
     random_hex(hex, 8);
     snprintf(to, sizeof(to), ".remove-%s", hex);
     if (++removal->moved > REMOVE_ROUNDS_MAX)
-        return error_set(removal->err, STATUS_RESOURCE_EXHAUSTED, "%s has too many deep folders", removal->path);
+        return error_set(removal->err, STATUS_RESOURCE_EXHAUSTED, "%s has too many deeply nested directories", removal->path);
     if (renameat(parent, name, removal->top, to) < 0 && errno != ENOENT)
         return error_errno(removal->err, errno, "move %s up in %s", name, removal->path);
     return STATUS_OK;
@@ -195,7 +195,7 @@ static int remove_folder(struct removal *removal, int parent, const char *name, 
     if (fd < 0)
         return errno == ENOENT ? STATUS_OK : error_errno(removal->err, errno, "open %s in %s", name, removal->path);
     if (mount_of(parent, &above) < 0 || mount_of(fd, &here) < 0) {
-        int status = error_errno(removal->err, errno, "look at %s in %s", name, removal->path);
+        int status = error_errno(removal->err, errno, "inspect %s in %s", name, removal->path);
         close(fd);
         return status;
     }
@@ -232,7 +232,7 @@ static int remove_entry(struct removal *removal, int parent, const char *name, i
     int unlink_errno = errno;
     struct stat st;
     if (fstatat(parent, name, &st, AT_SYMLINK_NOFOLLOW) < 0)
-        return errno == ENOENT ? STATUS_OK : error_errno(removal->err, errno, "look at %s in %s", name, removal->path);
+        return errno == ENOENT ? STATUS_OK : error_errno(removal->err, errno, "inspect %s in %s", name, removal->path);
     if (!S_ISDIR(st.st_mode))
         return error_errno(removal->err, unlink_errno, "remove %s in %s", name, removal->path);
     return remove_folder(removal, parent, name, depth);
@@ -246,7 +246,7 @@ int dir_remove_all(const char *path, struct error *err)
     const char *slash = strrchr(copy, '/'), *name = slash ? slash + 1 : copy;
     if (!*name || strcmp(name, ".") == 0 || strcmp(name, "..") == 0) {
         free(copy);
-        return error_set(err, STATUS_INVALID_ARGUMENT, "cannot remove \"%s\": not the name of a folder", path);
+        return error_set(err, STATUS_INVALID_ARGUMENT, "cannot remove \"%s\": not the name of a directory", path);
     }
     char *parent = parent_of(copy);
     int status = STATUS_OK, fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);

@@ -1,4 +1,5 @@
-/* Removes what a leader left behind when it died before recording it: image files, and the directories of unfinished pools. The current leader lists what it knows. */
+/* Removes what a leader left behind when it died before recording it: image files, and the directories of unfinished
+ * pools. The current leader lists what it knows. */
 #include "unknown.h"
 
 #include "server/agent/images/images.h"

@@ -49,11 +49,11 @@ static int share_changes(struct error *err)
 {
     gateway.changes_fd = memfd_create("covey-changes", MFD_CLOEXEC);
     if (gateway.changes_fd < 0 || ftruncate(gateway.changes_fd, sizeof(atomic_uint_least64_t)) != 0) {
-        return error_errno(err, errno, "memory shared with the gateway");
+        return error_errno(err, errno, "Failed to create the memory that is shared with the gateway");
     }
     void *shared = mmap(NULL, sizeof(atomic_uint_least64_t), PROT_READ | PROT_WRITE, MAP_SHARED, gateway.changes_fd, 0);
     if (shared == MAP_FAILED) {
-        return error_errno(err, errno, "memory shared with the gateway");
+        return error_errno(err, errno, "Failed to create the memory that is shared with the gateway");
     }
     atomic_store(&gateway.changes, shared);
     return STATUS_OK;

@@ -20,37 +20,42 @@ static int check_places(const json_t *parts, struct error *err)
     return STATUS_OK;
 }
 
+static int prepare_parts(const struct part_owner *owner, const json_t *parts, struct error *err)
+{
+    for (size_t i = 0; i < json_array_size(parts); i++) {
+        const json_t *part = json_array_get(parts, i);
+        const struct part_kind *kind = parts__kind(part);
+        if (kind->prepare != NULL && kind->prepare(owner, part, err) != STATUS_OK) {
+            return error_prefix(err, "Failed to start device \"%s\"", part_text(part, "device"));
+        }
+    }
+    return STATUS_OK;
+}
+
 int devices__begin(struct host *host, const char *key, const struct id_ranges *ids, const struct device_view *view,
                    struct error *err)
 {
     const struct part_owner owner = {host, key, 0};
     devices__ended(host, key);
-    int status = check_places(view->parts, err);
-    if (status != STATUS_OK) {
-        return status;
+    if (check_places(view->parts, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    json_t *by_start = json_array(), *part = NULL;
-    size_t i = 0;
-    json_array_foreach(view->parts, i, part)
-    {
+    json_t *by_start = json_array();
+    for (size_t i = 0; i < json_array_size(view->parts); i++) {
+        json_t *part = json_array_get(view->parts, i);
         const struct part_kind *kind = parts__kind(part);
         covey_assert(kind != NULL);
-        if (status == STATUS_OK && kind->prepare != NULL) {
-            status = kind->prepare(&owner, part, err);
-            status = status == STATUS_OK
-                         ? status
-                         : error_prefix(err, "Failed to start device \"%s\"", part_text(part, "device"));
-        }
         if (kind->by_start) {
             json_array_append(by_start, part);
         }
     }
+    const bool prepared = prepare_parts(&owner, view->parts, err) == STATUS_OK;
     json_t *record = json_pack("{s:O, s:o, s:i, s:o, s:o}", "started", view->parts, "now", by_start, "pid", 0, "ids",
                                id_ranges_json(ids), "waiting", device_record__waiting(view));
-    /* Written also after a failure: devices__ended() finds here what there may be. */
-    int written = device_record__write(host, key, record, status == STATUS_OK ? err : ERROR_IGNORED);
+    /* The record is written after a failure too, so that devices__ended() finds what was prepared. */
+    const bool written = device_record__write(host, key, record, prepared ? err : ERROR_IGNORED) == STATUS_OK;
     json_decref(record);
-    return status == STATUS_OK ? written : status;
+    return prepared && written ? STATUS_OK : (int)err->code;
 }
 
 int devices__started(struct host *host, const char *key, int64_t pid, struct error *err)
@@ -58,7 +63,7 @@ int devices__started(struct host *host, const char *key, int64_t pid, struct err
     const struct part_owner owner = {host, key, pid};
     json_t *record = device_record__read(host, key);
     if (record == NULL) {
-        return error_set(err, STATUS_INTERNAL, "The record of the instance's devices is gone");
+        return error_set(err, STATUS_INTERNAL, "The record of the instance's devices is missing");
     }
     json_object_set_new(record, "pid", json_integer(pid));
     json_t *wanted = json_copy(json_object_get(record, "started"));
@@ -100,7 +105,7 @@ void devices__ended(struct host *host, const char *key)
 }
 
 /* Whether liblxc has just created this interface again as it was at the start. It is then updated, not removed. */
-static bool is_made_again(const json_t *present, const json_t *part)
+static bool was_recreated(const json_t *present, const json_t *part)
 {
     const char *host_name = part_text(part, "host_name");
     const json_t *one = NULL;
@@ -132,7 +137,7 @@ void devices__restore(struct host *host, const char *key, int64_t pid)
     }
     json_array_foreach(wanted, i, part)
     {
-        if (!is_made_again(present, part)) {
+        if (!was_recreated(present, part)) {
             json_array_append(gone, part);
         }
     }
@@ -155,7 +160,7 @@ void devices__restore(struct host *host, const char *key, int64_t pid)
 
 /* Rolls back a change during which the previous daemon died. It is unknown which parts had changed, so all affected
  * parts are detached, and the earlier ones attached again. */
-static void take_back(const struct part_owner *owner, json_t *record)
+static void roll_back_change(const struct part_owner *owner, json_t *record)
 {
     json_t *before = json_object_get(record, "now");
     json_t *next = json_object_get(record, "next");
@@ -210,7 +215,7 @@ void devices__resume(struct host *host, const char *key, void (*rebooted)(struct
         device_record__watch(host, key, record);
     } else if (instances__alive(status)) {
         if (json_object_get(record, "next") != NULL) {
-            take_back(&owner, record);
+            roll_back_change(&owner, record);
         }
         json_array_foreach(json_object_get(record, "now"), i, part)
         {

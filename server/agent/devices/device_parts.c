@@ -36,7 +36,7 @@ bool parts__have(const json_t *parts, const json_t *part)
 }
 
 /* Returns the wanted part that replaces this one, unless it is already attached. */
-static json_t *successor(const json_t *wanted, const json_t *present, const json_t *part)
+static json_t *find_successor(const json_t *wanted, const json_t *present, const json_t *part)
 {
     json_t *one = NULL;
     size_t i = 0;
@@ -88,7 +88,7 @@ void parts__release(const struct part_owner *owner, json_t *started, const json_
 
 /* Clears the "released" mark of a part from the start that is attached again. Mounts and nodes keep the mark, because
  * the monitor has dropped its own. */
-static void reclaim(const struct part_owner *owner, json_t *started, json_t *part)
+static void clear_released(const struct part_owner *owner, json_t *started, json_t *part)
 {
     const struct part_kind *kind = parts__kind(part);
     for (size_t i = 0; i < json_array_size(started) && kind != &mount_part && kind != &node_part; i++) {
@@ -105,12 +105,12 @@ static void reclaim(const struct part_owner *owner, json_t *started, json_t *par
 }
 
 /* Detaches the part at `index` of `present`, or changes it in place into its successor. */
-static int give_up(const struct part_owner *owner, json_t *started, json_t *present, size_t index, const json_t *wanted,
-                   struct error *err)
+static int remove_part(const struct part_owner *owner, json_t *started, json_t *present, size_t index,
+                       const json_t *wanted, struct error *err)
 {
     const json_t *part = json_array_get(present, index);
     const struct part_kind *kind = parts__kind(part);
-    json_t *next = successor(wanted, present, part);
+    json_t *next = find_successor(wanted, present, part);
     bool changed = false;
     if (next != NULL && kind != NULL && kind->change != NULL &&
         kind->change(owner, part, next, &changed, err) != STATUS_OK) {
@@ -118,7 +118,7 @@ static int give_up(const struct part_owner *owner, json_t *started, json_t *pres
     }
     if (changed) {
         parts__release(owner, started, part, next);
-        reclaim(owner, started, next);
+        clear_released(owner, started, next);
         json_array_set(present, index, next);
         return STATUS_OK;
     }
@@ -138,7 +138,7 @@ int parts__go_to(const struct part_owner *owner, json_t *started, json_t *presen
     size_t i = 0;
     for (size_t left = json_array_size(present); left > 0; left--) {
         if (!parts__stays(json_array_get(present, left - 1), before, wanted) &&
-            give_up(owner, started, present, left - 1, wanted, err) != STATUS_OK) {
+            remove_part(owner, started, present, left - 1, wanted, err) != STATUS_OK) {
             json_decref(before);
             return (int)err->code;
         }
@@ -153,13 +153,13 @@ int parts__go_to(const struct part_owner *owner, json_t *started, json_t *presen
         if (kind->attach(owner, part, err) != STATUS_OK) {
             return error_prefix(err, "Failed to start device \"%s\"", part_text(part, "device"));
         }
-        reclaim(owner, started, part);
+        clear_released(owner, started, part);
         json_array_append(present, part);
     }
     return STATUS_OK;
 }
 
-static bool same(const json_t *a, const json_t *b)
+static bool same_parts(const json_t *a, const json_t *b)
 {
     const json_t *part = NULL;
     size_t i = 0;
@@ -182,7 +182,7 @@ int parts__change(const struct part_owner *owner, json_t *record, const json_t *
     json_t *present = json_copy(before);
     struct error why = ERROR_INIT, undone = ERROR_INIT;
     int status = STATUS_OK;
-    if (!same(before, wanted)) { /* after a crash, the next daemon finds "next" and rolls the change back */
+    if (!same_parts(before, wanted)) { /* after a crash, the next daemon finds "next" and rolls the change back */
         json_object_set_new(record, "next", json_copy((json_t *)wanted));
         status = device_record__write(owner->host, owner->key, record, &why);
         json_object_del(record, "next");

@@ -68,8 +68,7 @@ json_t *device_record__waiting(const struct device_view *view)
         const struct device *device = &view->devices[i];
         const char *type = device_get(device, "type");
         bool node = str_prefix(type, "unix-") && !str_eq(type, "unix-hotplug");
-        if (!str_eq(type, "usb") && !str_eq(type, "unix-hotplug") &&
-            (!node || devices__flag(device, "required", true))) {
+        if (!str_eq(type, "usb") && !str_eq(type, "unix-hotplug") && (!node || devices__required(device))) {
             continue;
         }
         json_t *options = json_object();

@@ -4,6 +4,7 @@
 
 #include "device_parts.h"
 #include "server/agent/registry/registry.h"
+#include "server/model/device_options.h"
 #include "server/model/device_rules.h"
 #include "server/model/id_ranges.h"
 #include <stdlib.h>
@@ -24,6 +25,20 @@ bool devices__flag(const struct device *device, const char *key, bool otherwise)
     const char *text = device_get(device, key);
     bool value = otherwise;
     return text != NULL && parse_bool(text, &value) == 0 ? value : otherwise;
+}
+
+const char *devices__option(const struct device *device, const char *key)
+{
+    const struct device_type *type = device_type_find(device_get(device, "type"));
+    covey_assert(type != NULL);
+    return key_value(type->options, key, device_get(device, key));
+}
+
+bool devices__required(const struct device *device)
+{
+    const struct device_type *type = device_type_find(device_get(device, "type"));
+    covey_assert(type != NULL);
+    return key_bool(type->options, "required", device_get(device, "required"));
 }
 
 void devices__decide(struct device_view *view, const char *device, const char *key, const char *value)
@@ -50,7 +65,7 @@ const json_t *devices__now(const struct device_view *view, const char *device, c
     return NULL;
 }
 
-static int describe(struct device_view *view, const struct device *device, struct error *err)
+static int describe_device(struct device_view *view, const struct device *device, struct error *err)
 {
     for (size_t i = 0; i < sizeof types / sizeof *types; i++) {
         if (str_eq(types[i].type, device_get(device, "type"))) {
@@ -64,7 +79,7 @@ int devices__describe(struct device_view *view, struct error *err)
 {
     for (size_t i = 0; i < view->count; i++) {
         if (device_supported(&view->devices[i], err) != STATUS_OK ||
-            describe(view, &view->devices[i], err) != STATUS_OK) {
+            describe_device(view, &view->devices[i], err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -82,7 +97,7 @@ static void free_keys(struct device_view *view)
     free(view->keys);
 }
 
-static void answer(const struct device_view *view, Covey__Internal__V1__InstanceKeys **out)
+static void build_response(const struct device_view *view, Covey__Internal__V1__InstanceKeys **out)
 {
     *out = arena_alloc(view->arena, sizeof **out);
     covey__internal__v1__instance_keys__init(*out);
@@ -96,8 +111,23 @@ static void answer(const struct device_view *view, Covey__Internal__V1__Instance
     }
 }
 
-/* Describes what the container is to have, and with `owner` gives it that. */
-static int follow(struct device_view *view, const struct part_owner *owner, json_t *record, struct error *err)
+/* Changes the container to view->parts. The record is written after a failure too, because it lists what is attached.
+ */
+static int apply_parts(struct device_view *view, const struct part_owner *owner, json_t *record, struct error *err)
+{
+    const char *root = arena_printf(view->arena, "/proc/%lld/root", (long long)owner->pid);
+    if (mount_places__choose(view, root, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool changed = parts__change(owner, record, view->parts, err) == STATUS_OK;
+    const bool written =
+        device_record__write(view->host, view->key, record, changed ? err : ERROR_IGNORED) == STATUS_OK;
+    hairpin__apply(view->host, view->key);
+    return changed && written ? STATUS_OK : (int)err->code;
+}
+
+/* Computes the wanted parts and, unless `owner` is NULL, applies them. */
+static int update_devices(struct device_view *view, const struct part_owner *owner, json_t *record, struct error *err)
 {
     struct id_ranges ids = {0};
     view->devices = view->devices != NULL ? view->devices : config__devices(view->spec, view->arena, &view->count);
@@ -109,14 +139,7 @@ static int follow(struct device_view *view, const struct part_owner *owner, json
         status = devices__describe(view, err);
     }
     if (status == STATUS_OK && owner != NULL) {
-        status = mount_places__choose(view, arena_printf(view->arena, "/proc/%lld/root", (long long)owner->pid), err);
-    }
-    if (status == STATUS_OK && owner != NULL) {
-        status = parts__change(owner, record, view->parts, err);
-        /* What the container has is told in any case. */
-        int written = device_record__write(view->host, view->key, record, status == STATUS_OK ? err : ERROR_IGNORED);
-        status = status == STATUS_OK ? written : status;
-        hairpin__apply(view->host, view->key);
+        status = apply_parts(view, owner, record, err);
     }
     json_decref(view->parts);
     view->parts = NULL;
@@ -127,7 +150,7 @@ static int follow(struct device_view *view, const struct part_owner *owner, json
 }
 
 /* Clears the names of the NICs that are being removed. Their MAC addresses stay, because leases refer to them. */
-static void undecide(struct device_view *view, const json_t *now)
+static void clear_removed_nics(struct device_view *view, const json_t *now)
 {
     static const char *const keys[] = {"name", "host_name"};
     const json_t *part = NULL;
@@ -164,12 +187,12 @@ int devices__follow(struct host *host, const InstanceSpec *spec, struct arena *a
         const struct part_owner owner = {host, one->key, pid};
         view.devices = config__devices(spec, arena, &view.count);
         json_object_set_new(record, "waiting", device_record__waiting(&view));
-        undecide(&view, json_object_get(record, "now"));
-        status = follow(&view, &owner, record, err);
+        clear_removed_nics(&view, json_object_get(record, "now"));
+        status = update_devices(&view, &owner, record, err);
         if (status == STATUS_OK) {
             tpms__tidy(&view);
             device_record__watch(host, one->key, record);
-            answer(&view, out);
+            build_response(&view, out);
         }
         free_keys(&view);
         json_decref(record);
@@ -190,11 +213,11 @@ int devices__judge(struct host *host, const InstanceSpec *spec, struct error *er
     if (record == NULL) {
         status =
             error_set(err, STATUS_FAILED_PRECONDITION,
-                      "An older version has started the instance: its devices can be changed after its next start");
+                      "The instance was started by an older version: its devices can be changed after its next start");
     } else {
         arena_init(&arena);
         struct device_view view = {.host = host, .spec = spec, .key = key, .arena = &arena, .judges = true};
-        status = follow(&view, NULL, record, err);
+        status = update_devices(&view, NULL, record, err);
         free_keys(&view);
         arena_clear(&arena);
     }
@@ -205,7 +228,7 @@ int devices__judge(struct host *host, const InstanceSpec *spec, struct error *er
 
 /* ---- hotplug ---- */
 
-static struct device device_of(const char *name, const json_t *options, struct arena *arena)
+static struct device device_from_json(const char *name, const json_t *options, struct arena *arena)
 {
     struct device_option *list = arena_alloc(arena, (json_object_size(options) + 1) * sizeof *list);
     struct device device = {name, list, 0};
@@ -236,7 +259,7 @@ void devices__look_again(struct host *host, const char *key)
     struct device_view view = {.host = host, .key = key, .arena = &arena, .devices = devices, .parts = parts};
     json_object_foreach(waiting, name, options)
     {
-        devices[view.count++] = device_of(name, options, &arena);
+        devices[view.count++] = device_from_json(name, options, &arena);
     }
     json_array_foreach(json_object_get(record, "now"), i, part)
     {
@@ -247,7 +270,7 @@ void devices__look_again(struct host *host, const char *key)
     const struct part_owner owner = {host, key, pid};
     if (record == NULL) {
         json_decref(parts);
-    } else if (follow(&view, &owner, record, &err) != STATUS_OK) {
+    } else if (update_devices(&view, &owner, record, &err) != STATUS_OK) {
         log_warn("host.devices", "instance=%s text=\"%s\"", key, err.text);
     }
     free_keys(&view);

@@ -79,13 +79,14 @@ int proxies__describe(struct device_view *view, const struct device *device, str
 /* Describes all devices of the view. */
 int devices__describe(struct device_view *view, struct error *err);
 /* Sets volatile.<device>.<key>. */
-void devices__decide(struct device_view *view, const char *device, const char *key,
-                     const char *value);
-int disks__judge(const struct device *device,
-                 struct error *err); /* checks that the source of a disk exists */
+void devices__decide(struct device_view *view, const char *device, const char *key, const char *value);
+int disks__judge(const struct device *device, struct error *err); /* checks that the source of a disk exists */
 /* Returns the name of a running container that has attached the custom volume at this path, or NULL. */
 const char *disks__user(struct host *host, const char *volume, struct arena *arena);
 bool devices__flag(const struct device *device, const char *key, bool otherwise);
+/* Return an option's value or its default. The device's type must have the option. */
+const char *devices__option(const struct device *device, const char *key);
+bool devices__required(const struct device *device);
 const char *part_text(const json_t *part, const char *key); /* "" if absent */
 /* Returns the container's current part of this device and kind, or NULL. */
 const json_t *devices__now(const struct device_view *view, const char *device, const char *kind);
@@ -111,7 +112,8 @@ int devices__follow(struct host *host, const InstanceSpec *spec, struct arena *a
                     Covey__Internal__V1__InstanceKeys **out, struct error *err);
 /* Checks that a running container could get these devices now. */
 int devices__judge(struct host *host, const InstanceSpec *spec, struct error *err);
-/* Catches up with what a container did while no daemon was watching. Marks it as busy meanwhile. If it has rebooted, calls `rebooted` before restoring its devices. */
+/* Catches up with what a container did while no daemon was watching. Marks it as busy meanwhile. If it has rebooted,
+ * calls `rebooted` before restoring its devices. */
 void devices__resume(struct host *host, const char *key, void (*rebooted)(struct host *host, const char *key));
 void devices__bind(struct host *host);
 
@@ -156,7 +158,8 @@ int nodes__add_tpm(struct device_view *view, const struct device *device, const 
                    bool shared, struct error *err);
 /* Returns the cgroup rule of a part whose device numbers are known only after devices__begin(), or NULL. */
 int nodes__late_rule(const json_t *part, struct arena *arena, const char **rule, struct error *err);
-/* The cgroup rules that every privileged container has, ending with NULL. It may create other device nodes, as package scripts do, but cannot open them. */
+/* The cgroup rules that every privileged container has, ending with NULL. It may create other device nodes, as package
+ * scripts do, but cannot open them. */
 extern const char *const nodes__default_rules[];
 /* Removes the stored state of TPMs that the container no longer has. */
 void tpms__tidy(const struct device_view *view);

@@ -66,7 +66,7 @@ static int find_source(struct device_view *view, const struct device *device, co
 }
 
 /* Finds or adds the part that limits this block device. Its rates are lists until all disks have been added. */
-static json_t *part_of(json_t *parts, const char *block)
+static json_t *find_or_add_part(json_t *parts, const char *block)
 {
     json_t *part = NULL;
     size_t i = 0;
@@ -94,7 +94,7 @@ static void add_rates(json_t *part, const struct device *device)
     }
 }
 
-static void average(json_t *part)
+static void average_rates(json_t *part)
 {
     for (size_t i = 0; i < RATES; i++) {
         const json_t *list = json_object_get(part, rates[i].v2), *rate = NULL;
@@ -129,13 +129,13 @@ int disk_limits__describe(struct device_view *view, struct error *err)
                 device->name);
         }
         for (size_t k = 0; k < json_array_size(blocks); k++) {
-            add_rates(part_of(limits, json_string_value(json_array_get(blocks, k))), device);
+            add_rates(find_or_add_part(limits, json_string_value(json_array_get(blocks, k))), device);
         }
         json_decref(blocks);
     }
     json_array_foreach(limits, i, part)
     {
-        average(part);
+        average_rates(part);
     }
     json_array_extend(view->parts, limits);
     json_decref(limits);
@@ -145,7 +145,7 @@ int disk_limits__describe(struct device_view *view, struct error *err)
 /* ---- parts ---- */
 
 /* Returns the values for the cgroup files. If `given` is false, they remove the limits. */
-static json_t *values_of(const struct host *host, const json_t *part, bool given)
+static json_t *cgroup_values(const struct host *host, const json_t *part, bool given)
 {
     json_t *values = json_array();
     struct buf all = {0};
@@ -170,21 +170,21 @@ static json_t *values_of(const struct host *host, const json_t *part, bool given
 static int set_limits(const struct part_owner *owner, const json_t *part, bool given, struct error *err)
 {
     json_t *in = instances__container_args(owner->host, owner->key);
-    json_object_set_new(in, "values", values_of(owner->host, part, given));
+    json_object_set_new(in, "values", cgroup_values(owner->host, part, given));
     return host__helper(owner->host, "limit", in, HELPER_QUICK_MS_MAX, NULL, err);
 }
 
-static int detach(const struct part_owner *owner, const json_t *part, struct error *err)
+static int detach_limits(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     return set_limits(owner, part, false, err);
 }
 
-static int attach(const struct part_owner *owner, const json_t *part, struct error *err)
+static int attach_limits(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     if (set_limits(owner, part, true, err) != STATUS_OK) {
-        detach(owner, part, ERROR_IGNORED); /* some of the files may have been written */
+        detach_limits(owner, part, ERROR_IGNORED); /* some of the files may have been written */
     }
     return (int)err->code;
 }
 
-const struct part_kind limit_part = {.name = "limit", .attach = attach, .detach = detach};
+const struct part_kind limit_part = {.name = "limit", .attach = attach_limits, .detach = detach_limits};

@@ -17,7 +17,7 @@
 
 /* ---- custom volumes ---- */
 
-struct found {
+struct attached_volume {
     const struct device_view *view;
     const Covey__Internal__V1__VolumeSpec *volume;
     char *folder;
@@ -25,7 +25,7 @@ struct found {
 };
 
 /* Returns the name of another running container that has this source, or NULL. */
-static const char *user_of(const struct device_view *view, const char *source)
+static const char *find_user(const struct device_view *view, const char *source)
 {
     InstanceStatus **list = NULL;
     size_t count = 0;
@@ -49,17 +49,17 @@ static const char *user_of(const struct device_view *view, const char *source)
 const char *disks__user(struct host *host, const char *volume, struct arena *arena)
 {
     const struct device_view view = {.host = host, .key = "", .arena = arena};
-    return user_of(&view, arena_printf(arena, "%s/rootfs", volume));
+    return find_user(&view, arena_printf(arena, "%s/rootfs", volume));
 }
 
 /* Shifts the volume's files to the container's ID map, unless another container is using them. */
-static int give_owners(const struct found *found, const char *path, struct error *err)
+static int shift_volume(const struct attached_volume *found, const char *path, struct error *err)
 {
     const struct device_view *view = found->view;
-    const char *user = user_of(view, found->folder);
+    const char *user = find_user(view, found->folder);
     if (user != NULL) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "it is in use by instance \"%s\", whose users have other ids on this host", user);
+                         "it is in use by instance \"%s\", which has a different UID/GID map", user);
     }
     if (view->judges) {
         return STATUS_OK;
@@ -71,12 +71,12 @@ static int give_owners(const struct found *found, const char *path, struct error
     return status;
 }
 
-static int take_folder(void *ud, const char *path, struct error *err)
+static int prepare_volume(void *ud, const char *path, struct error *err)
 {
-    struct found *found = ud;
+    struct attached_volume *found = ud;
     found->folder = arena_printf(found->view->arena, "%s/rootfs", path);
     if (volume_ids__need_change(found->view->host, found->volume, path, found->view->ids) &&
-        give_owners(found, path, err) != STATUS_OK) {
+        shift_volume(found, path, err) != STATUS_OK) {
         return (int)err->code;
     }
     return volume_ids__for_mount(found->view->host, found->volume, path, found->view->ids, &found->ids, err);
@@ -87,7 +87,7 @@ static int find_volume(const struct device_view *view, const struct device *devi
                        struct error *err)
 {
     const InstanceSpec *spec = view->spec;
-    struct found found = {.view = view};
+    struct attached_volume found = {.view = view};
     const char *name = device_get(device, "source");
     for (size_t i = 0; i < spec->n_volumes; i++) {
         if (!str_eq(spec->volumes[i]->device, device->name)) {
@@ -102,7 +102,7 @@ static int find_volume(const struct device_view *view, const struct device *devi
             return STATUS_OK;
         }
         found.volume = spec->volumes[i]->volume;
-        if (volumes__read(view->host, spec->volumes[i]->volume, take_folder, &found, err) != STATUS_OK) {
+        if (volumes__read(view->host, spec->volumes[i]->volume, prepare_volume, &found, err) != STATUS_OK) {
             return error_prefix(err, "Failed to start device \"%s\": Storage volume \"%s\"", device->name, name);
         }
         *out = found.folder;
@@ -120,7 +120,7 @@ static int check_source(const struct device *device, const char *source, struct 
                         struct error *err)
 {
     *there = stat(source, st) == 0;
-    bool required = devices__flag(device, "required", true) && !devices__flag(device, "optional", false);
+    bool required = devices__required(device) && !devices__flag(device, "optional", false);
     return *there || (!required && errno == ENOENT)
                ? STATUS_OK
                : error_set(err, STATUS_FAILED_PRECONDITION, "Missing source path \"%.200s\" for disk \"%s\"", source,
@@ -201,7 +201,7 @@ static int add_options(json_t *part, const struct device *device, struct error *
 }
 
 /* Describes a tmpfs whose root belongs to the container's root. */
-static json_t *memory_part(const struct device_view *view, const struct device *device, const char *path)
+static json_t *tmpfs_part(const struct device_view *view, const struct device *device, const char *path)
 {
     const char *size = device_get(device, "size"), *more = device_get(device, "raw.mount.options");
     int64_t bytes = 0, uid = id_ranges_outside(view->ids, false, 0), gid = id_ranges_outside(view->ids, true, 0);
@@ -223,7 +223,7 @@ static json_t *memory_part(const struct device_view *view, const struct device *
 
 /* If the project restricts disk paths, the helper opens the source beneath an allowed directory, so that no link can
  * lead out of it. */
-static int confine(const struct device_view *view, const struct device *device, json_t *part, struct error *err)
+static int restrict_source(const struct device_view *view, const struct device *device, json_t *part, struct error *err)
 {
     const char *source = part_text(part, "source"), *at = view->spec != NULL ? view->spec->disk_paths : "";
     char folder[PATH_MAX];
@@ -232,9 +232,10 @@ static int confine(const struct device_view *view, const struct device *device, 
     }
     if (devices__flag(device, "shift", false) || json_is_true(json_object_get(part, "filesystem"))) {
         /* Otherwise the container's root could leave programs there that run as the host's root. */
-        return error_set(err, STATUS_PERMISSION_DENIED,
-                         "Failed to start device \"%s\": Disks of this project may not shift ids, nor mount devices",
-                         device->name);
+        return error_set(
+            err, STATUS_PERMISSION_DENIED,
+            "Failed to start device \"%s\": Disks of this project must not shift IDs or mount block devices",
+            device->name);
     }
     while (config__next_item(&at, folder, sizeof folder)) {
         size_t length = strlen(folder);
@@ -281,7 +282,7 @@ static int add_source(struct device_view *view, const struct device *device, con
         json_object_set_new(part, "ids", id_ranges_json(view->ids));
     }
     json_array_append_new(view->parts, part);
-    return confine(view, device, part, err) == STATUS_OK ? add_options(part, device, err) : (int)err->code;
+    return restrict_source(view, device, part, err) == STATUS_OK ? add_options(part, device, err) : (int)err->code;
 }
 
 int disks__describe(struct device_view *view, const struct device *device, struct error *err)
@@ -294,7 +295,7 @@ int disks__describe(struct device_view *view, const struct device *device, struc
     }
     path += strspn(path, "/");
     if (device_get(device, "pool") == NULL && str_eq(source, DEVICE_TMPFS)) {
-        json_array_append_new(view->parts, memory_part(view, device, path));
+        json_array_append_new(view->parts, tmpfs_part(view, device, path));
         return STATUS_OK;
     }
     if (device_get(device, "pool") != NULL &&
@@ -324,22 +325,22 @@ json_t *mounts__binds(const json_t *parts)
     return binds;
 }
 
-int mounts__ask_helper(const struct part_owner *owner, const json_t *part, bool attach, struct error *err)
+int mounts__ask_helper(const struct part_owner *owner, const json_t *part, bool attach_mount, struct error *err)
 {
     json_t *in = instances__container_args(owner->host, owner->key);
     json_object_set_new(in, "disk", json_copy((json_t *)part));
-    json_object_set_new(in, "attach", json_boolean(attach));
+    json_object_set_new(in, "attach", json_boolean(attach_mount));
     return host__helper(owner->host, "disk", in, HELPER_QUICK_MS_MAX, NULL, err);
 }
 
-static int attach(const struct part_owner *owner, const json_t *part, struct error *err)
+static int attach_mount(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     return mounts__ask_helper(owner, part, true, err);
 }
 
-static int detach(const struct part_owner *owner, const json_t *part, struct error *err)
+static int detach_mount(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     return mounts__ask_helper(owner, part, false, err);
 }
 
-const struct part_kind mount_part = {.name = "mount", .by_start = true, .attach = attach, .detach = detach};
+const struct part_kind mount_part = {.name = "mount", .by_start = true, .attach = attach_mount, .detach = detach_mount};

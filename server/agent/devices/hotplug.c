@@ -17,8 +17,8 @@ enum {
     PAUSE_MS = 50, /* between two scans, so that a busy directory cannot occupy a CPU */
 };
 
-struct waiting { /* what one container waits for */
-    struct waiting *next;
+struct waiting_container { /* what one container waits for */
+    struct waiting_container *next;
     char *key;
     json_t *paths; /* maps each path to whether it exists */
     bool hardware;
@@ -26,7 +26,7 @@ struct waiting { /* what one container waits for */
 
 struct hotplug {
     pthread_mutex_t lock; /* protects all fields */
-    struct waiting *first;
+    struct waiting_container *first;
     int files, hardware; /* the inotify and uevent descriptors, or -1 */
     bool changed;        /* the set of paths has changed */
     bool files_told, hardware_told, runs;
@@ -51,7 +51,7 @@ static void watch_fd(struct host *host, int fd)
 }
 
 /* Watches the nearest existing parent, because the directories above the path may be created with it. */
-static void watch_above(int fd, const char *path)
+static void watch_parent(int fd, const char *path)
 {
     char *folder = xstrdup(path);
     const unsigned events = IN_CREATE | IN_DELETE | IN_MOVE | IN_ATTRIB | IN_DELETE_SELF | IN_MOVE_SELF | IN_ONLYDIR;
@@ -64,12 +64,12 @@ static void watch_above(int fd, const char *path)
     free(folder);
 }
 
-static void watch_anew(struct host *host)
+static void renew_watches(struct host *host)
 {
     struct hotplug *hotplug = host->hotplug;
     bool hardware = false;
     close_watched(host, &hotplug->files);
-    for (const struct waiting *one = hotplug->first; one != NULL; one = one->next) {
+    for (const struct waiting_container *one = hotplug->first; one != NULL; one = one->next) {
         const char *path = NULL;
         json_t *there = NULL;
         json_object_foreach(one->paths, path, there)
@@ -78,7 +78,7 @@ static void watch_anew(struct host *host)
                 hotplug->files = inotify_init1(IN_NONBLOCK | IN_CLOEXEC);
                 watch_fd(host, hotplug->files);
             }
-            watch_above(hotplug->files, path);
+            watch_parent(hotplug->files, path);
         }
         hardware = hardware || one->hardware;
     }
@@ -99,7 +99,7 @@ static void watch_anew(struct host *host)
 /* Returns the key of a container for which a path has appeared or disappeared, or NULL. The caller frees it. */
 static char *find_changed(struct hotplug *hotplug)
 {
-    for (struct waiting *one = hotplug->first; one != NULL; one = one->next) {
+    for (struct waiting_container *one = hotplug->first; one != NULL; one = one->next) {
         const char *path = NULL;
         json_t *there = NULL;
         bool changed = false;
@@ -117,13 +117,13 @@ static char *find_changed(struct hotplug *hotplug)
     return NULL;
 }
 
-static void look(struct host *host, bool hardware)
+static void rescan_containers(struct host *host, bool hardware)
 {
     json_t *done = json_object(); /* each container is scanned once for hardware */
     for (;;) {
         pthread_mutex_lock(&host->hotplug->lock);
         char *key = find_changed(host->hotplug);
-        for (const struct waiting *one = host->hotplug->first; key == NULL && hardware && one != NULL;
+        for (const struct waiting_container *one = host->hotplug->first; key == NULL && hardware && one != NULL;
              one = one->next) {
             key = one->hardware && json_object_get(done, one->key) == NULL ? xstrdup(one->key) : NULL;
         }
@@ -141,13 +141,13 @@ static void look(struct host *host, bool hardware)
     json_decref(done);
 }
 
-static void run(struct host *host, void *arg)
+static void hotplug_main(struct host *host, void *arg)
 {
     struct hotplug *hotplug = host->hotplug;
     for (;;) {
         pthread_mutex_lock(&host->hotplug->lock);
         if (hotplug->files_told || hotplug->changed) {
-            watch_anew(host); /* before the scan, so that no event is missed */
+            renew_watches(host); /* before the scan, so that no event is missed */
         }
         bool hardware = hotplug->hardware_told, more = hardware || hotplug->files_told || hotplug->changed;
         hotplug->files_told = hotplug->hardware_told = hotplug->changed = false;
@@ -157,19 +157,19 @@ static void run(struct host *host, void *arg)
         if (!more) {
             return;
         }
-        look(host, hardware);
+        rescan_containers(host, hardware);
         usleep(PAUSE_MS * 1000);
     }
 }
 
-static void wake(struct host *host)
+static void wake_thread(struct host *host)
 {
     struct error err = ERROR_INIT;
     pthread_mutex_lock(&host->hotplug->lock);
     bool start = !host->hotplug->runs && !host->stopping;
     host->hotplug->runs = host->hotplug->runs || start;
     pthread_mutex_unlock(&host->hotplug->lock);
-    if (start && host__thread(host, run, NULL, &err) != STATUS_OK) {
+    if (start && host__thread(host, hotplug_main, NULL, &err) != STATUS_OK) {
         log_warn("host.hotplug", "text=\"%s\"", err.text);
         pthread_mutex_lock(&host->hotplug->lock);
         host->hotplug->runs = false;
@@ -179,10 +179,10 @@ static void wake(struct host *host)
 
 /* ---- interface ---- */
 
-static bool forget(struct hotplug *hotplug, const char *key)
+static bool remove_waiting(struct hotplug *hotplug, const char *key)
 {
-    for (struct waiting **at = &hotplug->first; *at != NULL; at = &(*at)->next) {
-        struct waiting *one = *at;
+    for (struct waiting_container **at = &hotplug->first; *at != NULL; at = &(*at)->next) {
+        struct waiting_container *one = *at;
         if (str_eq(one->key, key)) {
             *at = one->next;
             json_decref(one->paths);
@@ -196,13 +196,13 @@ static bool forget(struct hotplug *hotplug, const char *key)
 
 void hotplug__watch(struct host *host, const char *key, json_t *paths, bool hardware)
 {
-    struct waiting *one = NULL;
+    struct waiting_container *one = NULL;
     if (hardware || json_object_size(paths) > 0) {
         one = xcalloc(1, sizeof *one);
-        *one = (struct waiting){NULL, xstrdup(key), json_incref(paths), hardware};
+        *one = (struct waiting_container){NULL, xstrdup(key), json_incref(paths), hardware};
     }
     pthread_mutex_lock(&host->hotplug->lock);
-    bool changed = forget(host->hotplug, key) || one != NULL;
+    bool changed = remove_waiting(host->hotplug, key) || one != NULL;
     if (one != NULL) {
         one->next = host->hotplug->first;
         host->hotplug->first = one;
@@ -210,7 +210,7 @@ void hotplug__watch(struct host *host, const char *key, json_t *paths, bool hard
     host->hotplug->changed = host->hotplug->changed || changed;
     pthread_mutex_unlock(&host->hotplug->lock);
     if (changed) {
-        wake(host);
+        wake_thread(host);
     }
 }
 
@@ -229,7 +229,7 @@ bool hotplug__event(struct host *host, int fd)
     hotplug->hardware_told = hotplug->hardware_told || hardware;
     pthread_mutex_unlock(&host->hotplug->lock);
     if (files || hardware) {
-        wake(host);
+        wake_thread(host);
     }
     return files || hardware;
 }
@@ -245,7 +245,7 @@ void hotplug__stop(struct host *host)
 {
     struct hotplug *hotplug = host->hotplug;
     while (hotplug->first != NULL) {
-        forget(hotplug, hotplug->first->key);
+        remove_waiting(hotplug, hotplug->first->key);
     }
     close_watched(host, &hotplug->files);
     close_watched(host, &hotplug->hardware);

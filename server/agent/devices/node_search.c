@@ -7,7 +7,7 @@
 #include <string.h>
 #include <strings.h>
 
-struct search {
+struct sysfs_search {
     const char *root;
     const struct device *device;
     struct arena *arena;
@@ -16,7 +16,7 @@ struct search {
 };
 
 /* `numbers` has the format of a `dev` file in /sys, such as "189:1". */
-static void add(struct search *search, const char *path, bool block, const char *numbers)
+static void add_node(struct sysfs_search *search, const char *path, bool block, const char *numbers)
 {
     struct node node = {.path = path, .block = block};
     if (sscanf(numbers, "%u:%u", &node.major, &node.minor) == 2) {
@@ -26,7 +26,7 @@ static void add(struct search *search, const char *path, bool block, const char 
 }
 
 /* Whether the option is unset or equals a file in this directory of /sys. PCI IDs have the prefix 0x there. */
-static bool matches(const struct search *search, const char *key, const char *folder, const char *file)
+static bool option_matches(const struct sysfs_search *search, const char *key, const char *folder, const char *file)
 {
     const char *wanted = device_get(search->device, key);
     char *text = sysfs_text(search->root, "%s/%s", folder, file);
@@ -38,23 +38,24 @@ static bool matches(const struct search *search, const char *key, const char *fo
 
 /* ---- usb ---- */
 
-static void find_usb(struct search *search)
+static void find_usb(struct sysfs_search *search)
 {
     json_t *names = sysfs_names(search->root, "/sys/bus/usb/devices", ""), *name = NULL;
     size_t i = 0;
     json_array_foreach(names, i, name)
     {
         const char *folder = arena_printf(search->arena, "/sys/bus/usb/devices/%s", json_string_value(name));
-        if (!sysfs_exists(search->root, "%s/idVendor", folder) || !matches(search, "vendorid", folder, "idVendor") ||
-            !matches(search, "productid", folder, "idProduct")) {
+        if (!sysfs_exists(search->root, "%s/idVendor", folder) ||
+            !option_matches(search, "vendorid", folder, "idVendor") ||
+            !option_matches(search, "productid", folder, "idProduct")) {
             continue;
         }
         char *numbers = sysfs_text(search->root, "%s/dev", folder);
-        add(search,
-            arena_printf(search->arena, "/dev/bus/usb/%03d/%03d",
-                         (int)sysfs_number(search->root, 0, "%s/busnum", folder),
-                         (int)sysfs_number(search->root, 0, "%s/devnum", folder)),
-            false, numbers);
+        add_node(search,
+                 arena_printf(search->arena, "/dev/bus/usb/%03d/%03d",
+                              (int)sysfs_number(search->root, 0, "%s/busnum", folder),
+                              (int)sysfs_number(search->root, 0, "%s/devnum", folder)),
+                 false, numbers);
         free(numbers);
     }
     json_decref(names);
@@ -63,23 +64,25 @@ static void find_usb(struct search *search)
 /* ---- unix-hotplug: the nodes that kernel drivers create for hardware ---- */
 
 /* The nearest parent device that has a vendor decides. */
-static bool hardware_matches(const struct search *search, char *folder)
+static bool hardware_matches(const struct sysfs_search *search, char *folder)
 {
     const size_t root = strlen(search->root), top = strlen("/sys/devices");
     while (strlen(folder) > root + top) {
         const char *own = folder + root;
         if (sysfs_exists(search->root, "%s/idVendor", own)) {
-            return matches(search, "vendorid", own, "idVendor") && matches(search, "productid", own, "idProduct");
+            return option_matches(search, "vendorid", own, "idVendor") &&
+                   option_matches(search, "productid", own, "idProduct");
         }
         if (sysfs_exists(search->root, "%s/vendor", own) && sysfs_exists(search->root, "%s/device", own)) {
-            return matches(search, "vendorid", own, "vendor") && matches(search, "productid", own, "device");
+            return option_matches(search, "vendorid", own, "vendor") &&
+                   option_matches(search, "productid", own, "device");
         }
         *strrchr(folder, '/') = '\0';
     }
     return false;
 }
 
-static void find_hotplug(struct search *search, bool block)
+static void find_hotplug(struct sysfs_search *search, bool block)
 {
     const char *all = block ? "/sys/dev/block" : "/sys/dev/char";
     json_t *names = sysfs_names(search->root, all, ""), *name = NULL;
@@ -93,7 +96,7 @@ static void find_hotplug(struct search *search, bool block)
         bool bus = strstr(event, "DEVTYPE=usb_device") != NULL; /* these belong to devices of type usb */
         if (file != NULL && !bus && realpath(link, folder) != NULL && hardware_matches(search, folder)) {
             file += strlen("DEVNAME=");
-            add(search, arena_printf(search->arena, "/dev/%.*s", (int)strcspn(file, "\n"), file), block, numbers);
+            add_node(search, arena_printf(search->arena, "/dev/%.*s", (int)strcspn(file, "\n"), file), block, numbers);
         }
         free(event);
     }
@@ -102,7 +105,7 @@ static void find_hotplug(struct search *search, bool block)
 
 /* ---- gpu ---- */
 
-static void find_gpu(struct search *search)
+static void find_gpu(struct sysfs_search *search)
 {
     const char *id = device_get(search->device, "id"), *pci = device_get(search->device, "pci");
     char *card = id != NULL ? sysfs_link(search->root, "/sys/class/drm/card%s/device", id) : NULL;
@@ -116,8 +119,9 @@ static void find_gpu(struct search *search)
              *numbers = sysfs_text(search->root, "%s/dev", folder);
         const char *hardware = arena_printf(search->arena, "%s/device", folder);
         if ((card == NULL || (*card != '\0' && str_eq(device, card))) && (pci == NULL || str_eq(device, pci)) &&
-            matches(search, "vendorid", hardware, "vendor") && matches(search, "productid", hardware, "device")) {
-            add(search, arena_printf(search->arena, "/dev/dri/%s", own), false, numbers);
+            option_matches(search, "vendorid", hardware, "vendor") &&
+            option_matches(search, "productid", hardware, "device")) {
+            add_node(search, arena_printf(search->arena, "/dev/dri/%s", own), false, numbers);
         }
         free(numbers);
         free(device);
@@ -129,7 +133,7 @@ static void find_gpu(struct search *search)
 /* ---- infiniband ---- */
 
 /* `card` is the kernel's name for the InfiniBand device, such as mlx5_0. */
-static void find_infiniband(struct search *search, const char *class, const char *card, int64_t port)
+static void find_infiniband(struct sysfs_search *search, const char *class, const char *card, int64_t port)
 {
     json_t *names = sysfs_names(search->root, class, ""), *name = NULL;
     size_t i = 0;
@@ -138,7 +142,8 @@ static void find_infiniband(struct search *search, const char *class, const char
         const char *folder = arena_printf(search->arena, "%s/%s", class, json_string_value(name));
         char *own = sysfs_text(search->root, "%s/ibdev", folder), *numbers = sysfs_text(search->root, "%s/dev", folder);
         if (str_eq(own, card) && sysfs_number(search->root, port, "%s/port", folder) == port) {
-            add(search, arena_printf(search->arena, "/dev/infiniband/%s", json_string_value(name)), false, numbers);
+            add_node(search, arena_printf(search->arena, "/dev/infiniband/%s", json_string_value(name)), false,
+                     numbers);
         }
         free(own);
         free(numbers);
@@ -146,15 +151,15 @@ static void find_infiniband(struct search *search, const char *class, const char
     json_decref(names);
 }
 
-static int by_path(const void *a, const void *b)
+static int compare_paths(const void *a, const void *b)
 {
     return strcmp(((const struct node *)a)->path, ((const struct node *)b)->path);
 }
 
-static struct node *sorted(const struct search *search, size_t *count)
+static struct node *sorted_nodes(const struct sysfs_search *search, size_t *count)
 {
     if (search->count > 1) {
-        qsort(search->found, search->count, sizeof *search->found, by_path);
+        qsort(search->found, search->count, sizeof *search->found, compare_paths);
     }
     *count = search->count;
     return search->found;
@@ -162,7 +167,7 @@ static struct node *sorted(const struct search *search, size_t *count)
 
 struct node *node_search(const char *root, const struct device *device, struct arena *arena, size_t *count)
 {
-    struct search search = {root, device, arena, NULL, 0};
+    struct sysfs_search search = {root, device, arena, NULL, 0};
     const char *type = device_get(device, "type");
     if (str_eq(type, "usb")) {
         find_usb(&search);
@@ -172,12 +177,12 @@ struct node *node_search(const char *root, const struct device *device, struct a
         find_hotplug(&search, false);
         find_hotplug(&search, true);
     }
-    return sorted(&search, count);
+    return sorted_nodes(&search, count);
 }
 
 struct node *node_search_infiniband(const char *root, const char *interface, struct arena *arena, size_t *count)
 {
-    struct search search = {root, NULL, arena, NULL, 0};
+    struct sysfs_search search = {root, NULL, arena, NULL, 0};
     const char *folder = arena_printf(arena, "/sys/class/net/%s/device/infiniband", interface);
     int64_t port = 1 + sysfs_number(root, 0, "/sys/class/net/%s/dev_port", interface);
     json_t *cards = sysfs_names(root, folder, ""), *card = NULL;
@@ -188,5 +193,5 @@ struct node *node_search_infiniband(const char *root, const char *interface, str
         find_infiniband(&search, "/sys/class/infiniband_verbs", json_string_value(card), port);
     }
     json_decref(cards);
-    return sorted(&search, count);
+    return sorted_nodes(&search, count);
 }

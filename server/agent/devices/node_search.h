@@ -3,8 +3,8 @@
 #ifndef COVEY_SERVER_HOST_NODE_SEARCH_H
 #define COVEY_SERVER_HOST_NODE_SEARCH_H
 
-#include "server/model/device_rules.h"
 #include "proto/core/core.h"
+#include "server/model/device_rules.h"
 
 struct node {
     const char *path; /* both on the host and in the container */

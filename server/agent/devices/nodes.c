@@ -5,6 +5,7 @@
 #include "node_search.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/step.h"
+#include "server/model/device_options.h"
 #include "server/model/device_rules.h"
 #include "server/model/id_ranges.h"
 #include <errno.h>
@@ -14,7 +15,7 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
-enum { MODE_USUAL = 0660, FILE_NAME_MAX = 255, NUMBERS_BYTES_MAX = 128 };
+enum { FILE_NAME_MAX = 255, NUMBERS_BYTES_MAX = 128 };
 
 /* ---- describing a device ---- */
 
@@ -44,7 +45,7 @@ static void add_escaped(struct buf *out, const char *text)
     }
 }
 
-static char *host_file(const struct device_view *view, const char *device, const char *path)
+static char *node_file_path(const struct device_view *view, const char *device, const char *path)
 {
     struct buf name = {0};
     buf_puts(&name, "unix.");
@@ -72,7 +73,7 @@ static bool place_taken(const struct device_view *view, const char *path)
     return false;
 }
 
-static int64_t number(const struct device *device, const char *key, int64_t otherwise)
+static int64_t integer_option(const struct device *device, const char *key, int64_t otherwise)
 {
     const char *text = device_get(device, key);
     int64_t value = otherwise;
@@ -80,17 +81,25 @@ static int64_t number(const struct device *device, const char *key, int64_t othe
 }
 
 /* Formats a cgroup rule such as `c 1:3 rwm`. */
-static const char *rule_of(struct arena *arena, const struct node *node)
+static const char *cgroup_rule(struct arena *arena, const struct node *node)
 {
     return arena_printf(arena, "%c %u:%u rwm", node->block ? 'b' : 'c', node->major, node->minor);
 }
 
+/* TPM and InfiniBand devices have no `mode` option, and get the default of unix-char devices. */
+static int node_mode(const struct device *device)
+{
+    const char *type = device_get(device, "type");
+    const bool has_option = !str_eq(type, "tpm") && !str_eq(type, "infiniband");
+    return (int)strtol(has_option ? devices__option(device, "mode") : key_value(&unix_options, "mode", NULL), NULL, 8);
+}
+
 static int add_node(struct device_view *view, const struct device *device, const struct node *node, struct error *err)
 {
-    const char *path = node->path + strspn(node->path, "/"), *mode = device_get(device, "mode");
-    char *file = host_file(view, device->name, path);
-    int64_t uid = id_ranges_outside(view->ids, false, number(device, "uid", 0)),
-            gid = id_ranges_outside(view->ids, true, number(device, "gid", 0));
+    const char *path = node->path + strspn(node->path, "/");
+    char *file = node_file_path(view, device->name, path);
+    int64_t uid = id_ranges_outside(view->ids, false, integer_option(device, "uid", 0)),
+            gid = id_ranges_outside(view->ids, true, integer_option(device, "gid", 0));
     if (file == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The path of device \"%s\" is too long", device->name);
     }
@@ -98,12 +107,11 @@ static int add_node(struct device_view *view, const struct device *device, const
         return error_set(err, STATUS_INVALID_ARGUMENT, "The instance has no such user or group for device \"%s\"",
                          device->name);
     }
-    json_t *part =
-        json_pack("{s:s, s:s, s:s, s:s, s:b, s:b, s:i, s:i, s:I, s:I, s:i}", "device", device->name, "kind", "node",
-                  "source", file, "path", path, "hidden", place_taken(view, path), "block", node->block, "major",
-                  (int)node->major, "minor", (int)node->minor, "uid", (json_int_t)uid, "gid", (json_int_t)gid, "mode",
-                  mode != NULL ? (int)strtol(mode, NULL, 8) : (int)MODE_USUAL);
-    const char *rule = rule_of(view->arena, node);
+    json_t *part = json_pack("{s:s, s:s, s:s, s:s, s:b, s:b, s:i, s:i, s:I, s:I, s:i}", "device", device->name, "kind",
+                             "node", "source", file, "path", path, "hidden", place_taken(view, path), "block",
+                             node->block, "major", (int)node->major, "minor", (int)node->minor, "uid", (json_int_t)uid,
+                             "gid", (json_int_t)gid, "mode", node_mode(device));
+    const char *rule = cgroup_rule(view->arena, node);
     bool confined = view->ids->count == 0 && view->host->kernel.devices && !view->host->kernel.user_namespace;
     if (part != NULL && node->numbers != NULL) {
         json_object_set_new(part, "numbers", json_string(node->numbers));
@@ -129,7 +137,7 @@ int nodes__add_infiniband(struct device_view *view, const struct device *device,
     return count > 0 || *interface == '\0'
                ? STATUS_OK
                : error_set(err, STATUS_FAILED_PRECONDITION,
-                           "Failed to start device \"%s\": \"%s\" is no interface of an InfiniBand card", device->name,
+                           "Failed to start device \"%s\": \"%s\" is not an InfiniBand interface", device->name,
                            interface);
 }
 
@@ -150,10 +158,11 @@ int nodes__describe(struct device_view *view, const struct device *device, struc
     covey_assert(source != NULL); /* guaranteed by device_check() */
     bool there = stat(source, &st) == 0, numbered = device_get(device, "major") != NULL;
     if (there && (node.block ? !S_ISBLK(st.st_mode) : !S_ISCHR(st.st_mode))) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start device \"%s\": \"%.200s\" is no %s device",
-                         device->name, source, node.block ? "block" : "character");
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Failed to start device \"%s\": \"%.200s\" is not a %s device", device->name, source,
+                         node.block ? "block" : "character");
     }
-    if (!there && !devices__flag(device, "required", true)) {
+    if (!there && !devices__required(device)) {
         return STATUS_OK;
     }
     if (!there && !numbered) {
@@ -163,8 +172,8 @@ int nodes__describe(struct device_view *view, const struct device *device, struc
             "settings are not specified",
             device->name);
     }
-    node.major = numbered ? (unsigned)number(device, "major", 0) : major(st.st_rdev);
-    node.minor = numbered ? (unsigned)number(device, "minor", 0) : minor(st.st_rdev);
+    node.major = numbered ? (unsigned)integer_option(device, "major", 0) : major(st.st_rdev);
+    node.minor = numbered ? (unsigned)integer_option(device, "minor", 0) : minor(st.st_rdev);
     return add_node(view, device, &node, err);
 }
 
@@ -173,7 +182,7 @@ int hardware__describe(struct device_view *view, const struct device *device, st
     size_t count = 0;
     struct node *nodes = node_search("", device, view->arena, &count);
     bool gpu = str_eq(device_get(device, "type"), "gpu");
-    if (count == 0 && devices__flag(device, "required", gpu)) {
+    if (count == 0 && (gpu || devices__required(device))) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start device \"%s\": This host has no such %s",
                          device->name, gpu ? "GPU" : "device");
     }
@@ -202,7 +211,7 @@ static int find_numbers(const json_t *part, struct node *out, struct error *err)
     }
     if (file_read(file, NUMBERS_BYTES_MAX, &text, err) != STATUS_OK ||
         sscanf(text.data != NULL ? text.data : "", "%u:%u %u:%u", &plain[0], &plain[1], &shared[0], &shared[1]) != 4) {
-        error_set(err, STATUS_FAILED_PRECONDITION, "The device's process does not run");
+        error_set(err, STATUS_FAILED_PRECONDITION, "The device's process is not running");
     }
     const unsigned *numbers = out->minor != 0 ? shared : plain;
     out->major = numbers[0];
@@ -221,12 +230,12 @@ int nodes__late_rule(const json_t *part, struct arena *arena, const char **rule,
     if (find_numbers(part, &node, err) != STATUS_OK) {
         return (int)err->code;
     }
-    *rule = rule_of(arena, &node);
+    *rule = cgroup_rule(arena, &node);
     return STATUS_OK;
 }
 
 /* Mounts or unmounts the node in a running container, and updates its cgroup rule. */
-static int ask_helper(const struct part_owner *owner, const json_t *part, bool comes, struct error *err)
+static int mount_node(const struct part_owner *owner, const json_t *part, bool comes, struct error *err)
 {
     struct node node;
     struct arena arena;
@@ -235,14 +244,14 @@ static int ask_helper(const struct part_owner *owner, const json_t *part, bool c
     }
     json_t *with_rule = json_copy((json_t *)part);
     arena_init(&arena);
-    json_object_set_new(with_rule, "allow", json_string(rule_of(&arena, &node)));
+    json_object_set_new(with_rule, "allow", json_string(cgroup_rule(&arena, &node)));
     int status = mounts__ask_helper(owner, with_rule, comes, err);
     json_decref(with_rule);
     arena_clear(&arena);
     return status;
 }
 
-static int make(const struct part_owner *owner, const json_t *part, struct error *err)
+static int create_node(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     const char *file = part_text(part, "source");
     struct node node;
@@ -261,25 +270,25 @@ static int make(const struct part_owner *owner, const json_t *part, struct error
         lchown(file, (uid_t)json_integer_value(json_object_get(part, "uid")),
                (gid_t)json_integer_value(json_object_get(part, "gid"))) < 0 ||
         chmod(file, mode) < 0) {
-        return error_errno(err, errno, "Failed to make %s", file);
+        return error_errno(err, errno, "Failed to create %s", file);
     }
     return STATUS_OK;
 }
 
-static int detach(const struct part_owner *owner, const json_t *part, struct error *err)
+static int detach_node(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     const char *file = part_text(part, "source");
-    if (!json_is_true(json_object_get(part, "hidden")) && ask_helper(owner, part, false, err) != STATUS_OK) {
+    if (!json_is_true(json_object_get(part, "hidden")) && mount_node(owner, part, false, err) != STATUS_OK) {
         return (int)err->code;
     }
     return unlink(file) < 0 && errno != ENOENT ? error_errno(err, errno, "Failed to remove %s", file) : STATUS_OK;
 }
 
-static int attach(const struct part_owner *owner, const json_t *part, struct error *err)
+static int attach_node(const struct part_owner *owner, const json_t *part, struct error *err)
 {
-    int status = make(owner, part, err);
+    int status = create_node(owner, part, err);
     if (status == STATUS_OK && !json_is_true(json_object_get(part, "hidden"))) {
-        status = ask_helper(owner, part, true, err);
+        status = mount_node(owner, part, true, err);
     }
     if (status != STATUS_OK) {
         unlink(part_text(part, "source"));
@@ -287,7 +296,7 @@ static int attach(const struct part_owner *owner, const json_t *part, struct err
     return status;
 }
 
-static void ended(const struct part_owner *owner, const json_t *part)
+static void remove_node(const struct part_owner *owner, const json_t *part)
 {
     char *folder = xasprintf("%s/" NODES_FOLDER "/%s", owner->host->state_dir, owner->key);
     const char *file = part_text(part, "source");
@@ -297,5 +306,9 @@ static void ended(const struct part_owner *owner, const json_t *part)
     free(folder);
 }
 
-const struct part_kind node_part = {
-    .name = "node", .by_start = true, .attach = attach, .detach = detach, .ended = ended, .prepare = make};
+const struct part_kind node_part = {.name = "node",
+                                    .by_start = true,
+                                    .attach = attach_node,
+                                    .detach = detach_node,
+                                    .ended = remove_node,
+                                    .prepare = create_node};

@@ -124,10 +124,10 @@ const struct part_kind nat_part = {.name = "nat", .attach = attach_nat, .detach 
 
 /* ---- a forwarding process ---- */
 
-static json_int_t number(const struct device *device, const char *key, json_int_t otherwise, int base)
+static json_int_t integer_option(const struct device *device, const char *key)
 {
     const char *text = device_get(device, key);
-    return text != NULL ? (json_int_t)strtoll(text, NULL, base) : otherwise;
+    return text != NULL ? (json_int_t)strtoll(text, NULL, 10) : 0;
 }
 
 static int describe_process(struct device_view *view, const struct device *device, const char *connect,
@@ -136,9 +136,9 @@ static int describe_process(struct device_view *view, const struct device *devic
     json_t *part = json_pack("{s:s, s:s, s:s, s:s, s:b, s:b, s:I, s:I, s:I, s:I, s:I}", "device", device->name, "kind",
                              proxy_part.name, "listen", device_get(device, "listen"), "connect", connect, "inside",
                              proxy_listens_inside(device), "header", devices__flag(device, "proxy_protocol", false),
-                             "uid", number(device, "uid", 0, 10), "gid", number(device, "gid", 0, 10), "mode",
-                             number(device, "mode", 0644, 8), "as_uid", number(device, "security.uid", 0, 10), "as_gid",
-                             number(device, "security.gid", 0, 10));
+                             "uid", integer_option(device, "uid"), "gid", integer_option(device, "gid"), "mode",
+                             (json_int_t)strtol(devices__option(device, "mode"), NULL, 8), "as_uid",
+                             integer_option(device, "security.uid"), "as_gid", integer_option(device, "security.gid"));
     return json_array_append_new(view->parts, part) == 0
                ? STATUS_OK
                : error_set(err, STATUS_INVALID_ARGUMENT, "An address of device \"%s\" is not UTF-8", device->name);
@@ -170,7 +170,7 @@ static void remove_socket(const json_t *part)
     }
 }
 
-static void ended(const struct part_owner *owner, const json_t *part)
+static void stop_proxy(const struct part_owner *owner, const json_t *part)
 {
     char *path = lock_path(owner, part);
     if (access(path, F_OK) == 0) { /* otherwise it never listened, and the socket is not its own */
@@ -180,14 +180,14 @@ static void ended(const struct part_owner *owner, const json_t *part)
     free(path);
 }
 
-static int detach(const struct part_owner *owner, const json_t *part, struct error *err)
+static int detach_proxy(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     (void)err;
-    ended(owner, part);
+    stop_proxy(owner, part);
     return STATUS_OK;
 }
 
-static int attach(const struct part_owner *owner, const json_t *part, struct error *err)
+static int start_proxy(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     char *path = lock_path(owner, part), *log = xasprintf("%s.log", path);
     int process = device_process_find(path), status = STATUS_OK;
@@ -208,4 +208,5 @@ static int attach(const struct part_owner *owner, const json_t *part, struct err
     return status;
 }
 
-const struct part_kind proxy_part = {.name = "proxy", .attach = attach, .detach = detach, .ended = ended};
+const struct part_kind proxy_part = {
+    .name = "proxy", .attach = start_proxy, .detach = detach_proxy, .ended = stop_proxy};

@@ -21,7 +21,7 @@ const char *host_sysfs = "";
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* held from checking for a record until writing it */
 
-static char *file_of(const struct host *host, const char *name)
+static char *record_path(const struct host *host, const char *name)
 {
     return xasprintf("%s/" FUNCTIONS_FOLDER "/%s", host->state_dir, name);
 }
@@ -31,7 +31,7 @@ static bool is_taken(void *ud, const char *name)
     const struct device_view *view = ud;
     const json_t *part = NULL;
     size_t i = 0;
-    char *file = file_of(view->host, name);
+    char *file = record_path(view->host, name);
     bool taken = access(file, F_OK) == 0;
     free(file);
     json_array_foreach(view->parts, i, part)
@@ -84,7 +84,7 @@ static json_t *read_settings(const json_t *part)
     return found;
 }
 
-static int set(const json_t *part, const char *option, const char *value, struct error *err)
+static int set_function_option(const json_t *part, const char *option, const char *value, struct error *err)
 {
     char id[16];
     snprintf(id, sizeof id, "%d", (int)json_integer_value(json_object_get(part, "id")));
@@ -96,34 +96,35 @@ static int set_address(const json_t *part, const char *hwaddr, struct error *err
     return TOOL(err, "ip", "link", "set", "dev", part_text(part, "function"), "address", hwaddr);
 }
 
-static int set_up(const json_t *part, const json_t *before, struct error *err)
+static int configure_function(const json_t *part, const json_t *before, struct error *err)
 {
     const char *hwaddr = part_text(part, "hwaddr"), *vlan = part_text(part, "vlan");
     const bool filter = json_is_true(json_object_get(part, "filter"));
     if ((*hwaddr != '\0' &&
-         (set(part, "mac", hwaddr, err) != STATUS_OK || set_address(part, hwaddr, err) != STATUS_OK)) ||
-        (*vlan != '\0' && set(part, "vlan", vlan, err) != STATUS_OK)) {
+         (set_function_option(part, "mac", hwaddr, err) != STATUS_OK || set_address(part, hwaddr, err) != STATUS_OK)) ||
+        (*vlan != '\0' && set_function_option(part, "vlan", vlan, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    return filter || json_object_get(before, "spoofchk") != NULL ? set(part, "spoofchk", filter ? "on" : "off", err)
-                                                                 : STATUS_OK;
+    return filter || json_object_get(before, "spoofchk") != NULL
+               ? set_function_option(part, "spoofchk", filter ? "on" : "off", err)
+               : STATUS_OK;
 }
 
-static void set_back(const json_t *part, const json_t *record)
+static void restore_function(const json_t *part, const json_t *record)
 {
     const json_t *before = json_object_get(record, "settings"), *spoof = json_object_get(before, "spoofchk"),
                  *vlan = json_object_get(json_array_get(json_object_get(before, "vlan_list"), 0), "vlan");
     if (*part_text(part, "hwaddr") != '\0') {
-        set(part, "mac", part_text(before, "address"), ERROR_IGNORED);
+        set_function_option(part, "mac", part_text(before, "address"), ERROR_IGNORED);
         set_address(part, part_text(record, "address"), ERROR_IGNORED);
     }
     if (*part_text(part, "vlan") != '\0') {
         char text[16];
         snprintf(text, sizeof text, "%d", (int)json_integer_value(vlan));
-        set(part, "vlan", text, ERROR_IGNORED);
+        set_function_option(part, "vlan", text, ERROR_IGNORED);
     }
     if (spoof != NULL) {
-        set(part, "spoofchk", json_is_true(spoof) ? "on" : "off", ERROR_IGNORED);
+        set_function_option(part, "spoofchk", json_is_true(spoof) ? "on" : "off", ERROR_IGNORED);
     }
 }
 
@@ -145,12 +146,12 @@ static bool is_owner(const struct part_owner *owner, const json_t *part, const j
            str_eq(part_text(record, "device"), part_text(part, "device"));
 }
 
-static void ended(const struct part_owner *owner, const json_t *part)
+static void release_function(const struct part_owner *owner, const json_t *part)
 {
-    char *file = file_of(owner->host, part_text(part, "function"));
+    char *file = record_path(owner->host, part_text(part, "function"));
     json_t *record = read_record(file);
     if (is_owner(owner, part, record)) {
-        set_back(part, record);
+        restore_function(part, record);
         unlink(file);
     }
     json_decref(record);
@@ -158,7 +159,7 @@ static void ended(const struct part_owner *owner, const json_t *part)
 }
 
 /* The caller holds the lock. */
-static int take(const struct part_owner *owner, const json_t *part, const char *file, struct error *err)
+static int claim_function(const struct part_owner *owner, const json_t *part, const char *file, struct error *err)
 {
     json_t *settings = read_settings(part);
     char *address = sysfs_text("", "/sys/class/net/%s/address", part_text(part, "function"));
@@ -167,10 +168,10 @@ static int take(const struct part_owner *owner, const json_t *part, const char *
     char *text = json_dumps(record, JSON_COMPACT);
     int status = text != NULL ? file_write_atomic(file, text, strlen(text), 0600, err)
                               : error_set(err, STATUS_INTERNAL, "Failed to record a virtual function");
-    if (status == STATUS_OK && set_up(part, settings, err) != STATUS_OK) {
+    if (status == STATUS_OK && configure_function(part, settings, err) != STATUS_OK) {
         status = error_prefix(err, "Virtual function %d of \"%s\"",
                               (int)json_integer_value(json_object_get(part, "id")), part_text(part, "parent"));
-        ended(owner, part);
+        release_function(owner, part);
     }
     free(text);
     free(address);
@@ -179,19 +180,19 @@ static int take(const struct part_owner *owner, const json_t *part, const char *
     return status;
 }
 
-static int attach(const struct part_owner *owner, const json_t *part, struct error *err)
+static int attach_function(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     char *folder = xasprintf("%s/" FUNCTIONS_FOLDER, owner->host->state_dir),
-         *file = file_of(owner->host, part_text(part, "function"));
+         *file = record_path(owner->host, part_text(part, "function"));
     int status = dir_make(folder, 0700, err);
     pthread_mutex_lock(&lock);
     json_t *record = read_record(file);
     if (status == STATUS_OK && record == NULL) {
-        status = take(owner, part, file, err);
+        status = claim_function(owner, part, file, err);
     } else if (status == STATUS_OK && !is_owner(owner, part, record)) {
-        status =
-            error_set(err, STATUS_FAILED_PRECONDITION, "Virtual function \"%s\" was given to instance \"%s\" just now",
-                      part_text(part, "function"), part_text(record, "instance"));
+        status = error_set(err, STATUS_FAILED_PRECONDITION,
+                           "Virtual function \"%s\" has just been assigned to instance \"%s\"",
+                           part_text(part, "function"), part_text(record, "instance"));
     }
     pthread_mutex_unlock(&lock);
     json_decref(record);
@@ -200,12 +201,16 @@ static int attach(const struct part_owner *owner, const json_t *part, struct err
     return status;
 }
 
-static int detach(const struct part_owner *owner, const json_t *part, struct error *err)
+static int detach_function(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     (void)err;
-    ended(owner, part);
+    release_function(owner, part);
     return STATUS_OK;
 }
 
-const struct part_kind function_part = {
-    .name = "function", .by_start = true, .attach = attach, .detach = detach, .ended = ended, .prepare = attach};
+const struct part_kind function_part = {.name = "function",
+                                        .by_start = true,
+                                        .attach = attach_function,
+                                        .detach = detach_function,
+                                        .ended = release_function,
+                                        .prepare = attach_function};

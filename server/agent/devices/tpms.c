@@ -60,7 +60,7 @@ int tpms__describe(struct device_view *view, const struct device *device, struct
 }
 
 /* Removes a TPM's state. swtpm creates no subdirectories. */
-static void forget(int volume, const char *name)
+static void remove_state(int volume, const char *name)
 {
     int fd = openat(volume, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     DIR *folder = fd >= 0 ? fdopendir(fd) : NULL;
@@ -94,7 +94,7 @@ void tpms__tidy(const struct device_view *view)
     DIR *volume = volumes__root(view->host, view->spec, &path, ERROR_IGNORED) == STATUS_OK ? opendir(path) : NULL;
     for (const struct dirent *entry; volume != NULL && (entry = readdir(volume)) != NULL;) {
         if (str_prefix(entry->d_name, STATE_MARK) && !is_wanted(view, entry->d_name)) {
-            forget(dirfd(volume), entry->d_name);
+            remove_state(dirfd(volume), entry->d_name);
         }
     }
     if (volume != NULL) {
@@ -103,7 +103,7 @@ void tpms__tidy(const struct device_view *view)
     free(path);
 }
 
-static int attach(const struct part_owner *owner, const json_t *part, struct error *err)
+static int start_tpm(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     char *lock = lock_path(owner->host, owner->key, part_text(part, "device")), *log = xasprintf("%s.log", lock);
     int process = device_process_find(lock), status = STATUS_OK;
@@ -124,7 +124,7 @@ static int attach(const struct part_owner *owner, const json_t *part, struct err
     return (int)err->code;
 }
 
-static void ended(const struct part_owner *owner, const json_t *part)
+static void stop_tpm(const struct part_owner *owner, const json_t *part)
 {
     char *lock = lock_path(owner->host, owner->key, part_text(part, "device")), *log = xasprintf("%s.log", lock);
     device_process_end(lock);
@@ -133,12 +133,16 @@ static void ended(const struct part_owner *owner, const json_t *part)
     free(lock);
 }
 
-static int detach(const struct part_owner *owner, const json_t *part, struct error *err)
+static int detach_tpm(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     (void)err;
-    ended(owner, part);
+    stop_tpm(owner, part);
     return STATUS_OK;
 }
 
-const struct part_kind tpm_part = {
-    .name = "tpm", .by_start = true, .attach = attach, .detach = detach, .ended = ended, .prepare = attach};
+const struct part_kind tpm_part = {.name = "tpm",
+                                   .by_start = true,
+                                   .attach = start_tpm,
+                                   .detach = detach_tpm,
+                                   .ended = stop_tpm,
+                                   .prepare = start_tpm};

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { APPEAR_MS_MAX = 5000, LOOK_MS = 20 };
+enum { APPEAR_MS_MAX = 5000, POLL_MS = 20 };
 
 static bool has_addresses(const char *name)
 {
@@ -49,7 +49,8 @@ static bool is_free(const struct function_search *search, const char *name)
 }
 
 /* A function has no interface on the host while it is in a container or is bound to a driver for virtual machines. */
-static bool look(const struct function_search *search, int64_t count, struct arena *arena, struct virtual_function *out)
+static bool find_free_function(const struct function_search *search, int64_t count, struct arena *arena,
+                               struct virtual_function *out)
 {
     for (unsigned id = 0; id < count; id++) {
         const char *folder = arena_printf(arena, "/sys/class/net/%s/device/virtfn%u/net", search->parent, id);
@@ -79,7 +80,7 @@ int virtual_function_find(const struct function_search *search, struct arena *ar
     if (count < 0) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Parent device \"%s\" doesn't support SR-IOV", parent);
     }
-    if (look(search, count, arena, out) || (count == 0 && total > 0 && !search->makes)) {
+    if (find_free_function(search, count, arena, out) || (count == 0 && total > 0 && !search->makes)) {
         return STATUS_OK;
     }
     if (count == 0 && total > 0) { /* the kernel only allows changing their number from 0 */
@@ -88,8 +89,8 @@ int virtual_function_find(const struct function_search *search, struct arena *ar
         bool written = numbers != NULL && fprintf(numbers, "%d", (int)total) > 0;
         written = numbers != NULL && fclose(numbers) == 0 && written;
         for (int64_t until = time_mono_ms() + APPEAR_MS_MAX; written && time_mono_ms() < until;
-             poll(NULL, 0, LOOK_MS)) {
-            if (look(search, total, arena, out)) {
+             poll(NULL, 0, POLL_MS)) {
+            if (find_free_function(search, total, arena, out)) {
                 return STATUS_OK;
             }
         }

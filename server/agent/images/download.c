@@ -68,7 +68,7 @@ static int64_t number_in(const json_t *object, const char *key)
     return json_integer_value(json_object_get(object, key));
 }
 
-static Remote *remote_of(const json_t *image, struct arena *arena)
+static Remote *parse_remote_image(const json_t *image, struct arena *arena)
 {
     Remote *out = arena_alloc(arena, sizeof(*out));
     Facts *facts = arena_alloc(arena, sizeof(*facts));
@@ -105,7 +105,7 @@ static Remote *remote_of(const json_t *image, struct arena *arena)
 }
 
 /* Lists the architectures that this host can run, with the preferred one first. */
-static json_t *architectures(const char *wanted)
+static json_t *list_architectures(const char *wanted)
 {
     struct utsname host;
     json_t *list = json_array();
@@ -127,16 +127,16 @@ int images__resolve(struct host *host, const Covey__Internal__V1__ResolveImageRe
         return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no server");
     json_t *answer = NULL, *in = request_for(request->server);
     json_t *more = json_pack("{s:s, s:s, s:s, s:o}", "alias", request->alias, "project", request->project, "secret",
-                             request->secret, "architectures", architectures(request->architecture));
+                             request->secret, "architectures", list_architectures(request->architecture));
     json_object_update(in, more);
     json_decref(more);
     int status = run_downloader(host, "resolve", in, RESOLVE_MS_MAX, &answer, err);
     if (status)
         return status;
-    Remote *found = remote_of(json_object_get(answer, "image"), arena);
+    Remote *found = parse_remote_image(json_object_get(answer, "image"), arena);
     json_decref(answer);
     if (!images__fingerprint_ok(found->facts->fingerprint))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The image server tells no fingerprint");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The image server returned no valid fingerprint");
     *out = found;
     return STATUS_OK;
 }
@@ -152,7 +152,7 @@ struct download {
 };
 
 /* Reads exactly `size` bytes. *end reports that the stream ended before the first one. */
-static int read_all(struct download *in, void *data, size_t size, bool *end, struct error *err)
+static int read_exactly(struct download *in, void *data, size_t size, bool *end, struct error *err)
 {
     *end = false;
     for (size_t done = 0; done < size;) {
@@ -167,42 +167,43 @@ static int read_all(struct download *in, void *data, size_t size, bool *end, str
     return STATUS_OK;
 }
 
-static int take_frame(struct download *in, const uint32_t head[2], char *data, struct error *err)
+static int store_frame(struct download *in, const uint32_t head[2], char *data, struct error *err)
 {
     if (!in->upload)
         return head[1] == 0 && (head[0] == 1 || head[0] == 2)
                    ? host_image_begin(in->host, head[0] == 2, &in->upload, err)
-                   : error_set(err, STATUS_INTERNAL, "The download begins without its files");
+                   : error_set(err, STATUS_INTERNAL, "The download does not begin with its list of files");
     if (head[0] > 1 || head[1] > FRAME_BYTES_MAX)
-        return error_set(err, STATUS_INTERNAL, "The download makes no sense");
+        return error_set(err, STATUS_INTERNAL, "The download contains an invalid frame");
     int status = STATUS_OK;
     for (size_t left = head[1]; left > 0 && !status;) {
         size_t part = left < IMAGE_CHUNK_BYTES ? left : IMAGE_CHUNK_BYTES;
         bool end = false;
-        status = read_all(in, data, part, &end, err);
+        status = read_exactly(in, data, part, &end, err);
         if (!status && end)
             status = error_set(err, STATUS_DATA_LOSS, "The download ended early");
-        status = status ? status : host_image_write(in->upload, (enum host_image_file)head[0], data, part, err);
+        if (!status)
+            status = host_image_write(in->upload, (enum host_image_file)head[0], data, part, err);
         left -= part;
     }
     return status;
 }
 
-static int take_files(struct download *in, struct error *err)
+static int store_files(struct download *in, struct error *err)
 {
     char *data = xmalloc(IMAGE_CHUNK_BYTES);
     int status = STATUS_OK;
     for (bool end = false; !status && !end;) {
         uint32_t head[2];
-        status = read_all(in, head, sizeof(head), &end, err);
+        status = read_exactly(in, head, sizeof(head), &end, err);
         if (!status && !end)
-            status = take_frame(in, head, data, err);
+            status = store_frame(in, head, data, err);
     }
     free(data);
     return status;
 }
 
-static json_t *files_of(const Remote *image)
+static json_t *list_files(const Remote *image)
 {
     json_t *files = json_array();
     for (size_t i = 0; i < image->n_files; i++)
@@ -211,17 +212,18 @@ static json_t *files_of(const Remote *image)
     return files;
 }
 
-static int receive(struct download *in, const Covey__Internal__V1__DownloadImageRequest *request, struct error *err)
+static int download_files(struct download *in, const Covey__Internal__V1__DownloadImageRequest *request,
+                          struct error *err)
 {
     struct worker worker;
     struct error why = ERROR_INIT;
     json_t *answer = NULL, *command = request_for(request->server);
-    json_object_set_new(command, "files", files_of(request->image));
+    json_object_set_new(command, "files", list_files(request->image));
     int status = worker__start_program(&worker, run_downloader, in->host, "fetch", command, true, err);
     if (status)
         return status;
     in->pipe = worker.ours;
-    status = take_files(in, err);
+    status = store_files(in, err);
     int ended = worker__end(&worker, &answer, &why);
     json_decref(answer);
     if (ended && !status) { /* an error on this side is the cause of the helper's broken pipe */
@@ -243,7 +245,7 @@ int images__download(struct host *host, const Covey__Internal__V1__DownloadImage
     int status = STATUS_OK;
     if (images__claim(host, fingerprint)) {
         status = host_image_read_info(host, fingerprint, &info, err);
-    } else if ((status = receive(&in, request, err)) == STATUS_OK) {
+    } else if ((status = download_files(&in, request, err)) == STATUS_OK) {
         status = host_image_finish(in.upload, fingerprint, &info, err);
     } else {
         host_image_abort(in.upload);

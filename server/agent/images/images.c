@@ -85,14 +85,14 @@ int host_image_begin(struct host *host, bool split, struct host_image_upload **o
     char hex[17];
     random_hex(hex, 8);
     if (!upload->digest || EVP_DigestInit_ex(upload->digest, EVP_sha256(), NULL) != 1)
-        rc = error_set(err, STATUS_INTERNAL, "Failed to start the fingerprint");
+        rc = error_set(err, STATUS_INTERNAL, "Failed to initialize the fingerprint");
     own_folders__pin(host);
     for (int i = 0; i < (split ? 2 : 1) && !rc; i++) {
         upload->path[i] = xasprintf("%s/images/" TEMPORARY "%s%s", host->state_dir, hex, i ? ".rootfs" : "");
         /* Readable for all inside a folder that is not: the container's mapped root reads a squashfs by descriptor. */
         upload->fd[i] = open(upload->path[i], O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
         if (upload->fd[i] < 0)
-            rc = error_errno(err, errno, "Failed to make an image file");
+            rc = error_errno(err, errno, "Failed to create an image file");
         else if (fchmod(upload->fd[i], 0644) < 0)
             rc = error_errno(err, errno, "Failed to set the mode of an image file");
     }
@@ -110,7 +110,7 @@ int host_image_write(struct host_image_upload *upload, enum host_image_file file
     if (i && !upload->split)
         return error_set(err, STATUS_INVALID_ARGUMENT, "A unified image has no rootfs file");
     if (!i && upload->size[1])
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The metadata file of an image comes before its rootfs file");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The metadata file of an image must be sent before its rootfs file");
     if ((int64_t)len > IMAGE_BYTES_MAX - upload->size[i])
         return error_set(err, STATUS_INVALID_ARGUMENT, "Image file is larger than %lld bytes", (long long)IMAGE_BYTES_MAX);
     if (host__check_space(upload->fd[0], &upload->unchecked, len, "the image", err))
@@ -418,7 +418,7 @@ static int receive(struct host *host, struct rpc_call *stream, const struct rpc_
         if (!rc && !upload)
             rc = host_image_begin(host, chunk->n_files == 2, &upload, err);
         if (!rc && chunk->data.len && chunk->file > 1)
-            rc = error_set(err, STATUS_INVALID_ARGUMENT, "Image stream has a file that it did not name");
+            rc = error_set(err, STATUS_INVALID_ARGUMENT, "Image stream contains a file that it did not announce");
         if (!rc && chunk->data.len) {
             got[chunk->file] += (int64_t)chunk->data.len;
             rc = host_image_write(upload, (enum host_image_file)chunk->file, chunk->data.data, chunk->data.len, err);

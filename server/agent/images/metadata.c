@@ -1,7 +1,7 @@
 /* Converts an image's metadata.yaml, as the helper parsed it, into struct host_image_info. Pure functions. */
 #include "images.h"
 
-static void take_properties(const json_t *properties, struct host_image_info *out)
+static void copy_properties(const json_t *properties, struct host_image_info *out)
 {
     const char *key;
     json_t *value;
@@ -29,6 +29,6 @@ int metadata__info(const json_t *metadata, struct host_image_info *out, struct e
         return error_set(err, STATUS_INVALID_ARGUMENT, "Missing creation date");
     }
     out->architecture = xstrdup(architecture_name(id));
-    take_properties(json_object_get(metadata, "properties"), out);
+    copy_properties(json_object_get(metadata, "properties"), out);
     return STATUS_OK;
 }

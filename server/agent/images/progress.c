@@ -9,12 +9,12 @@ typedef Covey__Internal__V1__ImageProgress Progress;
 typedef Covey__Internal__V1__ImageFacts Facts;
 typedef Covey__Internal__V1__ImageFacts__PropertiesEntry Property;
 
-static int tell_progress(struct rpc_call *call, int64_t bytes, int64_t *due_ms, struct error *err)
+static int send_progress(struct rpc_call *call, int64_t bytes, int64_t *due_ms, struct error *err)
 {
     Progress progress = COVEY__INTERNAL__V1__IMAGE_PROGRESS__INIT;
     int64_t now = time_mono_ms();
     if (rpc_call_cancelled(call))
-        return error_set(err, STATUS_CANCELLED, "The image was given up");
+        return error_set(err, STATUS_CANCELLED, "The image transfer was cancelled");
     if (now < *due_ms)
         return STATUS_OK;
     *due_ms = now + IMAGE_PROGRESS_MS;
@@ -28,7 +28,7 @@ ssize_t images__read(struct rpc_call *call, int pipe, void *data, size_t size, s
     for (;;) {
         struct pollfd ready = {pipe, POLLIN, 0};
         int count = poll(&ready, 1, IMAGE_PROGRESS_MS);
-        if (tell_progress(call, progress->bytes, &progress->due_ms, err))
+        if (send_progress(call, progress->bytes, &progress->due_ms, err))
             return -1;
         ssize_t n = count > 0 ? read(pipe, data, size) : -1;
         if (n >= 0) {

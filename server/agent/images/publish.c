@@ -30,7 +30,7 @@ static json_t *helper_request(const struct publishing *in, const char *volume)
 }
 
 /* Stores everything that the helper writes. */
-static int take(const struct publishing *in, int pipe, struct error *err)
+static int store_packed_data(const struct publishing *in, int pipe, struct error *err)
 {
     char *data = xmalloc(IMAGE_CHUNK_BYTES);
     struct images_progress progress = {0};
@@ -43,7 +43,7 @@ static int take(const struct publishing *in, int pipe, struct error *err)
     return status;
 }
 
-static int pack(void *ud, const char *volume, struct error *err)
+static int pack_volume(void *ud, const char *volume, struct error *err)
 {
     const struct publishing *in = ud;
     struct worker worker;
@@ -51,10 +51,13 @@ static int pack(void *ud, const char *volume, struct error *err)
     int status = worker__start(&worker, in->host, "publish", helper_request(in, volume), true, err);
     if (status)
         return status;
-    status = take(in, worker.ours, err);
+    status = store_packed_data(in, worker.ours, err);
     int ended = worker__end(&worker, &answer, status ? ERROR_IGNORED : err); /* the first error is the cause */
     json_decref(answer);
-    return status ? status : ended;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return ended;
 }
 
 int images__publish(struct host *host, const Covey__Internal__V1__PublishImageRequest *request, struct rpc_call *call,
@@ -64,11 +67,11 @@ int images__publish(struct host *host, const Covey__Internal__V1__PublishImageRe
     struct host_image_info info;
     if (!request->volume)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no volume");
-    int status = compression_read(request->compression, &in.how, err);
-    status = status ? status : host_image_begin(host, false, &in.upload, err);
-    if (status)
-        return status;
-    status = volumes__read(host, request->volume, pack, &in, err);
+    if (compression_read(request->compression, &in.how, err) != STATUS_OK ||
+        host_image_begin(host, false, &in.upload, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = volumes__read(host, request->volume, pack_volume, &in, err);
     if (status) {
         host_image_abort(in.upload);
         return status;

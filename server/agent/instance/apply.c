@@ -21,14 +21,13 @@
 
 enum { LIMITS_FILE_BYTES_MAX = 64 << 10 };
 
-
 static char *record_path(const struct host *host, const char *key)
 {
     return xasprintf("%s/containers/%s/limits.json", host->state_dir, key);
 }
 
 /* Returns the cgroup values, or NULL with an error. Leaves out the files that raw.lxc sets. */
-static json_t *values_of(const struct host *host, const InstanceSpec *spec, struct error *err)
+static json_t *compute_limits(const struct host *host, const InstanceSpec *spec, struct error *err)
 {
     const struct host_groups groups = {GROUPS_ROOT, host->kernel.cgroup2};
     const char *raw = config__get(spec, "raw.lxc");
@@ -45,7 +44,7 @@ static json_t *values_of(const struct host *host, const InstanceSpec *spec, stru
     return list;
 }
 
-static json_t *recorded(const struct host *host, const char *key)
+static json_t *read_limits(const struct host *host, const char *key)
 {
     char *path = record_path(host, key);
     struct buf text = {0};
@@ -57,7 +56,7 @@ static json_t *recorded(const struct host *host, const char *key)
     return list;
 }
 
-static int record(const struct host *host, const char *key, const json_t *values, struct error *err)
+static int write_limits(const struct host *host, const char *key, const json_t *values, struct error *err)
 {
     char *path = record_path(host, key), *text = json_dumps(values, 0);
     if (!text)
@@ -70,19 +69,19 @@ static int record(const struct host *host, const char *key, const json_t *values
 
 int limits__remember(struct host *host, const InstanceSpec *spec, struct error *err)
 {
-    json_t *values = values_of(host, spec, err);
+    json_t *values = compute_limits(host, spec, err);
     if (!values)
         return err->code;
     char *key = instances__key(spec->project, spec->name);
-    int status = record(host, key, values, err);
+    int status = write_limits(host, key, values, err);
     free(key);
     json_decref(values);
     return status;
 }
 
-static int judge_limits(const struct host *host, const InstanceSpec *spec, struct error *err)
+static int validate_limits(const struct host *host, const InstanceSpec *spec, struct error *err)
 {
-    json_t *values = values_of(host, spec, err);
+    json_t *values = compute_limits(host, spec, err);
     json_decref(values);
     return err->code;
 }
@@ -93,7 +92,7 @@ int instances__judge(struct host *host, const InstanceSpec *spec, struct error *
     size_t count;
     arena_init(&arena);
     const struct device *devices = config__devices(spec, &arena, &count);
-    int status = judge_limits(host, spec, err);
+    int status = validate_limits(host, spec, err);
     if (!status)
         status = idmap__judge(host, spec, err);
     if (!status)
@@ -112,7 +111,7 @@ int instances__judge(struct host *host, const InstanceSpec *spec, struct error *
     return status;
 }
 
-static int put_in_force(struct host *host, const char *key, json_t *values, struct error *err)
+static int set_limits(struct host *host, const char *key, json_t *values, struct error *err)
 {
     json_t *in = instances__container_args(host, key);
     json_object_set(in, "values", values);
@@ -122,23 +121,23 @@ static int put_in_force(struct host *host, const char *key, json_t *values, stru
 void limits__restore(struct host *host, const char *key)
 {
     struct error err = ERROR_INIT;
-    json_t *values = recorded(host, key);
-    if (values && put_in_force(host, key, values, &err))
+    json_t *values = read_limits(host, key);
+    if (values && set_limits(host, key, values, &err))
         log_warn("host.limits", "instance=%s text=\"%s\"", key, err.text);
     json_decref(values);
 }
 
 /* The container is running, and the caller has marked it as busy. */
-static int change(struct host *host, const char *key, const InstanceSpec *spec, struct error *err)
+static int update_limits(struct host *host, const char *key, const InstanceSpec *spec, struct error *err)
 {
-    json_t *now = values_of(host, spec, err), *before = recorded(host, key);
+    json_t *now = compute_limits(host, spec, err), *before = read_limits(host, key);
     int status = now ? STATUS_OK : (int)err->code;
     if (!status)
         status = kernel_modules_need(config__get(spec, "linux.kernel_modules"), true, err);
     if (!status && !json_equal(now, before)) {
-        status = put_in_force(host, key, now, err);
+        status = set_limits(host, key, now, err);
         if (!status)
-            status = record(host, key, now, err);
+            status = write_limits(host, key, now, err);
     }
     json_decref(now);
     json_decref(before);
@@ -161,7 +160,7 @@ int instances__apply(struct host *host, const InstanceSpec *spec, bool running_o
     if (status)
         return status == STATUS_NOT_FOUND ? STATUS_OK : status; /* removed meanwhile */
     if (instances__alive(instances__look(host, one, NULL)))
-        status = change(host, one->key, spec, err);
+        status = update_limits(host, one->key, spec, err);
     instances__leave(host, one);
     return status ? error_prefix(err, "Failed to change limits of running instance \"%s\"", spec->name) : STATUS_OK;
 }

@@ -71,7 +71,7 @@ int console__claim(struct exec_session *session, struct error *err)
                                      "This console is already connected. Force is required to take it over.");
         exec__unref(other);
         if (status == STATUS_OK && time_mono_ms() > until) {
-            status = error_set(err, STATUS_UNAVAILABLE, "Whoever has the console does not let go of it");
+            status = error_set(err, STATUS_UNAVAILABLE, "The other console session did not end in time");
         }
         if (status != STATUS_OK) {
             return status;
@@ -89,10 +89,10 @@ static int open_log(int folder, const char *name, int flags, int *out, int64_t *
     *size = 0;
     *out = openat(folder, name, flags | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
     if (*out < 0) {
-        return errno == ENOENT ? STATUS_OK : error_errno(err, errno, "Failed to open the console's log");
+        return errno == ENOENT ? STATUS_OK : error_errno(err, errno, "Failed to open the console log");
     }
     if (fstat(*out, &st) < 0 || !S_ISREG(st.st_mode)) {
-        return error_set(err, STATUS_INTERNAL, "The console's log is no regular file");
+        return error_set(err, STATUS_INTERNAL, "The console log is not a regular file");
     }
     *size = st.st_size;
     return STATUS_OK;
@@ -107,7 +107,7 @@ static int open_folder(struct host *host, const InstanceSpec *spec, struct error
     char *path = logs__folder(host, spec);
     int folder = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
     if (folder < 0 && errno != ENOENT) {
-        error_errno(err, errno, "Failed to open the log folder");
+        error_errno(err, errno, "Failed to open the log directory");
     }
     free(path);
     return folder;
@@ -150,10 +150,10 @@ int host_console_clear(struct host *host, const InstanceSpec *spec, struct error
         return (int)err->code;
     }
     int status = unlinkat(folder, "console.log.1", 0) < 0 && errno != ENOENT
-                     ? error_errno(err, errno, "Failed to remove the console's former log")
+                     ? error_errno(err, errno, "Failed to remove the rotated console log")
                      : open_log(folder, "console.log", O_WRONLY, &file, &size, err);
     if (status == STATUS_OK && file >= 0 && ftruncate(file, 0) < 0) { /* liblxc appends to it */
-        status = error_errno(err, errno, "Failed to empty the console's log");
+        status = error_errno(err, errno, "Failed to empty the console log");
     }
     if (file >= 0) {
         close(file);

@@ -109,7 +109,7 @@ static int check_command(const Covey__Internal__V1__ExecRequest *request, struct
     if (bytes > EXEC_COMMAND_BYTES_MAX)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Command and environment are longer than %d bytes", EXEC_COMMAND_BYTES_MAX);
     if (request->user < 0 || request->group < 0 || request->user >= UINT32_MAX || request->group >= UINT32_MAX)
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid user or group id");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid user or group ID");
     return STATUS_OK;
 }
 
@@ -118,7 +118,7 @@ static int check_request(struct host *host, const Covey__Internal__V1__ExecReque
     if (instances__check_spec(request->spec, err))
         return err->code;
     if (!host__name_ok(request->operation))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid operation id");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid operation ID");
     if (command && check_command(request, err))
         return err->code;
     if (request->width < 0 || request->height < 0 || request->width > UINT16_MAX || request->height > UINT16_MAX)
@@ -342,7 +342,7 @@ int exec__begin(struct host *host, struct rpc_call *call, const Covey__Internal_
     if (s)
         return join(s, call, response);
     if (request->again)
-        return error_set(err, STATUS_FAILED_PRECONDITION, "It is not known whether the command has run to its end");
+        return error_set(err, STATUS_FAILED_PRECONDITION, "It is unknown whether the command has finished");
     struct error state = ERROR_INIT;
     if (check_request(host, request, !console, err))
         return err->code;
@@ -390,7 +390,7 @@ int exec__begin(struct host *host, struct rpc_call *call, const Covey__Internal_
 int exec__cancel(struct host *host, const char *operation, struct error *err)
 {
     if (!host__name_ok(operation))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid operation id");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid operation ID");
     pthread_mutex_lock(&host->execs->lock);
     struct exec_session *s = find_locked(host, operation);
     if (!s)

@@ -142,7 +142,7 @@ static int begin(struct run *run, struct error *err)
     }
     run->start_until = time_mono_ms() + EXEC_START_MS_MAX;
     if (send_all(run->control, run->s->line, run->start_until) < 0)
-        return error_set(err, STATUS_INTERNAL, "Failed to hand the command to its helper");
+        return error_set(err, STATUS_INTERNAL, "Failed to send the command to its helper");
     return STATUS_OK;
 }
 

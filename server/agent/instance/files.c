@@ -30,7 +30,7 @@ struct host_file {
 
 /* Opens the root directory of a running container, or returns -1. If the pidfd shows that init is still alive
  * afterwards, its PID cannot have been reused. */
-static int running_root(struct host *host, const InstanceSpec *spec, int64_t *pid)
+static int open_running_root(struct host *host, const InstanceSpec *spec, int64_t *pid)
 {
     char *key = instances__key(spec->project, spec->name), path[64];
     registry__lock(host);
@@ -54,7 +54,7 @@ static int running_root(struct host *host, const InstanceSpec *spec, int64_t *pi
     return root;
 }
 
-static void release(struct host_file *file)
+static void file_free(struct host_file *file)
 {
     if (file->held) {
         instances__leave(file->host, file->held);
@@ -70,14 +70,14 @@ static void release(struct host_file *file)
 }
 
 /* Builds the helper's arguments that locate the container's files. */
-static int find_files(struct host_file *file, json_t **args, struct error *err)
+static int locate_files(struct host_file *file, json_t **args, struct error *err)
 {
     char *volume = NULL, root[64] = "";
     if (instances__check_spec(file->spec, err) != STATUS_OK ||
         volumes__root(file->host, file->spec, &volume, err) != STATUS_OK) {
         return (int)err->code;
     }
-    file->root = running_root(file->host, file->spec, &file->pid);
+    file->root = open_running_root(file->host, file->spec, &file->pid);
     if (file->root >= 0) {
         snprintf(root, sizeof(root), "/proc/%d/fd/%d", (int)getpid(), file->root);
     }
@@ -128,22 +128,29 @@ static bool read_head(int fd, struct host_file_info *info)
     return type != NULL;
 }
 
+static int end_without_header(struct host_file *file, struct error *err)
+{
+    if (host_file_end(file, false, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return error_set(err, STATUS_INTERNAL, "The file helper exited without a response");
+}
+
 int host_file_read(struct host *host, const InstanceSpec *spec, const char *path, struct host_file **out,
                    struct host_file_info *info, int *fd, struct error *err)
 {
     struct host_file *file = file_new(host, spec, path);
     json_t *args = NULL;
-    int status = find_files(file, &args, err);
+    int status = locate_files(file, &args, err);
     if (status == STATUS_OK) {
         status = worker__start(&file->worker, host, "file-read", args, true, err);
     }
     if (status != STATUS_OK) {
-        release(file);
+        file_free(file);
         return status;
     }
     if (!read_head(file->worker.ours, info)) {
-        status = host_file_end(file, false, err);
-        return status != STATUS_OK ? status : error_set(err, STATUS_INTERNAL, "The file's helper said nothing");
+        return end_without_header(file, err);
     }
     *fd = file->worker.ours;
     *out = file;
@@ -152,27 +159,28 @@ int host_file_read(struct host *host, const InstanceSpec *spec, const char *path
 
 /* ---- writing ---- */
 
-/* For who changes files: nothing moves or starts a stopped container meanwhile. A second pipe goes to the helper. */
-static int hold(struct host_file *file, json_t **args, struct error *err)
+/* Builds the helper's arguments for changing files, with a second pipe. Keeps a stopped container from being moved or
+ * started meanwhile. */
+static int prepare_changes(struct host_file *file, json_t **args, struct error *err)
 {
-    char path[64];
-    int status = STATUS_OK;
+    if (locate_files(file, args, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (file->root < 0) {
         json_decref(*args);
-        *args = NULL;
-        status = instances__visit(file->host, file->spec, &file->held, err);
-        status = status == STATUS_OK ? find_files(file, args, err) : status; /* it may have been started before */
+        /* The container may have started before the visit began, so its files are located again. */
+        if (instances__visit(file->host, file->spec, &file->held, err) != STATUS_OK ||
+            locate_files(file, args, err) != STATUS_OK) {
+            return (int)err->code;
+        }
     }
-    if (status == STATUS_OK && pipe2(file->aside, O_CLOEXEC) < 0) {
+    if (pipe2(file->aside, O_CLOEXEC) < 0) {
+        const int status = error_errno(err, errno, "Failed to create a pipe");
         json_decref(*args);
-        *args = NULL;
-        status = error_errno(err, errno, "Failed to make a pipe");
+        return status;
     }
-    if (status == STATUS_OK) {
-        snprintf(path, sizeof(path), "/proc/%d/fd/%d", (int)getpid(), file->aside[0]);
-        json_object_set_new(*args, "aside", json_string(path));
-    }
-    return status;
+    json_object_set_new(*args, "aside", json_sprintf("/proc/%d/fd/%d", (int)getpid(), file->aside[0]));
+    return STATUS_OK;
 }
 
 int host_file_write(struct host *host, const InstanceSpec *spec, const struct host_file_change *change,
@@ -180,10 +188,7 @@ int host_file_write(struct host *host, const InstanceSpec *spec, const struct ho
 {
     struct host_file *file = file_new(host, spec, change->path);
     json_t *args = NULL;
-    int status = find_files(file, &args, err);
-    if (status == STATUS_OK) {
-        status = hold(file, &args, err);
-    }
+    int status = prepare_changes(file, &args, err);
     if (status == STATUS_OK) {
         json_t *more =
             json_pack("{s:s, s:s, s:I, s:I, s:I}", "type", change->type, "write", change->write, "uid",
@@ -193,7 +198,7 @@ int host_file_write(struct host *host, const InstanceSpec *spec, const struct ho
         status = worker__start(&file->worker, host, "file-write", args, false, err);
     }
     if (status != STATUS_OK) {
-        release(file);
+        file_free(file);
         return status;
     }
     *out = file;
@@ -228,16 +233,16 @@ int host_sftp_begin(struct host *host, const InstanceSpec *spec, struct host_fil
     struct host_file *file = file_new(host, spec, "");
     struct host_file_info ready;
     json_t *args = NULL;
-    int status = find_files(file, &args, err);
-    status = status == STATUS_OK ? hold(file, &args, err) : status;
-    status = status == STATUS_OK ? worker__start(&file->worker, host, "sftp", args, true, err) : status;
+    int status = prepare_changes(file, &args, err);
+    if (status == STATUS_OK) {
+        status = worker__start(&file->worker, host, "sftp", args, true, err);
+    }
     if (status != STATUS_OK) {
-        release(file);
+        file_free(file);
         return status;
     }
     if (!read_head(file->worker.ours, &ready)) {
-        status = host_file_end(file, false, err);
-        return status != STATUS_OK ? status : error_set(err, STATUS_INTERNAL, "The file's helper said nothing");
+        return end_without_header(file, err);
     }
     close(file->aside[0]); /* so that writes fail once the helper exits */
     file->aside[0] = -1;
@@ -284,7 +289,7 @@ int host_file_end(struct host_file *file, bool whole, struct error *err)
     if (status == STATUS_OK && writes && whole) {
         status = check_running(file, err);
     }
-    release(file);
+    file_free(file);
     return status;
 }
 
@@ -292,8 +297,10 @@ int host_file_remove(struct host *host, const InstanceSpec *spec, const char *pa
 {
     struct host_file *file = file_new(host, spec, path);
     json_t *args = NULL;
-    int status = find_files(file, &args, err);
-    status = status == STATUS_OK ? host__helper(host, "file-remove", args, HELPER_QUICK_MS_MAX, NULL, err) : status;
-    release(file);
+    int status = locate_files(file, &args, err);
+    if (status == STATUS_OK) {
+        status = host__helper(host, "file-remove", args, HELPER_QUICK_MS_MAX, NULL, err);
+    }
+    file_free(file);
     return status;
 }

@@ -232,7 +232,7 @@ static int start_files(struct device_view *view, const char *run, const char *lo
     int64_t base = 0;
     struct config_paths paths = {.rootfs = rootfs, .log_dir = logs, .seccomp = seccomp, .syscalls = syscalls, .binds = folder, .ids = &ids};
     if (access(rootfs, F_OK) < 0)
-        rc = error_errno(err, errno, "Failed to find the root folder of the instance");
+        rc = error_errno(err, errno, "Failed to find the root directory of the instance");
     if (!rc && !(rc = dir_make(run, 0711, err)) && !(rc = dir_make(folder, 0711, err)) && !(rc = dir_make(logs, 0700, err)) &&
         !(rc = idmap__start(host, spec, view->key, volume, &ids, &base, err))) {
         chmod(run, ids.count ? 0711 : 0100); /* a privileged container is only root's to see */
@@ -255,7 +255,7 @@ static int start_files(struct device_view *view, const char *run, const char *lo
     if (!rc)
         rc = link_root(run, rootfs, err);
     if (!rc && rename(log, old) < 0 && errno != ENOENT)
-        rc = error_errno(err, errno, "Failed to keep the last log");
+        rc = error_errno(err, errno, "Failed to rotate lxc.log");
     json_t *record = json_pack("{s:s, s:s, s:{}}", "operation", spec->operation, "volume", spec->volume, "volatile");
     for (size_t i = 0; i < view->key_count; i++)
         json_object_set_new(json_object_get(record, "volatile"), view->keys[i].key, json_string(view->keys[i].value));
@@ -414,9 +414,9 @@ int instances__start(struct host *host, const InstanceSpec *spec, struct arena *
     json_decref(view.parts);
     free(syscalls);
     if (!rc) /* before the watcher can see its init exit */
-        ends__expect_none(host, one->key, NULL);
+        exit_reason__record_running(host, one->key, NULL);
     else if (!unclear) /* an earlier run's exit says nothing about this failure */
-        ends__ask(host, one->key);
+        exit_reason__record_stop(host, one->key);
     registry__lock(host);
     one->halted = !rc && pid <= 0;
     instances__forget_started(one);
@@ -507,7 +507,7 @@ int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRe
     int64_t pid = 0;
     int status = instances__look(host, one, &pid);
     if (!instances__alive(status) && status != INSTANCE_ERROR) {
-        ends__ask(host, one->key); /* it may have exited just now, after a clean stop that timed out */
+        exit_reason__record_stop(host, one->key); /* it may have exited just now, after a clean stop that timed out */
         registry__lock(host);
         one->halted = false;
         instances__release(host, one);
@@ -519,7 +519,7 @@ int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRe
         instances__leave(host, one);
         return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is frozen");
     }
-    ends__ask(host, one->key);
+    exit_reason__record_stop(host, one->key);
     if (force)
         return stop_by_force(host, one, err);
     char *key = xstrdup(one->key);

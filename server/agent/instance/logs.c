@@ -73,7 +73,7 @@ int logs__list(struct host *host, const InstanceSpec *spec, struct arena *arena,
     DIR *dir = opendir(path);
     free(path);
     if (!dir)
-        return errno == ENOENT ? STATUS_OK : error_errno(err, errno, "Failed to read the log folder");
+        return errno == ENOENT ? STATUS_OK : error_errno(err, errno, "Failed to read the log directory");
     size_t room = 0;
     char **found = NULL;
     for (struct dirent *entry; !rc && (entry = readdir(dir));) {

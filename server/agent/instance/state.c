@@ -95,7 +95,7 @@ static void disk(struct host *host, const InstanceSpec *spec, struct arena *aren
 /* When a process started; NULL when it is gone. The kernel counts that in clock ticks since the boot. */
 static Google__Protobuf__Timestamp *started_at(int64_t pid, struct arena *arena)
 {
-    const int64_t second_ns = 1000000000, tick_ns = second_ns / sysconf(_SC_CLK_TCK), ticks = ends__start_ticks(pid);
+    const int64_t second_ns = 1000000000, tick_ns = second_ns / sysconf(_SC_CLK_TCK), ticks = exit_reason__start_ticks(pid);
     struct timespec up;
     if (ticks < 0 || clock_gettime(CLOCK_BOOTTIME, &up) < 0)
         return NULL;

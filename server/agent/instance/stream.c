@@ -375,7 +375,7 @@ void stream__tick(struct host *host, bool all)
         if (late->operation)
             refuse(late, STATUS_PERMISSION_DENIED, "not authorized"); /* no such session */
         else
-            refuse(late, STATUS_DEADLINE_EXCEEDED, "The stream did not say what it belongs to in time");
+            refuse(late, STATUS_DEADLINE_EXCEEDED, "The stream did not identify its session in time");
         link_unref(late);
     }
 }

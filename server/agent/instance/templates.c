@@ -34,7 +34,7 @@ static bool has_templates(const char *volume)
     return found;
 }
 
-static json_t *variables_of(const InstanceSpec *spec)
+static json_t *template_variables(const InstanceSpec *spec)
 {
     json_t *config = json_object(), *devices = json_object();
     for (size_t i = 0; i < spec->n_config; i++) {
@@ -72,7 +72,7 @@ int templates__apply(struct host *host, const InstanceSpec *spec, const char *vo
         }
         json_array_append_new(triggers, json_string("start"));
         json_object_set_new(in, "triggers", triggers);
-        json_object_set_new(in, "variables", variables_of(spec));
+        json_object_set_new(in, "variables", template_variables(spec));
         status = host__helper(host, "templates", in, HELPER_START_MS_MAX, NULL, err);
     }
     if (status == STATUS_OK && trigger) { /* the trigger applies only once */
@@ -84,8 +84,8 @@ int templates__apply(struct host *host, const InstanceSpec *spec, const char *vo
 
 /* ---- requests of clients ---- */
 
-static int ask(struct host *host, const InstanceSpec *spec, const char *command, json_t *more, json_t **answer,
-               struct error *err)
+static int run_in_volume(struct host *host, const InstanceSpec *spec, const char *command, json_t *more,
+                         json_t **answer, struct error *err)
 {
     char *volume = NULL;
     int status = instances__check_spec(spec, err);
@@ -109,7 +109,7 @@ int templates__get_metadata(struct host *host, const InstanceSpec *spec, struct 
                             Covey__V1__GetInstanceMetadataResponse **out, struct error *err)
 {
     json_t *answer = NULL;
-    int status = ask(host, spec, "describe", json_object(), &answer, err);
+    int status = run_in_volume(host, spec, "describe", json_object(), &answer, err);
     if (status == STATUS_OK) {
         const ProtobufCMessageDescriptor *type = &covey__v1__get_instance_metadata_response__descriptor;
         *out = (Covey__V1__GetInstanceMetadataResponse *)codec_from_json(type, answer, arena, err);
@@ -141,14 +141,14 @@ int templates__update_metadata(struct host *host, const Covey__Internal__V1__Upd
     json_decref(all);
     json_t *in = json_pack("{s:o, s:b, s:s}", "metadata", metadata, "patch", change->update_mask != NULL, "if_match",
                            change->if_match);
-    return ask(host, request->spec, "describe-anew", in, NULL, err);
+    return run_in_volume(host, request->spec, "describe-anew", in, NULL, err);
 }
 
 int templates__list(struct host *host, const InstanceSpec *spec, struct arena *arena,
                     Covey__V1__ListInstanceTemplatesResponse **out, struct error *err)
 {
     json_t *answer = NULL;
-    int status = ask(host, spec, "template-list", json_object(), &answer, err);
+    int status = run_in_volume(host, spec, "template-list", json_object(), &answer, err);
     if (status == STATUS_OK) {
         const ProtobufCMessageDescriptor *type = &covey__v1__list_instance_templates_response__descriptor;
         *out = (Covey__V1__ListInstanceTemplatesResponse *)codec_from_json(type, answer, arena, err);
@@ -162,12 +162,13 @@ int templates__read(struct host *host, const Covey__Internal__V1__TemplateReques
                     ProtobufCBinaryData *out, struct error *err)
 {
     json_t *answer = NULL;
-    int status = ask(host, request->spec, "template-read", json_pack("{s:s}", "name", request->name), &answer, err);
+    int status =
+        run_in_volume(host, request->spec, "template-read", json_pack("{s:s}", "name", request->name), &answer, err);
     uint8_t *data = NULL;
     if (status == STATUS_OK) {
         const char *text = json_string_value(json_object_get(answer, "data"));
         data = base64_decode(text ? text : "", &out->len);
-        status = data ? STATUS_OK : error_set(err, STATUS_INTERNAL, "The template's data makes no sense");
+        status = data ? STATUS_OK : error_set(err, STATUS_INTERNAL, "The helper returned invalid template data");
     }
     if (status == STATUS_OK) {
         out->data = arena_alloc(arena, out->len + 1);
@@ -184,10 +185,10 @@ int templates__write(struct host *host, const Covey__Internal__V1__TemplateReque
     buf_base64(&text, request->data.len ? (const void *)request->data.data : "", request->data.len);
     json_t *in = json_pack("{s:s, s:s}", "name", request->name, "data", text.data ? text.data : "");
     buf_free(&text);
-    return ask(host, request->spec, "template-write", in, NULL, err);
+    return run_in_volume(host, request->spec, "template-write", in, NULL, err);
 }
 
 int templates__remove(struct host *host, const Covey__Internal__V1__TemplateRequest *request, struct error *err)
 {
-    return ask(host, request->spec, "template-remove", json_pack("{s:s}", "name", request->name), NULL, err);
+    return run_in_volume(host, request->spec, "template-remove", json_pack("{s:s}", "name", request->name), NULL, err);
 }

@@ -21,7 +21,7 @@ uint64_t host_number_after(const char *text, const char *word)
     return at ? strtoull(at + (word ? strlen(word) : 0), NULL, 10) : 0;
 }
 
-static uint64_t number_in(const char *path, const char *word)
+static uint64_t read_number(const char *path, const char *word)
 {
     struct buf text = {0};
     bool there = file_read(path, FILE_MAX, &text, ERROR_IGNORED) == STATUS_OK && text.data;
@@ -60,35 +60,35 @@ char *host_group_of(int64_t pid, const char *controller, bool *v2)
     return found;
 }
 
-static uint64_t number_of(const char *group, const char *file, const char *word)
+static uint64_t read_group_number(const char *group, const char *file, const char *word)
 {
     char *path = xasprintf("%s/%s", group, file);
-    uint64_t number = number_in(path, word);
+    uint64_t number = read_number(path, word);
     free(path);
     return number;
 }
 
-static uint64_t memory_of(int64_t pid)
+static uint64_t memory_used(int64_t pid)
 {
     bool v2 = false;
     char *group = host_group_of(pid, "memory", &v2);
     if (!group)
         return 0;
-    uint64_t all = number_of(group, v2 ? "memory.current" : "memory.usage_in_bytes", NULL);
-    uint64_t cached = number_of(group, "memory.stat", v2 ? "inactive_file " : "total_inactive_file ");
+    uint64_t all = read_group_number(group, v2 ? "memory.current" : "memory.usage_in_bytes", NULL);
+    uint64_t cached = read_group_number(group, "memory.stat", v2 ? "inactive_file " : "total_inactive_file ");
     free(group);
     return all > cached ? all - cached : 0;
 }
 
-static uint64_t cpu_of(int64_t pid)
+static uint64_t cpu_time_used(int64_t pid)
 {
     enum { NS_PER_US = 1000 };
     bool v2 = false;
     char *group = host_group_of(pid, "cpuacct", &v2);
     if (!group)
         return 0;
-    uint64_t used =
-        v2 ? number_of(group, "cpu.stat", "usage_usec ") * NS_PER_US : number_of(group, "cpuacct.usage", NULL);
+    uint64_t used = v2 ? read_group_number(group, "cpu.stat", "usage_usec ") * NS_PER_US
+                       : read_group_number(group, "cpuacct.usage", NULL);
     free(group);
     return used;
 }
@@ -125,12 +125,12 @@ void host__usage(struct host *host, struct arena *arena, Covey__Internal__V1__Ho
         covey__internal__v1__instance_usage__init(one);
         one->project = all[i]->project;
         one->name = all[i]->name;
-        one->memory = memory_of(all[i]->pid);
-        one->cpu_ns = cpu_of(all[i]->pid);
+        one->memory = memory_used(all[i]->pid);
+        one->cpu_ns = cpu_time_used(all[i]->pid);
         out->instances[out->n_instances++] = one;
     }
-    uint64_t available = number_in("/proc/meminfo", "MemAvailable:") * KIB;
-    out->memory = number_in("/proc/meminfo", "MemTotal:") * KIB;
+    uint64_t available = read_number("/proc/meminfo", "MemAvailable:") * KIB;
+    out->memory = read_number("/proc/meminfo", "MemTotal:") * KIB;
     out->memory_used = out->memory > available ? out->memory - available : 0;
     out->cpus = (uint32_t)sysconf(_SC_NPROCESSORS_ONLN);
     out->cpu_ns = busy_ns();

@@ -15,7 +15,7 @@
 
 enum { WATCH_TICK_MS = 1000, SETTLE_TRIES = 3 };
 
-struct settle {
+struct status_query {
     char *key;
     json_t *groups;
     int64_t pid;
@@ -24,32 +24,32 @@ struct settle {
 
 /* Finds out whether a container whose init exited has stopped or rebooted. A monitor that does not answer is queried
  * again later. */
-static void settle_run(struct host *host, void *arg)
+static void run_status_query(struct host *host, void *arg)
 {
-    struct settle *settle = arg;
+    struct status_query *query = arg;
     int64_t pid = 0;
     int status = INSTANCE_ERROR;
     for (int i = 0; i < SETTLE_TRIES && status == INSTANCE_ERROR && !host->stopping; i++) {
-        json_t *in = instances__container_args(host, settle->key), *answer = NULL;
+        json_t *in = instances__container_args(host, query->key), *answer = NULL;
         struct error err = ERROR_INIT;
-        json_object_set_new(in, "pid", json_integer(settle->pid));
+        json_object_set_new(in, "pid", json_integer(query->pid));
         if (host__helper(host, "settle", in, HELPER_SETTLE_MS_MAX, &answer, &err))
-            log_warn("host.settle", "instance=%s text=\"%s\"", settle->key, err.text);
+            log_warn("host.settle", "instance=%s text=\"%s\"", query->key, err.text);
         else
             status = instances__status_of(answer, &pid);
         json_decref(answer);
     }
-    const bool alone = status == INSTANCE_STOPPED && ends__was_alone(host, settle->key, settle->pid > 0);
+    const bool alone = status == INSTANCE_STOPPED && exit_reason__was_unrequested(host, query->key, query->pid > 0);
     registry__lock(host);
-    struct instance *one = instances__find(host, settle->key);
-    bool ends = status == INSTANCE_STOPPED && one && one->generation == settle->generation && !one->busy;
+    struct instance *one = instances__find(host, query->key);
+    bool ends = status == INSTANCE_STOPPED && one && one->generation == query->generation && !one->busy;
     if (ends) { /* release its devices before anyone learns that it has stopped */
         one->busy = true;
         registry__unlock(host);
-        devices__ended(host, settle->key);
+        devices__ended(host, query->key);
         registry__lock(host);
     }
-    if (one && one->generation == settle->generation) { /* otherwise the status has been updated meanwhile */
+    if (one && one->generation == query->generation) { /* otherwise the status has been updated meanwhile */
         one->halted = alone;
         if (status == INSTANCE_ERROR)
             instances__unsettle(host, one, HOST_SETTLE_AGAIN_MS);
@@ -58,10 +58,10 @@ static void settle_run(struct host *host, void *arg)
     }
     if (ends)
         instances__release(host, one);
-    const bool found = pid > 0 && settle->pid <= 0; /* its status was unknown, so it may have been running all along */
-    bool rebooted = pid > 0 && pid != settle->pid, late = status == INSTANCE_STOPPED && !ends;
+    const bool found = pid > 0 && query->pid <= 0; /* its status was unknown, so it may have been running all along */
+    bool rebooted = pid > 0 && pid != query->pid, late = status == INSTANCE_STOPPED && !ends;
     bool works = one && (rebooted || late) && instances__take(host, one, ERROR_IGNORED) == STATUS_OK;
-    one = works ? instances__find(host, settle->key) : NULL; /* instances__take() may have released the lock */
+    one = works ? instances__find(host, query->key) : NULL; /* instances__take() may have released the lock */
     registry__unlock(host);
     if (one && found) {
         instances__note_run(host, one->key);
@@ -75,17 +75,17 @@ static void settle_run(struct host *host, void *arg)
     if (one)
         instances__leave(host, one);
     if (one && found)
-        devices__resume(host, settle->key, limits__restore);
+        devices__resume(host, query->key, limits__restore);
     if (status == INSTANCE_STOPPED)
-        own_groups__remove(settle->groups); /* a killed monitor leaves them behind */
-    json_decref(settle->groups);
-    free(settle->key);
-    free(settle);
+        own_groups__remove(query->groups); /* a killed monitor leaves them behind */
+    json_decref(query->groups);
+    free(query->key);
+    free(query);
 }
 
 /* Finds the container whose init has this pidfd or, with -1, an unsettled one that is due. The caller holds the
  * registry lock. */
-static struct settle *init_died(struct host *host, int fd)
+static struct status_query *find_exited(struct host *host, int fd)
 {
     int64_t now = time_mono_ms();
     for (struct instance *one = instances__first(host); one != NULL; one = one->hh.next) {
@@ -93,9 +93,9 @@ static struct settle *init_died(struct host *host, int fd)
             continue;
         one->unsettled = false;
         instances__unwatch(host, one);
-        struct settle *settle = xcalloc(1, sizeof(*settle));
-        *settle = (struct settle){xstrdup(one->key), json_incref(one->groups), one->pid, one->generation};
-        return settle;
+        struct status_query *query = xcalloc(1, sizeof(*query));
+        *query = (struct status_query){xstrdup(one->key), json_incref(one->groups), one->pid, one->generation};
+        return query;
     }
     return NULL;
 }
@@ -123,17 +123,17 @@ static void report_events(struct host *host)
 }
 
 /* Queries the container's status in a new thread. Returns false if there is no such container. */
-static bool settle_start(struct host *host, int fd)
+static bool start_status_query(struct host *host, int fd)
 {
     struct error err = ERROR_INIT;
     registry__lock(host);
-    struct settle *settle = host->stopping ? NULL : init_died(host, fd);
+    struct status_query *query = host->stopping ? NULL : find_exited(host, fd);
     registry__unlock(host);
-    if (settle && host__thread(host, settle_run, settle, &err)) {
-        log_error("host.settle", "instance=%s text=\"%s\"", settle->key, err.text);
-        settle_run(host, settle);
+    if (query && host__thread(host, run_status_query, query, &err)) {
+        log_error("host.settle", "instance=%s text=\"%s\"", query->key, err.text);
+        run_status_query(host, query);
     }
-    return settle != NULL;
+    return query != NULL;
 }
 
 static void *watcher_main(void *arg)
@@ -144,10 +144,10 @@ static void *watcher_main(void *arg)
         const size_t count = registry__poll(host, WATCH_TICK_MS, fds);
         for (size_t i = 0; i < count; i++) {
             if (!hotplug__event(host, fds[i])) {
-                settle_start(host, fds[i]);
+                start_status_query(host, fds[i]);
             }
         }
-        while (settle_start(host, -1)) {
+        while (start_status_query(host, -1)) {
         }
         report_events(host);
         exec__tick(host);

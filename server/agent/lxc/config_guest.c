@@ -4,10 +4,11 @@
 #include "config.h"
 #include "config_build.h"
 #include "server/agent/system/host_context.h"
+#include "server/model/key_table.h"
 
 bool config__has_guest_socket(const InstanceSpec *spec)
 {
-    return config__get(spec, "security.devlxd") == NULL || config__bool(spec, "security.devlxd");
+    return key_bool(&instance_keys, "security.devlxd", config__get(spec, "security.devlxd"));
 }
 
 int config__guest_socket(struct config_builder *b, struct error *err)

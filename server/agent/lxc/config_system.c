@@ -5,13 +5,14 @@
 #include "server/agent/devices/devices.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/tools.h"
+#include "server/model/key_table.h"
 #include <glob.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-static int devices(struct config_builder *b, struct error *err)
+static int restrict_devices(struct config_builder *b, struct error *err)
 {
     const char *group = b->host->kernel.cgroup2 ? "cgroup2" : "cgroup";
     CONFIG_LINE("security.privileged", "lxc.%s.devices.deny = a", group);
@@ -39,13 +40,14 @@ int apparmor__judge(const struct host *host, const InstanceSpec *spec, struct er
     for (const char *at = config__get(spec, "raw.apparmor"); next_rule(&at, rule);)
         if (host->kernel.apparmor != APPARMOR_ON && (str_prefix(rule, "deny ") || strstr(rule, " deny ")))
             return error_set(err, STATUS_FAILED_PRECONDITION,
-                             "Cannot apply raw.apparmor: this host has no AppArmor, which would deny: %.200s", rule);
+                             "Cannot apply raw.apparmor: this host has no AppArmor, which this rule needs: %.200s",
+                             rule);
     return STATUS_OK; /* without AppArmor everything is allowed anyway */
 }
 
 /* Adds the rules that liblxc's profile lacks, and the user's. systemd sandboxes its services with more kinds of mounts
  * than that profile allows. For an unprivileged container, its user namespace decides what it may mount. */
-static int apparmor_rules(struct config_builder *b, struct error *err)
+static int add_apparmor_rules(struct config_builder *b, struct error *err)
 {
     char rule[1024];
     CONFIG_LINE("name", "lxc.apparmor.raw = deny /sys/kernel/{config,tracing}/{,**} rwklx,");
@@ -58,14 +60,14 @@ static int apparmor_rules(struct config_builder *b, struct error *err)
 }
 
 /* Mounts the libraries and programs of the host's NVIDIA driver. Device nodes come from devices of type gpu. */
-static int nvidia(struct config_builder *b, struct error *err)
+static int add_nvidia_runtime(struct config_builder *b, struct error *err)
 {
     static const char hook[] = "/usr/share/lxc/hooks/nvidia";
     static const struct {
-        const char *key, *name, *usual;
-    } settings[] = {{"nvidia.driver.capabilities", "NVIDIA_DRIVER_CAPABILITIES", "compute,utility"},
-                    {"nvidia.require.cuda", "NVIDIA_REQUIRE_CUDA", NULL},
-                    {"nvidia.require.driver", "NVIDIA_REQUIRE_DRIVER", NULL}};
+        const char *key, *name;
+    } settings[] = {{"nvidia.driver.capabilities", "NVIDIA_DRIVER_CAPABILITIES"},
+                    {"nvidia.require.cuda", "NVIDIA_REQUIRE_CUDA"},
+                    {"nvidia.require.driver", "NVIDIA_REQUIRE_DRIVER"}};
     if (!config__bool(b->spec, "nvidia.runtime"))
         return STATUS_OK;
     if (b->privileged)
@@ -78,8 +80,7 @@ static int nvidia(struct config_builder *b, struct error *err)
                          "Cannot apply nvidia.runtime: The NVIDIA container tools couldn't be found");
     CONFIG_LINE("nvidia.runtime", "lxc.environment = NVIDIA_VISIBLE_DEVICES=none");
     for (size_t i = 0; i < sizeof(settings) / sizeof(settings[0]); i++) {
-        const char *value = config__get(b->spec, settings[i].key);
-        value = value ? value : settings[i].usual;
+        const char *value = key_value(&instance_keys, settings[i].key, config__get(b->spec, settings[i].key));
         if (value)
             CONFIG_LINE(settings[i].key, "lxc.environment = %s=%s", settings[i].name, value);
     }
@@ -89,26 +90,26 @@ static int nvidia(struct config_builder *b, struct error *err)
 
 int config__confinement(struct config_builder *b, struct error *err)
 {
-    if (apparmor__judge(b->host, b->spec, err) || nvidia(b, err))
+    if (apparmor__judge(b->host, b->spec, err) || add_nvidia_runtime(b, err))
         return err->code;
     const struct host_kernel *kernel = &b->host->kernel;
     if (b->privileged)
         CONFIG_LINE("name", "lxc.cap.drop = sys_time sys_module sys_rawio mac_admin mac_override");
-    if (b->privileged && kernel->devices && !kernel->user_namespace && devices(b, err))
+    if (b->privileged && kernel->devices && !kernel->user_namespace && restrict_devices(b, err))
         return err->code;
     if (kernel->apparmor == APPARMOR_UNUSABLE)
         CONFIG_LINE("name", "lxc.apparmor.profile = unconfined"); /* otherwise liblxc requires a profile */
     if (kernel->apparmor == APPARMOR_ON) { /* liblxc generates and loads the profile, and does not start without it */
         CONFIG_LINE("name", "lxc.apparmor.profile = generated");
         CONFIG_LINE("name", "lxc.apparmor.allow_nesting = %d", b->nesting);
-        return apparmor_rules(b, err);
+        return add_apparmor_rules(b, err);
     }
     return STATUS_OK;
 }
 
 /* Mounts a file or directory of the host at the same path inside. If the kernel refuses, the container starts without
  * it. */
-static int host_place(struct config_builder *b, const char *path, struct error *err)
+static int bind_host_path(struct config_builder *b, const char *path, struct error *err)
 {
     struct stat st;
     if (stat(path, &st) < 0)
@@ -118,7 +119,7 @@ static int host_place(struct config_builder *b, const char *path, struct error *
     return STATUS_OK;
 }
 
-static int kernel_mounts(struct config_builder *b, struct error *err)
+static int add_kernel_mounts(struct config_builder *b, struct error *err)
 {
     static const char *const places[] = {
         "/dev/fuse",           "/dev/net/tun",       "/sys/firmware/efi/efivars", "/sys/fs/fuse/connections",
@@ -129,12 +130,12 @@ static int kernel_mounts(struct config_builder *b, struct error *err)
     CONFIG_LINE("name", "lxc.mount.auto = %s %s", real_root ? "proc:mixed sys:mixed" : "proc:rw sys:rw",
                 b->host->kernel.cgroup2 ? "cgroup:rw:force" : "cgroup:mixed");
     for (size_t i = 0; i < sizeof(places) / sizeof(places[0]); i++)
-        if (host_place(b, places[i], err))
+        if (bind_host_path(b, places[i], err))
             return err->code;
     if (real_root) {
         CONFIG_LINE("name", "lxc.mount.entry = mqueue dev/mqueue mqueue rw,relatime,create=dir,optional 0 0");
     } else {
-        if (host_place(b, "/dev/mqueue", err))
+        if (bind_host_path(b, "/dev/mqueue", err))
             return err->code;
         /* A private binfmt_misc, if the kernel supports it (6.7). Never bind the host's, because systemd clears all
          * formats when it stops. */
@@ -142,7 +143,8 @@ static int kernel_mounts(struct config_builder *b, struct error *err)
             "name",
             "lxc.mount.entry = binfmt_misc proc/sys/fs/binfmt_misc binfmt_misc rw,nosuid,nodev,noexec,optional 0 0");
     }
-    if (b->nesting) { /* the kernel lets a nested user namespace mount proc and sysfs only where a full one is visible */
+    /* the kernel lets a nested user namespace mount proc and sysfs only where a full one is visible */
+    if (b->nesting) {
         CONFIG_LINE("name", "lxc.mount.entry = proc dev/.lxc/proc proc create=dir,optional 0 0");
         CONFIG_LINE("name", "lxc.mount.entry = sys dev/.lxc/sys sysfs create=dir,optional 0 0");
     }
@@ -161,7 +163,7 @@ static bool is_32bit(const char *architecture)
 
 /* Includes the snippets that packages of the host provide for all containers. That of lxcfs runs scripts at each start
  * and stop, so it is included only while lxcfs is running. */
-static int snippets(struct config_builder *b, struct error *err)
+static int include_snippets(struct config_builder *b, struct error *err)
 {
     glob_t found;
     int status = STATUS_OK;
@@ -177,9 +179,9 @@ static int snippets(struct config_builder *b, struct error *err)
 
 int config__system(struct config_builder *b, struct error *err)
 {
-    if (kernel_mounts(b, err))
+    if (add_kernel_mounts(b, err))
         return err->code;
     if (!str_empty(b->spec->architecture))
         CONFIG_LINE("architecture", "lxc.arch = %s", is_32bit(b->spec->architecture) ? "linux32" : "linux64");
-    return snippets(b, err);
+    return include_snippets(b, err);
 }

@@ -16,7 +16,7 @@ enum {
 };
 
 /* liblxc appends "-1", "-2" and so on to a name that is taken, for example by another member on this host. */
-static bool numbered(const char *suffix)
+static bool is_number_suffix(const char *suffix)
 {
     return !*suffix || (*suffix == '-' && suffix[1] && !suffix[1 + strspn(suffix + 1, "0123456789")]);
 }
@@ -31,7 +31,7 @@ json_t *monitor_groups__find(const char *name)
         glob_t found;
         if (glob(pattern, GLOB_NOSORT, NULL, &found) == 0) {
             for (size_t k = 0; k < found.gl_pathc; k++)
-                if (numbered(strstr(found.gl_pathv[k], stem) + strlen(stem)))
+                if (is_number_suffix(strstr(found.gl_pathv[k], stem) + strlen(stem)))
                     json_object_set_new(groups, found.gl_pathv[k], json_true());
             globfree(&found);
         }

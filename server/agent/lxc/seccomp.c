@@ -3,6 +3,7 @@
 #include "seccomp.h"
 
 #include "server/agent/system/host_context.h"
+#include "server/model/key_table.h"
 #include <dirent.h>
 #include <linux/seccomp.h>
 #include <stdlib.h>
@@ -14,12 +15,12 @@ enum { SOCKETS_BYTES_MAX = 64 << 20 };
 
 /* The default policy denies calls that no container needs, and calls that would let it escape from its root directory.
  */
-static const char usual[] = "reject_force_umount\n[all]\nkexec_load errno 38\nkexec_file_load errno 38\n"
-                            "open_by_handle_at errno 38\ninit_module errno 38\nfinit_module errno 38\n"
-                            "delete_module errno 38\n";
+static const char default_denied[] = "reject_force_umount\n[all]\nkexec_load errno 38\nkexec_file_load errno 38\n"
+                                     "open_by_handle_at errno 38\ninit_module errno 38\nfinit_module errno 38\n"
+                                     "delete_module errno 38\n";
 
 /* Returns a key's value under its current or its former name. */
-static const char *either(const InstanceSpec *spec, const char *now, const char *former)
+static const char *get_with_alias(const InstanceSpec *spec, const char *now, const char *former)
 {
     const char *value = config__get(spec, now);
     return value ? value : config__get(spec, former);
@@ -33,7 +34,7 @@ static bool is_on(const char *value)
 
 bool seccomp__denies_compat(const InstanceSpec *spec)
 {
-    return is_on(either(spec, "security.syscalls.deny_compat", "security.syscalls.blacklist_compat"));
+    return is_on(get_with_alias(spec, "security.syscalls.deny_compat", "security.syscalls.blacklist_compat"));
 }
 
 /* ---- intercepted calls ---- */
@@ -146,19 +147,21 @@ void seccomp__clean(const struct host *host)
 char *seccomp__policy(const struct host *host, const InstanceSpec *spec)
 {
     const char *raw = config__get(spec, "raw.seccomp"),
-               *allow = either(spec, "security.syscalls.allow", "security.syscalls.whitelist"),
-               *deny = either(spec, "security.syscalls.deny", "security.syscalls.blacklist"),
-               *with_usual = either(spec, "security.syscalls.deny_default", "security.syscalls.blacklist_default");
-    bool is_usual = !with_usual || is_on(with_usual);
+               *allow = get_with_alias(spec, "security.syscalls.allow", "security.syscalls.whitelist"),
+               *deny = get_with_alias(spec, "security.syscalls.deny", "security.syscalls.blacklist"),
+               *deny_default =
+                   get_with_alias(spec, "security.syscalls.deny_default", "security.syscalls.blacklist_default");
+    bool with_default = key_bool(&instance_keys, "security.syscalls.deny_default", deny_default);
     if (raw)
         return xstrdup(raw);
     char *calls = list_intercepted(host, spec);
-    if (!is_usual && !allow && !deny && !*calls) {
+    if (!with_default && !allow && !deny && !*calls) {
         free(calls);
         return NULL;
     }
-    char *policy = allow ? xasprintf("2\nallowlist\n[all]\n%s%s\n", calls, allow)
-                         : xasprintf("2\ndenylist\n%s%s%s\n", is_usual ? usual : "[all]\n", calls, deny ? deny : "");
+    char *policy =
+        allow ? xasprintf("2\nallowlist\n[all]\n%s%s\n", calls, allow)
+              : xasprintf("2\ndenylist\n%s%s%s\n", with_default ? default_denied : "[all]\n", calls, deny ? deny : "");
     free(calls);
     return policy;
 }

@@ -11,7 +11,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { RUN_BYTES_MAX = 64 << 10, STAT_BYTES_MAX = 4096, START_FIELD = 20 /* counted after the name in /proc/PID/stat */ };
+enum {
+    RUN_BYTES_MAX = 64 << 10,
+    STAT_BYTES_MAX = 4096,
+    START_FIELD = 20 /* counted after the name in /proc/PID/stat */
+};
 
 static char *run_path(const struct host *host, const char *key)
 {
@@ -27,7 +31,7 @@ static char *first_line(const char *path, size_t size_max)
     return line;
 }
 
-int64_t ends__start_ticks(int64_t pid)
+int64_t exit_reason__start_ticks(int64_t pid)
 {
     char *path = xasprintf("/proc/%lld/stat", (long long)pid), *line = first_line(path, STAT_BYTES_MAX), *save = NULL;
     char *field = strrchr(line, ')');
@@ -49,12 +53,12 @@ int64_t ends__start_ticks(int64_t pid)
 static char *host_run(void)
 {
     char *boot = first_line("/proc/sys/kernel/random/boot_id", STAT_BYTES_MAX);
-    char *run = xasprintf("%s %lld", boot, (long long)ends__start_ticks(1));
+    char *run = xasprintf("%s %lld", boot, (long long)exit_reason__start_ticks(1));
     free(boot);
     return run;
 }
 
-void ends__expect_none(const struct host *host, const char *key, const json_t *groups)
+void exit_reason__record_running(const struct host *host, const char *key, const json_t *groups)
 {
     struct error err = ERROR_INIT;
     char *path = run_path(host, key), *run = host_run();
@@ -69,7 +73,7 @@ void ends__expect_none(const struct host *host, const char *key, const json_t *g
     free(path);
 }
 
-void ends__ask(const struct host *host, const char *key)
+void exit_reason__record_stop(const struct host *host, const char *key)
 {
     char *path = run_path(host, key);
     if (unlink(path) < 0 && errno != ENOENT) {
@@ -94,7 +98,7 @@ static bool groups_left(const json_t *groups)
     return false;
 }
 
-bool ends__was_alone(const struct host *host, const char *key, bool seen)
+bool exit_reason__was_unrequested(const struct host *host, const char *key, bool seen)
 {
     char *path = run_path(host, key), *run = host_run();
     struct buf text = {0};

@@ -7,13 +7,13 @@
 #include <jansson.h>
 
 /* Records that the container is running in these cgroups and that no stop was requested. */
-void ends__expect_none(const struct host *host, const char *key, const json_t *groups);
+void exit_reason__record_running(const struct host *host, const char *key, const json_t *groups);
 /* Records that a stop was requested. */
-void ends__ask(const struct host *host, const char *key);
+void exit_reason__record_stop(const struct host *host, const char *key);
 /* Whether the container stopped without a request. With `seen`, this process watched it exit, so a killed monitor
  * counts too. */
-bool ends__was_alone(const struct host *host, const char *key, bool seen);
+bool exit_reason__was_unrequested(const struct host *host, const char *key, bool seen);
 /* Returns the start time of a process in clock ticks since the boot, or -1 if it is gone. */
-int64_t ends__start_ticks(int64_t pid);
+int64_t exit_reason__start_ticks(int64_t pid);
 
 #endif

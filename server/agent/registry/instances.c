@@ -79,7 +79,7 @@ int instances__check_spec(const InstanceSpec *spec, struct error *err)
         if (!spec->devices[i]->value)
             return error_set(err, STATUS_INVALID_ARGUMENT, "Device \"%s\" has no options", spec->devices[i]->key);
     if (!str_empty(spec->volume) && !uuid_valid(spec->volume))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid id of a volume");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid volume ID");
     return check_name(spec->name, err);
 }
 
@@ -277,7 +277,7 @@ int instances__hold(struct host *host, const InstanceSpec *spec, struct instance
     else if (instances__alive(status))
         rc = error_set(err, STATUS_FAILED_PRECONDITION, "Instance is running");
     else if (status == INSTANCE_ERROR) /* its processes may still use the volume */
-        rc = error_set(err, STATUS_FAILED_PRECONDITION, "Instance does not tell whether it runs: stop it by force first");
+        rc = error_set(err, STATUS_FAILED_PRECONDITION, "The instance's state is unknown: stop it by force first");
     if (rc) {
         instances__let_go(host, *out, !(*out)->fresh);
         *out = NULL;
@@ -376,7 +376,7 @@ void instances__note_run(struct host *host, const char *key)
     json_t *groups = runs ? json_incref(one->groups) : NULL;
     registry__unlock(host);
     if (runs)
-        ends__expect_none(host, key, groups);
+        exit_reason__record_running(host, key, groups);
     json_decref(groups);
 }
 
@@ -455,9 +455,9 @@ int instances__load(struct host *host, struct error *err)
         else if (one)
             instances__set_status(host, one, status, pid);
         if (one && one->status == INSTANCE_STOPPED)
-            one->halted = ends__was_alone(host, one->key, false);
+            one->halted = exit_reason__was_unrequested(host, one->key, false);
         else if (one && pid > 0)
-            ends__expect_none(host, one->key, one->groups);
+            exit_reason__record_running(host, one->key, one->groups);
         running += status != INSTANCE_STOPPED;
     }
     registry__unlock(host);

@@ -20,14 +20,15 @@ int disk__resize(const char *folder, int64_t bytes, struct error *err)
                      ? error_errno(err, errno, "Failed to open the disk")
                      : STATUS_OK;
     if (status == STATUS_OK && (!S_ISREG(st.st_mode) || bytes < SECTOR_BYTES)) {
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "A disk has at least %d bytes", SECTOR_BYTES);
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "The size of a block volume must be at least %d bytes",
+                           SECTOR_BYTES);
     }
     if (status == STATUS_OK && bytes < st.st_size) {
         status = error_set(err, STATUS_FAILED_PRECONDITION, "The disk has %lld bytes and cannot be made smaller",
                            (long long)st.st_size);
     }
     if (status == STATUS_OK && ftruncate(fd, bytes) < 0) {
-        status = error_errno(err, errno, "This storage pool cannot have a disk of %lld bytes", (long long)bytes);
+        status = error_errno(err, errno, "This storage pool cannot hold a disk of %lld bytes", (long long)bytes);
     }
     if (fd >= 0) {
         close(fd);
@@ -37,7 +38,7 @@ int disk__resize(const char *folder, int64_t bytes, struct error *err)
     return status;
 }
 
-static bool look(const char *folder, struct stat *st)
+static bool stat_image(const char *folder, struct stat *st)
 {
     char *path = xasprintf("%s/" VOLUME_DISK, folder);
     bool there = lstat(path, st) == 0;
@@ -48,11 +49,11 @@ static bool look(const char *folder, struct stat *st)
 int64_t disk__size(const char *folder)
 {
     struct stat st;
-    return look(folder, &st) ? (int64_t)st.st_size : -1;
+    return stat_image(folder, &st) ? (int64_t)st.st_size : -1;
 }
 
 int64_t disk__used(const char *folder)
 {
     struct stat st;
-    return look(folder, &st) ? (int64_t)st.st_blocks * SECTOR_BYTES : -1;
+    return stat_image(folder, &st) ? (int64_t)st.st_blocks * SECTOR_BYTES : -1;
 }

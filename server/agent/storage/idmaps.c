@@ -15,7 +15,7 @@ enum { ISOLATED_IDS = 65536, RECORD_BYTES_MAX = 64 };
 
 /* ---- ranges of isolated containers ---- */
 
-struct own_range {
+struct isolated_range {
     int64_t offset, size; /* within the host's range, whose first 65536 IDs are left to the shared map */
 };
 
@@ -25,7 +25,7 @@ static char *record_path(const struct host *host, const char *key)
 }
 
 /* Returns a size of 0 if there is no record. */
-static struct own_range recorded(const struct host *host, const char *key)
+static struct isolated_range read_range(const struct host *host, const char *key)
 {
     char *path = record_path(host, key);
     struct buf text = {0};
@@ -35,10 +35,10 @@ static struct own_range recorded(const struct host *host, const char *key)
         size = 0;
     buf_free(&text);
     free(path);
-    return (struct own_range){offset, size};
+    return (struct isolated_range){offset, size};
 }
 
-static int record(const struct host *host, const char *key, struct own_range range, struct error *err)
+static int write_range(const struct host *host, const char *key, struct isolated_range range, struct error *err)
 {
     char *path = record_path(host, key), text[RECORD_BYTES_MAX];
     int length = snprintf(text, sizeof(text), "%lld %lld", (long long)range.offset, (long long)range.size);
@@ -47,7 +47,7 @@ static int record(const struct host *host, const char *key, struct own_range ran
     return status;
 }
 
-static void forget(const struct host *host, const char *key)
+static void remove_range(const struct host *host, const char *key)
 {
     char *path = record_path(host, key);
     if (unlink(path) < 0 && errno != ENOENT)
@@ -55,31 +55,31 @@ static void forget(const struct host *host, const char *key)
     free(path);
 }
 
-static int by_offset(const void *a, const void *b)
+static int compare_offsets(const void *a, const void *b)
 {
-    int64_t x = ((const struct own_range *)a)->offset, y = ((const struct own_range *)b)->offset;
+    int64_t x = ((const struct isolated_range *)a)->offset, y = ((const struct isolated_range *)b)->offset;
     return x < y ? -1 : x > y;
 }
 
 /* Keeps the container's recorded range if it still fits, and otherwise finds the first gap that is large enough. The
  * caller holds idmap_lock. */
-static int find_range(struct host *host, const char *key, int64_t size, struct own_range *out, struct error *err)
+static int find_range(struct host *host, const char *key, int64_t size, struct isolated_range *out, struct error *err)
 {
-    *out = recorded(host, key);
+    *out = read_range(host, key);
     if (out->size == size && out->offset >= ISOLATED_IDS && out->offset + size <= host->map.size)
         return STATUS_OK;
     json_t *keys = instances__keys(host);
-    struct own_range *others = xcalloc(json_array_size(keys) + 1, sizeof(*others));
+    struct isolated_range *others = xcalloc(json_array_size(keys) + 1, sizeof(*others));
     size_t count = 0;
     for (size_t i = 0; i < json_array_size(keys); i++) {
         const char *other_key = json_string_value(json_array_get(keys, i));
-        struct own_range other = str_eq(other_key, key) ? (struct own_range){0} : recorded(host, other_key);
+        struct isolated_range other = str_eq(other_key, key) ? (struct isolated_range){0} : read_range(host, other_key);
         if (other.size > 0)
             others[count++] = other;
     }
     json_decref(keys);
-    qsort(others, count, sizeof(*others), by_offset);
-    *out = (struct own_range){ISOLATED_IDS, size};
+    qsort(others, count, sizeof(*others), compare_offsets);
+    *out = (struct isolated_range){ISOLATED_IDS, size};
     for (size_t i = 0; i < count && others[i].offset < out->offset + size; i++)
         if (others[i].offset + others[i].size > out->offset)
             out->offset = others[i].offset + others[i].size;
@@ -87,12 +87,12 @@ static int find_range(struct host *host, const char *key, int64_t size, struct o
     return out->offset + size <= host->map.size
                ? STATUS_OK
                : error_set(err, STATUS_RESOURCE_EXHAUSTED,
-                           "This host has no %lld user ids left for another isolated instance", (long long)size);
+                           "This host has no %lld user IDs left for another isolated instance", (long long)size);
 }
 
 /* With `keep`, reserves the range for the container. */
-static int own_range(struct host *host, const InstanceSpec *spec, const char *key, bool keep, struct own_range *out,
-                     struct error *err)
+static int choose_isolated_range(struct host *host, const InstanceSpec *spec, const char *key, bool keep,
+                                 struct isolated_range *out, struct error *err)
 {
     const char *size_text = config__get(spec, "security.idmap.size"),
                *base_text = config__get(spec, "security.idmap.base");
@@ -101,16 +101,16 @@ static int own_range(struct host *host, const InstanceSpec *spec, const char *ke
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid config: security.idmap.size: \"%.64s\"", size_text);
     if (base_text && parse_i64(base_text, 1, UINT32_MAX - size, &base))
         return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Invalid config: security.idmap.base: %lld ids from \"%.64s\" on are not possible",
+                         "Invalid config: security.idmap.base: a range of %lld IDs cannot start at \"%.64s\"",
                          (long long)size, base_text);
     pthread_mutex_lock(&host->storage->idmap_lock);
     int status = STATUS_OK;
     if (base_text)
-        *out = (struct own_range){base - host->map.uid, size};
+        *out = (struct isolated_range){base - host->map.uid, size};
     else
         status = find_range(host, key, size, out, err);
     if (!status && keep)
-        status = record(host, key, *out, err);
+        status = write_range(host, key, *out, err);
     pthread_mutex_unlock(&host->storage->idmap_lock);
     return status;
 }
@@ -138,13 +138,13 @@ int idmap__check_allowed(const char *file, bool group, const struct id_range *ra
 {
     struct buf text = {0};
     if (range->host == 0 && range->size == 1)
-        return STATUS_OK; /* root may always map its own ID, as with newuidmap */
+        return STATUS_OK;                                        /* root may always map its own ID, as with newuidmap */
     file_read(file, SUBID_FILE_BYTES_MAX, &text, ERROR_IGNORED); /* a missing file allows nothing */
     int64_t end = range->host + range->size, missing = first_missing(text.data, range->host, end);
     buf_free(&text);
     return missing == end ? STATUS_OK
                           : error_set(err, STATUS_FAILED_PRECONDITION,
-                                      "This host does not let containers have its %s %lld: %s needs the line "
+                                      "This host does not allow containers to use %s %lld: %s needs the line "
                                       "\"root:%lld:%lld\"",
                                       group ? "group" : "user", (long long)missing, file, (long long)missing,
                                       (long long)(end - missing));
@@ -165,16 +165,16 @@ static int check_allowed(const struct host *host, const struct id_ranges *ids, s
 /* ---- the map of one container ---- */
 
 /* *base is the start of an isolated range, or 0. The caller frees *out, after a failure too. */
-static int wanted(struct host *host, const InstanceSpec *spec, const char *key, bool keep, struct id_ranges *out,
-                  int64_t *base, struct error *err)
+static int compute_map(struct host *host, const InstanceSpec *spec, const char *key, bool keep, struct id_ranges *out,
+                       int64_t *base, struct error *err)
 {
-    struct own_range own = {0, host->map.size};
+    struct isolated_range own = {0, host->map.size};
     *out = (struct id_ranges){0};
     *base = 0;
     if (config__bool(spec, "security.privileged"))
         return STATUS_OK;
     if (config__bool(spec, "security.idmap.isolated")) {
-        if (own_range(host, spec, key, keep, &own, err))
+        if (choose_isolated_range(host, spec, key, keep, &own, err))
             return err->code;
         *base = host->map.uid + own.offset;
     }
@@ -190,7 +190,7 @@ int idmap__judge(struct host *host, const InstanceSpec *spec, struct error *err)
     struct id_ranges ids;
     int64_t base;
     char *key = instances__key(spec->project, spec->name);
-    int status = wanted(host, spec, key, false, &ids, &base, err);
+    int status = compute_map(host, spec, key, false, &ids, &base, err);
     id_ranges_free(&ids);
     free(key);
     return status;
@@ -199,14 +199,14 @@ int idmap__judge(struct host *host, const InstanceSpec *spec, struct error *err)
 int idmap__wanted(struct host *host, const InstanceSpec *spec, const char *key, struct id_ranges *out, int64_t *base,
                   struct error *err)
 {
-    return wanted(host, spec, key, true, out, base, err);
+    return compute_map(host, spec, key, true, out, base, err);
 }
 
 void idmap__new(struct host *host, const InstanceSpec *spec, struct id_ranges *out, json_t *helper_args)
 {
     int64_t base;
     char *key = instances__key(spec->project, spec->name);
-    if (wanted(host, spec, key, false, out, &base, ERROR_IGNORED)) { /* the start reports the error */
+    if (compute_map(host, spec, key, false, out, &base, ERROR_IGNORED)) { /* the start reports the error */
         id_ranges_free(out);
         id_ranges_plain(out, host->map.uid, host->map.gid, host->map.size);
     }
@@ -242,12 +242,12 @@ bool idmap__has(const struct host *host, const char *volume, const struct id_ran
 int idmap__start(struct host *host, const InstanceSpec *spec, const char *key, const char *volume,
                  struct id_ranges *out, int64_t *base, struct error *err)
 {
-    if (wanted(host, spec, key, true, out, base, err))
+    if (compute_map(host, spec, key, true, out, base, err))
         return err->code;
     if (!idmap__has(host, volume, out))
-        return error_set(err, STATUS_UNAVAILABLE, "The instance was changed while it started: start it again");
+        return error_set(err, STATUS_UNAVAILABLE, "The instance was changed while it was starting: start it again");
     if (!*base)
-        forget(host, key);
+        remove_range(host, key);
     return STATUS_OK;
 }
 
@@ -282,7 +282,7 @@ void idmap__next(struct host *host, const InstanceSpec *spec, struct arena *aren
     *out = arena_alloc(arena, sizeof(**out));
     covey__internal__v1__instance_keys__init(*out);
     (*out)->volatile_ = arena_alloc(arena, KEYS * sizeof(void *));
-    if (wanted(host, spec, key, !runs, &next, &base, ERROR_IGNORED) == STATUS_OK) {
+    if (compute_map(host, spec, key, !runs, &next, &base, ERROR_IGNORED) == STATUS_OK) {
         add_key(*out, arena, "volatile.idmap.next", id_ranges_text(&next));
         add_key(*out, arena, "volatile.idmap.base", xasprintf("%lld", (long long)base));
     }
@@ -303,7 +303,7 @@ void idmap__outside(struct host *host, const InstanceSpec *spec, int64_t user, i
     char *volume = NULL;
     if (!spec->pool || volumes__root(host, spec, &volume, ERROR_IGNORED) ||
         id_ranges_of_volume(volume, host->map.size, &ids, ERROR_IGNORED))
-        log_warn("host.idmap", "instance=%s text=\"the ids of its files are not known\"", spec->name);
+        log_warn("host.idmap", "instance=%s text=\"the ID map of its files is unknown\"", spec->name);
     *uid = id_ranges_outside(&ids, false, user);
     *gid = id_ranges_outside(&ids, true, group);
     id_ranges_free(&ids);

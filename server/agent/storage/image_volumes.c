@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-static int is_there(const struct pool *pool, const char *path, bool *there, struct error *err)
+static int volume_exists(const struct pool *pool, const char *path, bool *there, struct error *err)
 {
     if (pool->driver->image_there)
         return pool->driver->image_there(pool, path, there, err);
@@ -17,7 +17,7 @@ static int is_there(const struct pool *pool, const char *path, bool *there, stru
     return STATUS_OK;
 }
 
-static char *place(const char *pool, const char *fingerprint)
+static char *volume_path(const char *pool, const char *fingerprint)
 {
     return xasprintf("%s/%s/%s", pool, volumes__folder(VOLUME_FOLDERS - 1), fingerprint);
 }
@@ -29,11 +29,11 @@ int image_volumes__get(const struct pool *pool, const char *fingerprint,
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* concurrent instances of a new image unpack it once */
     const struct volume_content content = {NULL, fill, ud};
     bool there = false;
-    *path = place(pool->folder, fingerprint);
-    int status = is_there(pool, *path, &there, err);
+    *path = volume_path(pool->folder, fingerprint);
+    int status = volume_exists(pool, *path, &there, err);
     if (!status && !there) {
         pthread_mutex_lock(&lock);
-        status = is_there(pool, *path, &there, err);
+        status = volume_exists(pool, *path, &there, err);
         if (!status && !there) {
             struct volume_plan plan = {.pool = pool, .path = *path, .content = &content};
             status = volumes__make(&plan, err);
@@ -56,7 +56,7 @@ void image_volumes__drop(struct host *host, const char *fingerprint)
         if (!host__name_ok(entry->d_name))
             continue;
         struct error err = ERROR_INIT;
-        char *folder = folder__own(host, entry->d_name), *path = place(folder, fingerprint);
+        char *folder = folder__own(host, entry->d_name), *path = volume_path(folder, fingerprint);
         if (volumes__drop(host, path, &err))
             log_warn("image.clean", "path=%s text=\"%s\"", path, err.text);
         free(folder);

@@ -27,13 +27,13 @@ json_t *inner__describe(struct host *host, const PoolSpec *spec, const char *vol
     return out;
 }
 
-static const char *path_of(const json_t *one)
+static const char *path_in_rootfs(const json_t *one)
 {
     const char *path = json_string_value(json_object_get(one, "path"));
     return path && str_prefix(path, PREFIX) ? path : NULL;
 }
 
-static bool has(const struct inner_volumes *inner, const char *path)
+static bool is_listed(const struct inner_volumes *inner, const char *path)
 {
     for (size_t i = 0; i < inner->count; i++)
         if (str_eq(inner->items[i].path, path))
@@ -54,9 +54,9 @@ void inner__prepare(struct host *host, const PoolSpec *spec, const char *volume,
         pool.driver->inner_lock(volume, inner.items[k].path, false, ERROR_IGNORED);
     json_array_foreach((json_t *)(uintptr_t)told, i, one)
     {
-        const char *path = path_of(one);
+        const char *path = path_in_rootfs(one);
         struct error why = ERROR_INIT;
-        if (!status && pool.driver->inner_make && path && !has(&inner, path) &&
+        if (!status && pool.driver->inner_make && path && !is_listed(&inner, path) &&
             pool.driver->inner_make(volume, path, NULL, &why))
             log_info("migration.subvolume", "text=\"%s\"", why.text);
     }
@@ -72,8 +72,8 @@ int inner__finish(struct host *host, const PoolSpec *spec, const char *volume, c
         return status;
     for (size_t i = json_array_size(told); i > 0 && !status && pool.driver->inner_lock; i--) {
         const json_t *one = json_array_get(told, i - 1);
-        if (path_of(one) && json_is_true(json_object_get(one, "readonly")))
-            status = pool.driver->inner_lock(volume, path_of(one), true, err);
+        if (path_in_rootfs(one) && json_is_true(json_object_get(one, "readonly")))
+            status = pool.driver->inner_lock(volume, path_in_rootfs(one), true, err);
     }
     pool__close(&pool);
     return status;

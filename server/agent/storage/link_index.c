@@ -97,7 +97,7 @@ static void scan_object(const char *path, json_t *links)
     rmdir(path); /* fails while it has links */
 }
 
-static json_t *scan(const struct link_scope *scope)
+static json_t *scan_scope(const struct link_scope *scope)
 {
     json_t *links = json_object();
     each_entry(scope->directory, scope->nested ? scan_object : scan_link, links);
@@ -110,7 +110,7 @@ static json_t *lock_scope(struct link_index *index, const struct link_scope *sco
     pthread_mutex_lock(&index->lock);
     json_t *links = json_object_get(index->scopes, scope->directory);
     if (links == NULL) {
-        links = scan(scope);
+        links = scan_scope(scope);
         json_object_set_new_nocheck(index->scopes, scope->directory, links);
     }
     return links;
@@ -173,7 +173,7 @@ void link_index_drop(struct link_index *index, const struct link_scope *scope, c
 void link_index_prune(struct link_index *index, const struct link_scope *scope)
 {
     pthread_mutex_lock(&index->lock);
-    json_decref(scan(scope));
+    json_decref(scan_scope(scope));
     json_object_del(index->scopes, scope->directory); /* the directory may be about to be deleted with its pool */
     pthread_mutex_unlock(&index->lock);
 }

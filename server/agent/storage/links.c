@@ -22,7 +22,7 @@
 typedef Covey__Internal__V1__VolumeName VolumeName;
 
 /* Scripts read the owner of a custom volume without following the link. */
-static void give_owner(const char *folder, const char *name)
+static void copy_owner(const char *folder, const char *name)
 {
     char *path = xasprintf("%s/%s", folder, name);
     struct stat st;
@@ -40,7 +40,7 @@ void links__follow_owner(const char *volume)
         char *path = xasprintf("%s/%s", folder, entry->d_name);
         char *id = entry->d_type == DT_LNK ? link_volume_id(path) : NULL;
         if (str_eq(id, strrchr(volume, '/') + 1)) {
-            give_owner(folder, entry->d_name);
+            copy_owner(folder, entry->d_name);
         }
         free(id);
         free(path);
@@ -57,7 +57,7 @@ static bool name_ok(const char *name)
 }
 
 /* Only root may reach the files of a privileged container, because they may include set-user-ID programs. */
-static void guard(const char *run, const char *rootfs)
+static void restrict_access(const char *run, const char *rootfs)
 {
     struct stat st;
     if (stat(rootfs, &st) == 0 && chmod(run, st.st_uid == 0 ? 0100 : 0711) < 0) {
@@ -74,7 +74,7 @@ static void set_root(const struct host *host, const struct pool *pool, const cha
     if (name_ok(name) && dir_make(run, 0711, ERROR_IGNORED) == STATUS_OK) {
         char *path = xasprintf("%s/rootfs", run);
         link_replace(path, target);
-        guard(run, target);
+        restrict_access(run, target);
         free(path);
     }
     free(folder);
@@ -88,14 +88,14 @@ static void set_custom(const struct pool *pool, const char *id, const char *name
     link_index_set(pool->host->storage->links, &(struct link_scope){folder, false}, id, name_ok(name) ? name : NULL,
                    target);
     if (name_ok(name)) {
-        give_owner(folder, name);
+        copy_owner(folder, name);
     }
     free(folder);
     free(target);
 }
 
 /* Sets the link "OBJECT/NAME" in the directory `all`, which has a subdirectory for each object. */
-static void set_below(const struct host *host, const char *all, const char *id, const char *name, const char *target)
+static void set_nested(const struct host *host, const char *all, const char *id, const char *name, const char *target)
 {
     const char *slash = strchr(name, '/');
     char *object = xasprintf("%.*s", slash != NULL ? (int)(slash - name) : 0, name);
@@ -107,7 +107,7 @@ static void set_below(const struct host *host, const char *all, const char *id, 
 static void set_snapshot(const struct host *host, const struct pool *pool, const char *id, const char *name)
 {
     char *all = xasprintf("%s/snapshots", host->state_dir), *target = xasprintf("%s/snapshots/%s", pool->folder, id);
-    set_below(host, all, id, name, target);
+    set_nested(host, all, id, name, target);
     free(all);
     free(target);
 }
@@ -117,7 +117,7 @@ static void set_backup(const struct host *host, const struct pool *pool, const c
     char *custom = xasprintf("%s/backups/custom", host->state_dir);
     char *all = xasprintf("%s/%s", custom, pool->spec->name), *target = xasprintf("%s/backups/%s", host->state_dir, id);
     if (dir_make(custom, 0700, ERROR_IGNORED) == STATUS_OK) {
-        set_below(host, all, id, name, target);
+        set_nested(host, all, id, name, target);
     }
     free(custom);
     free(all);
@@ -166,7 +166,7 @@ int links__set(struct host *host, const Covey__Internal__V1__VolumeNames *names_
     for (size_t i = 0; i < names_of->n_names && status == STATUS_OK; i++) {
         const VolumeName *one = names_of->names[i];
         if (!host__name_ok(one->id)) {
-            status = error_set(err, STATUS_INVALID_ARGUMENT, "Invalid id of a volume");
+            status = error_set(err, STATUS_INVALID_ARGUMENT, "Invalid volume ID");
         } else if (one->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_ROOT) {
             set_root(host, &pool, one->id, one->name);
         } else if (one->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM) {

@@ -37,17 +37,17 @@ static char *record_path(const struct host *host, const char *id)
 }
 
 /* Reads the target of a link, or "" if the path is not a link. */
-static void link_read(const char *path, char target[PATH_MAX])
+static void read_link(const char *path, char target[PATH_MAX])
 {
     ssize_t length = readlink(path, target, PATH_MAX - 1);
     target[length > 0 ? length : 0] = '\0';
 }
 
-static bool lies_on(const struct host *host, const char *folder, const char *id)
+static bool is_on_volume(const struct host *host, const char *folder, const char *id)
 {
     char target[PATH_MAX];
     char *here = here_path(host, folder, ""), *part = xasprintf("/%s/rootfs/%s", id, folder);
-    link_read(here, target);
+    read_link(here, target);
     const size_t length = strlen(target), end = strlen(part);
     const bool same = length > end && strcmp(target + length - end, part) == 0;
     free(here);
@@ -57,14 +57,14 @@ static bool lies_on(const struct host *host, const char *folder, const char *id)
 
 /* ---- the volume ---- */
 
-struct claim {
+struct volume_claim {
     struct host *host;
     const VolumeSpec *volume;
     const char *folder;
     char *place; /* the directory on the volume */
 };
 
-static bool is_ours(const char *name, bool recorded)
+static bool is_expected_entry(const char *name, bool recorded)
 {
     bool ours = strcmp(name, ".") == 0 || strcmp(name, "..") == 0 || strcmp(name, "lost+found") == 0 ||
                 strcmp(name, ".zfs") == 0;
@@ -81,7 +81,7 @@ static int check_empty(const char *root, bool recorded, struct error *err)
         return error_errno(err, errno, "Failed to list %s", root);
     }
     const struct dirent *entry = readdir(dir);
-    while (entry != NULL && is_ours(entry->d_name, recorded)) {
+    while (entry != NULL && is_expected_entry(entry->d_name, recorded)) {
         entry = readdir(dir);
     }
     int status = entry == NULL ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "Storage volume is not empty");
@@ -90,7 +90,7 @@ static int check_empty(const char *root, bool recorded, struct error *err)
 }
 
 /* Records how to find the volume again, and the original owner and mode of its root. */
-static int record(const struct claim *in, const char *path, const struct stat *st, struct error *err)
+static int record_volume(const struct volume_claim *in, const char *path, const struct stat *st, struct error *err)
 {
     struct buf text = {0};
     char *folder = xasprintf("%s/" RECORDS, in->host->state_dir);
@@ -101,7 +101,9 @@ static int record(const struct claim *in, const char *path, const struct stat *s
     char *content = about != NULL ? json_dumps(about, JSON_COMPACT) : NULL;
     covey_assert(content != NULL);
     int status = dir_make(folder, 0700, err);
-    status = status == STATUS_OK ? file_write_atomic(path, content, strlen(content), 0600, err) : status;
+    if (status == STATUS_OK) {
+        status = file_write_atomic(path, content, strlen(content), 0600, err);
+    }
     free(content);
     json_decref(about);
     free(folder);
@@ -109,34 +111,43 @@ static int record(const struct claim *in, const char *path, const struct stat *s
     return status;
 }
 
-static int make_place(const char *path, struct error *err)
+static int recreate_directory(const char *path, struct error *err)
 {
     if (dir_remove_all(path, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return mkdir(path, 0700) == 0 ? STATUS_OK : error_errno(err, errno, "Failed to make %s", path);
+    return mkdir(path, 0700) == 0 ? STATUS_OK : error_errno(err, errno, "Failed to create %s", path);
 }
 
-static int claim(void *ud, const char *path, struct error *err)
+static int take_over_root(const struct volume_claim *in, const char *root, const char *record, struct error *err)
 {
-    struct claim *in = ud;
     struct stat st;
-    char *root = xasprintf("%s/rootfs", path), *about = record_path(in->host, in->volume->id);
-    const bool recorded = access(about, F_OK) == 0;
-    int status =
-        stat(root, &st) == 0 ? check_empty(root, recorded, err) : error_errno(err, errno, "Failed to look at %s", root);
-    status = status == STATUS_OK && !recorded ? record(in, about, &st, err) : status;
-    if (status == STATUS_OK && (chown(root, 0, 0) < 0 || chmod(root, 0700) < 0)) {
-        status = error_errno(err, errno, "Failed to take the volume's files");
+    const bool recorded = access(record, F_OK) == 0;
+    if (stat(root, &st) != 0) {
+        return error_errno(err, errno, "Failed to inspect %s", root);
     }
+    if (check_empty(root, recorded, err) != STATUS_OK ||
+        (!recorded && record_volume(in, record, &st, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (chown(root, 0, 0) < 0 || chmod(root, 0700) < 0) {
+        return error_errno(err, errno, "Failed to give the volume to root");
+    }
+    return recreate_directory(in->place, err);
+}
+
+static int claim_volume(void *ud, const char *path, struct error *err)
+{
+    struct volume_claim *in = ud;
+    char *root = xasprintf("%s/rootfs", path), *record = record_path(in->host, in->volume->id);
     in->place = xasprintf("%s/%s", root, in->folder);
-    status = status == STATUS_OK ? make_place(in->place, err) : status;
+    const int status = take_over_root(in, root, record, err);
     free(root);
-    free(about);
+    free(record);
     return status;
 }
 
-static int give_back(void *ud, const char *path, struct error *err)
+static int restore_owner(void *ud, const char *path, struct error *err)
 {
     const json_t *about = ud;
     char *root = xasprintf("%s/rootfs", path);
@@ -144,27 +155,27 @@ static int give_back(void *ud, const char *path, struct error *err)
     const gid_t gid = (gid_t)json_integer_value(json_object_get(about, "gid"));
     const mode_t mode = (mode_t)json_integer_value(json_object_get(about, "mode"));
     int status = chown(root, uid, gid) < 0 || chmod(root, mode) < 0
-                     ? error_errno(err, errno, "Failed to give back %s", root)
+                     ? error_errno(err, errno, "Failed to restore the owner of %s", root)
                      : STATUS_OK;
     free(root);
     return status;
 }
 
-static int mounted(void *ud, const char *path, struct error *err)
+static int do_nothing(void *ud, const char *path, struct error *err)
 {
     return STATUS_OK;
 }
 
 /* Mounts all recorded volumes. With `left`, restores the owner of those that are no longer used, and deletes their
  * records. */
-static void each_record(struct host *host, bool left)
+static void visit_records(struct host *host, bool left)
 {
     char *all = xasprintf("%s/" RECORDS, host->state_dir);
     DIR *dir = opendir(all);
     for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
         bool used = false;
         for (size_t i = 0; i < FOLDERS; i++) {
-            used = used || lies_on(host, folders[i], entry->d_name);
+            used = used || is_on_volume(host, folders[i], entry->d_name);
         }
         if (!host__name_ok(entry->d_name) || (left && used)) {
             continue;
@@ -178,7 +189,8 @@ static void each_record(struct host *host, bool left)
         json_t *about = status == STATUS_OK ? json_loadb(text.data, text.len, 0, NULL) : NULL;
         const VolumeSpec *volume = (const VolumeSpec *)(const void *)codec_from_json(
             &covey__internal__v1__volume_spec__descriptor, json_object_get(about, "volume"), &arena, &err);
-        status = volume != NULL ? volumes__read(host, volume, left ? give_back : mounted, about, &err) : (int)err.code;
+        status = volume != NULL ? volumes__read(host, volume, left ? restore_owner : do_nothing, about, &err)
+                                : (int)err.code;
         if (status != STATUS_OK) {
             log_warn("host.own_volume", "volume=%s error=\"%s\"", entry->d_name, err.text);
         }
@@ -203,7 +215,7 @@ static void clear_next(const char *next)
 {
     struct error err = ERROR_INIT;
     char target[PATH_MAX];
-    link_read(next, target);
+    read_link(next, target);
     if (target[0] == '/' && dir_remove_all(target, &err) != STATUS_OK) {
         log_warn("host.own_folder", "path=%s error=\"%s\"", target, err.text);
     }
@@ -212,7 +224,7 @@ static void clear_next(const char *next)
     }
 }
 
-static int copy(const char *from, const char *to, struct error *err)
+static int copy_directory(const char *from, const char *to, struct error *err)
 {
     char *source = xasprintf("%s/", from), *target = xasprintf("%s/", to);
     const char *const argv[] = {"rsync", "--archive", "--delete", "--fsync", source, target, NULL};
@@ -223,7 +235,7 @@ static int copy(const char *from, const char *to, struct error *err)
 }
 
 /* Fails while a file is being written. The names of such files begin with a dot. */
-static int check_rest(const char *here, const char *folder, struct error *err)
+static int check_no_writers(const char *here, const char *folder, struct error *err)
 {
     DIR *dir = opendir(here);
     int status = STATUS_OK;
@@ -232,8 +244,8 @@ static int check_rest(const char *here, const char *folder, struct error *err)
     }
     for (const struct dirent *entry; status == STATUS_OK && (entry = readdir(dir)) != NULL;) {
         if (entry->d_name[0] == '.' && strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0) {
-            status = error_set(err, STATUS_FAILED_PRECONDITION, "Some %s are being received or made: try again later",
-                               folder);
+            status = error_set(err, STATUS_FAILED_PRECONDITION,
+                               "Some %s are being received or created: try again later", folder);
         }
     }
     closedir(dir);
@@ -244,47 +256,64 @@ static int check_rest(const char *here, const char *folder, struct error *err)
 static bool is_lost(struct host *host, const char *here)
 {
     char target[PATH_MAX];
-    link_read(here, target);
+    read_link(here, target);
     if (target[0] != '\0' && access(here, F_OK) < 0) {
-        each_record(host, false); /* the volume may only need mounting */
+        visit_records(host, false); /* the volume may only need mounting */
     }
     return target[0] != '\0' && access(here, F_OK) < 0;
 }
 
 /* Copies the remaining changes to `place`, unless that is NULL, and swaps the two names. */
-static int change_over(struct host *host, const char *here, const char *next, const char *place, const char *folder,
+static int swap_places(struct host *host, const char *here, const char *next, const char *place, const char *folder,
                        struct error *err)
 {
     pthread_rwlock_wrlock(&host->storage->own_folders);
-    int status = place != NULL ? check_rest(here, folder, err) : STATUS_OK;
-    status = status == STATUS_OK && place != NULL ? copy(here, place, err) : status;
-    if (status == STATUS_OK && renameat2(AT_FDCWD, next, AT_FDCWD, here, RENAME_EXCHANGE) < 0) {
+    int status = STATUS_OK;
+    if (place != NULL &&
+        (check_no_writers(here, folder, err) != STATUS_OK || copy_directory(here, place, err) != STATUS_OK)) {
+        status = (int)err->code;
+    } else if (renameat2(AT_FDCWD, next, AT_FDCWD, here, RENAME_EXCHANGE) < 0) {
         status = error_errno(err, errno, "Failed to exchange %s and %s", here, next);
     }
     pthread_rwlock_unlock(&host->storage->own_folders);
     return status;
 }
 
-static int move(struct host *host, const char *folder, const VolumeSpec *volume, bool *lost, struct error *err)
+/* Creates the new place under the name `next`: a link into the volume, or a directory. */
+static int prepare_next(struct volume_claim *to, const char *next, struct error *err)
 {
-    struct claim to = {.host = host, .volume = volume, .folder = folder};
+    if (to->volume == NULL) {
+        return recreate_directory(next, err);
+    }
+    if (volumes__read(to->host, to->volume, claim_volume, to, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return symlink(to->place, next) == 0 ? STATUS_OK : error_errno(err, errno, "Failed to create %s", next);
+}
+
+static int copy_and_swap(struct volume_claim *to, const char *here, const char *next, bool empty, struct error *err)
+{
+    if ((!empty && dir_make(here, 0700, err) != STATUS_OK) || prepare_next(to, next, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *place = to->volume != NULL ? to->place : next;
+    if (!empty && copy_directory(here, place, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    crash_point("own-folder:copied");
+    const int status = swap_places(to->host, here, next, empty ? NULL : place, to->folder, err);
+    crash_point("own-folder:moved");
+    return status;
+}
+
+static int move_directory(struct host *host, const char *folder, const VolumeSpec *volume, bool *lost,
+                          struct error *err)
+{
+    struct volume_claim to = {.host = host, .volume = volume, .folder = folder};
     char *here = here_path(host, folder, ""), *next = here_path(host, folder, ".next-");
     clear_next(next);
     const bool empty = is_lost(host, here);
-    int status = empty ? STATUS_OK : dir_make(here, 0700, err);
-    if (status == STATUS_OK && volume != NULL) {
-        status = volumes__read(host, volume, claim, &to, err);
-        if (status == STATUS_OK && symlink(to.place, next) < 0) {
-            status = error_errno(err, errno, "Failed to make %s", next);
-        }
-    } else if (status == STATUS_OK) {
-        status = make_place(next, err);
-    }
-    const char *place = empty ? NULL : volume != NULL ? to.place : next;
-    status = status == STATUS_OK && !empty ? copy(here, place, err) : status;
-    crash_point("own-folder:copied");
-    status = status == STATUS_OK ? change_over(host, here, next, place, folder, err) : status;
-    crash_point("own-folder:moved");
+    const int status = copy_and_swap(&to, here, next, empty, err);
     *lost = empty && status == STATUS_OK;
     clear_next(next);
     free(to.place);
@@ -299,11 +328,11 @@ int host_folder_move(struct host *host, const char *folder, const VolumeSpec *vo
     char target[PATH_MAX];
     char *here = here_path(host, folder, "");
     pthread_mutex_lock(&moving);
-    link_read(here, target);
-    const bool done = volume != NULL ? lies_on(host, folder, volume->id) : target[0] == '\0';
+    read_link(here, target);
+    const bool done = volume != NULL ? is_on_volume(host, folder, volume->id) : target[0] == '\0';
     *lost = false;
-    int status = done ? STATUS_OK : move(host, folder, volume, lost, err);
-    each_record(host, true);
+    int status = done ? STATUS_OK : move_directory(host, folder, volume, lost, err);
+    visit_records(host, true);
     pthread_mutex_unlock(&moving);
     free(here);
     return status;
@@ -313,7 +342,7 @@ int host_folder_move(struct host *host, const char *folder, const VolumeSpec *vo
 
 void own_folders__find(struct host *host)
 {
-    each_record(host, false);
+    visit_records(host, false);
     for (size_t i = 0; i < FOLDERS; i++) {
         char *next = here_path(host, folders[i], ".next-");
         struct stat st;
@@ -322,7 +351,7 @@ void own_folders__find(struct host *host)
         }
         free(next);
     }
-    each_record(host, true);
+    visit_records(host, true);
 }
 
 void own_folders__give_up(struct host *host)
@@ -332,7 +361,7 @@ void own_folders__give_up(struct host *host)
     for (size_t i = 0; i < FOLDERS; i++) {
         char target[PATH_MAX];
         char *here = here_path(host, folders[i], "");
-        link_read(here, target);
+        read_link(here, target);
         if (target[0] != '\0' && (unlink(here) < 0 || dir_make(here, 0700, &err) != STATUS_OK)) {
             log_warn("host.own_folder", "path=%s errno=%d", here, errno);
         }

@@ -13,7 +13,10 @@ void own_folders__give_up(struct host *host);
 void own_folders__pin(struct host *host);
 void own_folders__unpin(struct host *host);
 
-/* Moves `folder` ("images" or "backups") to a custom volume, or to the state directory if `volume` is NULL. Blocks until everything is copied; an error leaves the files where they were. FAILED_PRECONDITION if the volume is not empty, or while a file is being written. *lost reports that the previous volume is gone or cannot be mounted, so the directory is now empty. */
+/* Moves `folder` ("images" or "backups") to a custom volume, or to the state directory if `volume` is NULL. Blocks
+ * until everything is copied; an error leaves the files where they were. FAILED_PRECONDITION if the volume is not
+ * empty, or while a file is being written. *lost reports that the previous volume is gone or cannot be mounted, so the
+ * directory is now empty. */
 int host_folder_move(struct host *host, const char *folder, const VolumeSpec *volume, bool *lost, struct error *err);
 
 #endif

@@ -13,14 +13,14 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { PROGRESS_BYTES_MAX = 200, TELL_MS = 2000 /* a start reports progress after this time */ };
+enum { PROGRESS_BYTES_MAX = 200, PROGRESS_AFTER_MS = 2000 /* a start reports progress after this time */ };
 
 struct owners_job {     /* protected by the registry lock */
     char operation[64]; /* of the start that began the job */
     bool running;
     struct error err; /* the result, once the job has ended */
 };
-struct work {
+struct shift_work {
     char *key, *progress;
     json_t *in;
 };
@@ -31,9 +31,9 @@ static char *progress_path(const struct host *host, const char *key)
     return xasprintf("%s/containers/%s/owners", host->state_dir, key);
 }
 
-static void run(struct host *host, void *arg)
+static void shift_main(struct host *host, void *arg)
 {
-    struct work *work = arg;
+    struct shift_work *work = arg;
     struct error err = ERROR_INIT;
     char *volume = xstrdup(json_string_value(json_object_get(work->in, "volume")));
     if (host__helper(host, "shift", work->in, HELPER_SHIFT_MS_MAX, NULL, &err) == STATUS_OK)
@@ -52,10 +52,10 @@ static void run(struct host *host, void *arg)
 }
 
 /* Starts the thread, which takes over the busy mark of `one`. Takes `in`. */
-static int begin(struct host *host, struct instance *one, const InstanceSpec *spec, json_t *in, struct error *err)
+static int start_shift(struct host *host, struct instance *one, const InstanceSpec *spec, json_t *in, struct error *err)
 {
-    struct work *work = xcalloc(1, sizeof(*work));
-    *work = (struct work){xstrdup(one->key), progress_path(host, one->key), in};
+    struct shift_work *work = xcalloc(1, sizeof(*work));
+    *work = (struct shift_work){xstrdup(one->key), progress_path(host, one->key), in};
     json_object_set_new(in, "progress", json_string(work->progress));
     int status = file_write_atomic(work->progress, "", 0, 0600, err);
     if (!status) {
@@ -65,7 +65,7 @@ static int begin(struct host *host, struct instance *one, const InstanceSpec *sp
         one->owners->running = true;
         snprintf(one->owners->operation, sizeof(one->owners->operation), "%s", spec->operation);
         registry__unlock(host);
-        status = host__thread(host, run, work, err);
+        status = host__thread(host, shift_main, work, err);
     }
     if (status) {
         registry__lock(host);
@@ -83,7 +83,7 @@ static int begin(struct host *host, struct instance *one, const InstanceSpec *sp
 
 /* Builds the helper's request. *in stays NULL if there is nothing to shift, or if the start itself will report the
  * problem. */
-static int look(struct host *host, const InstanceSpec *spec, const char *key, json_t **in, struct error *err)
+static int plan_shift(struct host *host, const InstanceSpec *spec, const char *key, json_t **in, struct error *err)
 {
     struct id_ranges ids = {0};
     int64_t base;
@@ -92,8 +92,9 @@ static int look(struct host *host, const InstanceSpec *spec, const char *key, js
     if (!status && access(volume, F_OK) == 0 && !(status = dir_make(folder, 0711, err)) &&
         !(status = idmap__wanted(host, spec, key, &ids, &base, err)) && !idmap__has(host, volume, &ids)) {
         if (config__bool(spec, "security.protection.shift"))
-            status = error_set(err, STATUS_FAILED_PRECONDITION,
-                               "Instance is protected against new owners of its files (security.protection.shift)");
+            status =
+                error_set(err, STATUS_FAILED_PRECONDITION,
+                          "Instance is protected against shifting the owners of its files (security.protection.shift)");
         else
             *in = json_pack("{s:s, s:o, s:I}", "volume", volume, "to", id_ranges_json(&ids), "size",
                             (json_int_t)host->map.size);
@@ -121,7 +122,7 @@ static char *read_progress(const struct host *host, const char *key)
 static int wait_for_end(struct host *host, const InstanceSpec *spec, const char *key, char **progress,
                         struct error *err)
 {
-    int64_t until = spec->asks_again ? time_mono_ms() + TELL_MS : INT64_MAX;
+    int64_t until = spec->asks_again ? time_mono_ms() + PROGRESS_AFTER_MS : INT64_MAX;
     bool late = false;
     registry__lock(host);
     struct instance *one;
@@ -154,14 +155,16 @@ int owners__follow(struct host *host, const InstanceSpec *spec, char **progress,
     char *key = instances__key(spec->project, spec->name);
     int status = wait_for_end(host, spec, key, progress, &local);
     if (!status && !*progress && !instances__alive(instances__status(host, spec, NULL)))
-        status = look(host, spec, key, &in, &local);
+        status = plan_shift(host, spec, key, &in, &local);
     if (!status && in && !(status = instances__enter(host, spec, true, &one, &local))) {
         if (instances__alive(instances__look(host, one, NULL))) {
             instances__leave(host, one);
         } else {
-            status = begin(host, one, spec, in, &local);
+            status = start_shift(host, one, spec, in, &local);
             in = NULL;
-            status = status ? status : wait_for_end(host, spec, key, progress, &local);
+            if (status == STATUS_OK) {
+                status = wait_for_end(host, spec, key, progress, &local);
+            }
         }
     }
     json_decref(in);
@@ -192,7 +195,8 @@ static void set_job(struct host *host, struct instance *one, bool running)
     registry__unlock(host);
 }
 
-static int finish(struct host *host, struct instance *one, const char *volume, const char *progress, struct error *err)
+static int resume_shift(struct host *host, struct instance *one, const char *volume, const char *progress,
+                        struct error *err)
 {
     char *folder = xasprintf("%s/containers/%s", host->state_dir, one->key);
     int status = dir_make(folder, 0711, err);
@@ -205,7 +209,10 @@ static int finish(struct host *host, struct instance *one, const char *volume, c
                           HELPER_SHIFT_MS_MAX, NULL, err);
     unlink(progress);
     set_job(host, one, false);
-    return status ? status : driver__keep_volume(volume, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return driver__keep_volume(volume, err);
 }
 
 int owners__finish(struct host *host, struct instance *one, const InstanceSpec *spec, struct error *err)
@@ -217,7 +224,7 @@ int owners__finish(struct host *host, struct instance *one, const InstanceSpec *
         return err->code;
     char *progress = progress_path(host, one->key);
     int status = STATUS_OK;
-    if (is_unfinished(volume, progress) && access(volume, F_OK) == 0 && finish(host, one, volume, progress, err))
+    if (is_unfinished(volume, progress) && access(volume, F_OK) == 0 && resume_shift(host, one, volume, progress, err))
         status = error_prefix(err, "Failed to complete the interrupted change of the files' owners");
     free(progress);
     free(volume);

@@ -19,7 +19,7 @@ enum { MARK_BYTES_MAX = 4096 };
 #define POOL_MARK ".covey-pool"     /* holds the pool's name, and marks the directory as covey's */
 #define MOUNT_MARK ".covey-mounted" /* holds the driver's name if the driver mounted the directory */
 
-static int folder_empty(const char *path, bool *empty, struct error *err)
+static int check_if_empty(const char *path, bool *empty, struct error *err)
 {
     DIR *dir = opendir(path);
     if (!dir)
@@ -33,7 +33,7 @@ static int folder_empty(const char *path, bool *empty, struct error *err)
 }
 
 /* Returns NOT_FOUND if the directory has no marker, and ALREADY_EXISTS if it has another pool's. */
-static int mark_read(const char *path, const char *name, struct error *err)
+static int read_marker(const char *path, const char *name, struct error *err)
 {
     char *file = xasprintf("%s/" POOL_MARK, path);
     struct buf text = {0};
@@ -49,7 +49,7 @@ static int mark_read(const char *path, const char *name, struct error *err)
 /* ---- opening ---- */
 
 /* Finds the driver and the directory. The pool need not exist. */
-static int look_up(struct host *host, const PoolSpec *spec, struct pool *out, struct error *err)
+static int locate_pool(struct host *host, const PoolSpec *spec, struct pool *out, struct error *err)
 {
     *out = (struct pool){.host = host, .spec = spec, .drop_volume = volumes__drop};
     if (!spec || !host__name_ok(spec->name)) {
@@ -80,18 +80,24 @@ static int mark_mount(const struct pool *pool, struct error *err)
     return status;
 }
 
+static int mount_and_clean(const struct pool *pool, struct error *err)
+{
+    if (pool->driver->mount(pool, err) != STATUS_OK || read_marker(pool->folder, pool->spec->name, err) != STATUS_OK ||
+        mark_mount(pool, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    volumes__clean(pool->host, pool->folder);
+    return STATUS_OK;
+}
+
 /* Mounts a pool after a reboot, or after an administrator has unmounted it. */
 static int mount_again(const struct pool *pool, struct error *err)
 {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* concurrent callers mount the pool only once */
     pthread_mutex_lock(&lock);
-    int status = mark_read(pool->folder, pool->spec->name, ERROR_IGNORED);
+    int status = read_marker(pool->folder, pool->spec->name, ERROR_IGNORED);
     if (status == STATUS_NOT_FOUND) {
-        status = pool->driver->mount(pool, err);
-        status = status ? status : mark_read(pool->folder, pool->spec->name, err);
-        status = status ? status : mark_mount(pool, err);
-        if (!status)
-            volumes__clean(pool->host, pool->folder);
+        status = mount_and_clean(pool, err);
     }
     pthread_mutex_unlock(&lock);
     return status;
@@ -99,11 +105,11 @@ static int mount_again(const struct pool *pool, struct error *err)
 
 int pool__open(struct host *host, const PoolSpec *spec, struct pool *out, struct error *err)
 {
-    int status = look_up(host, spec, out, err);
+    int status = locate_pool(host, spec, out, err);
     if (status || !out->driver->mount)
         return status;
     struct error mark = ERROR_INIT;
-    status = mark_read(out->folder, spec->name, &mark);
+    status = read_marker(out->folder, spec->name, &mark);
     if (status == STATUS_NOT_FOUND) {
         status = mount_again(out, err);
         if (status == STATUS_NOT_FOUND) /* the disk is missing and may return, so the volumes are not gone */
@@ -115,8 +121,8 @@ int pool__open(struct host *host, const PoolSpec *spec, struct pool *out, struct
 
 int pool__there(const struct pool *pool, struct error *err)
 {
-    if (mark_read(pool->folder, pool->spec->name, ERROR_IGNORED))
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Storage pool \"%s\" is not there on this member",
+    if (read_marker(pool->folder, pool->spec->name, ERROR_IGNORED))
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Storage pool \"%s\" is not available on this member",
                          pool->spec->name);
     return STATUS_OK;
 }
@@ -138,38 +144,53 @@ static int set_link(const struct pool *pool, const char *path, struct error *err
     else if (unlink(link) < 0 && errno != ENOENT)
         status = error_errno(err, errno, "Failed to replace %s", link);
     else if (path && symlink(path, link) < 0)
-        status = error_errno(err, errno, "Failed to make %s", link);
+        status = error_errno(err, errno, "Failed to create %s", link);
     free(link);
     return status;
 }
 
-/* The folder that the driver has made or found becomes this pool's: an empty one, or its own from an earlier try. */
-static int claim(const struct pool *pool, struct error *err)
+static int check_claimable(const struct pool *pool, struct error *err)
 {
-    const char *path = pool->folder;
-    char *mark = xasprintf("%s/" POOL_MARK, path);
-    char *half =
-        xasprintf("%s" FILE_HALF_SUFFIX, mark); /* what a daemon left that was killed while it wrote the mark */
-    struct error mark_err = ERROR_INIT;
+    struct error why = ERROR_INIT;
+    if (read_marker(pool->folder, pool->spec->name, &why) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    if (why.code != STATUS_NOT_FOUND) {
+        *err = why;
+        return (int)err->code;
+    }
     bool empty = true;
-    unlink(half);
-    int status = mark_read(path, pool->spec->name, &mark_err);
-    if (status == STATUS_NOT_FOUND && (status = folder_empty(path, &empty, err)) == STATUS_OK && !empty)
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "Source path \"%.200s\" isn't empty", path);
-    else if (status && mark_err.code == (enum status)status)
-        *err = mark_err;
-    if (!status && chmod(path, 0711) < 0)
-        status = error_errno(err, errno, "Failed to set the mode of %s", path);
-    status = status ? status : file_write_atomic(mark, pool->spec->name, strlen(pool->spec->name), 0600, err);
-    status = status ? status : mark_mount(pool, err);
-    status = status ? status : volumes__make_folders(path, err);
-    status = status ? status : set_link(pool, path, err);
-    free(half);
-    free(mark);
-    return status;
+    if (check_if_empty(pool->folder, &empty, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return empty ? STATUS_OK
+                 : error_set(err, STATUS_FAILED_PRECONDITION, "Source path \"%.200s\" isn't empty", pool->folder);
 }
 
-static Covey__Internal__V1__PoolResponse *response_of(struct pool_answer answer[POOL_ANSWER_KEYS], struct arena *arena)
+/* Marks the driver's directory as this pool's. It must be empty, or be the pool's own from an earlier attempt. */
+static int claim_directory(const struct pool *pool, struct error *err)
+{
+    const char *path = pool->folder;
+    char *half = xasprintf("%s/" POOL_MARK FILE_HALF_SUFFIX, path);
+    unlink(half); /* left by a daemon that was killed while writing the marker */
+    free(half);
+    if (check_claimable(pool, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (chmod(path, 0711) < 0) {
+        return error_errno(err, errno, "Failed to set the mode of %s", path);
+    }
+    char *mark = xasprintf("%s/" POOL_MARK, path);
+    const int status = file_write_atomic(mark, pool->spec->name, strlen(pool->spec->name), 0600, err);
+    free(mark);
+    if (status != STATUS_OK || mark_mount(pool, err) != STATUS_OK || volumes__make_folders(path, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return set_link(pool, path, err);
+}
+
+static Covey__Internal__V1__PoolResponse *build_response(struct pool_answer answer[POOL_ANSWER_KEYS],
+                                                         struct arena *arena)
 {
     Covey__Internal__V1__PoolResponse *response = arena_alloc(arena, sizeof(*response));
     covey__internal__v1__pool_response__init(response);
@@ -189,58 +210,68 @@ int pools__create(struct host *host, const PoolSpec *spec, struct arena *arena, 
 {
     struct pool pool;
     struct pool_answer answer[POOL_ANSWER_KEYS] = {{0}};
-    int status = look_up(host, spec, &pool, err);
-    status = status ? status : pool.driver->usable(NULL, err);
-    status = status ? status : pool.driver->create(&pool, answer, err);
-    status = status ? status : claim(&pool, err);
-    if (!status)
-        *out = response_of(answer, arena);
+    int status = locate_pool(host, spec, &pool, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (pool.driver->usable(NULL, err) != STATUS_OK || pool.driver->create(&pool, answer, err) != STATUS_OK ||
+        claim_directory(&pool, err) != STATUS_OK) {
+        status = (int)err->code;
+    } else {
+        *out = build_response(answer, arena);
+    }
     for (size_t i = 0; i < POOL_ANSWER_KEYS; i++)
         free(answer[i].value);
     pool__close(&pool);
     return status;
 }
 
-/* Everything of ours in the folder goes; the mark last, so that a repeated call knows it. */
-static int give_up(const struct pool *pool, struct error *err)
+/* Removes covey's files from the directory. The marker goes last, so that a repeated call still recognizes the pool. */
+static int clear_directory(const struct pool *pool, struct error *err)
 {
-    char *mark = xasprintf("%s/" POOL_MARK, pool->folder);
-    int status = volumes__remove_folders(pool->host, pool->folder, pool->spec->name, err);
+    if (volumes__remove_folders(pool->host, pool->folder, pool->spec->name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     char *mounted = xasprintf("%s/" MOUNT_MARK, pool->folder);
-    if (!status)
-        unlink(mounted);
+    unlink(mounted);
     free(mounted);
-    status = status ? status : set_link(pool, NULL, err);
-    if (!status && unlink(mark) < 0)
-        status = error_errno(err, errno, "Failed to give up %s", pool->folder);
+    if (set_link(pool, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    char *mark = xasprintf("%s/" POOL_MARK, pool->folder);
+    const int status = unlink(mark) < 0 ? error_errno(err, errno, "Failed to remove %s", mark) : STATUS_OK;
     free(mark);
     return status;
+}
+
+static int delete_pool(const struct pool *pool, struct error *err)
+{
+    struct error mounting = ERROR_INIT;
+    int marker = read_marker(pool->folder, pool->spec->name, ERROR_IGNORED);
+    if (marker == STATUS_NOT_FOUND && pool->driver->mount != NULL) {
+        marker = mount_again(pool, &mounting);
+    }
+    if (mounting.code != STATUS_OK && mounting.code != STATUS_NOT_FOUND) {
+        *err = mounting; /* the pool exists but cannot be inspected, so it may contain volumes */
+        return (int)err->code;
+    }
+    if (marker == STATUS_ALREADY_EXISTS) { /* the directory belongs to another pool */
+        return STATUS_OK;
+    }
+    /* Without a marker the pool was never finished or is partly removed, and the driver removes what is left. */
+    if (marker == STATUS_OK && clear_directory(pool, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return pool->driver->remove(pool, err);
 }
 
 int pools__delete(struct host *host, const PoolSpec *spec, struct error *err)
 {
     struct pool pool;
-    struct error opened = ERROR_INIT, mark = ERROR_INIT;
-    int status = look_up(host, spec, &pool, err);
-    if (status)
-        return status;
-    status = pool.driver->mount ? mark_read(pool.folder, spec->name, ERROR_IGNORED) : STATUS_OK;
-    if (status == STATUS_NOT_FOUND)
-        status = mount_again(&pool, &opened);
-    if (!status)
-        status = mark_read(pool.folder, spec->name, &mark);
-    if (!status)
-        status = give_up(&pool, err);
-    else if (opened.code &&
-             opened.code != STATUS_NOT_FOUND) /* it is there, but cannot be looked into: it may hold something */
-        *err = opened;
-    else if (status != STATUS_ALREADY_EXISTS) /* never made, or half removed: what is left of it goes */
-        status = STATUS_OK;
-    else { /* another pool's place */
-        pool__close(&pool);
-        return STATUS_OK;
+    int status = locate_pool(host, spec, &pool, err);
+    if (status == STATUS_OK) {
+        status = delete_pool(&pool, err);
     }
-    status = status ? status : pool.driver->remove(&pool, err);
     pool__close(&pool);
     return status;
 }
@@ -263,7 +294,7 @@ int pools__resources(struct host *host, const PoolSpec *spec, struct arena *aren
     int64_t used = -1, total = 0;
     int status = pool__open(host, spec, &pool, err);
     if (!status && statvfs(pool.folder, &fs) < 0)
-        status = error_errno(err, errno, "Failed to look at storage pool \"%s\"", spec->name);
+        status = error_errno(err, errno, "Failed to inspect storage pool \"%s\"", spec->name);
     if (!status && pool.driver->space)
         status = pool.driver->space(&pool, &used, &total, err);
     pool__close(&pool);
@@ -283,17 +314,17 @@ int pools__resources(struct host *host, const PoolSpec *spec, struct arena *aren
     return STATUS_OK;
 }
 
-static int take_down(const char *folder, struct error *err)
+static int unmount_pool(const char *folder, struct error *err)
 {
     char *mark = xasprintf("%s/" MOUNT_MARK, folder);
     struct buf name = {0}, device = {0};
     int status = file_read(mark, MARK_BYTES_MAX, &name, err);
     const struct storage_driver *driver = status ? NULL : driver__find(name.data, err);
     if (driver) {
-        status = RUN(&device, err, "findmnt", "--noheadings", "--output", "SOURCE", "--mountpoint", folder);
-        status = status ? status : own_mount__end_all(folder, err);
-        status = status ? status : disks__unmount(folder, err);
-        if (!status && driver->leave) {
+        if (RUN(&device, err, "findmnt", "--noheadings", "--output", "SOURCE", "--mountpoint", folder) != STATUS_OK ||
+            own_mount__end_all(folder, err) != STATUS_OK || disks__unmount(folder, err) != STATUS_OK) {
+            status = (int)err->code;
+        } else if (driver->leave != NULL) {
             device.data[strcspn(device.data, "\n")] = '\0';
             status = driver->leave(device.data, err);
         }
@@ -311,7 +342,7 @@ void pools__down(struct host *host)
     for (struct dirent *entry; dir && (entry = readdir(dir));) {
         struct error err = ERROR_INIT;
         char *folder = folder__own(host, entry->d_name);
-        if (host__name_ok(entry->d_name) && disks__mounted(folder) && take_down(folder, &err) &&
+        if (host__name_ok(entry->d_name) && disks__mounted(folder) && unmount_pool(folder, &err) &&
             err.code != STATUS_NOT_FOUND)
             log_warn("pool.down", "pool=%s text=\"%s\"", entry->d_name, err.text);
         free(folder);

@@ -33,8 +33,7 @@ static int freeze_instance(struct quiesce *quiesce, struct error *err)
     struct host *host = quiesce->host;
     const int now = instances__look(host, quiesce->one, NULL);
     if (now == INSTANCE_ERROR) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Instance does not tell whether it runs: stop it by force first");
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The instance's state is unknown: stop it by force first");
     }
     if (!instances__alive(now) || now == INSTANCE_FROZEN) {
         return STATUS_OK;

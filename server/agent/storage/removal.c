@@ -12,7 +12,7 @@
 #include <string.h>
 
 /* Returns a dropped volume in this directory that is not in `failed`, or NULL. The caller frees it. */
-static char *find_in(const char *folder, const json_t *failed)
+static char *find_dropped_in(const char *folder, const json_t *failed)
 {
     DIR *dir = opendir(folder);
     char *found = NULL;
@@ -29,14 +29,14 @@ static char *find_in(const char *folder, const json_t *failed)
     return found;
 }
 
-static char *find_next(const struct host *host, const json_t *failed)
+static char *find_dropped(const struct host *host, const json_t *failed)
 {
     char *pools = xasprintf("%s/storage-pools", host->state_dir), *found = NULL;
     DIR *dir = opendir(pools);
     for (struct dirent *entry; dir && !found && (entry = readdir(dir));)
         for (size_t i = 0; host__name_ok(entry->d_name) && i < VOLUME_FOLDERS && !found; i++) {
             char *folder = xasprintf("%s/%s/%s", pools, entry->d_name, volumes__folder(i));
-            found = find_in(folder, failed);
+            found = find_dropped_in(folder, failed);
             free(folder);
         }
     if (dir)
@@ -46,7 +46,7 @@ static char *find_next(const struct host *host, const json_t *failed)
 }
 
 /* Whether there may be more work. If not, records that the thread has ended. */
-static bool go_on(struct host *host, bool found)
+static bool should_continue(struct host *host, bool found)
 {
     pthread_mutex_lock(&host->storage->removal_lock);
     bool more = !host->stopping && (found || host->storage->removal_again);
@@ -56,19 +56,19 @@ static bool go_on(struct host *host, bool found)
     return more;
 }
 
-static void run(struct host *host, void *arg)
+static void removal_main(struct host *host, void *arg)
 {
     json_t *failed = json_object(); /* these wait for the next start of the daemon */
     char *path;
     do {
-        path = find_next(host, failed);
+        path = find_dropped(host, failed);
         struct error err = ERROR_INIT;
         if (path && driver__remove_volume(host, path, &err) && err.code != STATUS_DEADLINE_EXCEEDED) {
             log_warn("volume.remove", "path=%s text=\"%s\"", path, err.text);
             json_object_set_new(failed, path, json_true());
         }
         free(path);
-    } while (go_on(host, path != NULL));
+    } while (should_continue(host, path != NULL));
     json_decref(failed);
 }
 
@@ -80,7 +80,7 @@ void removal__wake(struct host *host)
     host->storage->removal_runs = true;
     host->storage->removal_again = true;
     pthread_mutex_unlock(&host->storage->removal_lock);
-    if (!runs && host__thread(host, run, NULL, &err)) {
+    if (!runs && host__thread(host, removal_main, NULL, &err)) {
         log_warn("volume.remove", "text=\"%s\"", err.text); /* the next removal tries again */
         pthread_mutex_lock(&host->storage->removal_lock);
         host->storage->removal_runs = false;

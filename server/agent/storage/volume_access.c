@@ -57,7 +57,10 @@ static int set_path(struct opened_volume *volume, struct error *err)
 int volume__locate(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err)
 {
     const int status = open_pool(host, spec, out, err);
-    return status != STATUS_OK ? status : set_path(out, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return set_path(out, err);
 }
 
 int volume__open(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err)
@@ -97,7 +100,10 @@ int volume__check_exists(const struct opened_volume *volume, struct error *err)
 int volume__open_existing(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err)
 {
     const int status = volume__open(host, spec, out, err);
-    return status != STATUS_OK ? status : volume__check_exists(out, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return volume__check_exists(out, err);
 }
 
 int volume__open_local(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err)

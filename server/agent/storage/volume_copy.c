@@ -7,8 +7,8 @@
 #include "volumes.h"
 #include <unistd.h>
 
-static int pass(struct host *host, const char *from, const char *to, const struct id_ranges *ids, bool more,
-                struct error *err)
+static int copy_through_pipe(struct host *host, const char *from, const char *to, const struct id_ranges *ids,
+                             bool more, struct error *err)
 {
     struct worker packer;
     struct error why = ERROR_INIT;
@@ -30,7 +30,7 @@ static int pass(struct host *host, const char *from, const char *to, const struc
     }
     if (!status && (!json_equal(json_object_get(made, "entries"), json_object_get(packed, "entries")) ||
                     !json_equal(json_object_get(made, "bytes"), json_object_get(packed, "bytes"))))
-        status = error_set(err, STATUS_DATA_LOSS, "The copy of the volume is not complete");
+        status = error_set(err, STATUS_DATA_LOSS, "The copy of the volume is incomplete");
     json_decref(made);
     json_decref(packed);
     return status;
@@ -40,10 +40,14 @@ int volumes__copy_files(struct host *host, const char *from, const char *to, con
                         struct error *err)
 {
     struct id_ranges same = {0};
-    int status = ids ? STATUS_OK : id_ranges_of_volume(from, host->map.size, &same, err);
-    ids = ids ? ids : &same;
-    status = status ? status : pass(host, from, to, ids, more, err);
-    status = status ? status : idmap__record(host, to, ids, err);
+    if (ids == NULL && id_ranges_of_volume(from, host->map.size, &same, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    ids = ids != NULL ? ids : &same;
+    int status = copy_through_pipe(host, from, to, ids, more, err);
+    if (status == STATUS_OK) {
+        status = idmap__record(host, to, ids, err);
+    }
     id_ranges_free(&same);
     return status;
 }

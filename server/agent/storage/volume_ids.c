@@ -1,6 +1,7 @@
 /* See volume_ids.h. The files of a shifted volume keep the owners that they have on the disk, normally those of the
  * host's default map, and each container gets an idmapped mount from that map to its own. A container can therefore
- * never create a set-user-ID file that belongs to the host's root, and the key can be changed without touching files. */
+ * never create a set-user-ID file that belongs to the host's root, and the key can be changed without touching files.
+ */
 #include "volume_ids.h"
 
 #include "idmaps.h"

@@ -40,7 +40,7 @@ static enum owner owner_of(const char *path, const char *uuid)
     return owner;
 }
 
-static char *temporary(const char *path, const char *prefix)
+static char *temporary_path(const char *path, const char *prefix)
 {
     char hex[17];
     random_hex(hex, 8);
@@ -68,8 +68,9 @@ int volumes__limit(const struct pool *pool, const char *path, int64_t size, stru
 {
     int64_t used = size && pool->driver->volume_resize ? pool->driver->volume_used(path) : 0;
     if (used > size)
-        return error_set(err, STATUS_FAILED_PRECONDITION, "The volume holds %lld bytes, more than a size of %lld",
-                         (long long)used, (long long)size);
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "The volume holds %lld bytes, more than a size of %lld allows", (long long)used,
+                         (long long)size);
     return set_limit(pool, path, size, err);
 }
 
@@ -84,28 +85,47 @@ static int limit_new(const struct volume_plan *plan, const char *folder, struct 
 static int fill_clone(const struct volume_plan *plan, const char *original, const char *folder, struct error *err)
 {
     const struct storage_driver *driver = plan->pool->driver;
-    int status = driver->volume_open ? driver->volume_open(original, folder, true, err) : STATUS_OK;
-    status = status ? status : plan->content->fill(plan->content->ud, folder, err);
-    return status || !driver->volume_open ? status : driver->volume_open(original, folder, false, err);
+    if (driver->volume_open != NULL && driver->volume_open(original, folder, true, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (plan->content->fill(plan->content->ud, folder, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return driver->volume_open != NULL ? driver->volume_open(original, folder, false, err) : STATUS_OK;
 }
 
-static int fill(const struct volume_plan *plan, const char *folder, struct error *err)
+static int create_as_clone(const struct volume_plan *plan, const char *original, const char *folder, struct error *err)
+{
+    if (plan->pool->driver->volume_clone(plan->pool, original, folder, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (plan->content->fills_clone && fill_clone(plan, original, folder, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return plan->content->is_volume ? STATUS_OK : limit_new(plan, folder, err);
+}
+
+static int create_and_fill(const struct volume_plan *plan, const char *folder, struct error *err)
+{
+    if (plan->pool->driver->volume_make(plan->pool, folder, plan->size, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* Setting the limit first makes a size that is too small fail during the fill. */
+    if (!plan->content->is_volume && limit_new(plan, folder, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return plan->content->fill(plan->content->ud, folder, err);
+}
+
+static int fill_volume(const struct volume_plan *plan, const char *folder, struct error *err)
 {
     const struct volume_content *content = plan->content;
-    const struct storage_driver *driver = plan->pool->driver;
     char *original = NULL;
-    int status = content->original && pool__clones(plan->pool)
+    int status = content->original != NULL && pool__clones(plan->pool)
                      ? content->original(content->ud, plan->pool, &original, err)
                      : STATUS_OK;
-    if (!status && original) {
-        status = driver->volume_clone(plan->pool, original, folder, err);
-        status = status || !content->fills_clone ? status : fill_clone(plan, original, folder, err);
-        status = status || content->is_volume ? status : limit_new(plan, folder, err);
-    } else if (!status) {
-        status = driver->volume_make(plan->pool, folder, plan->size, err);
-        if (!content->is_volume) /* a size that is too small shows while it is filled */
-            status = status ? status : limit_new(plan, folder, err);
-        status = status ? status : content->fill(content->ud, folder, err);
+    if (status == STATUS_OK) {
+        status = original != NULL ? create_as_clone(plan, original, folder, err) : create_and_fill(plan, folder, err);
     }
     free(original);
     return status;
@@ -123,15 +143,13 @@ static int exchange_by_steps(const char *folder, const char *path)
 {
     const char *slash = strrchr(path, '/');
     char *next = xasprintf("%.*s/" VOLUME_NEXT "%s", (int)(slash - path), path, slash + 1);
-    int result = rename(folder, next);
-    result = result < 0 ? result : rename(path, folder);
-    result = result < 0 ? result : rename(next, path);
+    const int result = rename(folder, next) < 0 || rename(path, folder) < 0 ? -1 : rename(next, path);
     free(next);
     return result;
 }
 
 /* Sets errno to EEXIST if a new volume's path is taken. */
-static int put(const char *folder, const char *path, bool replace)
+static int rename_into_place(const char *folder, const char *path, bool replace)
 {
     const bool exchange = replace && access(path, F_OK) == 0;
     int result = renameat2(AT_FDCWD, folder, AT_FDCWD, path, exchange ? RENAME_EXCHANGE : RENAME_NOREPLACE);
@@ -151,7 +169,7 @@ static struct {
     struct volume_reading *readings; /* volumes that must not be removed now */
 } removed = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
-static uint64_t number_of(const char *path)
+static uint64_t hash_path(const char *path)
 {
     uint64_t hash = UINT64_C(0xcbf29ce484222325); /* FNV-1a */
     for (const char *c = path; *c != '\0'; c++)
@@ -175,7 +193,7 @@ int volumes__read_begin(const char *path, struct volume_reading *reading, struct
     int status =
         access(path, F_OK) == 0 ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "The volume was removed meanwhile");
     if (!status) {
-        *reading = (struct volume_reading){removed.readings, number_of(path)};
+        *reading = (struct volume_reading){removed.readings, hash_path(path)};
         removed.readings = reading;
     }
     pthread_mutex_unlock(&removed.lock);
@@ -195,7 +213,7 @@ void volumes__read_end(struct volume_reading *reading)
 
 void volumes__read_wait(const char *path)
 {
-    const uint64_t number = number_of(path);
+    const uint64_t number = hash_path(path);
     const int64_t until = time_mono_ms() + READ_WAIT_MS;
     for (bool read = true; read && time_mono_ms() < until;) {
         pthread_mutex_lock(&removed.lock);
@@ -213,7 +231,7 @@ static int note_removed(uint64_t number, struct error *err)
     if (!read)
         removed.ids[removed.next++ % REMOVED_MAX] = number;
     pthread_mutex_unlock(&removed.lock);
-    return read ? error_set(err, STATUS_UNAVAILABLE, "The volume is being read, for a backup or a copy") : STATUS_OK;
+    return read ? error_set(err, STATUS_UNAVAILABLE, "The volume is being read for a backup or a copy") : STATUS_OK;
 }
 
 static void forget_removed(uint64_t number)
@@ -226,7 +244,7 @@ static void forget_removed(uint64_t number)
 
 int volumes__remove(struct host *host, const char *path, struct error *err)
 {
-    const uint64_t number = number_of(path);
+    const uint64_t number = hash_path(path);
     if (note_removed(number, err))
         return err->code;
     const int status = volumes__drop(host, path, err);
@@ -238,7 +256,7 @@ int volumes__remove(struct host *host, const char *path, struct error *err)
 /* The caller holds removed.lock. */
 static bool was_removed(const char *path)
 {
-    const uint64_t number = number_of(path);
+    const uint64_t number = hash_path(path);
     size_t i = 0;
     while (i < REMOVED_MAX && removed.ids[i] != number)
         i++;
@@ -258,7 +276,7 @@ int volumes__check_creation(const struct pool *pool, const char *path, struct er
     const int status = pool__there(pool, err);
     if (status != STATUS_OK) {
         struct error unused = ERROR_INIT; /* a volume that does not exist has no readers */
-        note_removed(number_of(path), &unused);
+        note_removed(hash_path(path), &unused);
     }
     return status;
 }
@@ -268,12 +286,12 @@ static int put_new(const struct volume_plan *plan, const char *folder, struct er
     int status = STATUS_OK;
     pthread_mutex_lock(&removed.lock);
     if (was_removed(plan->path))
-        status = error_set(err, STATUS_ABORTED, "The volume was removed while it was made");
-    else if (plan->replace && is_read(number_of(plan->path)))
+        status = error_set(err, STATUS_ABORTED, "The volume was removed while it was being created");
+    else if (plan->replace && is_read(hash_path(plan->path)))
         status = error_set(err, STATUS_FAILED_PRECONDITION,
-                           "The volume is being read, for a backup or a copy: try again when that has ended");
-    else if (put(folder, plan->path, plan->replace) < 0 && !made_meanwhile(plan, errno))
-        status = error_errno(err, errno, "Failed to put the volume into place");
+                           "The volume is being read for a backup or a copy: try again when that has ended");
+    else if (rename_into_place(folder, plan->path, plan->replace) < 0 && !made_meanwhile(plan, errno))
+        status = error_errno(err, errno, "Failed to move the volume into place");
     pthread_mutex_unlock(&removed.lock);
     return status;
 }
@@ -295,46 +313,64 @@ static int put_shared(const struct volume_plan *plan, const char *folder, struct
     return created_twice ? driver->volume_unshare(plan->pool, folder, plan->path, err) : STATUS_OK;
 }
 
-/* Puts the finished volume where it belongs; then `folder` names what was there, or nothing. */
-static int settle(const struct volume_plan *plan, const char *folder, struct error *err)
+static int write_owner(const char *folder, const char *uuid, struct error *err)
+{
+    char *mark = xasprintf("%s/" VOLUME_MARK, folder);
+    const int status = file_write_atomic(mark, uuid, strlen(uuid), 0600, err);
+    free(mark);
+    return status;
+}
+
+/* Renames the filled volume into place. Afterwards `folder` names the volume that it replaced, or nothing. */
+static int finish_volume(const struct volume_plan *plan, const char *folder, struct error *err)
 {
     const struct storage_driver *driver = plan->pool->driver;
-    char *mark = xasprintf("%s/" VOLUME_MARK, folder),
-         *parent = xasprintf("%.*s", (int)(strrchr(plan->path, '/') - plan->path), plan->path);
-    int status = str_empty(plan->uuid) ? STATUS_OK : file_write_atomic(mark, plan->uuid, strlen(plan->uuid), 0600, err);
-    /* Only the container's root may pass: set-id programs inside are out of reach of other users of the host. */
-    if (!status && chmod(folder, 0100) < 0)
-        status = error_errno(err, errno, "Failed to set the mode of %s", folder);
-    if (!status && plan->content->is_volume)
-        status = limit_new(plan, folder, err);
-    if (!status && driver->volume_share)
-        status = driver->volume_share(plan->pool, folder, plan->path, err);
+    if (!str_empty(plan->uuid) && write_owner(folder, plan->uuid, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* Only the container's root may enter, so that other users of the host cannot reach set-user-ID programs. */
+    if (chmod(folder, 0100) < 0) {
+        return error_errno(err, errno, "Failed to set the mode of %s", folder);
+    }
+    if (plan->content->is_volume && limit_new(plan, folder, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (driver->volume_share != NULL && driver->volume_share(plan->pool, folder, plan->path, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     crash_point("volume:filled");
-    if (!status)
-        status = put_shared(plan, folder, err);
-    status = status ? status : host__sync_dir(parent, err);
-    free(mark);
+    if (put_shared(plan, folder, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    char *parent = xasprintf("%.*s", (int)(strrchr(plan->path, '/') - plan->path), plan->path);
+    const int status = host__sync_dir(parent, err);
     free(parent);
     return status;
 }
 
 int volumes__make(const struct volume_plan *plan, struct error *err)
 {
-    char *folder = temporary(plan->path, VOLUME_UNFINISHED);
-    struct error why = ERROR_INIT;
     int status = plan->replace ? pool__there(plan->pool, err) : volumes__check_creation(plan->pool, plan->path, err);
-    status = status ? status : volumes__make_folders(plan->pool->folder, err); /* a pool of an older version has less */
-    status = status ? status : fill(plan, folder, err);
-    status = status ? status : settle(plan, folder, err);
-    if (volumes__drop(plan->pool->host, folder, &why)) /* a half-made one, or what was replaced */
+    /* A pool of an older version may lack some directories. */
+    if (status != STATUS_OK || volumes__make_folders(plan->pool->folder, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    char *folder = temporary_path(plan->path, VOLUME_UNFINISHED);
+    status = fill_volume(plan, folder, err);
+    if (status == STATUS_OK) {
+        status = finish_volume(plan, folder, err);
+    }
+    struct error why = ERROR_INIT;
+    if (volumes__drop(plan->pool->host, folder, &why) != STATUS_OK) { /* the unfinished or the replaced volume */
         log_warn("volume.clean", "path=%s text=\"%s\"", folder, why.text);
+    }
     free(folder);
     return status;
 }
 
 int volumes__drop(struct host *host, const char *path, struct error *err)
 {
-    char *gone = temporary(path, VOLUME_GONE);
+    char *gone = temporary_path(path, VOLUME_GONE);
     int status = driver__forget_volume(path, err);
     if (status) {
         free(gone);
@@ -353,8 +389,9 @@ int volumes__drop(struct host *host, const char *path, struct error *err)
 /* ---- directories of a pool ---- */
 
 /* Visits each volume in a directory, including unfinished and dropped ones. Skips links. */
-static int each(const char *folder, int (*visit)(void *ud, const char *folder, const char *name, struct error *err),
-                void *ud, struct error *err)
+static int visit_volumes(const char *folder,
+                         int (*visit)(void *ud, const char *folder, const char *name, struct error *err), void *ud,
+                         struct error *err)
 {
     DIR *dir = opendir(folder);
     int status = dir || errno == ENOENT ? STATUS_OK : error_errno(err, errno, "Failed to list %s", folder);
@@ -366,7 +403,7 @@ static int each(const char *folder, int (*visit)(void *ud, const char *folder, c
     return status;
 }
 
-static int refuse(void *ud, const char *folder, const char *name, struct error *err)
+static int refuse_if_finished(void *ud, const char *folder, const char *name, struct error *err)
 {
     return str_prefix(name, VOLUME_UNFINISHED) ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "in use");
 }
@@ -389,13 +426,15 @@ int volumes__remove_folders(struct host *host, const char *pool, const char *nam
     int status = STATUS_OK;
     for (size_t i = 0; i < VOLUME_FOLDERS; i++) {
         path[i] = xasprintf("%s/%s", pool, volumes__folder(i));
-        if (!status && volumes__folder_counts(i) && each(path[i], refuse, host, err))
+        if (!status && volumes__folder_counts(i) && visit_volumes(path[i], refuse_if_finished, host, err))
             status = error_set(err, STATUS_FAILED_PRECONDITION, "Storage pool \"%s\" still has volumes on this member",
                                name);
     }
     for (size_t i = 0; i < VOLUME_FOLDERS; i++) {
-        status = status ? status : each(path[i], remove_now, host, err);
-        char *any = xasprintf("%s/any", path[i]);
+        if (status == STATUS_OK) {
+            status = visit_volumes(path[i], remove_now, host, err);
+        }
+        char *any = xasprintf("%s/" LINKS_ANY_VOLUME, path[i]);
         links__tidy(host, any);
         free(any);
         if (!status && rmdir(path[i]) < 0 && errno != ENOENT)
@@ -405,7 +444,7 @@ int volumes__remove_folders(struct host *host, const char *pool, const char *nam
     return status;
 }
 
-static int release(void *ud, const char *folder, const char *name, struct error *err)
+static int release_volume(void *ud, const char *folder, const char *name, struct error *err)
 {
     const struct pool *pool = ud;
     char *path = xasprintf("%s/%s", folder, name);
@@ -422,7 +461,7 @@ int volumes__release_all(struct host *host, const PoolSpec *spec, struct error *
     int status = pool__open(host, spec, &pool, err);
     for (size_t i = 0; i < VOLUME_FOLDERS && !status && pool.driver->volume_release; i++) {
         char *path = xasprintf("%s/%s", pool.folder, volumes__folder(i));
-        status = volumes__folder_counts(i) ? each(path, release, &pool, err) : STATUS_OK;
+        status = volumes__folder_counts(i) ? visit_volumes(path, release_volume, &pool, err) : STATUS_OK;
         free(path);
     }
     pool__close(&pool);
@@ -431,7 +470,7 @@ int volumes__release_all(struct host *host, const PoolSpec *spec, struct error *
 
 /* Handles a complete volume that was about to replace another: drops it if the other still exists, and otherwise
  * renames it into place. */
-static void go_on(struct host *host, const char *folder, const char *name)
+static void finish_replacement(struct host *host, const char *folder, const char *name)
 {
     char *next = xasprintf("%s/%s", folder, name), *path = xasprintf("%s/%s", folder, name + strlen(VOLUME_NEXT));
     struct error err = ERROR_INIT;
@@ -442,14 +481,14 @@ static void go_on(struct host *host, const char *folder, const char *name)
 }
 
 /* Nothing uses the pool yet. */
-static int clean_one(void *ud, const char *folder, const char *name, struct error *err)
+static int clean_entry(void *ud, const char *folder, const char *name, struct error *err)
 {
     struct host *host = ud;
     bool image = str_eq(strrchr(folder, '/') + 1, "images") && !image_volumes__has_file(host, name);
     if (str_prefix(name, VOLUME_GONE))
         removal__wake(host);
     else if (str_prefix(name, VOLUME_NEXT))
-        go_on(host, folder, name);
+        finish_replacement(host, folder, name);
     else if (str_prefix(name, VOLUME_UNFINISHED) || image) {
         char *path = xasprintf("%s/%s", folder, name);
         if (volumes__drop(host, path, err))
@@ -464,7 +503,7 @@ void volumes__clean(struct host *host, const char *pool)
     for (size_t i = 0; i < VOLUME_FOLDERS; i++) {
         char *path = xasprintf("%s/%s", pool, volumes__folder(i));
         struct error err = ERROR_INIT;
-        if (each(path, clean_one, host, &err))
+        if (visit_volumes(path, clean_entry, host, &err))
             log_warn("volume.clean", "path=%s text=\"%s\"", path, err.text);
         free(path);
     }
@@ -478,7 +517,7 @@ int volumes__find(const struct pool *pool, const char *path, struct error *err)
 /* ---- roots of instances ---- */
 
 /* Renames a volume that an older version named after its container. */
-static int root_place(const struct pool *pool, const InstanceSpec *spec, char **path, struct error *err)
+static int find_root_path(const struct pool *pool, const InstanceSpec *spec, char **path, struct error *err)
 {
     char *id = instances__id(spec), *key = instances__key(spec->project, spec->name);
     char *former = xasprintf("%s/containers/%s", pool->folder, key);
@@ -487,7 +526,8 @@ static int root_place(const struct pool *pool, const InstanceSpec *spec, char **
     if (!str_empty(spec->volume) && str_eq(spec->volume, spec->uuid) && access(*path, F_OK) < 0 &&
         owner_of(former, spec->uuid) == OWNER_SAME && rename(former, *path) < 0)
         status = error_errno(err, errno, "Failed to rename the volume");
-    status = status ? status : volumes__find(pool, *path, err);
+    else
+        status = volumes__find(pool, *path, err);
     free(id);
     free(key);
     free(former);
@@ -498,12 +538,21 @@ static int root_place(const struct pool *pool, const InstanceSpec *spec, char **
     return status;
 }
 
+/* Call pool__close() and free *path, after a failure too. */
+static int open_root(struct host *host, const InstanceSpec *spec, struct pool *pool, char **path, struct error *err)
+{
+    *path = NULL;
+    const int status = pool__open(host, spec->pool, pool, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return find_root_path(pool, spec, path, err);
+}
+
 int volumes__root(struct host *host, const InstanceSpec *spec, char **path, struct error *err)
 {
     struct pool pool;
-    *path = NULL;
-    int status = pool__open(host, spec->pool, &pool, err);
-    status = status ? status : root_place(&pool, spec, path, err);
+    int status = open_root(host, spec, &pool, path, err);
     pool__close(&pool);
     return status;
 }
@@ -530,9 +579,8 @@ int volumes__root_make(struct host *host, const InstanceSpec *spec, const struct
 {
     struct pool pool;
     char *path = NULL;
-    int status = pool__open(host, spec->pool, &pool, err);
-    status = status ? status : root_place(&pool, spec, &path, err);
-    if (!status && access(path, F_OK) == 0) { /* ours from an earlier try, or somebody else's */
+    int status = open_root(host, spec, &pool, &path, err);
+    if (!status && access(path, F_OK) == 0) { /* from an earlier attempt, or another instance's */
         status = owner_of(path, spec->uuid) == OWNER_SAME
                      ? STATUS_OK
                      : error_set(err, STATUS_ALREADY_EXISTS,
@@ -552,9 +600,10 @@ int volumes__check_root_creation(struct host *host, const InstanceSpec *spec, st
 {
     struct pool pool;
     char *path = NULL;
-    int status = pool__open(host, spec->pool, &pool, err);
-    status = status ? status : root_place(&pool, spec, &path, err);
-    status = status ? status : volumes__check_creation(&pool, path, err);
+    int status = open_root(host, spec, &pool, &path, err);
+    if (status == STATUS_OK) {
+        status = volumes__check_creation(&pool, path, err);
+    }
     free(path);
     pool__close(&pool);
     return status;
@@ -567,8 +616,7 @@ int volumes__root_limit(struct host *host, const InstanceSpec *spec, struct erro
     int64_t size = root_size(spec);
     if (size < 0)
         return STATUS_OK;
-    int status = pool__open(host, spec->pool, &pool, err);
-    status = status ? status : root_place(&pool, spec, &path, err);
+    int status = open_root(host, spec, &pool, &path, err);
     if (!status && access(path, F_OK) == 0)
         status = volumes__limit(&pool, path, size, err);
     free(path);
@@ -580,8 +628,7 @@ int64_t volumes__root_used(struct host *host, const InstanceSpec *spec)
 {
     struct pool pool;
     char *path = NULL;
-    int status = pool__open(host, spec->pool, &pool, ERROR_IGNORED);
-    status = status ? status : root_place(&pool, spec, &path, ERROR_IGNORED);
+    int status = open_root(host, spec, &pool, &path, ERROR_IGNORED);
     int64_t used = status || !pool.driver->volume_used ? -1 : pool.driver->volume_used(path);
     free(path);
     pool__close(&pool);
@@ -592,11 +639,12 @@ int volumes__root_delete(struct host *host, const InstanceSpec *spec, struct err
 {
     struct pool pool;
     char *path = NULL;
-    int status = pool__open(host, spec->pool, &pool, err);
-    status = status ? status : root_place(&pool, spec, &path, err);
-    status = status ? status : volumes__check_mounted(&pool, path, err);
+    int status = open_root(host, spec, &pool, &path, err);
+    if (status == STATUS_OK) {
+        status = volumes__check_mounted(&pool, path, err);
+    }
     pool__close(&pool);
-    /* One that is called like its instance may be a later instance's of the same name; ids are used once. */
+    /* A volume named after its instance may belong to a later instance of that name. IDs are never reused. */
     if (!status && (!str_empty(spec->volume) || owner_of(path, spec->uuid) != OWNER_OTHER))
         status = (str_empty(spec->volume) ? volumes__drop : volumes__remove)(host, path, err);
     free(path);

@@ -1,4 +1,7 @@
-/* Creates and removes volumes of any content. A volume is a directory in its pool: containers/ID for the root of an instance, custom/ID, snapshots/ID, or images/FINGERPRINT for an unpacked image. Instances see its subdirectory `rootfs`. A volume is built under a temporary name and renamed into place, and it is renamed away before its data is freed, so it exists completely or not at all. Any thread; blocks on the disk. */
+/* Creates and removes volumes of any content. A volume is a directory in its pool: containers/ID for the root of an
+ * instance, custom/ID, snapshots/ID, or images/FINGERPRINT for an unpacked image. Instances see its subdirectory
+ * `rootfs`. A volume is built under a temporary name and renamed into place, and it is renamed away before its data is
+ * freed, so it exists completely or not at all. Any thread; blocks on the disk. */
 #ifndef COVEY_SERVER_AGENT_STORAGE_VOLUMES_H
 #define COVEY_SERVER_AGENT_STORAGE_VOLUMES_H
 
@@ -8,7 +11,8 @@
 
 /* The source of a new volume's files. */
 struct volume_content {
-    /* Names a volume in the pool to clone, if the driver clones in constant time. The caller frees *path, which stays NULL if there is none. May be NULL. */
+    /* Names a volume in the pool to clone, if the driver clones in constant time. The caller frees *path, which stays
+     * NULL if there is none. May be NULL. */
     int (*original)(void *ud, const struct pool *pool, char **path, struct error *err);
     /* Otherwise, writes the files into an empty directory. */
     int (*fill)(void *ud, const char *folder, struct error *err);
@@ -27,13 +31,15 @@ struct volume_plan {
 };
 int volumes__make(const struct volume_plan *plan, struct error *err);
 
-/* Fails with FAILED_PRECONDITION while the pool's disk is not mounted, because a volume that is missing at `path` may still exist. */
+/* Fails with FAILED_PRECONDITION while the pool's disk is not mounted, because a volume that is missing at `path` may
+ * still exist. */
 int volumes__check_mounted(const struct pool *pool, const char *path, struct error *err);
 /* The same before creating a volume. A refused volume counts as removed, so that its cleanup needs no disk. */
 int volumes__check_creation(const struct pool *pool, const char *path, struct error *err);
 /* Renames the volume away and frees its data in the background. A missing volume is not an error. */
 int volumes__drop(struct host *host, const char *path, struct error *err);
-/* The same for a volume whose ID is never reused: a concurrent or later creation fails with ABORTED. After a failure the volume is unchanged. */
+/* The same for a volume whose ID is never reused: a concurrent or later creation fails with ABORTED. After a failure
+ * the volume is unchanged. */
 int volumes__remove(struct host *host, const char *path, struct error *err);
 /* In a pool that all members share, makes the volume available here if it exists. */
 int volumes__find(const struct pool *pool, const char *path, struct error *err);
@@ -60,7 +66,8 @@ void volumes__clean(struct host *host, const char *pool);
 
 /* ---- root volumes of instances ---- */
 
-/* Returns the path of the root volume, which need not exist. The caller frees it. A volume that an older version named after its container is renamed. */
+/* Returns the path of the root volume, which need not exist. The caller frees it. A volume that an older version named
+ * after its container is renamed. */
 int volumes__root(struct host *host, const InstanceSpec *spec, char **path, struct error *err);
 int volumes__check_root_creation(struct host *host, const InstanceSpec *spec, struct error *err);
 /* Creates the root volume atomically. An existing one is kept; ALREADY_EXISTS if it belongs to another instance. */
@@ -75,7 +82,8 @@ int64_t volumes__root_used(struct host *host, const InstanceSpec *spec);
 
 /* ---- volume_copy.c ---- */
 
-/* Copies files with all their attributes into an empty directory. `ids` is the copy's ID map; NULL keeps that of the source. With `more`, further content follows, so subvolumes stay writable. */
+/* Copies files with all their attributes into an empty directory. `ids` is the copy's ID map; NULL keeps that of the
+ * source. With `more`, further content follows, so subvolumes stay writable. */
 int volumes__copy_files(struct host *host, const char *from, const char *to, const struct id_ranges *ids, bool more,
                         struct error *err);
 

@@ -3,6 +3,7 @@
 
 #include "server/model/device_rules.h"
 #include "server/model/key_rules.h"
+#include "server/model/key_table.h"
 #include <glob.h>
 #include <sched.h>
 #include <stdio.h>
@@ -12,21 +13,21 @@
 #include <unistd.h>
 
 enum {
-    CPU_SHARES_USUAL = 1024, /* v1 */
-    CPU_WEIGHT_USUAL = 100,  /* v2 */
+    CPU_SHARES_DEFAULT = 1024, /* v1 */
+    CPU_WEIGHT_DEFAULT = 100,  /* v2 */
     CPU_WEIGHT_MIN = 2,
     PRIORITY_MAX = 10,
-    SWAPPINESS_USUAL = 60,
+    SWAPPINESS_DEFAULT = 60,
     DISK_WEIGHT_STEP = 100, /* per step of priority */
     DISK_WEIGHT_MIN = 10,
     CONTROLLERS_BYTES_MAX = 4096,
 };
 
-struct place { /* a file and its default value in one cgroup version */
+struct cgroup_file { /* a file and its default value in one cgroup version */
     const char *file, *usual;
 };
 
-struct building {
+struct limits_builder {
     const struct host_groups *groups;
     const InstanceSpec *spec;
     struct arena *arena;
@@ -35,7 +36,7 @@ struct building {
 };
 
 /* The root group of cgroup v2 has no limit files, so a child group shows whether the kernel accounts for swap. */
-static bool v2_accounts_swap(const struct building *b)
+static bool v2_accounts_swap(const struct limits_builder *b)
 {
     glob_t found = {0};
     bool accounts = access("/proc/swaps", F_OK) == 0;
@@ -48,7 +49,7 @@ static bool v2_accounts_swap(const struct building *b)
 }
 
 /* Whether the host's cgroups have this file, as far as the root cgroup shows. */
-static bool available(const struct building *b, const char *file)
+static bool has_file(const struct limits_builder *b, const char *file)
 {
     const char *root = b->groups->root;
     int length = (int)strcspn(file, ".");
@@ -68,12 +69,13 @@ static bool available(const struct building *b, const char *file)
 }
 
 /* Adds one value; NULL selects the default. `places` has the files for v1 and v2. */
-static int add(struct building *b, const char *key, const struct place places[2], const char *value, struct error *err)
+static int add_value(struct limits_builder *b, const char *key, const struct cgroup_file places[2], const char *value,
+                     struct error *err)
 {
-    const struct place *place = &places[b->groups->v2];
-    if (!place->file || !available(b, place->file))
+    const struct cgroup_file *place = &places[b->groups->v2];
+    if (!place->file || !has_file(b, place->file))
         return value ? error_set(err, STATUS_FAILED_PRECONDITION,
-                                 "Cannot apply %s: the control groups of this host have no \"%s\"", key,
+                                 "Cannot apply %s: the cgroups of this host have no \"%s\"", key,
                                  place->file ? place->file : places[!b->groups->v2].file)
                      : STATUS_OK;
     covey_assert(b->count < GROUP_VALUES_MAX);
@@ -81,75 +83,78 @@ static int add(struct building *b, const char *key, const struct place places[2]
     return STATUS_OK;
 }
 
-static char *number(const struct building *b, int64_t value)
+static char *format_number(const struct limits_builder *b, int64_t value)
 {
     return arena_printf(b->arena, "%lld", (long long)value);
 }
 
-static int invalid(const char *key, const char *value, struct error *err)
+static int invalid_value(const char *key, const char *value, struct error *err)
 {
     return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value for %s: %.200s", key, value);
 }
 
 /* cgroup v1 limits the sum of memory and swap, which must never be below the memory limit. The sum's limit is
  * therefore lifted first and set last. It is left unset if raw.lxc sets the memory limit, which may be higher. */
-static int memory_v1(struct building *b, const char *hard, const char *soft, struct error *err)
+static int add_memory_v1(struct limits_builder *b, const char *hard, const char *soft, struct error *err)
 {
-    static const struct place hard_limit[2] = {{"memory.limit_in_bytes", "-1"}},
-                              soft_limit[2] = {{"memory.soft_limit_in_bytes", "-1"}},
-                              with_swap[2] = {{"memory.memsw.limit_in_bytes", "-1"}};
+    static const struct cgroup_file hard_limit[2] = {{"memory.limit_in_bytes", "-1"}},
+                                    soft_limit[2] = {{"memory.soft_limit_in_bytes", "-1"}},
+                                    with_swap[2] = {{"memory.memsw.limit_in_bytes", "-1"}};
     const char *raw = config__get(b->spec, "raw.lxc");
-    if (add(b, "limits.memory", with_swap, NULL, err) || add(b, "limits.memory", hard_limit, hard, err) ||
-        add(b, "limits.memory", soft_limit, soft, err))
+    if (add_value(b, "limits.memory", with_swap, NULL, err) || add_value(b, "limits.memory", hard_limit, hard, err) ||
+        add_value(b, "limits.memory", soft_limit, soft, err))
         return err->code;
-    if (!hard || !available(b, with_swap->file) || (raw && strstr(raw, hard_limit->file)))
+    if (!hard || !has_file(b, with_swap->file) || (raw && strstr(raw, hard_limit->file)))
         return STATUS_OK;
-    return add(b, "limits.memory", with_swap, hard, err);
+    return add_value(b, "limits.memory", with_swap, hard, err);
 }
 
 /* memory.max does not count swap, so a hard limit also turns swap off. A soft limit is memory.low. memory.high, which
  * throttles even on an idle host, is only reset: earlier versions set it on containers that may still be running. */
-static int memory_v2(struct building *b, const char *hard, const char *soft, bool swapping, struct error *err)
+static int add_memory_v2(struct limits_builder *b, const char *hard, const char *soft, bool swapping, struct error *err)
 {
-    static const struct place hard_limit[2] = {[1] = {"memory.max", "max"}},
-                              soft_limit[2] = {[1] = {"memory.low", "0"}}, throttle[2] = {[1] = {"memory.high", "max"}},
-                              swap[2] = {[1] = {"memory.swap.max", "max"}};
-    if (add(b, "limits.memory", hard_limit, hard, err) || add(b, "limits.memory", soft_limit, soft, err) ||
-        add(b, "limits.memory", throttle, NULL, err))
+    static const struct cgroup_file hard_limit[2] = {[1] = {"memory.max", "max"}},
+                                    soft_limit[2] = {[1] = {"memory.low", "0"}},
+                                    throttle[2] = {[1] = {"memory.high", "max"}},
+                                    swap[2] = {[1] = {"memory.swap.max", "max"}};
+    if (add_value(b, "limits.memory", hard_limit, hard, err) || add_value(b, "limits.memory", soft_limit, soft, err) ||
+        add_value(b, "limits.memory", throttle, NULL, err))
         return err->code;
-    bool no_swap = (hard && available(b, swap[1].file)) || (!swapping && access("/proc/swaps", F_OK) == 0);
-    return add(b, "limits.memory.swap", swap, no_swap ? "0" : NULL, err);
+    bool no_swap = (hard && has_file(b, swap[1].file)) || (!swapping && access("/proc/swaps", F_OK) == 0);
+    return add_value(b, "limits.memory.swap", swap, no_swap ? "0" : NULL, err);
 }
 
-static int memory(struct building *b, struct error *err)
+static int add_memory(struct limits_builder *b, struct error *err)
 {
-    static const struct place swappiness[2] = {{"memory.swappiness", "60"}};
+    static const struct cgroup_file swappiness[2] = {{"memory.swappiness", "60"}};
     const char *limit = config__get(b->spec, "limits.memory"), *may_swap = config__get(b->spec, "limits.memory.swap");
-    const char *priority = config__get(b->spec, "limits.memory.swap.priority"), *value = NULL, *eagerness = NULL;
+    const char *priority = config__get(b->spec, "limits.memory.swap.priority"), *value = NULL, *swappiness_value = NULL;
     struct sysinfo info;
-    int64_t bytes, level = PRIORITY_MAX;
-    bool swapping = true, is_soft = str_eq(config__get(b->spec, "limits.memory.enforce"), "soft");
+    int64_t bytes, level = key_integer(&instance_keys, "limits.memory.swap.priority", NULL);
+    bool swapping = key_bool(&instance_keys, "limits.memory.swap", NULL),
+         is_soft = str_eq(config__get(b->spec, "limits.memory.enforce"), "soft");
     if (limit && (sysinfo(&info) || memory_limit_parse(limit, (int64_t)info.totalram * info.mem_unit, &bytes)))
-        return invalid("limits.memory", limit, err);
+        return invalid_value("limits.memory", limit, err);
     if (may_swap && parse_bool(may_swap, &swapping))
-        return invalid("limits.memory.swap", may_swap, err);
+        return invalid_value("limits.memory.swap", may_swap, err);
     if (priority && parse_i64(priority, 0, PRIORITY_MAX, &level))
-        return invalid("limits.memory.swap.priority", priority, err);
-    value = limit ? number(b, bytes) : NULL;
+        return invalid_value("limits.memory.swap.priority", priority, err);
+    value = limit ? format_number(b, bytes) : NULL;
     const char *hard = is_soft ? NULL : value, *soft = is_soft ? value : NULL;
     if (b->groups->v2) /* cgroup v2 has no swappiness, so the priority has no effect there, as in LXD */
-        return memory_v2(b, hard, soft, swapping, err);
+        return add_memory_v2(b, hard, soft, swapping, err);
     if (!swapping)
-        eagerness = "0";
+        swappiness_value = "0";
     else if (level != PRIORITY_MAX) /* a lower priority swaps the memory out sooner */
-        eagerness = number(b, SWAPPINESS_USUAL + PRIORITY_MAX - level);
-    if (memory_v1(b, hard, soft, err))
+        swappiness_value = format_number(b, SWAPPINESS_DEFAULT + PRIORITY_MAX - level);
+    if (add_memory_v1(b, hard, soft, err))
         return err->code;
-    return add(b, swapping ? "limits.memory.swap.priority" : "limits.memory.swap", swappiness, eagerness, err);
+    return add_value(b, swapping ? "limits.memory.swap.priority" : "limits.memory.swap", swappiness, swappiness_value,
+                     err);
 }
 
 /* Lists `count` of the CPUs in `set`. A hash of the container's name selects the first one. */
-static char *pick_cpus(const struct building *b, const cpu_set_t *set, int64_t count)
+static char *pick_cpus(const struct limits_builder *b, const cpu_set_t *set, int64_t count)
 {
     struct buf text = {0};
     unsigned start = 0;
@@ -180,13 +185,13 @@ static long missing_cpu(const char *list, const cpu_set_t *set)
     return -1;
 }
 
-static int cpus(struct building *b, struct error *err)
+static int add_cpus(struct limits_builder *b, struct error *err)
 {
     const char *limit = config__get(b->spec, "limits.cpu"), *list = limit;
     cpu_set_t set;
     int64_t count = 0;
     if (sched_getaffinity(0, sizeof(set), &set) < 0)
-        return error_set(err, STATUS_INTERNAL, "Failed to read which CPUs there are");
+        return error_set(err, STATUS_INTERNAL, "Failed to list the host's CPUs");
     if (limit && cpu_limit_parse(limit, &count, err))
         return err->code;
     if (limit && count == 0 && missing_cpu(limit, &set) >= 0)
@@ -195,55 +200,56 @@ static int cpus(struct building *b, struct error *err)
     if (count > 0)
         list = count < CPU_COUNT(&set) ? pick_cpus(b, &set, count) : NULL;
     const char *all = pick_cpus(b, &set, CPU_COUNT(&set));
-    const struct place places[] = {{"cpuset.cpus", all}, {"cpuset.cpus", all}};
-    return add(b, "limits.cpu", places, list, err);
+    const struct cgroup_file places[] = {{"cpuset.cpus", all}, {"cpuset.cpus", all}};
+    return add_value(b, "limits.cpu", places, list, err);
 }
 
 /* Applies an allowance of "50%" (a soft share) or "25ms/100ms" (a hard limit), and the priority, which only breaks ties
  * between equal shares. */
-static int cpu_time(struct building *b, struct error *err)
+static int add_cpu_time(struct limits_builder *b, struct error *err)
 {
-    static const struct place quota[] = {{"cpu.cfs_quota_us", "-1"}, {"cpu.max", "max 100000"}},
-                              period[] = {{"cpu.cfs_period_us", "100000"}, {NULL, NULL}},
-                              weight[] = {{"cpu.shares", "1024"}, {"cpu.weight", "100"}};
+    static const struct cgroup_file quota[] = {{"cpu.cfs_quota_us", "-1"}, {"cpu.max", "max 100000"}},
+                                    period[] = {{"cpu.cfs_period_us", "100000"}, {NULL, NULL}},
+                                    weight[] = {{"cpu.shares", "1024"}, {"cpu.weight", "100"}};
     const char *text = config__get(b->spec, "limits.cpu.allowance"),
                *priority = config__get(b->spec, "limits.cpu.priority"), *run = NULL, *of = NULL;
     struct cpu_allowance allowance = {0};
-    int64_t level = PRIORITY_MAX, usual = b->groups->v2 ? CPU_WEIGHT_USUAL : CPU_SHARES_USUAL;
+    int64_t level = key_integer(&instance_keys, "limits.cpu.priority", NULL);
+    const int64_t usual = b->groups->v2 ? CPU_WEIGHT_DEFAULT : CPU_SHARES_DEFAULT;
     if (text && cpu_allowance_parse(text, &allowance))
-        return invalid("limits.cpu.allowance", text, err);
+        return invalid_value("limits.cpu.allowance", text, err);
     if (priority && parse_i64(priority, 0, PRIORITY_MAX, &level))
-        return invalid("limits.cpu.priority", priority, err);
+        return invalid_value("limits.cpu.priority", priority, err);
     if (allowance.run_ms) {
-        run = number(b, allowance.run_ms * 1000);
-        of = number(b, allowance.of_ms * 1000);
+        run = format_number(b, allowance.run_ms * 1000);
+        of = format_number(b, allowance.of_ms * 1000);
     }
     if (b->groups->v2 && run)
         run = arena_printf(b->arena, "%s %s", run, of);
     int64_t share = usual * (allowance.percent ? allowance.percent : 100) / 100 - (PRIORITY_MAX - level);
-    const char *share_text = share == usual ? NULL : number(b, share < CPU_WEIGHT_MIN ? CPU_WEIGHT_MIN : share);
-    if ((!b->groups->v2 && add(b, "limits.cpu.allowance", period, of, err)) ||
-        add(b, "limits.cpu.allowance", quota, run, err))
+    const char *share_text = share == usual ? NULL : format_number(b, share < CPU_WEIGHT_MIN ? CPU_WEIGHT_MIN : share);
+    if ((!b->groups->v2 && add_value(b, "limits.cpu.allowance", period, of, err)) ||
+        add_value(b, "limits.cpu.allowance", quota, run, err))
         return err->code;
-    return add(b, text ? "limits.cpu.allowance" : "limits.cpu.priority", weight, share_text, err);
+    return add_value(b, text ? "limits.cpu.allowance" : "limits.cpu.priority", weight, share_text, err);
 }
 
-static int disk(struct building *b, struct error *err)
+static int add_disk_priority(struct limits_builder *b, struct error *err)
 {
-    static const struct place places[] = {{"blkio.weight", "500"}, {"io.weight", "100"}};
+    static const struct cgroup_file places[] = {{"blkio.weight", "500"}, {"io.weight", "100"}};
     const char *priority = config__get(b->spec, "limits.disk.priority");
     int64_t level = 0;
     if (priority && parse_i64(priority, 0, PRIORITY_MAX, &level))
-        return invalid("limits.disk.priority", priority, err);
-    return add(b, "limits.disk.priority", places,
-               priority ? number(b, level ? level * DISK_WEIGHT_STEP : DISK_WEIGHT_MIN) : NULL, err);
+        return invalid_value("limits.disk.priority", priority, err);
+    return add_value(b, "limits.disk.priority", places,
+                     priority ? format_number(b, level ? level * DISK_WEIGHT_STEP : DISK_WEIGHT_MIN) : NULL, err);
 }
 
-static int hugepages(struct building *b, struct error *err)
+static int add_hugepages(struct limits_builder *b, struct error *err)
 {
     static const struct {
         const char *key;
-        struct place places[2];
+        struct cgroup_file places[2];
     } sizes[] = {
         {"limits.hugepages.64KB", {{"hugetlb.64KB.limit_in_bytes", "-1"}, {"hugetlb.64KB.max", "max"}}},
         {"limits.hugepages.1MB", {{"hugetlb.1MB.limit_in_bytes", "-1"}, {"hugetlb.1MB.max", "max"}}},
@@ -254,8 +260,8 @@ static int hugepages(struct building *b, struct error *err)
         const char *limit = config__get(b->spec, sizes[i].key);
         int64_t bytes;
         if (limit && size_parse(limit, &bytes))
-            return invalid(sizes[i].key, limit, err);
-        if (add(b, sizes[i].key, sizes[i].places, limit ? number(b, bytes) : NULL, err))
+            return invalid_value(sizes[i].key, limit, err);
+        if (add_value(b, sizes[i].key, sizes[i].places, limit ? format_number(b, bytes) : NULL, err))
             return err->code;
     }
     return STATUS_OK;
@@ -264,12 +270,13 @@ static int hugepages(struct building *b, struct error *err)
 int group_limits(const struct host_groups *groups, const InstanceSpec *spec, struct arena *arena,
                  struct group_value out[GROUP_VALUES_MAX], size_t *count, struct error *err)
 {
-    static const struct place processes[] = {{"pids.max", "max"}, {"pids.max", "max"}};
+    static const struct cgroup_file processes[] = {{"pids.max", "max"}, {"pids.max", "max"}};
     const char *process_limit = config__get(spec, "limits.processes");
-    struct building b = {.groups = groups, .spec = spec, .arena = arena, .out = out};
+    struct limits_builder b = {.groups = groups, .spec = spec, .arena = arena, .out = out};
     *count = 0;
-    if (add(&b, "limits.processes", processes, str_eq(process_limit, "-1") ? NULL : process_limit, err) ||
-        memory(&b, err) || cpus(&b, err) || cpu_time(&b, err) || disk(&b, err) || hugepages(&b, err))
+    if (add_value(&b, "limits.processes", processes, str_eq(process_limit, "-1") ? NULL : process_limit, err) ||
+        add_memory(&b, err) || add_cpus(&b, err) || add_cpu_time(&b, err) || add_disk_priority(&b, err) ||
+        add_hugepages(&b, err))
         return err->code;
     *count = b.count;
     return STATUS_OK;

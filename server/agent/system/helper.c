@@ -33,8 +33,8 @@ const char *host_helper_path(const struct host *host)
 }
 
 /* Describes why a helper gave no response. */
-static int helper_died(const char *name, const char *const argv[], const struct process_result *result,
-                       struct error *err)
+static int describe_failure(const char *name, const char *const argv[], const struct process_result *result,
+                            struct error *err)
 {
     int signo = result->exit_code - 128;
     const char *command = argv[1];
@@ -46,14 +46,14 @@ static int helper_died(const char *name, const char *const argv[], const struct 
 }
 
 /* Parses a helper's response, and returns the error that it contains. */
-static int helper_answer(const char *name, const char *const argv[], const struct process_result *result, json_t **out,
-                         struct error *err)
+static int parse_response(const char *name, const char *const argv[], const struct process_result *result, json_t **out,
+                          struct error *err)
 {
     json_error_t why;
     json_t *answer = json_loadb(result->out.data, result->out.len, 0, &why);
     if (!json_is_object(answer)) {
         json_decref(answer);
-        return helper_died(name, argv, result, err);
+        return describe_failure(name, argv, result, err);
     }
     const char *text = json_string_value(json_object_get(answer, "error"));
     if (text) {
@@ -70,7 +70,7 @@ static int helper_answer(const char *name, const char *const argv[], const struc
 }
 
 /* The commands of covey-archive. All others are covey-instance's, which loads fewer libraries. */
-static bool is_of_archives(const char *command)
+static bool is_archive_command(const char *command)
 {
     static const char *const names[] = {"unpack",        "pack",          "restore",        "receive",
                                         "publish",       "backup",        "backup-index",   "backup-stream",
@@ -86,7 +86,7 @@ int host__helper(struct host *host, const char *command, json_t *in, int64_t tim
                  struct error *err)
 {
     static const char *const env[] = {HOST_TOOLS_ENV, "LC_ALL=C.UTF-8", NULL};
-    const bool archives = is_of_archives(command);
+    const bool archives = is_archive_command(command);
     const char *argv[] = {archives ? host->archive_helper : host->helper, command, NULL};
     return host__program(archives ? "covey-archive" : "covey-instance", argv, env, in, timeout_ms, out, err);
 }
@@ -100,13 +100,13 @@ int host__program(const char *name, const char *const argv[], const char *const 
     char *input = json_dumps(in, JSON_COMPACT);
     json_decref(in);
     if (!input)
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Request of the helper has a text that is not UTF-8");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The helper's request contains text that is not UTF-8");
     struct process_result result = {0};
     int rc = host__step(&local);
     if (!rc)
         rc = process_run(argv, env, input, HELPER_ANSWER_BYTES_MAX, timeout_ms * host_patience, &result, &local);
     if (!rc)
-        rc = helper_answer(name, argv, &result, out, &local);
+        rc = parse_response(name, argv, &result, out, &local);
     process_result_free(&result);
     free(input);
     if (rc)

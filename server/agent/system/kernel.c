@@ -56,5 +56,5 @@ void kernel__look(const char *root, const char *path, struct host_kernel *out)
     if (out->apparmor == APPARMOR_UNUSABLE && !out->user_namespace)
         log_warn("host.apparmor", "text=\"apparmor_parser is not installed: containers run without a profile\"");
     if (!out->devices && !out->user_namespace)
-        log_warn("host.devices", "text=\"no control group for devices: privileged containers can use all of them\"");
+        log_warn("host.devices", "text=\"no devices cgroup: privileged containers can use all of them\"");
 }

@@ -7,7 +7,7 @@
 
 enum { MODULE_NAME_MAX = 55 }; /* the kernel's limit */
 
-static int need(const char *name, bool load, struct error *err)
+static int require_module(const char *name, bool load, struct error *err)
 {
     char path[sizeof("/sys/module/") + MODULE_NAME_MAX];
     snprintf(path, sizeof(path), "/sys/module/%s", name);
@@ -32,7 +32,7 @@ int kernel_modules_need(const char *list, bool load, struct error *err)
                              "Failed to load kernel module \"%.*s\": its name is too long", (int)length, at);
         snprintf(name, sizeof(name), "%.*s", (int)length, at);
         at += length;
-        if (need(name, load, err))
+        if (require_module(name, load, err))
             return err->code;
     }
     return STATUS_OK;

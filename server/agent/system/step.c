@@ -12,7 +12,7 @@ int host_patience = 1;
 int host__step(struct error *err)
 {
     return atomic_load(&host_failing_step) > 0 && atomic_fetch_sub(&host_failing_step, 1) == 1
-               ? error_set(err, STATUS_INTERNAL, "Failed, as a test has asked")
+               ? error_set(err, STATUS_INTERNAL, "Failure injected by a test")
                : STATUS_OK;
 }
 

@@ -45,8 +45,7 @@ int host__find_idmap(const char *subuid, const char *subgid, struct idmap *map)
     struct buf uids = {0}, gids = {0};
     struct error err = ERROR_INIT;
     if (file_read(subuid, SUBID_FILE_BYTES_MAX, &uids, &err) || file_read(subgid, SUBID_FILE_BYTES_MAX, &gids, &err))
-        log_debug("host.subid", "text=\"%s\"",
-                  err.text); /* many systems lack these files */
+        log_debug("host.subid", "text=\"%s\"", err.text); /* many systems lack these files */
     bool found = false;
     for (size_t i = 0; i < sizeof(users) / sizeof(users[0]) && !found; i++) {
         int64_t uid_size, gid_size;

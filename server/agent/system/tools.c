@@ -63,7 +63,7 @@ json_t *tool__json(const char *const argv[], struct error *err)
         if (!json_is_array(value)) {
             json_decref(value);
             value = NULL;
-            error_set(err, STATUS_INTERNAL, "%s gave no list", argv[0]);
+            error_set(err, STATUS_INTERNAL, "%s did not print a JSON array", argv[0]);
         }
     }
     buf_free(&out);

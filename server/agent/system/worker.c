@@ -35,7 +35,7 @@ int worker__start_program(struct worker *worker, worker_program run, struct host
     }
     if (pipe2(ends, O_CLOEXEC) < 0) {
         json_decref(in);
-        return error_errno(err, errno, "Failed to make a pipe");
+        return error_errno(err, errno, "Failed to create a pipe");
     }
     worker->theirs = ends[writes];
     worker->ours = ends[!writes];

@@ -29,7 +29,7 @@ struct backup_job { /* protected by the transfers lock */
     struct error err; /* the result, once the job has ended */
 };
 
-struct work {
+struct backup_work {
     struct host *host;
     struct arena arena;
     const Request *request;
@@ -40,7 +40,7 @@ struct work {
 /* ---- the thread ---- */
 
 /* Writes the archive while all volumes are held. */
-static int pack(struct work *in, struct error *err)
+static int write_archive(struct backup_work *in, struct error *err)
 {
     const Request *request = in->request;
     struct compression compression;
@@ -75,19 +75,19 @@ static int pack(struct work *in, struct error *err)
     return status;
 }
 
-static int take_next(void *ud, const char *path, struct error *err);
+static int hold_next_volume(void *ud, const char *path, struct error *err);
 
 /* Keeps each volume unchanged until all of them are packed. */
-static int take_volumes(struct work *in, struct error *err)
+static int hold_volumes(struct backup_work *in, struct error *err)
 {
     return in->next < in->request->n_volumes
-               ? volumes__still(in->host, in->request->volumes[in->next]->volume, take_next, in, err)
-               : pack(in, err);
+               ? volumes__still(in->host, in->request->volumes[in->next]->volume, hold_next_volume, in, err)
+               : write_archive(in, err);
 }
 
-static int take_next(void *ud, const char *path, struct error *err)
+static int hold_next_volume(void *ud, const char *path, struct error *err)
 {
-    struct work *in = ud;
+    struct backup_work *in = ud;
     const Covey__Internal__V1__BackupVolume *volume = in->request->volumes[in->next++];
     json_t *one = json_pack("{s:s, s:s, s:s, s:b}", "volume", path, "prefix", volume->prefix, "folder",
                             volume->custom ? "rootfs" : "", "disk", volume->volume->block);
@@ -95,21 +95,23 @@ static int take_next(void *ud, const char *path, struct error *err)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", path);
     }
     json_array_append_new(in->volumes, one);
-    return take_volumes(in, err);
+    return hold_volumes(in, err);
 }
 
-static int finish(struct host *host, const char *id, struct error *err)
+static int finish_file(struct host *host, const char *id, struct error *err)
 {
     char *from = backups__path(host, id, false), *to = backups__path(host, id, true);
-    int status = rename(from, to) == 0 ? STATUS_OK : error_errno(err, errno, "Failed to put the backup into its place");
+    int status = rename(from, to) == 0 ? STATUS_OK : error_errno(err, errno, "Failed to move the backup into place");
     *strrchr(to, '/') = '\0';
-    status = status == STATUS_OK ? host__sync_dir(to, err) : status;
+    if (status == STATUS_OK) {
+        status = host__sync_dir(to, err);
+    }
     free(from);
     free(to);
     return status;
 }
 
-static struct backup_job *find(const struct host *host, const char *id)
+static struct backup_job *find_job(const struct host *host, const char *id)
 {
     struct backup_job *job = host->transfers->backups;
     while (job != NULL && !str_eq(job->id, id)) {
@@ -118,18 +120,20 @@ static struct backup_job *find(const struct host *host, const char *id)
     return job;
 }
 
-static void run(struct host *host, void *arg)
+static void backup_main(struct host *host, void *arg)
 {
-    struct work *in = arg;
+    struct backup_work *in = arg;
     struct error err = ERROR_INIT;
-    int status = take_volumes(in, &err);
+    int status = hold_volumes(in, &err);
     crash_point("backup:packed");
-    status = status == STATUS_OK ? finish(host, in->request->id, &err) : status;
+    if (status == STATUS_OK) {
+        status = finish_file(host, in->request->id, &err);
+    }
     if (status != STATUS_OK) {
         host_backup_remove(host, in->request->id);
     }
     transfers__lock(host);
-    struct backup_job *job = find(host, in->request->id);
+    struct backup_job *job = find_job(host, in->request->id);
     job->running = false;
     job->err = err;
     pthread_cond_broadcast(&host->transfers->lock.changed);
@@ -141,7 +145,7 @@ static void run(struct host *host, void *arg)
 
 /* ---- the request ---- */
 
-static void forget(struct host *host, const char *id)
+static void remove_job(struct host *host, const char *id)
 {
     for (struct backup_job **at = &host->transfers->backups; *at != NULL; at = &(*at)->next) {
         if (str_eq((*at)->id, id)) {
@@ -153,14 +157,14 @@ static void forget(struct host *host, const char *id)
     }
 }
 
-static int begin(struct host *host, const Request *request, struct error *err)
+static int start_job(struct host *host, const Request *request, struct error *err)
 {
     int fd = -1;
     struct backup_job *job = xcalloc(1, sizeof *job);
     *job = (struct backup_job){.running = true, .err = ERROR_INIT};
     snprintf(job->id, sizeof job->id, "%s", request->id);
     transfers__lock(host);
-    bool other = find(host, request->id) != NULL;
+    bool other = find_job(host, request->id) != NULL;
     if (!other) {
         job->next = host->transfers->backups;
         host->transfers->backups = job;
@@ -170,7 +174,7 @@ static int begin(struct host *host, const Request *request, struct error *err)
         free(job);
         return STATUS_OK;
     }
-    struct work *work = xcalloc(1, sizeof *work);
+    struct backup_work *work = xcalloc(1, sizeof *work);
     work->host = host;
     work->volumes = json_array();
     arena_init(&work->arena);
@@ -178,12 +182,12 @@ static int begin(struct host *host, const Request *request, struct error *err)
     int status = backups__make_file(host, request->id, &fd, err);
     if (status == STATUS_OK) {
         close(fd);
-        status = host__deep_thread(host, request->n_volumes * VOLUME_STACK_BYTES, run, work, err);
+        status = host__deep_thread(host, request->n_volumes * VOLUME_STACK_BYTES, backup_main, work, err);
     }
     if (status != STATUS_OK) {
         host_backup_remove(host, request->id);
         transfers__lock(host);
-        forget(host, request->id);
+        remove_job(host, request->id);
         transfers__unlock(host);
         json_decref(work->volumes);
         arena_clear(&work->arena);
@@ -198,7 +202,7 @@ static bool wait_for_end(struct host *host, const char *id, struct error *err)
     int64_t until = time_mono_ms() + ANSWER_MS;
     transfers__lock(host);
     struct backup_job *job;
-    while ((job = find(host, id)) != NULL && job->running && time_mono_ms() < until && !host->stopping) {
+    while ((job = find_job(host, id)) != NULL && job->running && time_mono_ms() < until && !host->stopping) {
         waitable_lock_wait(&host->transfers->lock, HOST_WAIT_SLICE_MS);
     }
     bool ended = job == NULL || !job->running;
@@ -206,13 +210,13 @@ static bool wait_for_end(struct host *host, const char *id, struct error *err)
         if (job->err.code != STATUS_OK) {
             *err = job->err;
         }
-        forget(host, id);
+        remove_job(host, id);
     }
     transfers__unlock(host);
     return ended;
 }
 
-static int64_t size_of(const struct host *host, const char *id, bool finished)
+static int64_t backup_size(const struct host *host, const char *id, bool finished)
 {
     struct stat st;
     char *path = backups__path(host, id, finished);
@@ -225,15 +229,16 @@ int backups__make(struct host *host, const Request *request, Covey__Internal__V1
                   struct error *err)
 {
     if (!host__name_ok(request->id)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid id of a backup");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid backup ID");
     }
-    if (size_of(host, request->id, true) < 0 &&
-        (begin(host, request, err) != STATUS_OK || (wait_for_end(host, request->id, err) && err->code != STATUS_OK))) {
+    if (backup_size(host, request->id, true) < 0 &&
+        (start_job(host, request, err) != STATUS_OK ||
+         (wait_for_end(host, request->id, err) && err->code != STATUS_OK))) {
         return (int)err->code;
     }
-    out->size = size_of(host, request->id, true);
+    out->size = backup_size(host, request->id, true);
     out->done = out->size >= 0;
-    out->size = out->done ? out->size : size_of(host, request->id, false);
+    out->size = out->done ? out->size : backup_size(host, request->id, false);
     return STATUS_OK;
 }
 
@@ -254,6 +259,6 @@ void backups__stop_all(struct host *host)
 void backups__free(struct host *host)
 {
     while (host->transfers->backups != NULL) {
-        forget(host, host->transfers->backups->id);
+        remove_job(host, host->transfers->backups->id);
     }
 }

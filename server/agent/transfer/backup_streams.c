@@ -64,13 +64,13 @@ static int remove_marks(const char *volume, struct error *err)
 }
 
 /* Copies the owner, mode, extended attributes and times of a directory to the one that replaces it. */
-static int copy_nature(const char *from, const char *to, struct error *err)
+static int copy_attributes(const char *from, const char *to, struct error *err)
 {
     char *names = xmalloc(ATTRIBUTES_BYTES_MAX), *value = xmalloc(ATTRIBUTES_BYTES_MAX);
     struct stat st;
     ssize_t length = llistxattr(from, names, ATTRIBUTES_BYTES_MAX);
     int status = length < 0 || lstat(from, &st) < 0 || lchown(to, st.st_uid, st.st_gid) < 0 || chmod(to, st.st_mode) < 0
-                     ? error_errno(err, errno, "Failed to give a folder the owner of another one")
+                     ? error_errno(err, errno, "Failed to copy the owner and mode of a directory")
                      : STATUS_OK;
     for (const char *name = names; !status && name < names + length; name += strlen(name) + 1) {
         ssize_t size = lgetxattr(from, name, value, ATTRIBUTES_BYTES_MAX);
@@ -92,43 +92,68 @@ static char *spare_folder(const char *volume)
     return xasprintf("%s/.covey-%s", volume, hex);
 }
 
-static int shape_out(const char *volume, bool custom, const json_t *config, struct error *err)
+/* Moves the content of `root` up into `volume`. It is renamed to `spare` first, since it may contain a `rootfs` itself.
+ */
+static int dissolve_root(const char *volume, const char *root, const char *spare, struct error *err)
 {
-    int status = remove_marks(volume, err);
-    if (!status && custom) {
-        char *root = xasprintf("%s/rootfs", volume), *spare = spare_folder(volume);
-        if (rename(root, spare) < 0) /* there may be another one of that name in it */
-            status = error_errno(err, errno, "Failed to rename %s", root);
-        status = status ? status : move_all(spare, volume, NULL, err);
-        status = status ? status : copy_nature(spare, volume, err);
-        if (!status && rmdir(spare) < 0)
-            status = error_errno(err, errno, "Failed to remove %s", spare);
-        free(root);
-        free(spare);
-    } else if (!status && config) {
-        char *path = xasprintf("%s/" CONFIG_FILE, volume),
-             *text = json_dumps(config, JSON_INDENT(2)); /* is YAML, too */
-        status = text ? file_write_atomic(path, text, strlen(text), 0400, err)
-                      : error_set(err, STATUS_INTERNAL, "Failed to describe what is in the backup");
-        free(path);
-        free(text);
+    if (rename(root, spare) < 0) {
+        return error_errno(err, errno, "Failed to rename %s", root);
     }
+    if (move_all(spare, volume, NULL, err) != STATUS_OK || copy_attributes(spare, volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return rmdir(spare) == 0 ? STATUS_OK : error_errno(err, errno, "Failed to remove %s", spare);
+}
+
+/* Moves the content of `volume` down into a new `root`, by way of `spare`. */
+static int create_root(const char *volume, const char *root, const char *spare, struct error *err)
+{
+    if (mkdir(spare, 0700) < 0) {
+        return error_errno(err, errno, "Failed to create %s", spare);
+    }
+    if (move_all(volume, spare, strrchr(spare, '/') + 1, err) != STATUS_OK ||
+        copy_attributes(volume, spare, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return rename(spare, root) == 0 ? STATUS_OK : error_errno(err, errno, "Failed to rename %s", spare);
+}
+
+static int write_config(const char *volume, const json_t *config, struct error *err)
+{
+    char *text = json_dumps(config, JSON_INDENT(2)); /* JSON is valid YAML */
+    if (text == NULL) {
+        return error_set(err, STATUS_INTERNAL, "Failed to encode the backup's configuration");
+    }
+    char *path = xasprintf("%s/" CONFIG_FILE, volume);
+    const int status = file_write_atomic(path, text, strlen(text), 0400, err);
+    free(path);
+    free(text);
     return status;
 }
 
-static int shape_in(const char *volume, bool custom, struct error *err)
+static int to_lxd_layout(const char *volume, bool custom, const json_t *config, struct error *err)
+{
+    if (remove_marks(volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!custom) {
+        return config != NULL ? write_config(volume, config, err) : STATUS_OK;
+    }
+    char *root = xasprintf("%s/rootfs", volume), *spare = spare_folder(volume);
+    const int status = dissolve_root(volume, root, spare, err);
+    free(root);
+    free(spare);
+    return status;
+}
+
+static int from_lxd_layout(const char *volume, bool custom, struct error *err)
 {
     char *root = xasprintf("%s/rootfs", volume), *spare = spare_folder(volume);
     int status = STATUS_OK;
     if (custom) {
-        if (mkdir(spare, 0700) < 0)
-            status = error_errno(err, errno, "Failed to make %s", spare);
-        status = status ? status : move_all(volume, spare, strrchr(spare, '/') + 1, err);
-        status = status ? status : copy_nature(volume, spare, err);
-        if (!status && rename(spare, root) < 0)
-            status = error_errno(err, errno, "Failed to rename %s", spare);
+        status = create_root(volume, root, spare, err);
     } else {
-        status = remove_marks(volume, err); /* the host's are nobody's to bring */
+        status = remove_marks(volume, err); /* a backup must not supply the host's markers */
         if (!status && access(root, F_OK) < 0)
             status = error_set(err, STATUS_INVALID_ARGUMENT, "The backup's volume has no rootfs");
     }
@@ -140,7 +165,7 @@ static int shape_in(const char *volume, bool custom, struct error *err)
 /* ---- creating ---- */
 
 /* Writes a volume's ID map into the index. `snapshot` is NULL for the volume itself. */
-static void tell_ids(json_t *index, bool custom, const char *snapshot, const struct id_ranges *ids)
+static void add_ids_to_index(json_t *index, bool custom, const char *snapshot, const struct id_ranges *ids)
 {
     json_t *config = json_object_get(index, "config"), *one,
            *found = json_object_get(config, custom ? "volume" : "container");
@@ -156,24 +181,24 @@ static void tell_ids(json_t *index, bool custom, const char *snapshot, const str
     free(text);
 }
 
-struct part {     /* a volume or a nested volume */
-    char *path;   /* within the volume that is sent; "" for that volume itself */
-    char *origin; /* the volume whose copy was sent */
+struct stream_part { /* a volume or a nested volume */
+    char *path;      /* within the volume that is sent; "" for that volume itself */
+    char *origin;    /* the volume whose copy was sent */
     char *still;
 };
 
-struct sending {
+struct backup_sender {
     struct host *host;
     const Request *request;
     json_t *index, *volumes; /* `volumes` receives one entry for each stream */
     struct pool pool;
     char hex[17];
-    struct part *sent; /* the parts sent so far, which later ones can use as their base */
+    struct stream_part *sent; /* the parts sent so far, which later ones can use as their base */
     size_t count;
     struct backup_streams *out;
 };
 
-static char *place_of(const struct sending *in, size_t i, const char *what)
+static char *temporary_path(const struct backup_sender *in, size_t i, const char *what)
 {
     return xasprintf("%s/%s/" VOLUME_UNFINISHED "%s-%s-%zu", in->pool.folder, volumes__folder(SNAPSHOTS), what, in->hex,
                      i);
@@ -184,11 +209,11 @@ static int open_file(const struct host *host, int *fd, struct error *err)
     char *folder = xasprintf("%s/backups", host->state_dir);
     *fd = open(folder, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
     free(folder);
-    return *fd < 0 ? error_errno(err, errno, "Failed to make a file for a stream") : STATUS_OK;
+    return *fd < 0 ? error_errno(err, errno, "Failed to create a file for a stream") : STATUS_OK;
 }
 
 /* Escapes the path of a nested volume for a file name: "/" becomes "-", and "-" becomes "--". */
-static char *encode(const char *path)
+static char *escape_path(const char *path)
 {
     char *out = xmalloc(2 * strlen(path) + 1), *to = out;
     for (const char *at = path; *at; at++) {
@@ -201,7 +226,7 @@ static char *encode(const char *path)
 }
 
 /* Returns the last part with the same path as the base of an incremental stream, or NULL if it is unrelated. */
-static const char *sent_before(const struct sending *in, const struct part *part)
+static const char *find_base(const struct backup_sender *in, const struct stream_part *part)
 {
     for (size_t i = in->count; i > 0; i--)
         if (str_eq(in->sent[i - 1].path, part->path))
@@ -210,17 +235,18 @@ static const char *sent_before(const struct sending *in, const struct part *part
 }
 
 /* Writes a stream of `from`. Takes the strings of `part`. */
-static int send_part(struct sending *in, const char *from, struct part part, json_t *made, struct error *err)
+static int send_part(struct backup_sender *in, const char *from, struct stream_part part, json_t *made,
+                     struct error *err)
 {
     const struct storage_driver *driver = in->pool.driver;
-    const char *before = sent_before(in, &part);
+    const char *before = find_base(in, &part);
     char stream[64];
     int fd = -1, status = driver->stream_still(from, part.still, err);
     in->sent = xrealloc(in->sent, (in->count + 1) * sizeof(part));
     in->sent[in->count++] = part;
-    status = status ? status : open_file(in->host, &fd, err);
-    if (status)
-        return status;
+    if (status != STATUS_OK || open_file(in->host, &fd, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     in->out->files = xrealloc(in->out->files, (in->out->count + 1) * sizeof(int));
     in->out->files[in->out->count++] = fd;
     snprintf(stream, sizeof(stream), "/proc/%d/fd/%d", (int)getpid(), fd);
@@ -229,7 +255,7 @@ static int send_part(struct sending *in, const char *from, struct part part, jso
     return driver->stream_send(part.still, before, fd, err);
 }
 
-static void tell_part(const struct sending *in, const char *path, const char *snapshot, bool read_only)
+static void add_part_to_header(const struct backup_sender *in, const char *path, const char *snapshot, bool read_only)
 {
     json_t *list = json_object_get(in->out->header, "subvolumes");
     json_array_append_new(list, json_pack("{s:o, s:s, s:b, s:s}", "path", json_sprintf("/%s", path), "snapshot",
@@ -238,7 +264,7 @@ static void tell_part(const struct sending *in, const char *path, const char *sn
 
 /* Sends each nested volume as a separate stream. Those of a custom volume are below `rootfs`, which LXD's layout lacks.
  */
-static int send_inner(struct sending *in, const char *path, const char *shaped, const char *prefix, bool custom,
+static int send_inner(struct backup_sender *in, const char *path, const char *shaped, const char *prefix, bool custom,
                       const char *snapshot, struct error *err)
 {
     struct inner_volumes inner = {0};
@@ -252,11 +278,11 @@ static int send_inner(struct sending *in, const char *path, const char *shaped, 
     for (size_t i = 0; i < inner.count && !status; i++) {
         const char *name = inner.items[i].path;
         name += custom && str_prefix(name, ROOT_FOLDER) ? strlen(ROOT_FOLDER) : 0;
-        char *from = xasprintf("%s/%s", shaped, name), *code = encode(name);
-        const struct part part = {xstrdup(name), xasprintf("%s/%s", path, inner.items[i].path),
-                                  place_of(in, in->count, "sent")};
+        char *from = xasprintf("%s/%s", shaped, name), *code = escape_path(name);
+        const struct stream_part part = {xstrdup(name), xasprintf("%s/%s", path, inner.items[i].path),
+                                         temporary_path(in, in->count, "sent")};
         json_t *made = json_pack("{s:o}", "prefix", json_sprintf("%s_%s", prefix, code));
-        tell_part(in, name, snapshot, inner.items[i].read_only);
+        add_part_to_header(in, name, snapshot, inner.items[i].read_only);
         status = send_part(in, from, part, made, err);
         json_decref(made);
         free(from);
@@ -266,39 +292,53 @@ static int send_inner(struct sending *in, const char *path, const char *shaped, 
     return status;
 }
 
-static int send_one(struct sending *in, size_t i, const json_t *volume, struct error *err)
+/* Clones the volume at `path` to `shaped` and converts the clone. `snapshot` is NULL for the volume itself. */
+static int prepare_copy(struct backup_sender *in, const char *path, const char *shaped, bool custom,
+                        const char *snapshot, struct error *err)
+{
+    const struct storage_driver *driver = in->pool.driver;
+    struct id_ranges ids = {0};
+    if (id_ranges_of_volume(path, in->host->map.size, &ids, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    add_ids_to_index(in->index, custom, snapshot, &ids);
+    id_ranges_free(&ids);
+    if (driver->volume_clone(&in->pool, path, shaped, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (driver->volume_open != NULL && driver->volume_open(path, shaped, true, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return to_lxd_layout(shaped, custom, snapshot == NULL ? json_object_get(in->index, "config") : NULL, err);
+}
+
+static int send_volume(struct backup_sender *in, size_t i, const json_t *volume, struct error *err)
 {
     const Covey__Internal__V1__BackupVolume *asked = in->request->volumes[i];
     const struct storage_driver *driver = in->pool.driver;
     if (!driver->stream_send)
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Storage driver \"%s\" has no optimized backups",
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Storage driver \"%s\" does not support optimized backups",
                          driver->name);
     const bool itself = i + 1 == in->request->n_volumes;
     const char *path = json_string_value(json_object_get(volume, "volume")),
                *name = itself ? NULL : strrchr(asked->prefix, '/') + 1;
-    char *shaped = place_of(in, i, "shaped");
-    struct id_ranges ids = {0};
-    int status = id_ranges_of_volume(path, in->host->map.size, &ids, err);
-    if (!status)
-        tell_ids(in->index, asked->custom, name, &ids);
-    status = status ? status : driver->volume_clone(&in->pool, path, shaped, err);
-    status = status || !driver->volume_open ? status : driver->volume_open(path, shaped, true, err);
-    status =
-        status ? status : shape_out(shaped, asked->custom, itself ? json_object_get(in->index, "config") : NULL, err);
+    char *shaped = temporary_path(in, i, "shaped");
+    int status = prepare_copy(in, path, shaped, asked->custom, name, err);
     if (!status) {
         json_t *made = json_pack("{s:s}", "prefix", asked->prefix);
-        tell_part(in, "", name, !itself);
-        status = send_part(in, shaped, (struct part){xstrdup(""), xstrdup(path), place_of(in, in->count, "sent")}, made,
-                           err);
+        add_part_to_header(in, "", name, !itself);
+        status = send_part(in, shaped,
+                           (struct stream_part){xstrdup(""), xstrdup(path), temporary_path(in, in->count, "sent")},
+                           made, err);
         json_decref(made);
     }
-    status = status ? status : send_inner(in, path, shaped, asked->prefix, asked->custom, name, err);
+    if (!status)
+        status = send_inner(in, path, shaped, asked->prefix, asked->custom, name, err);
     free(shaped);
-    id_ranges_free(&ids);
     return status;
 }
 
-static void drop(struct host *host, const char *path)
+static void drop_volume(struct host *host, const char *path)
 {
     struct error err = ERROR_INIT;
     if (volumes__drop(host, path, &err))
@@ -309,20 +349,20 @@ int backup_streams__make(struct host *host, const Request *request, json_t *inde
                          struct backup_streams *out, struct error *err)
 {
     json_t *found = json_copy(volumes);
-    struct sending in = {.host = host, .request = request, .index = index, .volumes = volumes, .out = out};
+    struct backup_sender in = {.host = host, .request = request, .index = index, .volumes = volumes, .out = out};
     random_hex(in.hex, 8);
     json_array_clear(volumes);
     *out = (struct backup_streams){.header = json_pack("{s:[]}", "subvolumes")};
     int status = pool__open(host, request->volumes[0]->volume->pool, &in.pool, err);
     for (size_t i = 0; i < request->n_volumes && !status; i++)
-        status = send_one(&in, i, json_array_get(found, i), err);
+        status = send_volume(&in, i, json_array_get(found, i), err);
     for (size_t i = 0; i < request->n_volumes && in.pool.folder; i++) {
-        char *shaped = place_of(&in, i, "shaped");
-        drop(host, shaped);
+        char *shaped = temporary_path(&in, i, "shaped");
+        drop_volume(host, shaped);
         free(shaped);
     }
     for (size_t i = 0; i < in.count; i++) {
-        drop(host, in.sent[i].still);
+        drop_volume(host, in.sent[i].still);
         free(in.sent[i].path);
         free(in.sent[i].origin);
         free(in.sent[i].still);
@@ -349,26 +389,26 @@ static char *received_folder(const char *pool, const char *id)
     return xasprintf("%s/%s/" VOLUME_UNFINISHED "received-%s", pool, volumes__folder(SNAPSHOTS), id);
 }
 
-/* A received volume in our shape, with a record of its files' ids. */
-static int adopt(const struct pool *pool, const char *from, const char *to, const struct unpacking *in,
-                 const json_t *index, struct error *err)
+/* Clones a received volume, converts it to covey's layout and records its ID map. */
+static int adopt_volume(const struct pool *pool, const char *from, const char *to, const struct unpacking *in,
+                        const json_t *index, struct error *err)
 {
     struct id_ranges ids = {0};
     json_t *owners = backups__owners(index, in);
-    int status = id_ranges_read(owners, &ids, err);
+    const bool ready = id_ranges_read(owners, &ids, err) == STATUS_OK &&
+                       pool->driver->volume_clone(pool, from, to, err) == STATUS_OK &&
+                       from_lxd_layout(to, in->custom, err) == STATUS_OK;
     received_owners__drop_duplicates(&ids);
-    status = status ? status : pool->driver->volume_clone(pool, from, to, err);
-    status = status ? status : shape_in(to, in->custom, err);
-    status = status ? status : idmap__record(pool->host, to, &ids, err);
+    const int status = ready ? idmap__record(pool->host, to, &ids, err) : (int)err->code;
     json_decref(owners);
     id_ranges_free(&ids);
     return status;
 }
 
 /* Describes one stream of the backup: a volume if `path` is "", and otherwise a nested volume. */
-static json_t *stream(const struct unpacking *in, const char *snapshot, const char *path, bool read_only)
+static json_t *describe_stream(const struct unpacking *in, const char *snapshot, const char *path, bool read_only)
 {
-    char *code = encode(path);
+    char *code = escape_path(path);
     const char *between = *path ? "_" : "";
     json_t *name = !*snapshot ? json_sprintf("backup/%s%s%s.bin", in->custom ? "volume" : "container", between, code)
                               : json_sprintf("backup/%s/%s%s%s.bin", in->custom ? "volume-snapshots" : "snapshots",
@@ -398,7 +438,7 @@ static int add_inner(const struct unpacking *in, const json_t *index, const char
         if (*path && json_array_size(out) >= STREAMS_MAX)
             return error_set(err, STATUS_INVALID_ARGUMENT, "The backup has more than %d subvolumes", STREAMS_MAX);
         if (*path)
-            json_array_append_new(out, stream(in, snapshot, path, str_eq(read_only, "true")));
+            json_array_append_new(out, describe_stream(in, snapshot, path, str_eq(read_only, "true")));
     }
     return STATUS_OK;
 }
@@ -410,15 +450,15 @@ static int list_streams(const struct unpacking *in, const json_t *index, json_t 
     int status = STATUS_OK;
     for (size_t i = 0; i <= json_array_size(snapshots) && !status; i++) {
         const char *name = json_string_value(json_array_get(snapshots, i));
-        json_array_append_new(out, stream(in, name ? name : "", "", false));
+        json_array_append_new(out, describe_stream(in, name ? name : "", "", false));
         status = add_inner(in, index, name ? name : "", out, err);
     }
     return status;
 }
 
 /* Moves a received stream to its final place. Nested volumes arrive after the volume that contains them. */
-static int place(const struct pool *pool, const struct unpacking *in, const json_t *index, const json_t *about,
-                 const char *from, const char *folder, struct error *err)
+static int place_stream(const struct pool *pool, const struct unpacking *in, const json_t *index, const json_t *about,
+                        const char *from, const char *folder, struct error *err)
 {
     const char *snapshot = json_string_value(json_object_get(about, "snapshot")),
                *path = json_string_value(json_object_get(about, "path"));
@@ -426,11 +466,11 @@ static int place(const struct pool *pool, const struct unpacking *in, const json
          *inner = xasprintf("%s%s", in->custom ? ROOT_FOLDER : "", path);
     struct unpacking one = *in;
     one.snapshot = *snapshot ? snapshot : NULL;
-    int status = !*path ? adopt(pool, from, to, &one, index, err)
+    int status = !*path ? adopt_volume(pool, from, to, &one, index, err)
                  : pool->driver->inner_make
                      ? pool->driver->inner_make(to, inner, from, err)
-                     : error_set(err, STATUS_FAILED_PRECONDITION, "Storage driver \"%s\" has no volumes in volumes",
-                                 pool->driver->name);
+                     : error_set(err, STATUS_FAILED_PRECONDITION,
+                                 "Storage driver \"%s\" does not support nested volumes", pool->driver->name);
     free(to);
     free(inner);
     return status;
@@ -468,14 +508,17 @@ static int receive_streams(const struct pool *pool, const struct unpacking *in, 
     json_t *args = json_pack("{s:s, s:s, s:o, s:b}", "file", file, "volume", folder, "streams", names, "devices", 0);
     int status = args ? host__helper(pool->host, "receive", args, HELPER_TRANSFER_MS_MAX, &made, err)
                       : error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", folder);
-    json_array_foreach(json_object_get(made, "made"), i, one)
-    {
-        char *from = xasprintf("%s/%zu/%s", folder, i, json_string_value(one));
-        status = status ? status : place(pool, in, index, json_array_get(streams, i), from, folder, err);
+    const json_t *received = json_object_get(made, "made");
+    for (i = 0; i < json_array_size(received) && status == STATUS_OK; i++) {
+        char *from = xasprintf("%s/%zu/%s", folder, i, json_string_value(json_array_get(received, i)));
+        status = place_stream(pool, in, index, json_array_get(streams, i), from, folder, err);
         free(from);
     }
     json_decref(made);
-    return status ? status : lock_inner(pool, in, streams, folder, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return lock_inner(pool, in, streams, folder, err);
 }
 
 static int receive_all(const struct pool *pool, const struct unpacking *in, const char *file, const json_t *index,
@@ -483,10 +526,10 @@ static int receive_all(const struct pool *pool, const struct unpacking *in, cons
 {
     json_t *streams = json_array();
     char *whole = xasprintf("%s/" WHOLE, folder);
-    int status = list_streams(in, index, streams, err);
-    status = status ? status : pool->driver->volume_make(pool, folder, 0, err);
-    status = status ? status : receive_streams(pool, in, file, index, streams, folder, err);
-    status = status ? status : file_write_atomic(whole, "", 0, 0600, err);
+    const bool received = list_streams(in, index, streams, err) == STATUS_OK &&
+                          pool->driver->volume_make(pool, folder, 0, err) == STATUS_OK &&
+                          receive_streams(pool, in, file, index, streams, folder, err) == STATUS_OK;
+    const int status = received ? file_write_atomic(whole, "", 0, 0600, err) : (int)err->code;
     json_decref(streams);
     free(whole);
     return status;
@@ -502,10 +545,10 @@ int backup_streams__open(const struct pool *pool, const struct unpacking *in, co
     *volume = NULL;
     pthread_mutex_lock(&lock);
     if (!pool->driver->stream_receive)
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "Storage driver \"%s\" has no optimized backups",
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "Storage driver \"%s\" does not support optimized backups",
                            pool->driver->name);
     else if (access(whole, F_OK) < 0) {
-        drop(pool->host, folder);
+        drop_volume(pool->host, folder);
         status = receive_all(pool, in, file, index, folder, err);
     }
     pthread_mutex_unlock(&lock);
@@ -527,7 +570,7 @@ void backup_streams__forget(struct host *host, const char *id)
         if (!host__name_ok(entry->d_name))
             continue;
         char *pool = xasprintf("%s/%s", pools, entry->d_name), *folder = received_folder(pool, id);
-        drop(host, folder);
+        drop_volume(host, folder);
         free(pool);
         free(folder);
     }

@@ -54,16 +54,17 @@ static char *archive_path(const struct unpacking *in)
                : xasprintf("backup/%s/%s%s", in->custom ? "volume-snapshots" : "snapshots", in->snapshot, end);
 }
 
-struct span {
+struct archive_span {
     int64_t start, end; /* in the uncompressed archive; both are 0 if the layout lacks the volume */
 };
 
-static struct span span_of(const struct unpacking *in)
+static struct archive_span span_of(const struct unpacking *in)
 {
     char *path = archive_path(in);
     const json_t *span = json_object_get(json_object_get(in->index, "layout"), path);
     free(path);
-    return (struct span){json_integer_value(json_array_get(span, 0)), json_integer_value(json_array_get(span, 1))};
+    return (struct archive_span){json_integer_value(json_array_get(span, 0)),
+                                 json_integer_value(json_array_get(span, 1))};
 }
 
 static void end_pass(struct backup_pass *pass)
@@ -81,7 +82,7 @@ static void end_pass(struct backup_pass *pass)
 static int read_from_pass(const struct unpacking *in, json_t *request, struct error *err)
 {
     struct backup_pass *pass = in->pass;
-    const struct span span = span_of(in);
+    const struct archive_span span = span_of(in);
     if (span.end == 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The backup lacks snapshot \"%.64s\"", in->snapshot);
     }
@@ -102,7 +103,7 @@ static int read_from_pass(const struct unpacking *in, json_t *request, struct er
 
 /* ---- one volume ---- */
 
-static int unpack(const struct unpacking *in, const char *folder, const struct id_ranges *ids, struct error *err)
+static int unpack_volume(const struct unpacking *in, const char *folder, const struct id_ranges *ids, struct error *err)
 {
     char *prefix = archive_path(in);
     const char *inside = in->disk ? VOLUME_DISK : in->custom ? "rootfs" : "";
@@ -138,7 +139,7 @@ static int fill_root(void *ud, const char *folder, struct error *err)
     json_t *told = json_object();
     struct id_ranges ids;
     idmap__new(in->host, in->spec, &ids, told);
-    int status = unpack(in, folder, &ids, err);
+    int status = unpack_volume(in, folder, &ids, err);
     json_decref(told);
     id_ranges_free(&ids);
     return status;
@@ -149,11 +150,11 @@ static int fill_volume(void *ud, const char *folder, struct error *err)
     const struct unpacking *in = ud;
     struct id_ranges ids = {0};
     volume_ids__new(in->host, in->volume, &ids);
-    int status = unpack(in, folder, &ids, err);
+    int status = unpack_volume(in, folder, &ids, err);
     if (status == STATUS_OK && in->disk) {
         int64_t size = disk__size(folder);
         status = size >= 0 ? disk__resize(folder, size, err) /* resets its owner and mode */
-                           : error_set(err, STATUS_INVALID_ARGUMENT, "The backup has no disk of the volume");
+                           : error_set(err, STATUS_INVALID_ARGUMENT, "The backup lacks the volume's disk image");
     }
     id_ranges_free(&ids);
     return status;
@@ -183,14 +184,14 @@ int backups__restore_instance(struct host *host, const char *id, const InstanceS
     return status;
 }
 
-struct target {
+struct restore_target {
     struct unpacking unpacking;
     int64_t start;
 };
 
 static int compare_starts(const void *one, const void *other)
 {
-    const struct target *a = one, *b = other;
+    const struct restore_target *a = one, *b = other;
     return (a->start > b->start) - (a->start < b->start);
 }
 
@@ -200,7 +201,7 @@ static int restore_volumes(const struct unpacking *backup, const Request *reques
     struct backup_pass pass = {0};
     const bool has_layout = json_is_object(json_object_get(backup->index, "layout"));
     const size_t count = request->n_others + 1;
-    struct target *targets = xcalloc(count, sizeof *targets);
+    struct restore_target *targets = xcalloc(count, sizeof *targets);
     for (size_t i = 0; i < count; i++) {
         const Request *one = i == 0 ? request : request->others[i - 1];
         struct unpacking *in = &targets[i].unpacking;

@@ -73,7 +73,7 @@ int backups__make_file(struct host *host, const char *id, int *fd, struct error 
     int status = dir_make(folder, 0700, err);
     *fd = status == STATUS_OK ? open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600) : -1;
     if (status == STATUS_OK && *fd < 0) {
-        status = error_errno(err, errno, "Failed to make a file for the backup");
+        status = error_errno(err, errno, "Failed to create a file for the backup");
     }
     own_folders__unpin(host);
     free(folder);
@@ -123,7 +123,7 @@ int host_backup_begin(struct host *host, struct host_backup_upload *out, struct 
         return (int)err->code;
     }
     /* Only root can enter the directory. The unprivileged reader of a squashfs reopens the file by its descriptor. */
-    return fchmod(out->fd, 0644) == 0 ? STATUS_OK : error_errno(err, errno, "Failed to make a file for the backup");
+    return fchmod(out->fd, 0644) == 0 ? STATUS_OK : error_errno(err, errno, "Failed to create a file for the backup");
 }
 
 int host_backup_write(struct host_backup_upload *upload, const void *data, size_t len, struct error *err)
@@ -155,7 +155,7 @@ void host_backup_end(struct host *host, struct host_backup_upload *upload, bool 
     }
 }
 
-static void keep_index(const char *path, const json_t *index)
+static void cache_index(const char *path, const json_t *index)
 {
     struct error err = ERROR_INIT;
     char *text = json_dumps(index, JSON_COMPACT);
@@ -181,7 +181,7 @@ int host_backup_index(struct host *host, const char *id, json_t **index, struct 
             host__helper(host, "backup-index", json_pack("{s:s}", "file", path), HELPER_TRANSFER_MS_MAX, &answer, err);
         *index = json_incref(json_object_get(answer, "index"));
         json_decref(answer);
-        keep_index(kept, *index);
+        cache_index(kept, *index);
     }
     free(kept);
     free(path);

@@ -16,8 +16,7 @@ struct unpacking { /* one volume of a backup */
     const Covey__Internal__V1__VolumeSpec *volume; /* the target, unless it is a root */
     const char *file;                              /* the backup's path */
     const json_t *index;
-    struct backup_pass
-        *pass; /* shared by snapshots that are unpacked together; NULL reads the file separately */
+    struct backup_pass *pass; /* shared by snapshots that are unpacked together; NULL reads the file separately */
 };
 
 /* ---- backups.c ---- */

@@ -74,11 +74,14 @@ static int receive_disk(const char *folder, const struct rsync_lane *lane, struc
     int64_t at = 0;
     int status =
         fstat(fd, &st) < 0 || ftruncate(fd, 0) < 0 ? error_errno(err, errno, "Failed to empty the disk") : STATUS_OK;
-    do {
-        status = status == STATUS_OK ? lane->read(lane->ud, &data, &len, err) : status;
-        status = status == STATUS_OK ? write_piece(fd, data, len, at, err) : status;
+    while (status == STATUS_OK) {
+        status = lane->read(lane->ud, &data, &len, err);
+        if (status != STATUS_OK || len == 0) {
+            break;
+        }
+        status = write_piece(fd, data, len, at, err);
         at += (int64_t)len;
-    } while (status == STATUS_OK && len > 0);
+    }
     if (status == STATUS_OK && (ftruncate(fd, at > st.st_size ? at : st.st_size) < 0 || fsync(fd) < 0)) {
         status = error_errno(err, errno, "Failed to write the disk");
     }
@@ -133,13 +136,20 @@ int custom__receive(struct host *host, const struct custom_transfer *how, const 
     int status = !empty           ? STATUS_OK
                  : former != NULL ? volumes__copy_files(host, former, folder, NULL, true, err)
                                   : volumes__fill_empty(host, how->volume, folder, err);
-    if (status != STATUS_OK || how->disk) {
-        return status != STATUS_OK ? status : receive_disk(folder, lane, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (how->disk) {
+        return receive_disk(folder, lane, err);
     }
     inner__prepare(host, how->volume->pool, folder, how->inner);
-    status = id_ranges_of_volume(folder, host->map.size, &disk, err);
-    status = status == STATUS_OK ? receive_files(host, how, folder, &disk, lane, err) : status;
-    status = status == STATUS_OK ? inner__finish(host, how->volume->pool, folder, how->inner, err) : status;
+    if (id_ranges_of_volume(folder, host->map.size, &disk, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    status = receive_files(host, how, folder, &disk, lane, err);
     id_ranges_free(&disk);
-    return status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return inner__finish(host, how->volume->pool, folder, how->inner, err);
 }

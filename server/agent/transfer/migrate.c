@@ -26,7 +26,7 @@
 typedef Covey__Internal__V1__MigrationSession Request;
 typedef Covey__Internal__V1__MigrationSnapshot Snapshot;
 
-enum { CONTROL, FS, STREAMS, LEFT_ALONE_MS = 60000, SESSIONS_MAX = 64 };
+enum { CONTROL, FS, STREAMS, IDLE_MS_MAX = 60000, SESSIONS_MAX = 64 };
 static const char *const names[STREAMS] = {"control", "fs"};
 
 struct migration_session {
@@ -92,7 +92,7 @@ static int session_add(struct host *host, struct migration_session *session, str
     }
     transfers__unlock(host);
     if (known) { /* a former leader began it, and the other server's streams cannot be reused */
-        return error_set(err, STATUS_ABORTED, "The migration broke off: begin it again");
+        return error_set(err, STATUS_ABORTED, "The migration was interrupted: start it again");
     }
     return room ? STATUS_OK
                 : error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d migrations on this member", SESSIONS_MAX);
@@ -131,7 +131,7 @@ void migrate__tick(struct host *host, bool all)
                 migration_stream_close((*at)->streams[CONTROL]);
                 migration_stream_close((*at)->streams[FS]);
             }
-            if ((*at)->busy || (!all && now - (*at)->left_ms < LEFT_ALONE_MS)) {
+            if ((*at)->busy || (!all && now - (*at)->left_ms < IDLE_MS_MAX)) {
                 at = &(*at)->next;
                 continue;
             }
@@ -147,7 +147,7 @@ void migrate__tick(struct host *host, bool all)
 }
 
 /* Marks the operation as cancelled, so that a request that is still on its way is refused. */
-static void refuse_locked(struct host *host, const char *operation)
+static void mark_cancelled(struct host *host, const char *operation)
 {
     struct migration_session *mark = xcalloc(1, sizeof *mark);
     arena_init(&mark->arena);
@@ -166,7 +166,7 @@ int migrate__cancel(struct host *host, const char *operation, struct error *err)
         streams[i] = migration_stream_ref(session->streams[i]);
     }
     if (session == NULL) {
-        refuse_locked(host, operation);
+        mark_cancelled(host, operation);
     }
     transfers__unlock(host);
     for (int i = 0; i < STREAMS && streams[i] != NULL; i++) { /* the call that uses the session then ends it */
@@ -236,7 +236,7 @@ static void session_leave(struct host *host, struct migration_session *session)
 }
 
 /* Claims an open, idle session, or returns NULL. */
-static struct migration_session *session_take(struct host *host, const char *operation)
+static struct migration_session *session_claim(struct host *host, const char *operation)
 {
     transfers__lock(host);
     struct migration_session *session = *find_locked(host, operation);
@@ -274,7 +274,8 @@ static struct rsync_options agreed_options(const struct migration_session *sessi
         .no_xattrs = !offer->xattrs, .no_delete = offer->no_delete, .compress = offer->compress};
 }
 
-static int exchange(struct host *host, const struct migration_session *session, struct rsync_job job, struct error *err)
+static int run_rsync(struct host *host, const struct migration_session *session, struct rsync_job job,
+                     struct error *err)
 {
     const struct rsync_lane lane = lane_of(session);
     job.options = agreed_options(session);
@@ -284,7 +285,7 @@ static int exchange(struct host *host, const struct migration_session *session, 
 
 /* ---- sending ---- */
 
-struct sending {
+struct migration_sender {
     struct host *host;
     struct migration_session *session;
     json_t *ids;
@@ -296,7 +297,7 @@ struct sending {
 
 static int find_inner(void *ud, const char *path, struct error *err)
 {
-    const struct sending *in = ud;
+    const struct migration_sender *in = ud;
     json_t *found = inner__describe(in->host, in->pool, path);
     if (found != NULL) {
         json_object_set_new(in->inner, in->name, found);
@@ -304,9 +305,9 @@ static int find_inner(void *ud, const char *path, struct error *err)
     return STATUS_OK;
 }
 
-static int read_volume(void *ud, const char *path, struct error *err)
+static int inspect_volume(void *ud, const char *path, struct error *err)
 {
-    struct sending *in = ud;
+    struct migration_sender *in = ud;
     struct id_ranges ids;
     if (find_inner(in, path, err) != STATUS_OK || in->custom) {
         return (int)err->code;
@@ -321,14 +322,14 @@ static int read_volume(void *ud, const char *path, struct error *err)
 
 static int send_folder(void *ud, const char *path, struct error *err)
 {
-    const struct sending *in = ud;
+    const struct migration_sender *in = ud;
     if (in->custom) {
         const struct rsync_lane lane = lane_of(in->session);
         const struct custom_transfer how = {
             .disk = in->session->offer.disk, .options = agreed_options(in->session), .own = in->session->offer.links};
         return custom__send(in->host, &how, path, &lane, err);
     }
-    return exchange(in->host, in->session, (struct rsync_job){.volume = path}, err);
+    return run_rsync(in->host, in->session, (struct rsync_job){.volume = path}, err);
 }
 
 static bool is_wanted(const struct migration_offer *answer, const char *snapshot)
@@ -340,11 +341,12 @@ static bool is_wanted(const struct migration_offer *answer, const char *snapshot
     return named;
 }
 
-static int send_all(struct sending *in, const Covey__Internal__V1__SendMigrationRequest *request, struct error *err)
+static int send_all(struct migration_sender *in, const Covey__Internal__V1__SendMigrationRequest *request,
+                    struct error *err)
 {
     struct migration_session *session = in->session;
     struct migration_stream *control = session->streams[CONTROL];
-    if (volumes__read(in->host, request->volume, read_volume, in, err) != STATUS_OK) {
+    if (volumes__read(in->host, request->volume, inspect_volume, in, err) != STATUS_OK) {
         return err->code;
     }
     for (size_t i = 0; i < request->n_snapshots; i++) {
@@ -382,12 +384,12 @@ static int send_all(struct sending *in, const Covey__Internal__V1__SendMigration
 
 int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationRequest *request, struct error *err)
 {
-    struct sending in = {.host = host, .name = "", .custom = request->custom};
+    struct migration_sender in = {.host = host, .name = "", .custom = request->custom};
     if (request->session == NULL || request->volume == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no session or no volume");
     }
     in.pool = request->volume->pool;
-    in.session = request->session->sends ? session_take(host, request->session->operation) : NULL;
+    in.session = request->session->sends ? session_claim(host, request->session->operation) : NULL;
     if (in.session == NULL && session_open(host, request->session, &in.session, err) != STATUS_OK) {
         return err->code;
     }
@@ -425,7 +427,7 @@ int migrate__open(struct host *host, const Request *request, struct arena *arena
     return STATUS_OK;
 }
 
-struct taking {
+struct migration_receiver {
     struct host *host;
     struct migration_session *session;
     const Covey__Internal__V1__TakeMigrationRequest *request;
@@ -438,19 +440,19 @@ struct taking {
 
 static int clone_folder(void *ud, const struct pool *pool, char **path, struct error *err)
 {
-    *path = xstrdup(((const struct taking *)ud)->folder);
+    *path = xstrdup(((const struct migration_receiver *)ud)->folder);
     return STATUS_OK;
 }
 
 static int copy_folder(void *ud, const char *folder, struct error *err)
 {
-    const struct taking *in = ud;
+    const struct migration_receiver *in = ud;
     return volumes__copy_files(in->host, in->folder, folder, NULL, false, err);
 }
 
 /* Records the ID map of the received files. LXD does not shift a snapshot when its instance gets another map, so the
  * snapshot's configuration may have the right one. The owner of the root directory shows which map applies. */
-static int record_ids(struct taking *in, const char *snapshot, struct error *err)
+static int record_ids(struct migration_receiver *in, const char *snapshot, struct error *err)
 {
     struct id_ranges own = {0};
     struct stat root = {0};
@@ -481,7 +483,7 @@ static int record_ids(struct taking *in, const char *snapshot, struct error *err
 }
 
 /* Returns the sender's ID map for a snapshot of a custom volume, or NULL if it sent none. */
-static const char *volume_snapshot_ids(const struct taking *in, const char *snapshot)
+static const char *volume_snapshot_ids(const struct migration_receiver *in, const char *snapshot)
 {
     for (size_t i = 0; snapshot != NULL && i < in->taken->n_snapshots; i++) {
         const Snapshot *one = in->taken->snapshots[i];
@@ -494,7 +496,7 @@ static const char *volume_snapshot_ids(const struct taking *in, const char *snap
     return NULL;
 }
 
-static int receive_one(struct taking *in, const char *former, const char *snapshot, struct error *err)
+static int receive_one(struct migration_receiver *in, const char *former, const char *snapshot, struct error *err)
 {
     const json_t *inner = json_object_get(in->inner, snapshot != NULL ? snapshot : "");
     if (in->request->volume != NULL) {
@@ -513,15 +515,17 @@ static int receive_one(struct taking *in, const char *former, const char *snapsh
                                   .devices = config__bool(in->request->spec, "security.privileged"),
                                   .former = former};
     inner__prepare(in->host, in->request->spec->pool, in->folder, inner);
-    int status = exchange(in->host, in->session, job, err);
-    status = status == STATUS_OK ? inner__finish(in->host, in->request->spec->pool, in->folder, inner, err) : status;
-    return status == STATUS_OK ? record_ids(in, snapshot, err) : status;
+    if (run_rsync(in->host, in->session, job, err) != STATUS_OK ||
+        inner__finish(in->host, in->request->spec->pool, in->folder, inner, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return record_ids(in, snapshot, err);
 }
 
 /* Receives each snapshot into the directory and stores a copy of it, then receives the current state. */
-static int fill(void *ud, const char *folder, struct error *err)
+static int receive_volumes(void *ud, const char *folder, struct error *err)
 {
-    struct taking *in = ud;
+    struct migration_receiver *in = ud;
     const struct volume_content copy = {clone_folder, copy_folder, in, .is_volume = true};
     in->folder = folder;
     for (size_t i = 0; i < in->request->n_snapshots; i++) {
@@ -535,14 +539,14 @@ static int fill(void *ud, const char *folder, struct error *err)
 
 static int clone_like(void *ud, const struct pool *pool, char **path, struct error *err)
 {
-    const struct taking *in = ud;
+    const struct migration_receiver *in = ud;
     *path = in->like != NULL ? xstrdup(in->like) : NULL;
     return STATUS_OK;
 }
 
-static int make(struct taking *in, struct error *err)
+static int create_target(struct migration_receiver *in, struct error *err)
 {
-    const struct volume_content content = {clone_like, fill, in, .is_volume = true, .fills_clone = true};
+    const struct volume_content content = {clone_like, receive_volumes, in, .is_volume = true, .fills_clone = true};
     if (in->request->volume != NULL) {
         return volumes__receive(in->host, in->request->volume, &content, err);
     }
@@ -550,15 +554,15 @@ static int make(struct taking *in, struct error *err)
                             : instances__make(in->host, in->request->spec, &content, err);
 }
 
-static int make_like(void *ud, const char *path, struct error *err)
+static int create_from_former(void *ud, const char *path, struct error *err)
 {
-    struct taking *in = ud;
+    struct migration_receiver *in = ud;
     in->like = path;
-    return make(in, err);
+    return create_target(in, err);
 }
 
 /* Tells the other server which snapshots are wanted, then receives them. */
-static int take_all(struct taking *in, struct error *err)
+static int negotiate_and_receive(struct migration_receiver *in, struct error *err)
 {
     const Covey__Internal__V1__TakeMigrationRequest *request = in->request;
     struct migration_stream *control = in->session->streams[CONTROL];
@@ -592,23 +596,24 @@ static int take_all(struct taking *in, struct error *err)
                                                  in->taken, &in->inner, err) != STATUS_OK)) {
         return err->code;
     }
-    return request->like != NULL ? volumes__read(in->host, request->like, make_like, in, err) : make(in, err);
+    return request->like != NULL ? volumes__read(in->host, request->like, create_from_former, in, err)
+                                 : create_target(in, err);
 }
 
 int migrate__take(struct host *host, const Covey__Internal__V1__TakeMigrationRequest *request, struct arena *arena,
                   Covey__Internal__V1__TakenMigration **out, struct error *err)
 {
     Covey__Internal__V1__TakenMigration taken = COVEY__INTERNAL__V1__TAKEN_MIGRATION__INIT;
-    struct taking in = {.host = host, .request = request, .taken = &taken};
+    struct migration_receiver in = {.host = host, .request = request, .taken = &taken};
     if (request->volume == NULL &&
         (instances__check_spec(request->spec, err) || instances__judge(host, request->spec, err))) {
         return err->code;
     }
-    struct migration_session *session = in.session = session_take(host, request->operation);
+    struct migration_session *session = in.session = session_claim(host, request->operation);
     if (session == NULL) {
-        return error_set(err, STATUS_ABORTED, "The migration broke off: begin it again");
+        return error_set(err, STATUS_ABORTED, "The migration was interrupted: start it again");
     }
-    int status = take_all(&in, err);
+    int status = negotiate_and_receive(&in, err);
     const struct error *why = err;
     const bool waits = status == STATUS_OK && request->waits;
     if (!waits) {
@@ -631,7 +636,7 @@ int migrate__take(struct host *host, const Covey__Internal__V1__TakeMigrationReq
 
 void migrate__confirm(struct host *host, const char *operation)
 {
-    struct migration_session *session = session_take(host, operation);
+    struct migration_session *session = session_claim(host, operation);
     if (session != NULL) {
         migration_outcome_send(session->streams[CONTROL], NULL, ERROR_IGNORED);
         session_end(host, session);

@@ -49,7 +49,7 @@ int received_owners__adopt(const struct host *host, const char *folder, const st
 {
     const int64_t uid = id_ranges_outside(ids, false, 0), gid = id_ranges_outside(ids, true, 0);
     if (uid < 0 || gid < 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The other server's id map has no root user or no root group");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The other server's ID map has no root user or no root group");
     }
     char *const top[] = {(char *)(uintptr_t)folder, NULL};
     FTS *walk = chmod(folder, 0700) == 0 ? fts_open(top, FTS_PHYSICAL | FTS_NOCHDIR, NULL) : NULL;
@@ -61,7 +61,10 @@ int received_owners__adopt(const struct host *host, const char *folder, const st
         status = adopt_file(walk, file, (uid_t)uid, (gid_t)gid, err);
     }
     fts_close(walk);
-    return status != STATUS_OK ? status : idmap__record(host, folder, ids, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return idmap__record(host, folder, ids, err);
 }
 
 /* ---- custom volumes ---- */
@@ -84,7 +87,7 @@ int received_owners__shift(struct host *host, const char *folder, const char *se
     int status = id_ranges_read(list, &from, err);
     json_decref(list);
     if (status != STATUS_OK) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The volume's volatile.idmap.last is not an id map");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The volume's volatile.idmap.last is not a valid ID map");
     }
     add_unshifted(&from, false);
     add_unshifted(&from, true);

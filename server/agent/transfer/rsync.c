@@ -13,7 +13,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-struct exchange {
+struct rsync_run {
     struct host *host;
     const struct rsync_lane *lane;
     json_t *args;
@@ -22,7 +22,7 @@ struct exchange {
     struct error helper, writing;
 };
 
-static json_t *arguments(const struct rsync_job *job, const char *other)
+static json_t *helper_arguments(const struct rsync_job *job, const char *other)
 {
     char *files = xasprintf("%s/rootfs", job->volume);
     json_t *out = json_pack("{s:s, s:b, s:b, s:b, s:b, s:b, s:b, s:s}", "volume",
@@ -48,7 +48,7 @@ static int copy_former(struct host *host, const struct rsync_job *job, struct er
 
 static void *helper_main(void *ud)
 {
-    struct exchange *exchange = ud;
+    struct rsync_run *exchange = ud;
     if (host__helper(exchange->host, "rsync", exchange->args, HELPER_TRANSFER_MS_MAX, NULL, &exchange->helper)) {
         log_debug("rsync", "error=\"%s\"", exchange->helper.text);
     }
@@ -57,9 +57,9 @@ static void *helper_main(void *ud)
     return NULL;
 }
 
-static void *out_main(void *ud)
+static void *forward_output(void *ud)
 {
-    struct exchange *exchange = ud;
+    struct rsync_run *exchange = ud;
     const struct rsync_lane *lane = exchange->lane;
     uint8_t *data = xmalloc(TRANSFER_CHUNK_BYTES);
     ssize_t n;
@@ -78,7 +78,7 @@ static void *out_main(void *ud)
 }
 
 /* Keeps reading after rsync has exited, because the peer's remaining data belongs to this run. */
-static int pass_in(const struct exchange *exchange, struct error *err)
+static int forward_input(const struct rsync_run *exchange, struct error *err)
 {
     const uint8_t *data = NULL;
     size_t len = 0;
@@ -97,16 +97,16 @@ static int pass_in(const struct exchange *exchange, struct error *err)
     return status;
 }
 
-static int open_pipes(struct exchange *exchange, struct error *err)
+static int open_pipes(struct rsync_run *exchange, struct error *err)
 {
     char from[64], to[64];
     if (pipe2(exchange->in, O_CLOEXEC) < 0) {
-        return error_errno(err, errno, "Failed to make a pipe");
+        return error_errno(err, errno, "Failed to create a pipe");
     }
     if (pipe2(exchange->out, O_CLOEXEC) < 0) {
         close(exchange->in[0]);
         close(exchange->in[1]);
-        return error_errno(err, errno, "Failed to make a pipe");
+        return error_errno(err, errno, "Failed to create a pipe");
     }
     if (fcntl(exchange->in[1], F_SETPIPE_SZ, TRANSFER_PIPE_BYTES) < 0 ||
         fcntl(exchange->out[0], F_SETPIPE_SZ, TRANSFER_PIPE_BYTES) < 0) {
@@ -125,8 +125,8 @@ int rsync__exchange(struct host *host, const struct rsync_job *job, const struct
     if (copy_former(host, job, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct exchange exchange = {
-        .host = host, .lane = lane, .args = arguments(job, ""), .helper = ERROR_INIT, .writing = ERROR_INIT};
+    struct rsync_run exchange = {
+        .host = host, .lane = lane, .args = helper_arguments(job, ""), .helper = ERROR_INIT, .writing = ERROR_INIT};
     struct error reading = ERROR_INIT;
     pthread_t helper, out;
     if (exchange.args == NULL) {
@@ -144,9 +144,9 @@ int rsync__exchange(struct host *host, const struct rsync_job *job, const struct
         }
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "Failed to start a thread");
     }
-    const bool passes = pthread_create(&out, NULL, out_main, &exchange) == 0;
+    const bool passes = pthread_create(&out, NULL, forward_output, &exchange) == 0;
     if (passes) {
-        pass_in(&exchange, &reading);
+        forward_input(&exchange, &reading);
         pthread_join(out, NULL);
     } else {
         error_set(&reading, STATUS_RESOURCE_EXHAUSTED, "Failed to start a thread");
@@ -172,7 +172,7 @@ int rsync__copy(struct host *host, const struct rsync_job *job, const char *othe
     if (copy_former(host, job, err) != STATUS_OK) {
         return (int)err->code;
     }
-    json_t *args = arguments(job, other);
+    json_t *args = helper_arguments(job, other);
     return args != NULL ? host__helper(host, "rsync", args, HELPER_TRANSFER_MS_MAX, NULL, err)
                         : error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", job->volume);
 }

@@ -18,10 +18,10 @@
 
 typedef Covey__Internal__V1__VolumeFrame Frame;
 
-enum { KEPT_MS = 5 * 60 * 1000, NAME_RANDOM_BYTES = 8 };
+enum { CACHE_MS = 5 * 60 * 1000, NAME_RANDOM_BYTES = 8 };
 
-struct kept { /* protected by the transfers lock */
-    struct kept *next;
+struct cached_stream { /* protected by the transfers lock */
+    struct cached_stream *next;
     char *name;   /* the same on both sides */
     char *volume; /* the volume's path */
     char *path;   /* the path to remove when the entry expires */
@@ -32,10 +32,10 @@ struct kept { /* protected by the transfers lock */
 
 /* ---- the cache ---- */
 
-static void keep(struct host *host, const char *name, const char *volume, const char *path, const char *origin)
+static void cache_stream(struct host *host, const char *name, const char *volume, const char *path, const char *origin)
 {
-    struct kept *one = xcalloc(1, sizeof *one);
-    *one = (struct kept){
+    struct cached_stream *one = xcalloc(1, sizeof *one);
+    *one = (struct cached_stream){
         .name = xstrdup(name), .volume = xstrdup(volume), .path = xstrdup(path), .used_ms = time_mono_ms()};
     one->origin = origin != NULL ? xstrdup(origin) : NULL;
     transfers__lock(host);
@@ -44,7 +44,7 @@ static void keep(struct host *host, const char *name, const char *volume, const 
     transfers__unlock(host);
 }
 
-static void kept_free(struct kept *one)
+static void cached_stream_free(struct cached_stream *one)
 {
     free(one->name);
     free(one->volume);
@@ -56,10 +56,10 @@ static void kept_free(struct kept *one)
 void streams__tick(struct host *host)
 {
     for (bool more = true; more;) {
-        struct kept *old = NULL;
+        struct cached_stream *old = NULL;
         transfers__lock(host);
-        for (struct kept **at = &host->transfers->kept; *at != NULL && old == NULL;) {
-            if ((*at)->users > 0 || time_mono_ms() - (*at)->used_ms < KEPT_MS) {
+        for (struct cached_stream **at = &host->transfers->kept; *at != NULL && old == NULL;) {
+            if ((*at)->users > 0 || time_mono_ms() - (*at)->used_ms < CACHE_MS) {
                 at = &(*at)->next;
                 continue;
             }
@@ -73,7 +73,7 @@ void streams__tick(struct host *host)
             log_warn("stream.clean", "path=%s text=\"%s\"", old->path, err.text);
         }
         if (old != NULL) {
-            kept_free(old);
+            cached_stream_free(old);
         }
     }
 }
@@ -93,11 +93,12 @@ static bool has_name(const json_t *names, const char *name)
 
 /* Returns the newest related stream that both sides have, or NULL for a full transfer. Call release_base() afterwards.
  */
-static struct kept *find_before(struct host *host, const struct pool *pool, const json_t *names, const char *volume)
+static struct cached_stream *find_base(struct host *host, const struct pool *pool, const json_t *names,
+                                       const char *volume)
 {
-    struct kept *found = NULL;
+    struct cached_stream *found = NULL;
     transfers__lock(host);
-    for (struct kept *one = host->transfers->kept; one != NULL && found == NULL; one = one->next) {
+    for (struct cached_stream *one = host->transfers->kept; one != NULL && found == NULL; one = one->next) {
         if (one->origin != NULL && has_name(names, one->name) && str_prefix(one->volume, pool->folder) &&
             pool->driver->stream_related(one->origin, volume)) {
             found = one;
@@ -108,7 +109,7 @@ static struct kept *find_before(struct host *host, const struct pool *pool, cons
     return found;
 }
 
-static void let_go(struct host *host, struct kept *one)
+static void release_base(struct host *host, struct cached_stream *one)
 {
     if (one == NULL) {
         return;
@@ -126,7 +127,7 @@ json_t *streams__ask(struct host *host, const PoolSpec *spec)
     if (pool__open(host, spec, &pool, ERROR_IGNORED) == STATUS_OK && pool.driver->stream_receive != NULL) {
         names = json_array();
         transfers__lock(host);
-        for (const struct kept *one = host->transfers->kept; one != NULL; one = one->next) {
+        for (const struct cached_stream *one = host->transfers->kept; one != NULL; one = one->next) {
             if (str_prefix(one->volume, pool.folder)) {
                 json_array_append_new(names, json_string(one->name));
             }
@@ -140,7 +141,7 @@ json_t *streams__ask(struct host *host, const PoolSpec *spec)
 
 /* ---- pipes between the driver's thread and the call ---- */
 
-struct end {
+struct driver_pipe {
     const struct storage_driver *driver;
     const char *path, *before;
     int pipe;
@@ -149,7 +150,7 @@ struct end {
 
 static void *send_main(void *ud)
 {
-    struct end *end = ud;
+    struct driver_pipe *end = ud;
     end->driver->stream_send(end->path, end->before, end->pipe, &end->err);
     close(end->pipe);
     return NULL;
@@ -157,7 +158,7 @@ static void *send_main(void *ud)
 
 static void *receive_main(void *ud)
 {
-    struct end *end = ud;
+    struct driver_pipe *end = ud;
     end->driver->stream_receive(end->path, end->pipe, &end->err);
     close(end->pipe);
     return NULL;
@@ -166,7 +167,7 @@ static void *receive_main(void *ud)
 static int open_pipe(int ends[2], struct error *err)
 {
     if (pipe2(ends, O_CLOEXEC) < 0) {
-        return error_errno(err, errno, "Failed to make a pipe");
+        return error_errno(err, errno, "Failed to create a pipe");
     }
     if (fcntl(ends[0], F_SETPIPE_SZ, TRANSFER_PIPE_BYTES) < 0) {
         log_debug("stream.pipe", "errno=%d", errno); /* the default size works, but is slower */
@@ -174,7 +175,8 @@ static int open_pipe(int ends[2], struct error *err)
     return STATUS_OK;
 }
 
-static int start(pthread_t *thread, void *(*run)(void *end), struct end *end, int ours, struct error *err)
+static int start_driver_thread(pthread_t *thread, void *(*run)(void *end), struct driver_pipe *end, int ours,
+                               struct error *err)
 {
     if (pthread_create(thread, NULL, run, end) == 0) {
         return STATUS_OK;
@@ -186,7 +188,7 @@ static int start(pthread_t *thread, void *(*run)(void *end), struct end *end, in
 
 /* ---- the source ---- */
 
-static int pass_out(int pipe, struct sync_talk *talk, int64_t *bytes, struct error *err)
+static int forward_from_pipe(int pipe, struct sync_talk *talk, int64_t *bytes, struct error *err)
 {
     uint8_t *data = xmalloc(TRANSFER_CHUNK_BYTES);
     int status = STATUS_OK;
@@ -204,20 +206,21 @@ static int pass_out(int pipe, struct sync_talk *talk, int64_t *bytes, struct err
     return status;
 }
 
-static int send_still(const struct pool *pool, const char *still, const char *before, struct sync_talk *talk,
-                      struct error *err)
+static int send_copy(const struct pool *pool, const char *still, const char *before, struct sync_talk *talk,
+                     struct error *err)
 {
     int ends[2];
     pthread_t thread;
     if (open_pipe(ends, err) != STATUS_OK) {
         return err->code;
     }
-    struct end end = {.driver = pool->driver, .path = still, .before = before, .pipe = ends[1], .err = ERROR_INIT};
-    if (start(&thread, send_main, &end, ends[0], err) != STATUS_OK) {
+    struct driver_pipe end = {
+        .driver = pool->driver, .path = still, .before = before, .pipe = ends[1], .err = ERROR_INIT};
+    if (start_driver_thread(&thread, send_main, &end, ends[0], err) != STATUS_OK) {
         return err->code;
     }
     int64_t bytes = 0;
-    int status = pass_out(ends[0], talk, &bytes, err);
+    int status = forward_from_pipe(ends[0], talk, &bytes, err);
     close(ends[0]); /* makes the thread exit */
     pthread_join(thread, NULL);
     if (status == STATUS_OK && end.err.code != STATUS_OK) {
@@ -227,7 +230,7 @@ static int send_still(const struct pool *pool, const char *still, const char *be
     return status == STATUS_OK && end.err.code == STATUS_OK ? sync__write(talk, NULL, 0, err) : (int)err->code;
 }
 
-struct freezing {
+struct read_only_copy {
     const struct pool *pool;
     const VolumeSpec *volume;
     const char *still;
@@ -235,9 +238,9 @@ struct freezing {
     char *origin; /* receives the volume's path on success; the caller frees it */
 };
 
-static int make_still(void *ud, const char *path, struct error *err)
+static int make_read_only_copy(void *ud, const char *path, struct error *err)
 {
-    struct freezing *in = ud;
+    struct read_only_copy *in = ud;
     InstanceSpec instance = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
     instance.project = in->volume->project;
     instance.name = in->volume->instance;
@@ -249,16 +252,18 @@ static int make_still(void *ud, const char *path, struct error *err)
     struct inner_volumes inner = {0};
     int status = driver->inner_list != NULL ? driver->inner_list(path, &inner, err) : STATUS_OK;
     if (inner.count > 0) {
-        status = error_set(err, STATUS_UNIMPLEMENTED, "A stream does not take the volumes in a volume along");
+        status = error_set(err, STATUS_UNIMPLEMENTED, "A stream cannot carry nested volumes");
     }
     inner_volumes_free(&inner);
-    status = status == STATUS_OK ? driver->stream_still(path, in->still, err) : status;
-    in->origin = status == STATUS_OK ? xstrdup(path) : NULL;
-    return status;
+    if (status != STATUS_OK || driver->stream_still(path, in->still, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->origin = xstrdup(path);
+    return STATUS_OK;
 }
 
-static int serve(struct host *host, const struct pool *pool, const VolumeSpec *volume, const json_t *asked,
-                 struct sync_talk *talk, struct error *err)
+static int serve_stream(struct host *host, const struct pool *pool, const VolumeSpec *volume, const json_t *asked,
+                        struct sync_talk *talk, struct error *err)
 {
     char hex[2 * NAME_RANDOM_BYTES + 1];
     Frame answer = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
@@ -267,20 +272,21 @@ static int serve(struct host *host, const struct pool *pool, const VolumeSpec *v
          *still = xasprintf("%s/%s/%s", pool->folder,
                             volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT), name);
     /* A running instance is frozen only for this copy, not during the transfer. */
-    struct freezing freezing = {pool, volume, still, json_is_true(json_object_get(asked, "moves")), NULL};
-    int status = volumes__read(host, volume, make_still, &freezing, err);
+    struct read_only_copy freezing = {pool, volume, still, json_is_true(json_object_get(asked, "moves")), NULL};
+    int status = volumes__read(host, volume, make_read_only_copy, &freezing, err);
     if (status == STATUS_OK) {
-        struct kept *before = find_before(host, pool, json_object_get(asked, "have"), freezing.origin);
+        struct cached_stream *before = find_base(host, pool, json_object_get(asked, "have"), freezing.origin);
         json_t *about = json_pack("{s:s}", "name", name);
         answer.about = json_dumps(about, JSON_COMPACT);
         json_decref(about);
         status = rpc_send(talk->call, &answer.base, err);
         free(answer.about);
-        status =
-            status == STATUS_OK ? send_still(pool, still, before != NULL ? before->volume : NULL, talk, err) : status;
-        let_go(host, before);
         if (status == STATUS_OK) {
-            keep(host, name, still, still, freezing.origin);
+            status = send_copy(pool, still, before != NULL ? before->volume : NULL, talk, err);
+        }
+        release_base(host, before);
+        if (status == STATUS_OK) {
+            cache_stream(host, name, still, still, freezing.origin);
         } else if (volumes__drop(host, still, ERROR_IGNORED) != STATUS_OK) {
             log_warn("stream.clean", "path=%s", still); /* the next start removes it */
         }
@@ -299,8 +305,8 @@ int streams__serve(struct host *host, const VolumeSpec *volume, const json_t *as
     if (status == STATUS_OK) {
         status = pool.driver->stream_send != NULL &&
                          str_eq(json_string_value(json_object_get(asked, "form")), pool.driver->name)
-                     ? serve(host, &pool, volume, asked, talk, err)
-                     : error_set(err, STATUS_UNIMPLEMENTED, "The volume's pool has other streams");
+                     ? serve_stream(host, &pool, volume, asked, talk, err)
+                     : error_set(err, STATUS_UNIMPLEMENTED, "The volume's pool does not support this stream format");
     }
     pool__close(&pool);
     return status;
@@ -308,7 +314,7 @@ int streams__serve(struct host *host, const VolumeSpec *volume, const json_t *as
 
 /* ---- the target ---- */
 
-static int pass_in(int pipe, struct sync_talk *talk, struct error *err)
+static int forward_to_pipe(int pipe, struct sync_talk *talk, struct error *err)
 {
     const uint8_t *data = NULL;
     size_t len = 0;
@@ -329,11 +335,11 @@ static int receive_into(const struct pool *pool, const char *folder, struct sync
     if (open_pipe(ends, err) != STATUS_OK) {
         return err->code;
     }
-    struct end end = {.driver = pool->driver, .path = folder, .pipe = ends[0], .err = ERROR_INIT};
-    if (start(&thread, receive_main, &end, ends[1], err) != STATUS_OK) {
+    struct driver_pipe end = {.driver = pool->driver, .path = folder, .pipe = ends[0], .err = ERROR_INIT};
+    if (start_driver_thread(&thread, receive_main, &end, ends[1], err) != STATUS_OK) {
         return err->code;
     }
-    int status = pass_in(ends[1], talk, err);
+    int status = forward_to_pipe(ends[1], talk, err);
     close(ends[1]);
     pthread_join(thread, NULL);
     if (end.err.code != STATUS_OK) { /* the driver's error explains the broken pipe */
@@ -343,43 +349,58 @@ static int receive_into(const struct pool *pool, const char *folder, struct sync
     return status;
 }
 
+/* Returns the name from the source's first frame, which the caller frees, or NULL with an error. */
+static char *read_stream_name(struct sync_talk *talk, struct error *err)
+{
+    const Frame *first = NULL;
+    if (sync__read_frame(talk, &first, err) != STATUS_OK) {
+        return NULL;
+    }
+    json_t *about = json_loads(first->about, 0, NULL);
+    const char *given = json_string_value(json_object_get(about, "name"));
+    char *name = !str_empty(given) && host__name_ok(given + 1) && strchr(given, '/') == NULL ? xstrdup(given) : NULL;
+    json_decref(about);
+    if (name == NULL) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "The stream has no name");
+    }
+    return name;
+}
+
+static int receive_and_cache(const struct pool *pool, struct sync_talk *talk, const char *name, char **path,
+                             struct error *err)
+{
+    if (volumes__make_folders(pool->folder, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    char hex[2 * NAME_RANDOM_BYTES + 1];
+    random_hex(hex, NAME_RANDOM_BYTES);
+    char *folder = xasprintf("%s/%s/" VOLUME_UNFINISHED "got-%s", pool->folder,
+                             volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT), hex);
+    const bool received = pool->driver->volume_make(pool, folder, 0, err) == STATUS_OK &&
+                          receive_into(pool, folder, talk, err) == STATUS_OK;
+    if (!received) {
+        rpc_cancel(talk->call); /* the source does not read, so it would send all the rest */
+    }
+    const int status = sync__end(talk, received ? STATUS_OK : (int)err->code, err);
+    *path = xasprintf("%s/%s", folder, name);
+    if (status == STATUS_OK) {
+        cache_stream(pool->host, name, *path, folder, NULL);
+    } else if (volumes__drop(pool->host, folder, ERROR_IGNORED) != STATUS_OK) {
+        log_warn("stream.clean", "path=%s", folder); /* the next start removes it */
+    }
+    free(folder);
+    return status;
+}
+
 int streams__receive(struct host *host, const PoolSpec *spec, struct rpc_call *stream, char **path, struct error *err)
 {
     struct sync_talk talk = {.call = stream};
     struct pool pool;
-    const Frame *first = NULL;
-    char hex[2 * NAME_RANDOM_BYTES + 1], *name = NULL, *folder = NULL;
     *path = NULL;
     arena_init(&talk.arena);
-    random_hex(hex, NAME_RANDOM_BYTES);
-    int status = pool__open(host, spec, &pool, err);
-    status = status == STATUS_OK ? sync__read_frame(&talk, &first, err) : status;
-    if (status == STATUS_OK) {
-        json_t *about = json_loads(first->about, 0, NULL);
-        const char *told = json_string_value(json_object_get(about, "name"));
-        name = told != NULL && host__name_ok(told + 1) && strchr(told, '/') == NULL ? xstrdup(told) : NULL;
-        json_decref(about);
-        status = name != NULL ? volumes__make_folders(pool.folder, err)
-                              : error_set(err, STATUS_INVALID_ARGUMENT, "The stream has no name");
-    }
-    if (status == STATUS_OK) {
-        folder = xasprintf("%s/%s/" VOLUME_UNFINISHED "got-%s", pool.folder,
-                           volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT), hex);
-        status = pool.driver->volume_make(&pool, folder, 0, err);
-        status = status == STATUS_OK ? receive_into(&pool, folder, &talk, err) : status;
-        if (status != STATUS_OK) {
-            rpc_cancel(stream); /* its source reads nothing, and would send all the rest */
-        }
-        status = sync__end(&talk, status, err);
-        *path = xasprintf("%s/%s", folder, name);
-        if (status == STATUS_OK) {
-            keep(host, name, *path, folder, NULL);
-        } else if (volumes__drop(host, folder, ERROR_IGNORED) != STATUS_OK) {
-            log_warn("stream.clean", "path=%s", folder); /* the next start removes it */
-        }
-    }
+    char *name = pool__open(host, spec, &pool, err) == STATUS_OK ? read_stream_name(&talk, err) : NULL;
+    const int status = name != NULL ? receive_and_cache(&pool, &talk, name, path, err) : (int)err->code;
     free(name);
-    free(folder);
     arena_clear(&talk.arena);
     pool__close(&pool);
     return status;

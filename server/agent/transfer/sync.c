@@ -24,11 +24,13 @@ int sync__read_frame(struct sync_talk *talk, const Frame **out, struct error *er
     arena_clear(&talk->arena);
     int status = rpc_recv(talk->call, &message, &talk->arena, err);
     if (status == STATUS_OUT_OF_RANGE && talk->serves) { /* the target reports its own error */
-        return error_set(err, STATUS_CANCELLED, "The target takes no more");
+        return error_set(err, STATUS_CANCELLED, "The target stopped receiving");
     }
     if (status == STATUS_OUT_OF_RANGE) {
-        status = rpc_status(talk->call, err);
-        return status != STATUS_OK ? status : error_set(err, STATUS_DATA_LOSS, "The transfer ended early");
+        if (rpc_status(talk->call, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        return error_set(err, STATUS_DATA_LOSS, "The transfer ended early");
     }
     *out = (const Frame *)message;
     return status;
@@ -87,14 +89,14 @@ static int lane_write(void *ud, const void *data, size_t len, struct error *err)
 
 /* ---- the source ---- */
 
-struct sending {
+struct sync_sender {
     struct host *host;
     struct sync_talk *talk;
 };
 
 static int send_folder(void *ud, const char *path, struct error *err)
 {
-    const struct sending *in = ud;
+    const struct sync_sender *in = ud;
     struct id_ranges ids;
     Frame first = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
     if (id_ranges_of_volume(path, in->host->map.size, &ids, err) != STATUS_OK) {
@@ -106,9 +108,12 @@ static int send_folder(void *ud, const char *path, struct error *err)
     id_ranges_free(&ids);
     int status = rpc_send(in->talk->call, &first.base, err);
     free(first.about);
+    if (status != STATUS_OK) {
+        return status;
+    }
     const struct rsync_job job = {.volume = path, .own = true};
     const struct rsync_lane lane = {lane_read, lane_write, in->talk};
-    return status == STATUS_OK ? rsync__exchange(in->host, &job, &lane, err) : status;
+    return rsync__exchange(in->host, &job, &lane, err);
 }
 
 int sync__serve(struct host *host, struct rpc_call *call, struct error *err)
@@ -126,7 +131,7 @@ int sync__serve(struct host *host, struct rpc_call *call, struct error *err)
         const VolumeSpec *volume = (const VolumeSpec *)codec_copy(&frame->volume->base, &asked);
         json_t *about = json_loads(frame->about, 0, NULL); /* without it, use rsync */
         status = about != NULL ? streams__serve(host, volume, about, &talk, err)
-                               : volumes__read(host, volume, send_folder, &(struct sending){host, &talk}, err);
+                               : volumes__read(host, volume, send_folder, &(struct sync_sender){host, &talk}, err);
         json_decref(about);
     }
     arena_clear(&asked);
@@ -159,7 +164,9 @@ int sync__receive(struct host *host, struct rpc_call *stream, const char *folder
     if (heard) {
         status = sync__end(&talk, status, err);
     }
-    status = status == STATUS_OK ? idmap__record(host, folder, &ids, err) : status;
+    if (status == STATUS_OK) {
+        status = idmap__record(host, folder, &ids, err);
+    }
     json_decref(told);
     id_ranges_free(&ids);
     arena_clear(&talk.arena);

@@ -218,7 +218,7 @@ static int receive(struct pull *in, int pipe, const char *logs, struct arena *ar
         if ((rc = rpc_recv_to(in->stream, pipe, &message, &written, &one, err)))
             break;
         if (*totals)
-            rc = error_set(err, STATUS_DATA_LOSS, "The transfer goes on after its end");
+            rc = error_set(err, STATUS_DATA_LOSS, "The transfer continues after its last message");
         else if (message)
             rc = take_chunk(in, (const Chunk *)message, pipe, logs, arena, totals, err);
         else if ((in->refused = written < 0))

@@ -7,7 +7,7 @@
 struct transfers {
     struct waitable_lock lock;            /* protects the three lists; signalled when a backup ends */
     struct migration_session *migrations; /* migrate.c */
-    struct kept *kept;                    /* streams.c */
+    struct cached_stream *kept;           /* streams.c */
     struct backup_job *backups;           /* backup_make.c */
 };
 

@@ -114,9 +114,13 @@ int volumes__still(struct host *host, const VolumeSpec *spec, int (*use)(void *u
 {
     struct opened_volume volume;
     int status = volume__open_existing(host, spec, &volume, err);
-    if (status != STATUS_OK || !needs_temporary_copy(host, &volume)) {
+    if (status != STATUS_OK) {
         volume__close(&volume);
-        return status != STATUS_OK ? status : volumes__read(host, spec, use, ud, err);
+        return status;
+    }
+    if (!needs_temporary_copy(host, &volume)) {
+        volume__close(&volume);
+        return volumes__read(host, spec, use, ud, err);
     }
     char hex[17];
     random_hex(hex, 8);

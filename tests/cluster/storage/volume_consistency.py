@@ -7,7 +7,7 @@ from harness import Cluster, RestError, main, needs_covey, refused, test, volume
 
 POOLS = "/1.0/storage-pools"
 VOLUMES = f"{POOLS}/default/volumes/custom"
-NOT_MOUNTED = 'Storage pool "ext" is not there'
+NOT_MOUNTED = 'Storage pool "ext" is not available'
 
 
 def note_path(member, volume):

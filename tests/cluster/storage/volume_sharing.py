@@ -45,7 +45,7 @@ def shifted(member):
     member.rest.patch(f"{VOLUMES}/copy", {"config": {"security.shifted": "false"}})
     attach(member, "first", "copy")
     assert run(member, "first", "stat -c %u:%g /copy/second /copy/by-second") == ["123:456", "0:0"]
-    refused(400, "other ids", attach, member, "second", "copy")
+    refused(400, "different UID/GID map", attach, member, "second", "copy")
 
 
 def unmapped(member):

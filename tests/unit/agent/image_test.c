@@ -161,7 +161,7 @@ static void test_split(void **state)
     struct host_image_upload *to = NULL; /* order of the files */
     OK(host_image_begin(w.host, true, &to, &w.err));
     OK(host_image_write(to, HOST_IMAGE_ROOTFS, "x", 1, &w.err));
-    FAILS(STATUS_INVALID_ARGUMENT, "comes before", host_image_write(to, HOST_IMAGE_METADATA, "x", 1, &w.err));
+    FAILS(STATUS_INVALID_ARGUMENT, "must be sent before", host_image_write(to, HOST_IMAGE_METADATA, "x", 1, &w.err));
     host_image_abort(to);
 }
 

@@ -202,7 +202,7 @@ static void test_refused(void **state)
     FAILS(STATUS_NOT_FOUND, "Image not found", create(spec_of("default", "c1"), "1234"));
     Spec *spec = spec_of("default", "c1");
     spec->pool = pool_spec("gone", "dir", NULL);
-    FAILS(STATUS_FAILED_PRECONDITION, "Storage pool \"gone\" is not there", create(spec, w.image));
+    FAILS(STATUS_FAILED_PRECONDITION, "Storage pool \"gone\" is not available", create(spec, w.image));
     assert_int_equal(status_code("c1"), 0);
     spec = spec_of("default", "c1");
     OK(create(spec, ""));
