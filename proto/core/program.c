@@ -83,12 +83,12 @@ static int spawn_with_actions(const struct program *program, const posix_spawn_f
     posix_spawnattr_setsigmask(&attributes, &none);
     posix_spawnattr_setsigdefault(&attributes, &all);
     int flags = POSIX_SPAWN_SETSIGMASK | (program->isolated ? POSIX_SPAWN_SETSIGDEF : 0);
-if (program->new_session) {
-flags |= POSIX_SPAWN_SETSID;
-} else if (program->isolated) {
-flags |= POSIX_SPAWN_SETPGROUP;
-}
-posix_spawnattr_setflags(&attributes, (short)flags);
+    if (program->new_session) {
+        flags |= POSIX_SPAWN_SETSID;
+    } else if (program->isolated) {
+        flags |= POSIX_SPAWN_SETPGROUP;
+    }
+    posix_spawnattr_setflags(&attributes, (short)flags);
     failed = posix_spawnp(pid, program->path != NULL ? program->path : program->argv[0], actions, &attributes,
                           (char *const *)program->argv, program->env != NULL ? (char *const *)program->env : environ);
     posix_spawnattr_destroy(&attributes);

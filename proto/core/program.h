@@ -26,7 +26,7 @@ struct program {
     size_t fd_count;
     bool close_other_fds; /* also close descriptors that lack FD_CLOEXEC */
     bool isolated;        /* start a new process group, and reset ignored signals to their defaults */
-    bool new_session; /* start a new session, which includes a new process group */
+    bool new_session;     /* start a new session, which includes a new process group */
 };
 
 /* Starts the program with no signals blocked. Returns 0 or an errno value; the caller waits for *pid. Uses posix_spawn,

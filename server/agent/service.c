@@ -1,4 +1,5 @@
-/* Binds covey.internal.v1.Agent. Each subdirectory binds its own methods; the handlers here span several of them. They run on the agent's worker threads and may block. */
+/* Binds covey.internal.v1.Agent. Each subdirectory binds its own methods; the handlers here span several of them. They
+ * run on the agent's worker threads and may block. */
 #include "covey/internal/v1/agent.rpc.h"
 #include "host.h"
 #include "server/agent/devices/devices.h"

@@ -23,6 +23,8 @@
 #include "proto/rpc/rpc.h"
 #include "server/agent/system/step.h"
 #include "server/agent/host.h"
+#include "server/agent/instance/logs.h"
+#include "server/agent/storage/storage.h"
 #include "server/agent/host_private.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/transfer/volume_copies.h"

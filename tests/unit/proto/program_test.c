@@ -1,0 +1,81 @@
+/* Finding and starting programs. */
+#include "proto/core/program.h"
+
+#include "proto/core/core.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+
+static void test_find(void **state)
+{
+    struct error err = ERROR_INIT;
+    char directory[] = "/tmp/covey-program-test-XXXXXX";
+    assert_non_null(mkdtemp(directory));
+    char *expected = xasprintf("%s/covey-example", directory);
+    setenv("COVEY_LIBEXEC", directory, 1);
+
+    assert_int_equal(file_write_atomic(expected, "", 0, 0700, &err), STATUS_OK);
+    char *found = program_find("covey-example", &err);
+    assert_string_equal(found, expected);
+    free(found);
+
+    /* A program that $COVEY_LIBEXEC lacks is found beside the running one. */
+    found = program_find(program_invocation_short_name, &err);
+    char *self = realpath("/proc/self/exe", NULL);
+    assert_string_equal(found, self);
+    free(self);
+    free(found);
+
+    assert_int_equal(dir_remove_all(directory, &err), STATUS_OK);
+    assert_null(program_find("covey-example", &err));
+    assert_int_equal(err.code, STATUS_FAILED_PRECONDITION);
+    assert_non_null(strstr(err.text, "covey-example was not found"));
+    free(expected);
+}
+
+static bool script_succeeds(const char *script, struct program program)
+{
+    const char *const argv[] = {"sh", "-c", script, NULL};
+    pid_t pid = 0;
+    int status = 0;
+    program.argv = argv;
+    assert_int_equal(program_start(&program, &pid), 0);
+    assert_int_equal(waitpid(pid, &status, 0), pid);
+    return WIFEXITED(status) && WEXITSTATUS(status) == 0;
+}
+
+static void test_descriptors(void **state)
+{
+    const int fds[] = {PROGRAM_FD_NULL, PROGRAM_FD_INHERIT, PROGRAM_FD_INHERIT};
+    const struct program keeping = {.fds = fds, .fd_count = 3};
+    const struct program closing = {.fds = fds, .fd_count = 3, .close_other_fds = true};
+    assert_int_equal(dup2(STDERR_FILENO, 77), 77);
+    assert_true(script_succeeds("test $(readlink /proc/$$/fd/0) = /dev/null", keeping));
+    assert_true(script_succeeds("test -L /proc/$$/fd/77", keeping));
+    assert_false(script_succeeds("test -L /proc/$$/fd/77", closing));
+    close(77);
+}
+
+static void test_group_and_session(void **state)
+{
+    static const char leads_group[] = "test $(cut -d' ' -f5 /proc/$$/stat) = $$";
+    static const char leads_session[] = "test $(cut -d' ' -f6 /proc/$$/stat) = $$";
+    assert_false(script_succeeds(leads_group, (struct program){0}));
+    assert_true(script_succeeds(leads_group, (struct program){.isolated = true}));
+    assert_false(script_succeeds(leads_session, (struct program){.isolated = true}));
+    assert_true(script_succeeds(leads_session, (struct program){.isolated = true, .new_session = true}));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_find), cmocka_unit_test(test_descriptors),
+                                       cmocka_unit_test(test_group_and_session)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
