@@ -8,7 +8,7 @@
 #include "server/agent/network/nat_rules.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/system/helper.h"
-#include "server/agent/system/tools.h"
+#include "server/agent/system/link.h"
 #include "server/model/device_rules.h"
 #include "server/model/proxy_rules.h"
 #include <stdlib.h>
@@ -78,11 +78,10 @@ static int describe_nat(struct device_view *view, const struct device *device, s
 /* Replaces the table by `rules`. Adding it first lets the deletion succeed if it does not exist. */
 static int write_table(const json_t *part, const char *rules, struct error *err)
 {
-    char *text = xasprintf("add table inet %.26s\ndelete table inet %.26s\n%s", part_text(part, "table"),
-                           part_text(part, "table"), rules);
-    int status = tool__run((const char *const[]){"nft", "-f", "-", NULL}, text, NULL, err);
-    free(text);
-    return status;
+    struct buf script = {0};
+    buf_printf(&script, "add table inet %.26s\ndelete table inet %.26s\n%s", part_text(part, "table"),
+               part_text(part, "table"), rules);
+    return nft__commit(&script, err);
 }
 
 static int attach_nat(const struct part_owner *owner, const json_t *part, struct error *err)

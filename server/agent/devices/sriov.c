@@ -4,9 +4,9 @@
 #include "devices.h"
 #include "server/agent/network/networks.h"
 #include "server/agent/system/host_context.h"
+#include "server/agent/system/link.h"
 #include "server/agent/system/step.h"
 #include "server/agent/system/sysfs.h"
-#include "server/agent/system/tools.h"
 #include "server/model/device_rules.h"
 #include "virtual_functions.h"
 #include <errno.h>
@@ -69,10 +69,7 @@ int sriov__choose(struct device_view *view, const struct device *device, struct 
  */
 static json_t *read_settings(const json_t *part)
 {
-    json_t *links =
-               tool__json((const char *const[]){"ip", "-j", "link", "show", "dev", part_text(part, "parent"), NULL},
-                          ERROR_IGNORED),
-           *one = NULL, *found = NULL;
+    json_t *links = link__describe(part_text(part, "parent"), ERROR_IGNORED), *one = NULL, *found = NULL;
     size_t i = 0;
     json_array_foreach(json_object_get(json_array_get(links, 0), "vfinfo_list"), i, one)
     {
@@ -86,14 +83,13 @@ static json_t *read_settings(const json_t *part)
 
 static int set_function_option(const json_t *part, const char *option, const char *value, struct error *err)
 {
-    char id[16];
-    snprintf(id, sizeof id, "%d", (int)json_integer_value(json_object_get(part, "id")));
-    return TOOL(err, "ip", "link", "set", "dev", part_text(part, "parent"), "vf", id, option, value);
+    const int id = (int)json_integer_value(json_object_get(part, "id"));
+    return link__set_function_option(part_text(part, "parent"), id, option, value, err);
 }
 
 static int set_address(const json_t *part, const char *hwaddr, struct error *err)
 {
-    return TOOL(err, "ip", "link", "set", "dev", part_text(part, "function"), "address", hwaddr);
+    return link__set_address(part_text(part, "function"), hwaddr, err);
 }
 
 static int configure_function(const json_t *part, const json_t *before, struct error *err)

@@ -1,5 +1,6 @@
 /* Image files: receiving, checks of metadata.yaml, split images, transfer between members, hostile tarballs. */
 #include "world.h"
+#include "server/agent/images/images.h"
 #include <archive.h>
 #include <archive_entry.h>
 #include <pthread.h>
@@ -556,6 +557,11 @@ static void test_pools(void **state)
     FAILS(STATUS_INVALID_ARGUMENT, "doesn't exist", world_call("CreatePool", &pool->base, NULL));
     pool = pool_spec("p2", "dir", arena_printf(&w.arena, "%s/images", w.dir));
     FAILS(STATUS_INVALID_ARGUMENT, "inside the server's state directory", world_call("CreatePool", &pool->base, NULL));
+    Covey__Internal__V1__VolumeSpec backup = COVEY__INTERNAL__V1__VOLUME_SPEC__INIT;
+    backup.pool = pool_spec("p2", "dir", NULL);
+    backup.kind = COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_BACKUP;
+    backup.id = "some";
+    FAILS(STATUS_INVALID_ARGUMENT, "Unknown kind of volume", world_call("ReleaseVolume", &backup.base, NULL));
     char outside[] = "/tmp/covey-host-pool-XXXXXX";
     assert_non_null(mkdtemp(outside));
     char *file = arena_printf(&w.arena, "%s/file", outside);

@@ -1,5 +1,11 @@
 /* A container's volume from one host to another with a different id map: every kind of file, bit by bit; and what breaks on the way leaves nothing. */
 #include "world.h"
+#include "server/agent/instance/instance.h"
+#include "server/agent/storage/pools.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/subids.h"
+#include "server/agent/transfer/transfer.h"
+#include "server/agent/transfer/volume_requests.h"
 #include <ftw.h>
 #include <sys/sysmacros.h>
 #include <sys/xattr.h>

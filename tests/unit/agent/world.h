@@ -21,18 +21,12 @@
 #include <unistd.h>
 
 #include "proto/rpc/rpc.h"
+#include "server/agent/images/image_files.h"
+#include "server/agent/registry/statuses.h"
+#include "server/agent/system/host_config.h"
 #include "server/agent/system/step.h"
 #include "server/agent/host.h"
-#include "server/agent/instance/logs.h"
-#include "server/agent/storage/storage.h"
-#include "server/agent/host_private.h"
-#include "server/agent/storage/volume_access.h"
-#include "server/agent/transfer/volume_copies.h"
-#include "server/agent/transfer/volume_requests.h"
-#include "server/agent/storage/volume_descriptions.h"
-#include "server/agent/images/images.h"
-#include "server/agent/transfer/transfer.h"
-#include "server/agent/instance/instance.h"
+#include "server/agent/system/host_context.h"
 
 typedef Covey__Internal__V1__InstanceSpec Spec;
 #define AGENT "covey.internal.v1.Agent"
