@@ -3,6 +3,7 @@
 #define COVEY_SERVER_AGENT_SYSTEM_LINK_H
 
 #include "proto/core/core.h"
+#include <jansson.h>
 
 /* Runs commands of ip, one on each line, and stops at the first failure. `netns` is the path of a network namespace, or
  * NULL for the host's. Does nothing if `lines` is NULL or empty. */
@@ -11,6 +12,11 @@ int link__run_batch(const char *netns, const char *lines, struct error *err);
 int link__run_bridge_batch(const char *lines, bool optional, struct error *err);
 /* Deletes a link of the host, if it exists. */
 int link__delete(const char *name, struct error *err);
+/* Returns an array with ip's description of the link, or NULL with an error. The caller releases it. */
+json_t *link__describe(const char *name, struct error *err);
+int link__set_address(const char *name, const char *hwaddr, struct error *err);
+/* Sets an option of the SR-IOV virtual function `id` on its parent. */
+int link__set_function_option(const char *parent, int id, const char *option, const char *value, struct error *err);
 
 /* Appends the commands that replace the table covey_NAME of a family. An empty or NULL body deletes it. */
 void nft__add_table(struct buf *script, const char *family, const char *name, const char *body);

@@ -58,7 +58,7 @@ def limits_follow():
 
     # An impossible limit is refused by name and changes nothing.
     for path in ("/1.0/profiles/limited", "/1.0/instances/two"):
-        refused(400, "This host does not let containers have its user 12345", member.rest.patch, path,
+        refused(400, "This host does not allow containers to use user 12345", member.rest.patch, path,
                 {"config": {"raw.idmap": "both 12345 1000"}})
     refused(400, "Cannot apply limits.cpu: this host has no CPU 900", member.rest.patch, "/1.0/profiles/limited",
             {"config": {"limits.cpu": "0,900"}})

@@ -1,5 +1,7 @@
 /* The owners of a container's files follow its ID map: privileged, isolated or shared. */
-#include "server/agent/host_private.h"
+#include "server/agent/storage/idmaps.h"
+#include "server/agent/system/subids.h"
+#include "server/model/id_ranges.h"
 #include "world.h"
 
 #include <linux/capability.h>
@@ -222,7 +224,7 @@ static void test_maps(void **state)
     use(one, NULL, NULL, arena_printf(&w.arena, "uid %u 1000", all + 1));
     FAILS(STATUS_INVALID_ARGUMENT, "has these ids of the host already", start(one, NULL));
     use(one, NULL, "4000000000", NULL);
-    FAILS(STATUS_RESOURCE_EXHAUSTED, "no 4000000000 user ids left", start(one, NULL));
+    FAILS(STATUS_RESOURCE_EXHAUSTED, "no 4000000000 user IDs left", start(one, NULL));
     use(one, NULL, NULL, "both 4294967000 1000");
     FAILS(STATUS_FAILED_PRECONDITION, "/etc/subuid needs the line \"root:4294967000:1\"", start(one, NULL));
     assert_int_equal(owner_of("c1", "rootfs/root/file").st_uid, all + 1000);

@@ -92,8 +92,7 @@ static void test_unavailable(void **state)
     OK(group_limits(&groups, spec, &w.arena, values, &count, &w.err));
     assert_int_equal(count, 2); /* cpu.max, cpu.weight */
     spec_config(spec, "limits.memory", "1GiB");
-    FAILS(STATUS_FAILED_PRECONDITION,
-          "Cannot apply limits.memory: the control groups of this host have no \"memory.max\"",
+    FAILS(STATUS_FAILED_PRECONDITION, "Cannot apply limits.memory: the cgroups of this host have no \"memory.max\"",
           group_limits(&groups, spec, &w.arena, values, &count, &w.err));
     spec = spec_of("default", "c1");
     spec_config(spec, "limits.cpu", "0,1000");

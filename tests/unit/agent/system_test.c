@@ -1,6 +1,11 @@
 /* A container's environment: kernel file systems and devices, confinement, shared directories, and the console log's
  * limit. */
 #include "server/agent/devices/devices.h"
+#include "server/agent/instance/logs.h"
+#include "server/agent/lxc/config.h"
+#include "server/agent/lxc/seccomp.h"
+#include "server/agent/system/kernel.h"
+#include "server/model/id_ranges.h"
 #include "world.h"
 #include <limits.h>
 #include <sys/mount.h>

@@ -3,6 +3,7 @@
 #include "server/agent/host.h"
 #include "server/agent/storage/drivers/available.h"
 #include "server/agent/storage/drivers/ceph.h"
+#include "server/agent/storage/drivers/drivers.h"
 #include "server/agent/storage/storage.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/transfer/volume_copies.h"
@@ -216,7 +217,7 @@ static void test_custom(void **state)
     Volume *all[] = {one, saved, other, volume(pool, CUSTOM, "v3")};
     for (size_t i = 0; i < 8; i++)
         OK(world_call("DeleteVolume", &all[i % 4]->base, NULL));
-    FAILS(STATUS_ABORTED, "was removed while it was made", world_call("CreateVolume", &one->base, NULL));
+    FAILS(STATUS_ABORTED, "was removed while it was being created", world_call("CreateVolume", &one->base, NULL));
     assert_int_equal(count_in(pool), 0);
     WAIT_FOR(nothing_left(pool, "custom") && nothing_left(pool, "snapshots"));
     wait_for_rbd_images(pool, 0);
