@@ -2,11 +2,11 @@
  * serves only after its own level stands in the database. */
 #include "upgrade.h"
 
+#include "proto/core/program.h"
 #include "server/core/base/state.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <pthread.h>
-#include <spawn.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,8 +19,6 @@ enum {
     STATE_PENDING = 1,
     RECORDED_MAX = 1024,
 };
-
-extern char **environ;
 
 static atomic_bool view_seen;
 
@@ -326,17 +324,11 @@ static bool others_are_newer(struct daemon *daemon)
 
 static void run_program(const char *program)
 {
-    char *argv[] = {(char *)program, NULL};
-    posix_spawnattr_t attr;
-    sigset_t none;
+    const char *const argv[] = {program, NULL};
     pid_t pid = 0;
     int status = 0;
-    sigemptyset(&none);
-    posix_spawnattr_init(&attr);
-    posix_spawnattr_setsigmask(&attr, &none);
-    posix_spawnattr_setflags(&attr, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSID); /* it will end this daemon, and must not end with it */
-    int rc = posix_spawnp(&pid, program, NULL, &attr, argv, environ);
-    posix_spawnattr_destroy(&attr);
+    /* The hook will stop this daemon, and must outlive it. */
+    int rc = program_start(&(struct program){.argv = argv, .new_session = true}, &pid);
     if (rc != 0) {
         log_error("upgrade.hook", "program=%s error=\"%s\"", program, strerrordesc_np(rc));
         return;
