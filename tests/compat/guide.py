@@ -3,6 +3,8 @@
 A block is run on node1, unless a comment before it says something else:
   <!-- on node2 -->            on that host; `on all` on each
   <!-- file user-data.yaml --> is no command, but a file in the home folder of node1
+  <!-- first host -->          `covey cluster form` on node1, which keeps running until the next block has ended
+  <!-- joining hosts -->       on node2 and node3, with the passphrase as input; node1's plan is then accepted
   <!-- not run: WHY -->        cannot be run here
 The word TOKEN stands for the last token that a block has printed. Of a block that has lines with `$ ` before them, only
 these are commands."""
@@ -14,7 +16,8 @@ import subprocess
 import time
 
 import harness
-from harness import ROOT, main, needs_covey, test
+from forming import Command
+from harness import ROOT, main, needs_covey, program, test
 from hosts import NETWORK, Hosts, make_packages
 from image_server import ImageServer
 from namespaces import inside
@@ -23,7 +26,7 @@ GUIDE = os.path.join(ROOT, "docs", "guide")
 COUNT = 3
 BLOCK = re.compile(r"(?:^<!-- ([^\n]*) -->\n+)?^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 TOKEN = re.compile(r"^[A-Za-z0-9+/=]{60,}$", re.MULTILINE)
-KNOWN = re.compile(r"on (node[123]|all)|file [\w./-]+|not run: .{5,}")
+KNOWN = re.compile(r"on (node[123]|all)|first host|joining hosts|file [\w./-]+|not run: .{5,}")
 
 
 def pages():
@@ -56,10 +59,26 @@ class Reader:
     """Types what the guide says."""
 
     def __init__(self, hosts):
-        self.hosts, self.token, self.failed = hosts, "", []
+        self.hosts, self.token, self.failed, self.first_host = hosts, "", [], None
+
+    def start(self, number, script):
+        return Command(self.hosts.outer, [program("covey"), "exec", f"host{number}", "--", "bash", "-ec", script])
+
+    def join_hosts(self, script):
+        words = self.first_host.passphrase()
+        others = [self.start(number, script).type(words) for number in range(2, COUNT + 1)]
+        self.first_host.expect(" is ready", len(others)).type("").expect("Continue?").type("yes")
+        for command in (self.first_host, *others):
+            command.ends(0)
 
     def block(self, place, mark, text):
         if mark.startswith("not run"):
+            return
+        if mark == "first host":
+            self.first_host = self.start(1, text)
+            return
+        if mark == "joining hosts":
+            self.join_hosts(text)
             return
         if mark.startswith("file"):
             self.hosts.run(1, f"cat >{mark[5:]} <<'END-OF-FILE'\n{text}END-OF-FILE")
@@ -115,7 +134,7 @@ def guide():
     serve_public_images(hosts)
     hosts.mirror(make_packages(), ["busybox-static", "curl"])
     for number in range(1, COUNT + 1):
-        hosts.run(number, "cp /srv/mirror/covey*.deb .")
+        hosts.run(number, f"hostname node{number}; cp /srv/mirror/covey*.deb .")
     reader = Reader(hosts)
     for name, found in chapters:
         for line, mark, text in found:
