@@ -1,91 +1,168 @@
-"""deploy/quickstart: up, up again, status, a killed member, down; nothing is left."""
-import ipaddress
+"""deploy/quickstart: starting, repeating, restarting and removing the demo, in both of its layouts."""
+import contextlib
+import glob
 import json
 import os
 import re
-import socket
+import signal
 import subprocess
 
 import harness
 import leftovers
-from harness import PORT, ROOT, Skip, main, needs_covey, test, wait_until
+import user_host
+from harness import PORT, ROOT, Member, execute, main, needs_covey, test, wait_until
+from rest import Client
 
-# Not those of other containers of this host, which come and go.
-OWN_CGROUP = re.compile(r"lxc\.pivot$|lxc\.(monitor|payload)\.(c[123]|debian)(-\d+)?$")
+PING = "1 packets received"
 
 
-@test(300, alone=True, real_network=True)
-def quickstart():
-    needs_covey("covey's own script")
-    for last in (11, 12, 13):
-        with socket.socket() as sock:
-            if sock.connect_ex((f"127.0.0.{last}", PORT)) == 0:
-                raise Skip(f"127.0.0.{last}:{PORT} is taken, perhaps by a demo that runs already")
-    demo = os.path.join(harness.CURRENT.dir, "home", "demo")
-    os.makedirs(os.path.dirname(demo), mode=0o700)  # closed to others, as /root is
-    os.chmod(os.path.dirname(demo), 0o700)
-    env = dict(os.environ, COVEY_DEMO_DIR=demo, COVEY_TEST_ID=harness.CURRENT.id)
-    if not env.get("COVEY_PREFIX"):
-        env["COVEY_PREFIX"] = os.path.join(ROOT, "build", "release", "stage")
+def output(*command):
+    return subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
-    def run(*arguments, code=0):
-        result = subprocess.run([os.path.join(ROOT, "deploy", "quickstart"), *arguments], env=env, capture_output=True, text=True,
-                                stdin=subprocess.DEVNULL, timeout=150, check=False)
-        assert result.returncode == code, f"quickstart {arguments}: exit {result.returncode}\n{result.stdout}{result.stderr}"
+
+def host_state():
+    """The network settings that the demo changes."""
+    links = [one["ifname"] for one in json.loads(output("ip", "-json", "link"))]
+    return {"links": links, "routes": output("ip", "-4", "route", "show", "table", "all"),
+            "firewall": output("nft", "list", "ruleset"),
+            "settings": output("sysctl", "--all", "--pattern", r"ipv4\.conf\..*\.(forwarding|route_localnet)")}
+
+
+def container_cgroups():
+    """The cgroups of this test's containers and monitors. Inode numbers tell them from later ones of the same name."""
+    found = set()
+    for pid in leftovers.processes(harness.CURRENT.id):
+        with contextlib.suppress(OSError), open(f"/proc/{pid}/cgroup", encoding="utf-8") as file:
+            for name in set(re.findall(r"/lxc\.(?:monitor|payload)\.[^/\n]+", file.read())):
+                found |= cgroups_named(name)
+    return found
+
+
+def cgroups_named(name):
+    paths = glob.glob(f"/sys/fs/cgroup{name}") + glob.glob(f"/sys/fs/cgroup/*{name}")
+    return {(name, path, os.stat(path).st_ino) for path in paths}
+
+
+class Demo:
+    def __init__(self, home_mode=0o700):
+        """By default the parent directory is closed to other users, like /root."""
+        needs_covey("covey's own script")
+        self.dir = os.path.join(harness.CURRENT.dir, "home", "demo")
+        os.makedirs(os.path.dirname(self.dir))
+        os.chmod(os.path.dirname(self.dir), home_mode)
+        self.env = dict(os.environ, COVEY_DEMO_DIR=self.dir, COVEY_TEST_ID=harness.CURRENT.id)
+        if not self.env.get("COVEY_PREFIX"):
+            self.env["COVEY_PREFIX"] = os.path.join(ROOT, "build", "release", "stage")
+        self.before, self.mounts, self.pivots = host_state(), user_host.mounts(), cgroups_named("/lxc.pivot")
+
+    def run(self, *arguments, code=0):
+        result = subprocess.run([os.path.join(ROOT, "deploy", "quickstart"), *arguments], env=self.env, text=True,
+                                capture_output=True, stdin=subprocess.DEVNULL, timeout=300, check=False)
+        assert result.returncode == code, f"{arguments}: exit {result.returncode}\n{result.stdout}{result.stderr}"
         return result.stdout
 
-    def pid(number):
-        with open(os.path.join(demo, f"{number}.pid"), encoding="ascii") as file:
-            return int(file.read())
+    def read(self, name):
+        with open(os.path.join(self.dir, name), encoding="ascii") as file:
+            return file.read().strip()
 
-    before_cgroups = lxc_cgroups()
-    said = run()
-    for name in ("node1", "node2", "node3"):
-        assert name in said, said
-    assert said.count("RUNNING") == 3, said
-    pids = [pid(number) for number in (1, 2, 3)]
-    again = run("up")
-    assert again.count("RUNNING") == 3 and [pid(number) for number in (1, 2, 3)] == pids, again
-    assert "launched" not in again and "joins" not in again, again
-    assert run("status").count("runs (pid") == 3
-    os.kill(pids[0], 9)
-    assert run("up").count("RUNNING") == 3
-    assert pid(1) != pids[0] and pid(2) == pids[1]
-    routed = routes()
-    assert run("up", "--debian").count("RUNNING") == 4
-    bridge = [network for network, device in routes() if device == "covey-demo"]
-    assert len(bridge) == 1 and not any(bridge[0].overlaps(network) for network, _ in routed), (bridge, routed)
-    with open(os.path.join(demo, ".view"), encoding="utf-8") as file:
-        member = dict(env, COVEY_DIR=os.path.join(file.read().strip(), "1"))
-    wait_until(lambda: f"{bridge[0][2]}/24" in inside_debian(member, "ip", "address"), 30, "the Debian container has its address")
-    run("down")
-    assert not os.path.exists(demo)
+    def pids(self):
+        return [int(self.read(f"{number}.pid")) for number in (1, 2, 3)]
+
+    def rest(self, number=1):
+        return Client(unix=os.path.join(self.read(".view"), str(number), "unix.socket"))
+
+    def succeeds(self, instance, script):
+        return execute(self.rest(), instance, ["sh", "-c", script])[0] == 0
+
+    def assert_apis_on_loopback(self):
+        certificate = harness.client_certificate()
+        for number in (1, 2, 3):
+            client = Client(address=f"127.0.0.1{number}:{PORT}", cert=certificate)
+            if number == 1:
+                client.post("/1.0/certificates", {"type": "client", "password": "covey-demo"})
+            assert client.get("/1.0")["environment"]["server_name"] == f"node{number}"
+
+    def remove(self):
+        cgroups = container_cgroups()
+        self.run("down")
+        assert cgroups and not any(one in cgroups_named(one[0]) for one in cgroups), "cgroups are left"
+        assert not os.path.exists(self.dir)
+        assert not leftovers.processes(harness.CURRENT.id), "processes are left"
+        assert not user_host.mounts_since(self.mounts) and cgroups_named("/lxc.pivot") <= self.pivots
+        after = host_state()
+        assert after == self.before, {key: (self.before[key], after[key]) for key in after
+                                      if after[key] != self.before[key]}
+
+
+@test(600, alone=True)
+def quickstart():
+    output("ip", "route", "add", "10.201.77.0/24", "dev", "host0")  # the demo must choose another subnet
+    demo = Demo()
+    said = demo.run()
+    assert "cluster form" in said and said.count("RUNNING") == 3 and PING in "".join(said.splitlines()[-3:]), said
+    demo.assert_apis_on_loopback()
+    subnet = demo.read(".subnet")
+    assert subnet == "10.201.78"
+    assert demo.succeeds("c3", f"ping -c1 -W30 {user_host.ADDRESS}"), "a container does not reach the host"
+    for number in (1, 2):  # the well-known trust password must be useless to containers
+        assert demo.succeeds("c1", f"ping -c1 -W30 {subnet}.1{number}")
+        assert not demo.succeeds("c1", f"nc -w 1 {subnet}.1{number} {PORT} -e true")
+
+    pids = demo.pids()
+    again = demo.run("up")
+    assert again.count("RUNNING") == 3 and demo.pids() == pids, again
+    assert "launched" not in again and "cluster form" not in again, again
+    assert demo.run("status").count("is running (pid") == 3
+    os.kill(pids[0], signal.SIGKILL)
+    assert PING in demo.run("up")
+    assert demo.pids()[0] != pids[0] and demo.pids()[1:] == pids[1:]
+
+    # A reboot ends every process, and with them the namespaces.
+    for pid in leftovers.processes(harness.CURRENT.id):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+    wait_until(lambda: not os.path.exists("/sys/class/net/covey-demo"), 60, "the end of the namespaces")
+    assert PING in demo.run("up")
+    demo.remove()
+    demo.run("down")
+    demo.run("status", code=3)
+
+
+@test(600, alone=True)
+def quickstart_earlier_layout():
+    """Earlier versions ran the members on the loopback addresses. This demo was interrupted before node3 joined."""
+    demo = Demo(home_mode=0o755)
+    os.mkdir(demo.dir, 0o711)
+    for name, text in ((".covey-demo", ""), (".view", demo.dir)):
+        with open(os.path.join(demo.dir, name), "w", encoding="ascii") as file:
+            file.write(text)
+    members = [Member(number, f"127.0.0.1{number}") for number in (1, 2)]
+    for member in members:
+        member.dir = os.path.join(demo.dir, str(member.index))
+        os.mkdir(member.dir, 0o711)
+        member.start()
+    members[0].bootstrap()
+    members[1].join(members[0])
+    for member in reversed(members):
+        member.stop()
+    said = demo.run()
+    assert said.count("RUNNING") == 3 and "created by an earlier version" in said, said
     assert not os.path.exists("/sys/class/net/covey-demo")
-    assert not leftovers.processes(harness.CURRENT.id), "processes are left"
-    mounts = open("/proc/self/mountinfo", encoding="utf-8").read()
-    assert demo not in mounts and "/var/lib/covey-demo-" not in mounts, "mounts are left"
-    left = lxc_cgroups() - before_cgroups
-    assert not left, left
-    run("down")
-    run("status", code=3)
+    demo.assert_apis_on_loopback()
+    demo.remove()
 
 
-def inside_debian(environment, *command):
-    return subprocess.run([harness.program("covey"), "exec", "debian", "--", *command], env=environment, capture_output=True, text=True,
-                          stdin=subprocess.DEVNULL, timeout=30, check=False).stdout
-
-
-def routes():
-    """The host's networks and their interfaces, without the default route."""
-    said = json.loads(subprocess.run(["ip", "-4", "-json", "route"], capture_output=True, check=True).stdout)
-    return [(ipaddress.ip_network(route["dst"]), route["dev"]) for route in said if route["dst"] != "default"]
-
-
-def lxc_cgroups():
-    found = set()
-    for folder, names, _ in os.walk("/sys/fs/cgroup"):
-        found |= {os.path.join(folder, name) for name in names if OWN_CGROUP.match(name)}
-    return found
+@test(900, alone=True, real_network=True)
+def quickstart_debian():
+    """Only building the image, which is then cached, uses the real network."""
+    image = os.path.join(harness.CURRENT.dir, "debian.tar.gz")
+    subprocess.run([os.path.join(ROOT, "deploy", "make-debian-image"), image], check=True, timeout=600)
+    assert user_host.LIBC.unshare(user_host.CLONE_NEWNET) == 0
+    output("ip", "link", "set", "lo", "up")
+    demo = Demo()
+    assert demo.run("up", "--debian").count("RUNNING") == 4
+    wait_until(lambda: demo.succeeds("c2", "ping -4 -c1 -W1 debian"), 120, "c2 reaches the Debian container by name")
+    demo.remove()
 
 
 main()
