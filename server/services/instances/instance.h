@@ -20,7 +20,6 @@ enum {
     INSTANCE_STOP_SLACK_MS = 60000,  /* beyond the clean stop's own timeout */
     INSTANCE_CREATE_MS = 1800000,    /* unpacking, fetching an image */
     INSTANCE_DELETE_MS = 600000,
-    INSTANCE_MOVE_MS = 24 * 3600 * 1000, /* a volume to another member */
     INSTANCE_BULK_PARALLEL = 8,      /* state changes of one bulk operation at a time */
     INSTANCE_PATIENT_MS = 3000,      /* a stop without time limit is waited for on its member so long, then here, where it costs no worker of the agent */
     INSTANCE_PATIENT_POLL_MS = 200,
