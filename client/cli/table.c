@@ -1,6 +1,7 @@
 /* The command table, which drives parsing, help, the manual pages and completion. Help lists the commands in this
  * order. The fields of a row are those of `struct command`. */
 #include "client/cli/admin/commands.h"
+#include "client/cli/admin/migrate/migrate.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/noun.h"
 #include "client/cli/core/command.h"

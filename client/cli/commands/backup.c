@@ -36,9 +36,9 @@ static int receive_backup(struct cli *cli, struct covey_stream *stream, int fd, 
     cli_progress_end(&progress);
     if (status == STATUS_OUT_OF_RANGE) {
         status = rpc_status(stream->call, err);
-        status = status == STATUS_OK && done != size
-                     ? error_set(err, STATUS_DATA_LOSS, "The backup is shorter than the server announced")
-                     : status;
+        if (status == STATUS_OK && done != size) {
+            return error_set(err, STATUS_DATA_LOSS, "The backup is shorter than the server announced");
+        }
     }
     return status;
 }

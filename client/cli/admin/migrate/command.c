@@ -1,0 +1,270 @@
+/* The command itself: flags, the plan, the confirmation, and the order of the work. */
+#include "client/cli/admin/migrate/migrate.h"
+#include "client/cli/core/questions.h"
+#include "client/cli/core/remote.h"
+#include "client/cli/core/signals.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+enum { STOP_TIMEOUT_S = 120, SOURCE_ID_DIGITS = 12, SIGNAL_EXIT_BASE = 128 };
+
+static int parse_mapping(struct migration *run, const char *id, const char *name, json_t **mapping, struct error *err)
+{
+    const char *pairs[CLI_FLAGS_MAX];
+    const size_t count = cli_flag_list(run->cli, id, pairs, CLI_FLAGS_MAX);
+    *mapping = migrate_own(run, json_object());
+    for (size_t i = 0; i < count; i++) {
+        const char *equal = strchr(pairs[i], '=');
+        if (equal == NULL || equal == pairs[i] || equal[1] == '\0') {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid --%s \"%s\": it must be OLD=NEW", name, pairs[i]);
+        }
+        const char *old = arena_strndup(&run->arena, pairs[i], (size_t)(equal - pairs[i]));
+        if (json_object_get(*mapping, old) != NULL) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid --%s: \"%s\" is given twice", name, old);
+        }
+        json_object_set_new(*mapping, old, json_string(equal + 1));
+    }
+    return STATUS_OK;
+}
+
+static int parse_flags(struct migration *run, struct error *err)
+{
+    const char *timeout = cli_flag(run->cli, "migrate-timeout");
+    run->stop_timeout_s = STOP_TIMEOUT_S;
+    if (timeout != NULL && parse_i64(timeout, 1, INT32_MAX, &run->stop_timeout_s) != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Invalid --timeout \"%s\": it must be a positive number of seconds", timeout);
+    }
+    if (parse_mapping(run, "migrate-pool", "pool", &run->pools, err) != STATUS_OK ||
+        parse_mapping(run, "migrate-network", "network", &run->networks, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return parse_mapping(run, "migrate-member", "member", &run->members, err);
+}
+
+static bool has_pool(struct migration *run, const struct server *server, const char *name)
+{
+    return json_object_get(server->pools, name) != NULL;
+}
+
+static bool has_network(struct migration *run, const struct server *server, const char *name)
+{
+    return json_object_get(server->interfaces, name) != NULL ||
+           inventory_find(run, server, ITEM_NETWORK, "default", "", name, NULL) != NULL;
+}
+
+/* A standalone source counts as one member with its host name. */
+static bool has_member(struct migration *run, const struct server *server, const char *name)
+{
+    return json_object_get(server->members, name) != NULL ||
+           (server == &run->source && !server->clustered &&
+            str_eq(json_text(server->environment, "server_name"), name));
+}
+
+static int check_mapping(struct migration *run, const char *what, json_t *mapping,
+                         bool (*has)(struct migration *run, const struct server *server, const char *name),
+                         struct error *err)
+{
+    const char *old = NULL;
+    json_t *value = NULL;
+    json_object_foreach(mapping, old, value)
+    {
+        if (!has(run, &run->source, old)) {
+            return error_set(err, STATUS_NOT_FOUND, "Invalid --%s: the source has no %s \"%s\"", what, what, old);
+        }
+        if (!has(run, &run->destination, json_string_value(value))) {
+            return error_set(err, STATUS_NOT_FOUND, "Invalid --%s: the destination has no %s \"%s\"", what, what,
+                             json_string_value(value));
+        }
+    }
+    return STATUS_OK;
+}
+
+static int find_source_server(struct migration *run, const char *remote, struct error *err)
+{
+    char *address = NULL, fingerprint[FINGERPRINT_SIZE] = "";
+    struct buf certificate = {0};
+    int status = remote_address(run->cli, remote, &address, &certificate, err);
+    if (status == STATUS_OK && address == NULL) {
+        status =
+            error_set(err, STATUS_INVALID_ARGUMENT, "The source must be a remote: add it with \"covey remote add\"");
+    }
+    if (status == STATUS_OK) {
+        status = cert_fingerprint(certificate.data, fingerprint, err);
+        run->url = arena_printf(&run->arena, "https://%s", address);
+        run->certificate = arena_strdup(&run->arena, certificate.data);
+        run->source_id = arena_printf(&run->arena, "%.*s", SOURCE_ID_DIGITS, fingerprint);
+    }
+    buf_free(&certificate);
+    free(address);
+    return status;
+}
+
+static int connect_servers(struct migration *run, struct error *err)
+{
+    const char *remote = arena_strndup(&run->arena, run->cli->argv[0], strcspn(run->cli->argv[0], ":"));
+    if (find_source_server(run, *remote != '\0' ? remote : "local", err) != STATUS_OK ||
+        (run->source.rest = rest_open(run->cli, remote, err)) == NULL ||
+        (run->destination.rest = rest_open(run->cli, "local", err)) == NULL ||
+        inventory_connect(run, &run->source, err) != STATUS_OK ||
+        inventory_connect(run, &run->destination, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (str_prefix(json_text(run->destination.environment, "certificate_fingerprint"), run->source_id)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The remote \"%s\" is the destination itself", remote);
+    }
+    return STATUS_OK;
+}
+
+/* A transfer goes on without the client that started it. */
+static int wait_for_earlier_transfers(struct migration *run, struct error *err)
+{
+    json_t *names = migrate_own(run, json_object());
+    for (size_t i = 0; i < run->source.count; i++) {
+        const struct item *item = run->source.items[i];
+        if (item->kind == ITEM_INSTANCE || item->kind == ITEM_VOLUME) {
+            json_object_set_new(names, migrate_escape(run, item->name), json_true());
+        }
+    }
+    for (size_t i = 0; i < run->source.count; i++) {
+        const struct item *item = run->source.items[i];
+        if (item->kind == ITEM_PROJECT &&
+            migrate_wait_for_tasks(run, &run->destination, item->name, names, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int make_plan(struct migration *run, struct error *err)
+{
+    if (inventory_read(run, &run->source, err) != STATUS_OK ||
+        (!cli_switch(run->cli, "dry-run") && wait_for_earlier_transfers(run, err) != STATUS_OK) ||
+        inventory_read(run, &run->destination, err) != STATUS_OK ||
+        check_mapping(run, "pool", run->pools, has_pool, err) != STATUS_OK ||
+        check_mapping(run, "network", run->networks, has_network, err) != STATUS_OK ||
+        check_mapping(run, "member", run->members, has_member, err) != STATUS_OK || plan_make(run, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const size_t refused = plan_print(run);
+    if (refused > 0) {
+        return error_set(
+            err, STATUS_FAILED_PRECONDITION,
+            "%zu object%s cannot be migrated, so nothing was changed. Fix the problems, or leave objects out "
+            "with --skip",
+            refused, refused == 1 ? "" : "s");
+    }
+    for (size_t i = 0; i < run->source.count; i++) {
+        run->steps += item_is_written(run->source.items[i]);
+    }
+    return STATUS_OK;
+}
+
+/* Runs on the signal thread. */
+static void on_signal(int number, void *ud)
+{
+    struct migration *run = ud;
+    if (number != SIGINT && number != SIGTERM && number != SIGHUP && number != SIGQUIT) {
+        return;
+    }
+    if (atomic_fetch_add(&run->interrupts, 1) > 0) {
+        _exit(SIGNAL_EXIT_BASE + number);
+    }
+    fprintf(stderr, "\nStopping after the current step. Interrupt again to exit at once.\n");
+}
+
+static int carry_out(struct migration *run, struct error *err)
+{
+    struct item **items = run->source.items;
+    for (size_t i = 0; i < run->source.count; i++) {
+        if (item_is_written(items[i]) && items[i]->kind != ITEM_VOLUME && items[i]->kind != ITEM_INSTANCE) {
+            run->step++;
+            if (object_write(run, items[i], err) != STATUS_OK) {
+                return error_prefix(err, "%s", items[i]->label);
+            }
+            crash_point("migrate-from:object-written");
+        }
+    }
+    /* Groups that an earlier run has stopped come first, because they are down. */
+    for (int down = 1; down >= 0; down--) {
+        for (size_t i = 0; i < run->source.count; i++) {
+            const struct item *item = items[i];
+            const bool due = item_is_written(item) && (item->kind == ITEM_VOLUME || item->kind == ITEM_INSTANCE) &&
+                             item->state != COPY_DONE && (!down || item->state >= COPY_STOPPING);
+            if (due && cutover_group(run, item->leader, err) != STATUS_OK) {
+                return (int)err->code;
+            }
+        }
+    }
+    return STATUS_OK;
+}
+
+static int migrate(struct migration *run, struct error *err)
+{
+    bool confirmed = cli_switch(run->cli, "yes");
+    if (make_plan(run, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (run->steps == 0 || cli_switch(run->cli, "dry-run")) {
+        cli_say(run->cli, run->steps == 0 ? "There is nothing left to migrate.\n" : "Dry run: nothing was changed.\n");
+        return STATUS_OK;
+    }
+    if (!confirmed &&
+        cli_ask_bool(run->cli, "Running instances are stopped for their final copy. Continue? (yes/no) [default=no]: ",
+                     "no", &confirmed, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!confirmed) {
+        return error_set(err, STATUS_CANCELLED, "The migration was not confirmed, so nothing was changed");
+    }
+    signals_handle(on_signal, run);
+    const int status = carry_out(run, err);
+    signals_handle(NULL, NULL);
+    if (status != STATUS_OK) {
+        const struct error cause = *err;
+        return error_set(err, cause.code, "%s\nRun the same command again to continue.", cause.text);
+    }
+    cli_say(run->cli, "The migration is complete. The originals remain at the source, stopped.\n");
+    return STATUS_OK;
+}
+
+/* Two runs could overwrite a copy that the other has started. Returns the descriptor that holds the lock, or -1. */
+static int lock_source(const struct migration *run, struct error *err)
+{
+    char *path = remote_config_path("migrate-from.lock");
+    int fd = open(path, O_CREAT | O_RDWR | O_CLOEXEC, 0600);
+    if (fd < 0) {
+        error_errno(err, errno, "Failed to open %s", path);
+    } else if (!cli_switch(run->cli, "dry-run") && flock(fd, LOCK_EX | LOCK_NB) < 0) {
+        error_set(err, STATUS_FAILED_PRECONDITION, "Another \"covey admin migrate-from\" is running");
+        close(fd);
+        fd = -1;
+    }
+    free(path);
+    return fd;
+}
+
+int run_admin_migrate_from(struct cli *cli, struct error *err)
+{
+    struct migration run = {
+        .cli = cli, .owned = json_array(), .source.role = "source", .destination.role = "destination"};
+    int lock = -1;
+    arena_init(&run.arena);
+    const bool ready = parse_flags(&run, err) == STATUS_OK && connect_servers(&run, err) == STATUS_OK &&
+                       (lock = lock_source(&run, err)) >= 0;
+    const int status = ready ? migrate(&run, err) : (int)err->code;
+    if (lock >= 0) {
+        close(lock);
+    }
+    rest_close(run.source.rest);
+    rest_close(run.destination.rest);
+    json_decref(run.owned);
+    arena_clear(&run.arena);
+    return status;
+}

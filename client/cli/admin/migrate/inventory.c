@@ -1,0 +1,302 @@
+/* Reads all objects of a server. LXD, Incus and covey return them in the same form. */
+#include "client/cli/admin/migrate/migrate.h"
+
+#include <string.h>
+
+enum { FINGERPRINT_SHOWN = 12 };
+
+static const struct kind {
+    const char *name;
+    const char *key;        /* the field that names an object */
+    const char *collection; /* below /1.0, or below the parent */
+    const char *parents;    /* the collection of its parents, or NULL */
+    const char *extension;  /* the API extension that a server needs to have such objects, or NULL */
+    const char *feature;    /* the key that gives a project its own objects; NULL: they are outside of projects */
+} kinds[ITEM_KINDS] = {
+    [ITEM_GROUP] = {"group", "name", "cluster/groups", NULL, "clustering_groups"},
+    [ITEM_ACL] = {"acl", "name", "network-acls", NULL, "network_acl", "features.networks"},
+    [ITEM_NETWORK] = {"network", "name", "networks", NULL, NULL, "features.networks"},
+    [ITEM_FORWARD] = {"forward", "listen_address", "forwards", "networks", "network_forward"},
+    [ITEM_PROJECT] = {"project", "name", "projects"},
+    [ITEM_CERTIFICATE] = {"certificate", "fingerprint", "certificates"},
+    [ITEM_BUCKET] = {"bucket", "name", "buckets", "storage-pools", "storage_buckets", "features.storage.buckets"},
+    [ITEM_VOLUME] = {"volume", "name", "volumes/custom", "storage-pools", NULL, "features.storage.volumes"},
+    [ITEM_PROFILE] = {"profile", "name", "profiles", NULL, NULL, "features.profiles"},
+    [ITEM_IMAGE] = {"image", "fingerprint", "images", NULL, NULL, "features.images"},
+    [ITEM_ALIAS] = {"alias", "name", "images/aliases", NULL, NULL, "features.images"},
+    [ITEM_INSTANCE] = {"instance", "name", "instances", NULL, NULL, ""}, /* every project has its own */
+};
+
+const char *item_setting(const struct item *item, const char *key)
+{
+    return json_text(json_object_get(item->record, "config"), key);
+}
+
+void item_note(struct item *item, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    json_array_append_new(item->notes, json_vsprintf(format, args));
+    va_end(args);
+}
+
+void item_refuse(struct item *item, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    json_t *text = json_vsprintf(format, args); /* NULL if a message was cut inside a character */
+    json_array_append_new(item->problems, text != NULL ? text : json_string("A setting is invalid."));
+    va_end(args);
+}
+
+bool item_is_written(const struct item *item)
+{
+    return item->action == ACTION_CREATE || item->action == ACTION_REPLACE || item->action == ACTION_RESUME;
+}
+
+const char *item_path(struct migration *run, const struct server *server, const struct item *item, const char *suffix,
+                      const char *member)
+{
+    const struct kind *kind = &kinds[item->kind];
+    const bool mapped = server == &run->destination && item->kind == ITEM_VOLUME && item->wanted != NULL;
+    struct buf path = {0};
+    buf_puts(&path, "/1.0/");
+    if (kind->parents != NULL) {
+        buf_printf(&path, "%s/%s/", kind->parents,
+                   migrate_escape(run, mapped ? translate_name(run->pools, item->parent) : item->parent));
+    }
+    buf_puts(&path, kind->collection);
+    if (suffix != NULL) {
+        buf_printf(&path, "/%s%s", migrate_escape(run, item->name), suffix);
+    }
+    buf_printf(&path, "?project=%s", migrate_escape(run, item->project));
+    if (!str_empty(member)) {
+        buf_printf(&path, "&target=%s", migrate_escape(run, member));
+    }
+    const char *result = arena_strdup(&run->arena, path.data);
+    buf_free(&path);
+    return result;
+}
+
+static const char *index_key(struct migration *run, enum item_kind kind, const char *project, const char *parent,
+                             const char *name)
+{
+    return arena_printf(&run->arena, "%d/%s/%s/%s", (int)kind, project, parent, name);
+}
+
+struct item *inventory_find(struct migration *run, const struct server *server, enum item_kind kind,
+                            const char *project, const char *parent, const char *name, const char *location)
+{
+    json_t *position = NULL;
+    size_t i = 0;
+    json_array_foreach(json_object_get(server->index, index_key(run, kind, project, parent, name)), i, position)
+    {
+        struct item *item = server->items[json_integer_value(position)];
+        if (str_empty(location) || str_empty(item->location) || str_eq(item->location, location)) {
+            return item;
+        }
+    }
+    return NULL;
+}
+
+static bool owns_objects(const json_t *project, enum item_kind kind)
+{
+    const char *feature = kinds[kind].feature;
+    bool enabled = false;
+    if (feature != NULL && parse_bool(json_text(json_object_get(project, "config"), feature), &enabled) != 0) {
+        enabled = *feature == '\0';
+    }
+    return enabled || str_eq(json_text(project, "name"), "default");
+}
+
+const char *inventory_owner(struct migration *run, const struct server *server, enum item_kind kind,
+                            const char *project)
+{
+    const struct item *found = inventory_find(run, server, ITEM_PROJECT, "default", "", project, NULL);
+    return found != NULL && owns_objects(found->record, kind) ? project : "default";
+}
+
+static const char *make_label(struct migration *run, const struct item *item)
+{
+    const bool in_default = str_eq(item->project, "default");
+    const bool located = item->kind != ITEM_INSTANCE && !str_empty(item->location);
+    const int shown = str_eq(kinds[item->kind].key, "fingerprint") ? FINGERPRINT_SHOWN : (int)strlen(item->name);
+    return arena_printf(&run->arena, "%s/%s%s%s%s%.*s%s%s", kinds[item->kind].name, in_default ? "" : item->project,
+                        in_default ? "" : "/", item->parent, str_empty(item->parent) ? "" : "/", shown, item->name,
+                        located ? "@" : "", located ? item->location : "");
+}
+
+static struct item *add_item(struct migration *run, struct server *server, const struct item *place, json_t *record)
+{
+    struct item *item = arena_memdup(&run->arena, place, sizeof *place);
+    item->record = record;
+    item->name = json_text(record, kinds[item->kind].key);
+    item->location = server->clustered ? json_text(record, "location") : "";
+    item->label = make_label(run, item);
+    item->notes = migrate_own(run, json_array());
+    item->problems = migrate_own(run, json_array());
+    item->leader = item;
+
+    const char *key = index_key(run, item->kind, item->project, item->parent, item->name);
+    if (json_object_get(server->index, key) == NULL) {
+        json_object_set_new(server->index, key, json_array());
+    }
+    json_array_append_new(json_object_get(server->index, key), json_integer((json_int_t)server->count));
+    server->items = arena_grow(&run->arena, server->items, server->count, sizeof(void *));
+    server->items[server->count++] = item;
+    return item;
+}
+
+/* Stores the configuration of a network as each member sees it in record["member_config"]. A standalone server has one
+ * entry, named "". */
+static int read_member_config(struct migration *run, struct server *server, struct item *network, struct error *err)
+{
+    json_t *all = json_object(), *member = NULL;
+    const char *name = NULL;
+    json_object_set_new(network->record, "member_config", all);
+    if (!server->clustered) {
+        json_object_set(all, "", json_object_get(network->record, "config"));
+    }
+    json_object_foreach(server->members, name, member)
+    {
+        const json_t *record = migrate_get(run, server, item_path(run, server, network, "", name), err);
+        if (record == NULL) {
+            return (int)err->code;
+        }
+        json_object_set(all, name, json_object_get(record, "config"));
+    }
+    return STATUS_OK;
+}
+
+/* Reads the objects of one kind, project and parent. */
+static int read_collection(struct migration *run, struct server *server, const struct item *place, struct error *err)
+{
+    const bool with_snapshots = place->kind == ITEM_INSTANCE && server == &run->source;
+    const char *path =
+        arena_printf(&run->arena, "%s&recursion=%d", item_path(run, server, place, NULL, NULL), with_snapshots ? 2 : 1);
+    json_t *records = migrate_get(run, server, path, err), *record = NULL;
+    size_t i = 0;
+    if (records == NULL) { /* some storage drivers have no buckets */
+        return place->kind == ITEM_BUCKET && err->code == STATUS_FAILED_PRECONDITION ? STATUS_OK : (int)err->code;
+    }
+    json_array_foreach(records, i, record)
+    {
+        if (place->kind == ITEM_NETWORK && !json_is_true(json_object_get(record, "managed"))) {
+            json_object_set(server->interfaces, json_text(record, "name"), record);
+        } else if (place->kind != ITEM_VOLUME || strchr(json_text(record, "name"), '/') == NULL) { /* not a snapshot */
+            struct item *item = add_item(run, server, place, record);
+            if (item->kind == ITEM_NETWORK && server == &run->source &&
+                read_member_config(run, server, item, err) != STATUS_OK) {
+                return (int)err->code;
+            }
+        }
+    }
+    return STATUS_OK;
+}
+
+/* Returns the names of the parents whose objects of this kind are read. */
+static json_t *list_parents(struct migration *run, const struct server *server, enum item_kind kind)
+{
+    json_t *parents = migrate_own(run, kinds[kind].parents == NULL ? json_pack("[s]", "") : json_array()), *pool = NULL;
+    const char *name = NULL;
+    for (size_t i = 0; kind == ITEM_FORWARD && i < server->count; i++) {
+        const struct item *item = server->items[i];
+        if (item->kind == ITEM_NETWORK && str_eq(json_text(item->record, "type"), "bridge") &&
+            str_eq(json_text(item->record, "status"), "Created")) {
+            json_array_append_new(parents, json_string(item->name));
+        }
+    }
+    json_object_foreach(server->pools, name, pool)
+    {
+        if ((kind == ITEM_VOLUME || kind == ITEM_BUCKET) && !str_eq(json_text(pool, "status"), "Pending")) {
+            json_array_append_new(parents, json_string(name));
+        }
+    }
+    return parents;
+}
+
+static bool has_kind(const struct server *server, enum item_kind kind)
+{
+    json_t *extension = NULL;
+    size_t i = 0;
+    json_array_foreach(server->extensions, i, extension)
+    {
+        if (str_eq(json_string_value(extension), kinds[kind].extension)) {
+            return kind != ITEM_GROUP || server->clustered;
+        }
+    }
+    return kinds[kind].extension == NULL;
+}
+
+static int read_kind(struct migration *run, struct server *server, enum item_kind kind, const json_t *projects,
+                     struct error *err)
+{
+    json_t *parents = list_parents(run, server, kind), *project = NULL, *parent = NULL;
+    size_t i = 0, k = 0;
+    json_array_foreach(projects, i, project)
+    {
+        json_array_foreach(parents, k, parent)
+        {
+            const struct item place = {
+                .kind = kind, .project = json_text(project, "name"), .parent = json_string_value(parent)};
+            if (owns_objects(project, kind) && read_collection(run, server, &place, err) != STATUS_OK) {
+                return (int)err->code;
+            }
+        }
+    }
+    return STATUS_OK;
+}
+
+static int read_by_name(struct migration *run, struct server *server, const char *path, const char *key, json_t *out,
+                        struct error *err)
+{
+    json_t *records = migrate_get(run, server, path, err), *record = NULL;
+    size_t i = 0;
+    json_array_foreach(records, i, record)
+    {
+        json_object_set(out, json_text(record, key), record);
+    }
+    return records != NULL ? STATUS_OK : (int)err->code;
+}
+
+int inventory_connect(struct migration *run, struct server *server, struct error *err)
+{
+    const json_t *info = migrate_get(run, server, "/1.0", err);
+    if (info == NULL) {
+        return (int)err->code;
+    }
+    if (!str_eq(json_text(info, "auth"), "trusted")) {
+        return error_set(err, STATUS_PERMISSION_DENIED, "The %s does not trust this client's certificate",
+                         server->role);
+    }
+    server->environment = json_object_get(info, "environment");
+    server->extensions = json_object_get(info, "api_extensions");
+    server->clustered = json_is_true(json_object_get(server->environment, "server_clustered"));
+    server->members = migrate_own(run, json_object());
+    server->pools = migrate_own(run, json_object());
+    server->interfaces = migrate_own(run, json_object());
+    server->index = migrate_own(run, json_object());
+    return STATUS_OK;
+}
+
+int inventory_read(struct migration *run, struct server *server, struct error *err)
+{
+    const json_t *projects = migrate_get(run, server, "/1.0/projects?recursion=1", err);
+    if (projects == NULL ||
+        read_by_name(run, server, "/1.0/storage-pools?recursion=1", "name", server->pools, err) != STATUS_OK ||
+        (server->clustered && read_by_name(run, server, "/1.0/cluster/members?recursion=1", "server_name",
+                                           server->members, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    for (enum item_kind kind = 0; kind < ITEM_KINDS; kind++) {
+        if (has_kind(server, kind) && read_kind(run, server, kind, projects, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (inventory_find(run, server, ITEM_PROJECT, "default", "", "default", NULL) == NULL) {
+        return error_set(err, STATUS_PERMISSION_DENIED,
+                         "The %s does not show the project \"default\": this client must not be restricted there",
+                         server->role);
+    }
+    return STATUS_OK;
+}
