@@ -58,7 +58,7 @@ def gigabits(source, target):
             block, total, started = memoryview(bytearray(BLOCK)), 0, time.monotonic()
             while (spent := time.monotonic() - started) < ROUND_SECONDS:
                 total += stream.recv_into(block)
-            sender.terminate()
+            sender.kill()
             sender.join()
     return total * 8 / spent / 1e9
 

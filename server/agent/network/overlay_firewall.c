@@ -122,7 +122,8 @@ static void add_bridge_chains(const struct network *network, struct buf *out)
     struct subnet gateway;
     char text[SUBNET_TEXT_MAX];
     char tunnel[IF_NAMESIZE];
-    buf_puts(out, "  chain local_only {\n");
+    /* None of the rules concerns TCP, which carries most of the traffic. */
+    buf_puts(out, "  chain local_only {\n    meta l4proto tcp accept\n");
     if (network__subnet(network, "ipv4", &gateway)) {
         subnet_text(&gateway, false, text);
         buf_printf(out, "    arp saddr ip %s drop\n    arp daddr ip %s drop\n    ip saddr %s drop\n", text, text, text);

@@ -106,9 +106,12 @@ def check_failover(cluster, instances):
     lost = next(member for member in cluster if member is not leader)
     name, rest = f"c{lost.index}", leader.rest
     before = instances.pop(name)
-    rest.patch(f"/1.0/instances/{name}", {"config": {"replica.members": "1"}})
-    rest.post(f"/1.0/instances/{name}/replicas", {})
-    rest.patch("/1.0", {"config": {"cluster.healing_threshold": "11"}})
+    rest.patch("/1.0", {"config": {"cluster.healing_threshold": "11"}})  # first, because it limits the leases
+    # Copying freezes a running instance, which power_off() cannot kill, so the only copy is made while it is stopped.
+    cluster.stop(name)
+    rest.patch(f"/1.0/instances/{name}", {"config": {"replica.members": "1", "replica.schedule": "0 0 1 1 *"}})
+    wait_until(lambda: rest.get(f"/1.0/instances/{name}/replicas"), SECONDS, "a replica")
+    wait_until(lambda: cluster.start(name), SECONDS, "the start, which also gives the member its lease")
     cluster.cut(lost)
     power_off(lost)
     lost.shell("sh", "-c", f"ip link del {tunnel(lost).name}; ip link del {NAME}; nft flush ruleset")
