@@ -1,7 +1,8 @@
 # covey_gateway: the gateway as a library (main.c and the tests start it); covey-gateway: the process.
 file(GLOB gateway_sources CONFIGURE_DEPENDS *.c)
 list(FILTER gateway_sources EXCLUDE REGEX "/main\\.c$")
-add_library(covey_gateway STATIC ${gateway_sources})
+include(ui/ui.cmake)
+add_library(covey_gateway STATIC ${gateway_sources} "${ui_source}")
 target_link_libraries(covey_gateway PUBLIC covey_rpc PkgConfig::MICROHTTPD PkgConfig::GNUTLS ${WSLAY_LIBRARY})
 
 add_executable(covey-gateway main.c)

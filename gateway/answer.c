@@ -127,17 +127,24 @@ void answer_names(struct request *r, const char *names, size_t len)
     answer_end(r);
 }
 
-/* Fields that are HTTP headers: the ETag, quoted. */
+/* Fields that are HTTP headers: the ETag, quoted, and the login cookie. */
 static void take_headers(struct request *r, const ProtobufCMessage *response)
 {
     const struct message_info *info = registry_message(response->descriptor);
     for (unsigned i = 0; i < info->descriptor->n_fields; i++) {
         const struct field_info *field = &info->fields[i];
-        if (*field->header == '\0' || field->field->type != PROTOBUF_C_TYPE_STRING || strcmp(field->header, "ETag") != 0)
+        if (*field->header == '\0' || field->field->type != PROTOBUF_C_TYPE_STRING)
             continue;
         const char *value = *(char *const *)((const char *)response + field->field->offset);
-        if (!str_empty(value) && strpbrk(value, "\r\n\"") == NULL)
+        if (str_empty(value) || strpbrk(value, "\r\n\"") != NULL)
+            continue;
+        if (strcmp(field->header, "ETag") == 0)
             r->etag = arena_printf(&r->arena, "\"%s\"", value);
+        if (strcmp(field->header, "Set-Cookie") == 0) {
+            const struct param cookie = {"Set-Cookie", arena_strdup(&r->arena, value)};
+            r->headers = arena_memdup(&r->arena, &cookie, sizeof(cookie));
+            r->header_count = 1;
+        }
     }
 }
 

@@ -72,7 +72,7 @@ static void on_access(int status, const ProtobufCMessage *response, const struct
     request_unref(r);
 }
 
-static bool is_cross_origin(const struct request *r)
+bool cors_is_cross_origin(const struct request *r)
 {
     const struct origin_headers headers = {.origin = request_header(r, "Origin"),
                                            .fetch_site = request_header(r, "Sec-Fetch-Site"),
@@ -83,7 +83,7 @@ static bool is_cross_origin(const struct request *r)
 
 bool cors_refuse(struct request *r)
 {
-    if (!is_cross_origin(r) || origin_is_allowed(request_header(r, "Origin"), r->cors->origin))
+    if (!cors_is_cross_origin(r) || origin_is_allowed(request_header(r, "Origin"), r->cors->origin))
         return false;
     if (r->cors->known)
         answer_error(r, 403, "Cross-origin request refused: core.https_allowed_origin does not allow its origin");
@@ -97,7 +97,7 @@ bool cors_ready(struct request *r)
     const Covey__V1__Empty message = COVEY__V1__EMPTY__INIT;
     const struct rpc_options options = {0};
     if (r->cors != NULL || r->peer->kind == PEER_GUEST ||
-        (str_empty(request_header(r, "Origin")) && !is_cross_origin(r)))
+        (str_empty(request_header(r, "Origin")) && !cors_is_cross_origin(r)))
         return true;
     r->cors_changes = keep_changes();
     pthread_mutex_lock(&lock);

@@ -26,7 +26,10 @@ struct rpc_options request_options(struct request *r, struct call_metadata *meta
         metadata->items[n++] = "covey-caller-user";
         metadata->items[n++] = peer->user;
     }
-    if (peer->cert_base64 != NULL) {
+    if (r->login[0] != '\0') {
+        metadata->items[n++] = "covey-caller-fingerprint";
+        metadata->items[n++] = r->login;
+    } else if (peer->cert_base64 != NULL) {
         metadata->items[n++] = "covey-caller-fingerprint";
         metadata->items[n++] = peer->fingerprint;
         if (r->handler == &handler_create_certificate || peer->authority) { /* nobody else looks at it: spare the others a kilobyte */
@@ -138,7 +141,7 @@ const char *request_question(struct request *r)
     if (r->question != NULL)
         return r->question;
     struct buf text = {0};
-    buf_printf(&text, "%s %s %s", r->peer->tls ? "tls" : "unix", r->peer->user, r->uri);
+    buf_printf(&text, "%s %s %s", r->peer->tls ? "tls" : "unix", r->login[0] != '\0' ? r->login : r->peer->user, r->uri);
     const struct message_info *info = registry_message(r->match.route->method->input);
     for (unsigned i = 0; i < info->descriptor->n_fields; i++) { /* what the answer may depend on, too */
         const char *value = *info->fields[i].header != '\0' ? request_header(r, info->fields[i].header) : NULL;
@@ -314,8 +317,9 @@ static void begin(struct request *r)
         answer_error(r, 400, "the client certificate is too large");
         return;
     }
-    if (cors_refuse(r) || strcmp(r->verb, "OPTIONS") == 0)
+    if (browser_answer_page(r, path_len) || cors_refuse(r) || strcmp(r->verb, "OPTIONS") == 0)
         return;
+    browser_read_login(r);
     struct error params_error = ERROR_INIT; /* told when the rest is right */
     params_parse(&r->arena, query != NULL ? query + 1 : "", r->params, GATEWAY_PARAMS_MAX, &r->param_count, &params_error);
     const char *path = resource_path(r, &path_len);

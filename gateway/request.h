@@ -71,6 +71,7 @@ struct request {
     size_t param_count;
     const struct handler *handler;
     char request_id[37];
+    char login[FINGERPRINT_SIZE]; /* digest of the login cookie, which takes the place of a certificate; "" = none */
     bool begun, started, streamed_body, discard;
     bool may_send_large_body; /* the daemon trusts the caller (body.c) */
     bool undecided; /* whether the body is a file or JSON: its first byte tells, which has not come */
@@ -212,9 +213,14 @@ struct rpc_call *guest_watch(struct request *r, struct error *err); /* opens the
 /* ---- cors.c: pages of other origins ---- */
 bool cors_ready(struct request *r); /* false: the daemon is asked, the connection suspended; its handler runs again then */
 bool cors_refuse(struct request *r); /* after cors_ready; true: its origin is not allowed, and it has its answer */
+bool cors_is_cross_origin(const struct request *r);
 void cors_headers(const struct request *r, struct MHD_Response *response);
 void cors_unref(struct cors *cors); /* NULL is fine */
 void cors_forget(void);
+
+/* ---- browser.c: the web UI ---- */
+bool browser_answer_page(struct request *r, size_t path_length); /* false: the request is not for the UI's files */
+void browser_read_login(struct request *r);                      /* sets r->login */
 
 /* ---- connections.c: room for everybody ---- */
 void connections_init(void);

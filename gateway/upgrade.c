@@ -85,9 +85,13 @@ static bool on_event(struct rpc_call *call, const ProtobufCMessage *message, voi
     (void)call;
     if (event == NULL)
         return last_message(ws);
-    if (is_hello(ws, str_empty(event->type), &stop))
+    if (is_hello(ws, str_empty(event->type) && !ws->numbered, &stop))
         return false;
     codec_to_json(message, &json);
+    if (ws->numbered) { /* a string, because JavaScript's numbers have only 53 bits */
+        json.len--;
+        buf_printf(&json, ",\"number\":\"%llu\"}", (unsigned long long)event->number);
+    }
     return websocket_queue(ws, WSLAY_TEXT_FRAME, &json) && !stop;
 }
 
@@ -144,7 +148,7 @@ static int send_first(struct request *r, struct rpc_call *call, struct error *er
     return rpc_try_send(call, &frame.base, err);
 }
 
-static struct rpc_call *open_stream(struct request *r, bool stream, struct error *err)
+static struct rpc_call *open_stream(struct request *r, bool stream, bool *numbered, struct error *err)
 {
     if (r->peer->kind == PEER_GUEST)
         return guest_watch(r, err);
@@ -155,17 +159,20 @@ static struct rpc_call *open_stream(struct request *r, bool stream, struct error
     options.timeout_ms = -1;
     if (!stream && bind_message(r, &message, err) != STATUS_OK)
         return NULL;
+    *numbered = !stream && ((const Covey__V1__WatchRequest *)message)->numbered;
     return rpc_open(gateway_channel(), method->service, method->name, message, &options, err);
 }
 
 static int open_call(struct request *r, bool stream, struct error *err)
 {
-    struct rpc_call *call = open_stream(r, stream, err);
+    bool numbered = false;
+    struct rpc_call *call = open_stream(r, stream, &numbered, err);
     if (call == NULL)
         return err->code;
     struct websocket *ws = xcalloc(1, sizeof(*ws));
     atomic_init(&ws->refs, 3); /* the request, the call's end, its messages */
     ws->stream = stream;
+    ws->numbered = numbered;
     ws->call = call;
     ws->out_tail = &ws->out_head;
     ws->request = r;

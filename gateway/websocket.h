@@ -19,6 +19,7 @@ struct ws_message {
 struct websocket {
     atomic_int refs;
     bool stream; /* exec or console; else events */
+    bool numbered; /* events carry their number (WatchRequest.numbered) */
     struct rpc_call *call;
 
     pthread_mutex_t lock; /* protects the following up to the blank line */

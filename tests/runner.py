@@ -91,7 +91,7 @@ def scenario_tests(prefixes):
 
 def lint_tests(build):
     return [Test(f"lint/{part}", LINT_SECONDS, [os.path.join(HERE, "lint"), part, build], HERE, environment())
-            for part in ("format", "tidy", "python", "errors", "style", "layers", "docs")]
+            for part in ("format", "tidy", "python", "ui", "errors", "style", "layers", "docs")]
 
 
 def sanitized_tests(build, scenarios):

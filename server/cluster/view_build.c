@@ -154,6 +154,9 @@ int view_build(struct sql *sql, struct daemon *daemon, struct arena *arena, Cove
         status = build_certificates(sql, arena, view, err);
     }
     if (status == STATUS_OK) {
+        status = view_logins_build(sql, arena, view, err);
+    }
+    if (status == STATUS_OK) {
         status = build_config(sql, arena, view, err);
     }
     if (status == STATUS_OK) {

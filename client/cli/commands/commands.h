@@ -90,6 +90,9 @@ command_function run_volume_show, run_volume_get, run_volume_set, run_volume_uns
 command_function run_volume_copy, run_volume_move;
 /* volume_list.c */
 command_function run_volume_list;
+/* ui.c */
+command_function run_ui, run_ui_list, run_ui_revoke;
+
 /* warning.c */
 command_function run_warning_list, run_warning_ack, run_warning_delete;
 /* remote.c */

@@ -260,7 +260,7 @@ static void on_status(void *ud, const struct raft_node_status *status)
 
 static void on_applied(void *ud, uint64_t revision, const char *const *tables, size_t count)
 {
-    static const char *const watched[] = {"nodes", "nodes_roles", "certificates", "certificates_projects", "projects", "config", "storage_pools", "cluster"};
+    static const char *const watched[] = {"nodes", "nodes_roles", "certificates", "certificates_projects", "logins", "projects", "config", "storage_pools", "cluster"};
     bool hit = count == 0;
     for (size_t i = 0; i < count && !hit; i++) {
         for (size_t j = 0; j < sizeof watched / sizeof *watched && !hit; j++) {

@@ -462,13 +462,8 @@ void view_classify_for_metrics(struct caller *caller)
     view_unref(view);
 }
 
-void view_classify(void *ud, struct caller *caller)
+static void classify_certificate(const struct view *view, struct caller *caller)
 {
-    caller->class = CALLER_NONE;
-    if (caller->fingerprint[0] == '\0') {
-        return;
-    }
-    const struct view *view = view_get();
     const Covey__Internal__V1__ViewCertificate *cert = trusted(view, caller->fingerprint);
     const bool member = cert != NULL && cert->type == 2;
     const enum authority_verdict verdict = member ? AUTHORITY_NONE : authority_judge(the_daemon->dir, caller->fingerprint, caller->cert_pem);
@@ -484,6 +479,39 @@ void view_classify(void *ud, struct caller *caller)
         } else if (cert->type == 1) {
             classify_as_client(caller, cert);
         }
+    }
+}
+
+/* A login has the permissions that its owner has now, and none once the owner is no longer trusted. */
+static void classify_login(const struct view *view, const Covey__Internal__V1__ViewLogin *login, struct caller *caller)
+{
+    struct caller owner = {.class = login->local ? CALLER_CLIENT : CALLER_NONE, .arena = caller->arena};
+    if (!login->local) {
+        snprintf(owner.fingerprint, sizeof owner.fingerprint, "%s", login->owner);
+        owner.cert_pem = str_empty(login->certificate) ? NULL : login->certificate;
+        classify_certificate(view, &owner);
+    }
+    if (owner.class == CALLER_CLIENT) {
+        caller->class = CALLER_CLIENT;
+        caller->restricted = owner.restricted;
+        caller->projects = owner.projects;
+        snprintf(caller->protocol, sizeof caller->protocol, VIEW_LOGIN_PROTOCOL);
+        snprintf(caller->username, sizeof caller->username, "%s", login->owner);
+    }
+}
+
+void view_classify(void *ud, struct caller *caller)
+{
+    caller->class = CALLER_NONE;
+    if (caller->fingerprint[0] == '\0') {
+        return;
+    }
+    const struct view *view = view_get();
+    const Covey__Internal__V1__ViewLogin *login = view_login_find(view, caller->fingerprint);
+    if (login != NULL) {
+        classify_login(view, login, caller);
+    } else {
+        classify_certificate(view, caller);
     }
     view_unref(view);
 }

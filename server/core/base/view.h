@@ -35,4 +35,13 @@ bool view_refuse_epoch(uint64_t epoch); /* true if it is newer than what was kno
 /* Called after each new view, on the thread that installed it; must not block. Set at start. */
 void view_on_change(void (*fn)(void));
 
+/* ---- browser logins (view_logins.c) ---- */
+
+#define VIEW_LOGIN_PROTOCOL "login" /* caller.protocol; the fingerprint is then the login's digest, and the username its owner */
+/* Whether the schema has the table of logins yet. */
+int view_logins_stored(struct sql *sql, bool *present, struct error *err);
+int view_logins_build(struct sql *sql, struct arena *arena, Covey__Internal__V1__View *view, struct error *err);
+/* Returns NULL if the login is unknown or has expired. */
+const Covey__Internal__V1__ViewLogin *view_login_find(const struct view *view, const char *digest);
+
 #endif

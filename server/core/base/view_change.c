@@ -152,7 +152,7 @@ Covey__Internal__V1__View *view_merge(const Covey__Internal__V1__View *base, con
 
 bool view_change_is_growth(const Covey__Internal__V1__View *base, const Covey__Internal__V1__View *change)
 {
-    bool growth = change->base_revision != 0 && change->n_removed_members == 0 && change->n_removed_certificates == 0 &&
+    bool growth = change->base_revision != 0 && change->n_removed_members == 0 && change->n_removed_certificates == 0 && change->n_logins == base->n_logins &&
                   change->cluster_certificate_generation == base->cluster_certificate_generation && change->refused_epoch == base->refused_epoch;
     for (size_t i = 0; i < change->n_members && growth; i++) {
         growth = change->members[i]->raft_role != ROLE_VOTER && change->members[i]->raft_role != ROLE_STANDBY;

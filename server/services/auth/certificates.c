@@ -1,5 +1,6 @@
 /* covey.v1.Certificates: list, get, update, delete. Runs on the leader; a change is in force on every live member before the answer. */
 #include "certificates_private.h"
+#include "logins.h"
 
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
@@ -331,6 +332,7 @@ static void bind(struct daemon *daemon)
         RPC_METHOD(Api_Certificates, DeleteCertificate, delete_handler),
     };
     op_register(certificate_token_kind());
+    logins_bind();
     rpc_bind("covey.v1.Certificates", bindings, sizeof bindings / sizeof *bindings, NULL);
 }
 

@@ -2,7 +2,6 @@
 #ifndef COVEY_SERVER_AUTH_CERTIFICATES_PRIVATE_H
 #define COVEY_SERVER_AUTH_CERTIFICATES_PRIVATE_H
 
-#include "certificates.h"
 #include "server/core/operations/tokens.h"
 
 #include "covey/v1/certificate.rpc.h"

@@ -1,0 +1,172 @@
+/** The building blocks of every screen. */
+import type { ComponentChildren, JSX } from "preact";
+import { useEffect } from "preact/hooks";
+
+import type { Resource } from "../data/resource";
+import { link } from "../data/route";
+
+interface Titled {
+  title: string;
+  actions?: ComponentChildren;
+  children?: ComponentChildren;
+}
+
+export function Page(props: Titled & { parent?: [title: string, href: string]; badge?: JSX.Element }): JSX.Element {
+  useEffect(() => {
+    document.title = `${props.title} · covey`;
+  }, [props.title]);
+  return (
+    <>
+      <header class="page-header">
+        {props.parent && (
+          <a class="parent" href={props.parent[1]}>
+            {props.parent[0]}
+          </a>
+        )}
+        <h1>{props.title}</h1>
+        {props.badge}
+        <div class="actions">{props.actions}</div>
+      </header>
+      {props.children}
+    </>
+  );
+}
+
+export function Card({ title, actions, children }: Titled): JSX.Element {
+  return (
+    <section class="card" aria-label={title}>
+      <header>
+        <h2>{title}</h2>
+        <div class="actions">{actions}</div>
+      </header>
+      {children}
+    </section>
+  );
+}
+
+/** Links to `base` followed by each tab's name in lower case. */
+export function Tabs({ base, names, current }: { base: string[]; names: string[]; current: string }): JSX.Element {
+  return (
+    <nav class="tabs" aria-label="Sections">
+      {names.map((name) => {
+        const id = name.toLowerCase().replace(" ", "-");
+        return (
+          <a key={id} href={link(...base, id)} aria-current={id === current ? "page" : undefined}>
+            {name}
+          </a>
+        );
+      })}
+    </nav>
+  );
+}
+
+const TONES: [RegExp, string][] = [
+  [/^(running|ready|online|created|success|active|chosen|resolved|fails over)$/i, "good"],
+  [/^(error|errored|offline|failure|unavailable|high|stays down)$/i, "bad"],
+  [/^(frozen|evacuated|pending|blocked|new|moderate|cancelling)$/i, "warn"],
+];
+
+export function Status({ text }: { text: string }): JSX.Element {
+  return <span class={`status ${TONES.find(([pattern]) => pattern.test(text))?.[1] ?? ""}`}>{text}</span>;
+}
+
+export function Tags({ names }: { names: string[] }): JSX.Element {
+  return (
+    <span class="tags">
+      {names.map((name) => (
+        <span key={name} class="tag">
+          {name}
+        </span>
+      ))}
+    </span>
+  );
+}
+
+export function Notice(props: { tone?: "good" | "warn" | "bad"; children: ComponentChildren }): JSX.Element {
+  const { tone = "bad", children } = props;
+  return (
+    <div class={`notice ${tone}`} role={tone === "bad" ? "alert" : "status"}>
+      {children}
+    </div>
+  );
+}
+
+export function Empty({ title, children }: Titled): JSX.Element {
+  return (
+    <div class="empty">
+      <strong>{title}</strong>
+      <p>{children}</p>
+    </div>
+  );
+}
+
+/** Shows a resource's error above its last known value. */
+export function Loaded<T>({ from, children }: { from: Resource<T>; children: (value: T) => JSX.Element }): JSX.Element {
+  return (
+    <>
+      {from.error && <Notice>{from.error}</Notice>}
+      {from.value !== undefined ? children(from.value) : !from.error && <p class="loading">Loading…</p>}
+    </>
+  );
+}
+
+export function Facts({ rows }: { rows: [string, ComponentChildren][] }): JSX.Element {
+  return (
+    <dl class="facts">
+      {rows.map(([name, value]) => (
+        <div key={name}>
+          <dt>{name}</dt>
+          <dd>{value || "–"}</dd>
+        </div>
+      ))}
+    </dl>
+  );
+}
+
+export type Column<T> = [title: string, cell: (row: T) => ComponentChildren];
+
+interface TableProps<T> {
+  rows: T[];
+  columns: (Column<T> | false)[];
+  actions?: (row: T) => ComponentChildren;
+  empty: [title: string, hint: string];
+}
+
+export function Table<T>({ rows, columns, actions, empty }: TableProps<T>): JSX.Element {
+  if (rows.length === 0) {
+    return <Empty title={empty[0]}>{empty[1]}</Empty>;
+  }
+  const shown = columns.filter((column) => column !== false);
+  return (
+    <div class="table">
+      <table>
+        <thead>
+          <tr>
+            {shown.map(([title]) => (
+              <th key={title}>{title}</th>
+            ))}
+            {actions && <th aria-label="Actions" />}
+          </tr>
+        </thead>
+        <tbody>
+          {rows.map((row) => (
+            <tr>
+              {shown.map(([title, cell]) => (
+                <td key={title}>{cell(row)}</td>
+              ))}
+              {actions && (
+                <td>
+                  <div class="actions">{actions(row)}</div>
+                </td>
+              )}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </div>
+  );
+}
+
+export function ResourceTable<T>(props: Omit<TableProps<T>, "rows"> & { from: Resource<T[]> }): JSX.Element {
+  return <Loaded from={props.from}>{(rows) => <Table {...props} rows={rows} />}</Loaded>;
+}

@@ -1,0 +1,96 @@
+/** Buttons that run a write, and the messages that report its result. */
+import type { ComponentChildren, JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { messageOf } from "../data/api";
+import { localWrites } from "../data/resource";
+import { Store, useStore } from "../data/store";
+
+const SUCCESS_SHOWN_MS = 4000;
+
+interface Toast {
+  text: string;
+  tone: "good" | "bad";
+}
+
+const toasts = new Store<Toast[]>([]);
+
+function dismiss(toast: Toast): void {
+  toasts.set(toasts.value.filter((other) => other !== toast));
+}
+
+/** An error stays until it is dismissed. */
+export function notify(text: string, tone: Toast["tone"] = "good"): void {
+  const toast = { text, tone };
+  toasts.set([...toasts.value, toast]);
+  if (tone === "good") {
+    setTimeout(() => dismiss(toast), SUCCESS_SHOWN_MS);
+  }
+}
+
+export function Toasts(): JSX.Element {
+  return (
+    <div class="toasts" aria-live="polite">
+      {useStore(toasts).map((toast) => (
+        <div class={`notice ${toast.tone}`}>
+          <span>{toast.text}</span>
+          <button class="plain" aria-label="Dismiss" onClick={() => dismiss(toast)}>
+            ×
+          </button>
+        </div>
+      ))}
+    </div>
+  );
+}
+
+export function wroteSomething(): void {
+  localWrites.set(localWrites.value + 1);
+}
+
+interface ActionProps {
+  run: () => Promise<unknown>;
+  disabled?: boolean;
+  primary?: boolean;
+  children: ComponentChildren;
+}
+
+/** A button that is busy while `run` runs, and reports its error. */
+export function Action({ run, disabled, primary, children }: ActionProps): JSX.Element {
+  const [busy, setBusy] = useState(false);
+  const start = async (): Promise<void> => {
+    setBusy(true);
+    await run().catch((error: unknown) => notify(messageOf(error), "bad"));
+    setBusy(false);
+    wroteSomething();
+  };
+  return (
+    <button
+      type="button"
+      class={primary ? "primary" : ""}
+      disabled={disabled || busy}
+      aria-busy={busy}
+      onClick={() => void start()}
+    >
+      {children}
+    </button>
+  );
+}
+
+/** A button that opens the file chooser and then runs `upload`. */
+export function UploadButton({
+  label,
+  upload,
+}: {
+  label: string;
+  upload: (file: File) => Promise<unknown>;
+}): JSX.Element {
+  const choose = (): Promise<unknown> =>
+    new Promise((resolve, reject) => {
+      const input = document.createElement("input");
+      input.type = "file";
+      input.oncancel = resolve;
+      input.onchange = () => Promise.all([...(input.files ?? [])].map(upload)).then(resolve, reject);
+      input.click();
+    });
+  return <Action run={choose}>{label}</Action>;
+}

@@ -1,0 +1,204 @@
+/** Forms for configuration keys and device options, built from the server's key tables. */
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { type KeyGroups, type KeyInfo, type KeyTables, keyGroups } from "../data/keys";
+import type { Config, Devices } from "../data/types";
+
+/** Values that apply where the object sets none, with the name of the profile that provides each. */
+export type Inherited = Record<string, { value: string; profile: string }>;
+
+const DEVICE_TYPES = [
+  "disk",
+  "nic",
+  "proxy",
+  "gpu",
+  "usb",
+  "tpm",
+  "unix-char",
+  "unix-block",
+  "unix-hotplug",
+  "infiniband",
+  "none",
+];
+
+function withValue(config: Config, name: string, value: string): Config {
+  const changed = { ...config, [name]: value };
+  if (value === "") {
+    delete changed[name];
+  }
+  return changed;
+}
+
+interface KeyProps {
+  name: string;
+  info?: KeyInfo;
+  value: string;
+  inherited?: Inherited[string];
+  onChange: (value: string) => void;
+}
+
+function KeyField({ name, info, value, inherited, onChange }: KeyProps): JSX.Element {
+  const fallback = inherited?.value ?? info?.default ?? "";
+  const choices = info?.type === "bool" ? ["true", "false"] : (info?.choices ?? []);
+  const control = {
+    value,
+    "aria-label": name,
+    onInput: (event: { currentTarget: { value: string } }) => onChange(event.currentTarget.value),
+  };
+  let input = (
+    <input {...control} placeholder={fallback} type={info?.secret ? "password" : "text"} autocomplete="off" />
+  );
+  if (choices.length > 0 && info?.type === "bool") {
+    input = (
+      <select {...control}>
+        <option value="">{fallback ? `not set (${fallback})` : "not set"}</option>
+        {[...new Set([...choices, value])].filter(Boolean).map((choice) => (
+          <option key={choice}>{choice}</option>
+        ))}
+      </select>
+    );
+  } else if (info?.type === "blob" || value.includes("\n")) {
+    input = <textarea {...control} placeholder={fallback} rows={value ? 6 : 2} spellcheck={false} />;
+  }
+  return (
+    <label class="key">
+      <span>
+        <code>{name}</code>
+        {inherited && !value && <span class="tag">from {inherited.profile}</span>}
+        {info?.applies === "start" && <span class="tag">next start</span>}
+        {info?.scope === "local" && <span class="tag">per member</span>}
+      </span>
+      {input}
+      {info && (
+        <small title={info.longdesc}>
+          {info.shortdesc.replaceAll("`", "")}
+          {info.type !== "bool" && choices.length > 0 && ` (${choices.join(", ")})`}
+        </small>
+      )}
+    </label>
+  );
+}
+
+/** A text box and a button for adding a named entry. Enter adds it instead of submitting the form. */
+function AddRow(props: { label: string; add: (name: string) => void; children?: JSX.Element }): JSX.Element {
+  const [name, setName] = useState("");
+  const add = (event: Event): void => {
+    event.preventDefault();
+    if (name.trim()) {
+      props.add(name.trim());
+      setName("");
+    }
+  };
+  return (
+    <div class="add-row">
+      <input
+        aria-label={props.label}
+        placeholder={props.label}
+        value={name}
+        onInput={(event) => setName(event.currentTarget.value)}
+        onKeyDown={(event) => event.key === "Enter" && add(event)}
+      />
+      {props.children}
+      <button type="button" onClick={add}>
+        Add
+      </button>
+    </div>
+  );
+}
+
+interface FormProps {
+  groups: KeyGroups;
+  config: Config;
+  inherited?: Inherited;
+  onChange: (config: Config) => void;
+}
+
+export function KeyForm({ groups, config, inherited = {}, onChange }: FormProps): JSX.Element {
+  const [filter, setFilter] = useState("");
+  // Keys without a row in the table keep their field while it is empty.
+  const [added, setAdded] = useState<string[]>([]);
+  const [initial] = useState(config);
+  const listed = new Set(groups.flatMap(([, keys]) => keys.map(({ name }) => name)));
+  const others = [...new Set([...Object.keys({ ...initial, ...config, ...inherited }), ...added])].filter(
+    (name) => !listed.has(name) && !/^(volatile|image)\./.test(name),
+  );
+  const matches = (text: string): boolean => text.toLowerCase().includes(filter.toLowerCase());
+  const field = (name: string, info?: KeyInfo): JSX.Element => (
+    <KeyField
+      key={name}
+      name={name}
+      info={info}
+      value={config[name] ?? ""}
+      inherited={inherited[name]}
+      onChange={(value) => onChange(withValue(config, name, value))}
+    />
+  );
+  return (
+    <div class="key-form">
+      <input
+        type="search"
+        aria-label="Find a key"
+        placeholder="Find a key"
+        value={filter}
+        onInput={(event) => setFilter(event.currentTarget.value)}
+      />
+      {groups.map(([title, keys]) => {
+        const shown = keys.filter((key) => matches(`${key.name} ${key.shortdesc}`));
+        const set = keys.filter(({ name }) => name in config || name in inherited).length;
+        return (
+          shown.length > 0 && (
+            <details key={title} open={filter !== ""}>
+              <summary>
+                {title.replace("-", " ")}
+                {set > 0 && <span class="tag">{set} set</span>}
+              </summary>
+              {shown.map((key) => field(key.name, key))}
+            </details>
+          )
+        );
+      })}
+      {others.filter(matches).map((name) => field(name))}
+      <AddRow label="Another key, such as user.note" add={(name) => setAdded([...added, name])} />
+    </div>
+  );
+}
+
+interface DevicesProps {
+  tables?: KeyTables;
+  devices: Devices;
+  onChange: (devices: Devices) => void;
+}
+
+export function DevicesForm({ tables, devices, onChange }: DevicesProps): JSX.Element {
+  const [newType, setNewType] = useState("disk");
+  const all = keyGroups(tables, "devices");
+  const remove = (name: string): void =>
+    onChange(Object.fromEntries(Object.entries(devices).filter(([n]) => n !== name)));
+  return (
+    <div class="key-form">
+      {Object.entries(devices).map(([name, { type = "", ...options }]) => (
+        <fieldset key={name}>
+          <legend>
+            {name} <span class="tag">{type}</span>
+          </legend>
+          <KeyForm
+            config={options}
+            onChange={(changed) => onChange({ ...devices, [name]: { type, ...changed } })}
+            groups={all.filter(([title]) => title === type.replace(/^unix-(char|block)$/, "unix-char-block"))}
+          />
+          <button type="button" onClick={() => remove(name)}>
+            Remove {name}
+          </button>
+        </fieldset>
+      ))}
+      <AddRow label="Name of a new device" add={(name) => onChange({ [name]: { type: newType }, ...devices })}>
+        <select aria-label="Device type" value={newType} onInput={(event) => setNewType(event.currentTarget.value)}>
+          {DEVICE_TYPES.map((type) => (
+            <option key={type}>{type}</option>
+          ))}
+        </select>
+      </AddRow>
+    </div>
+  );
+}

@@ -1,0 +1,88 @@
+/** The snapshots and backups of an instance or a custom volume. */
+import type { JSX } from "preact";
+
+import { change, segments } from "../data/api";
+import { formatTime } from "../data/format";
+import { useResource } from "../data/resource";
+import type { SavedState } from "../data/types";
+import { Card, type Column, ResourceTable } from "./basics";
+import { AskButton, DeleteButton } from "./dialog";
+
+/** Returns the URL of the owner, followed by an encoded suffix. */
+export type OwnerUrl = (suffix: string, query?: Record<string, string>) => string;
+
+/** Volumes name theirs "VOLUME/NAME". */
+function nameOf(state: SavedState): string {
+  return state.name.slice(state.name.indexOf("/") + 1);
+}
+
+const COLUMNS: Column<SavedState>[] = [
+  ["Name", nameOf],
+  ["Created", (state) => formatTime(state.created_at)],
+  ["Expires", (state) => formatTime(state.expires_at)],
+];
+const NAME_FIELD = { name: { label: "Name", hint: "Leave empty for an automatic name." } };
+
+export function SavedStates({ url }: { url: OwnerUrl }): JSX.Element {
+  const snapshots = useResource<SavedState[]>(url("/snapshots", { recursion: "1" }), /-snapshot-/);
+  const backups = useResource<SavedState[]>(url("/backups", { recursion: "1" }), /-backup-/);
+  return (
+    <>
+      <Card
+        title="Snapshots"
+        actions={
+          <AskButton
+            label="Take snapshot"
+            title="Take a snapshot"
+            primary
+            fields={NAME_FIELD}
+            submit={({ name }) => change("POST", url("/snapshots"), { name })}
+          />
+        }
+      >
+        <ResourceTable
+          from={snapshots}
+          columns={COLUMNS}
+          empty={["No snapshots", "Take one before a risky change, or set snapshots.schedule."]}
+          actions={(snapshot) => (
+            <>
+              <AskButton
+                label="Restore"
+                title={`Restore ${nameOf(snapshot)}?`}
+                danger
+                text="All changes since the snapshot are lost."
+                submit={() => change("PUT", url(""), { restore: nameOf(snapshot) })}
+              />
+              <DeleteButton what={`snapshot ${nameOf(snapshot)}`} url={url(segments`/snapshots/${nameOf(snapshot)}`)} />
+            </>
+          )}
+        />
+      </Card>
+      <Card
+        title="Backups"
+        actions={
+          <AskButton
+            label="Create backup"
+            title="Create a backup"
+            fields={NAME_FIELD}
+            submit={({ name }) => change("POST", url("/backups"), { name })}
+          />
+        }
+      >
+        <ResourceTable
+          from={backups}
+          columns={COLUMNS}
+          empty={["No backups", "A backup is an archive that you can download and import elsewhere."]}
+          actions={(backup) => (
+            <>
+              <a class="button" download href={url(segments`/backups/${nameOf(backup)}/export`)}>
+                Download
+              </a>
+              <DeleteButton what={`backup ${nameOf(backup)}`} url={url(segments`/backups/${nameOf(backup)}`)} />
+            </>
+          )}
+        />
+      </Card>
+    </>
+  );
+}

@@ -1,0 +1,105 @@
+/** Requests to the REST API, on the origin that served the page. */
+import type { Operation } from "./types";
+
+type Query = Record<string, string | number | undefined>;
+
+const READ_TIMEOUT_MS = 30_000;
+const WAIT_SLICE_S = 30;
+export const OPERATION_SUCCESS = 200;
+
+export class ApiError extends Error {
+  /** `status` is 0 if the server did not respond. */
+  constructor(
+    message: string,
+    readonly status: number,
+  ) {
+    super(message);
+  }
+}
+
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/** A template tag that percent-encodes each value as one path segment. */
+export function segments(parts: TemplateStringsArray, ...values: string[]): string {
+  return parts.reduce((text, part, index) => text + encodeURIComponent(values[index - 1] ?? "") + part);
+}
+
+/** Returns the URL of an API path. Empty parameters are omitted. */
+export function apiUrl(path: string, query: Query = {}): string {
+  const pairs = Object.entries(query).filter(([, value]) => value !== undefined && value !== "");
+  const text = pairs.map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`).join("&");
+  return `/1.0${path}${text ? "?" + text : ""}`;
+}
+
+export function openSocket(url: string): WebSocket {
+  const socket = new WebSocket(location.origin.replace(/^http/, "ws") + url);
+  socket.binaryType = "arraybuffer";
+  return socket;
+}
+
+export async function request(url: string, init: RequestInit = {}): Promise<Response> {
+  let response: Response;
+  try {
+    response = await fetch(url, { cache: "no-store", ...init });
+  } catch {
+    throw new ApiError("The server does not respond", 0);
+  }
+  if (!response.ok) {
+    const envelope = (await response.json().catch(() => ({}))) as { error?: string };
+    throw new ApiError(envelope.error ?? `HTTP status ${response.status}`, response.status);
+  }
+  return response;
+}
+
+export async function getTagged<T>(url: string): Promise<{ value: T; etag: string }> {
+  const response = await request(url, { signal: AbortSignal.timeout(READ_TIMEOUT_MS) });
+  return { value: ((await response.json()) as { metadata: T }).metadata, etag: response.headers.get("ETag") ?? "" };
+}
+
+export async function get<T>(url: string): Promise<T> {
+  return (await getTagged<T>(url)).value;
+}
+
+async function submit<T>(method: string, url: string, body: unknown, etag = ""): Promise<[string, T]> {
+  const raw = body instanceof Blob;
+  const headers: Record<string, string> = { "Content-Type": raw ? "application/octet-stream" : "application/json" };
+  if (etag) {
+    headers["If-Match"] = etag;
+  }
+  const response = await request(url, { method, headers, body: raw ? body : JSON.stringify(body) });
+  const envelope = (await response.json()) as { type: string; metadata: T };
+  return [envelope.type, envelope.metadata];
+}
+
+/** Sends a POST request, and returns its result or its operation without waiting. */
+export async function post<T>(url: string, body: unknown = {}): Promise<T> {
+  return (await submit<T>("POST", url, body))[1];
+}
+
+/** Sends a write, and waits for its operation if it starts one. Throws if either fails. */
+export async function change(method: string, url: string, body?: unknown, etag?: string): Promise<Operation> {
+  const [type, first] = await submit<Operation>(method, url, body, etag);
+  let operation = first;
+  while (type === "async" && operation.status_code < OPERATION_SUCCESS) {
+    const response = await request(apiUrl(segments`/operations/${operation.id}/wait`, { timeout: WAIT_SLICE_S }));
+    operation = ((await response.json()) as { metadata: Operation }).metadata;
+  }
+  if (type === "async" && operation.status_code !== OPERATION_SUCCESS) {
+    throw new ApiError(operation.err || operation.status, operation.status_code);
+  }
+  return operation;
+}
+
+/** Runs `work` for each item, a few at a time, so that requests leave connections free for the rest of the page. */
+export async function forEachLimited<T>(items: T[], work: (item: T) => Promise<void>): Promise<void> {
+  const CONCURRENCY = 3;
+  const pending = items.values();
+  const worker = async (): Promise<void> => {
+    for (const item of pending) {
+      await work(item);
+    }
+  };
+  await Promise.all(Array.from({ length: CONCURRENCY }, worker));
+}

@@ -1,0 +1,58 @@
+/** Values as text for people. */
+
+const UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+
+export function formatBytes(bytes: number): string {
+  const power = Math.min(UNITS.length - 1, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+  const value = bytes / 1024 ** power;
+  return `${value.toFixed(power > 0 && value < 10 ? 1 : 0)} ${UNITS[power]}`;
+}
+
+export function formatPercent(percent: number): string {
+  return `${percent.toFixed(percent < 10 ? 1 : 0)} %`;
+}
+
+const timeFormat = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium" });
+
+/** The API writes "never" as null or as the year 1. */
+export function formatTime(text: string | null | undefined): string {
+  return text && Date.parse(text) > 0 ? timeFormat.format(new Date(text)) : "never";
+}
+
+export function formatDuration(seconds: number): string {
+  if (seconds < 120) {
+    return `${Math.round(seconds)} s`;
+  }
+  return seconds < 7200 ? `${Math.round(seconds / 60)} min` : `${Math.round(seconds / 3600)} h`;
+}
+
+export function plural(count: number, noun: string): string {
+  return `${count.toLocaleString()} ${noun}${count === 1 ? "" : "s"}`;
+}
+
+/** Shortens a fingerprint, and leaves other names unchanged. */
+export function shortName(name: string): string {
+  return /^[0-9a-f]{64}$/.test(name) ? name.slice(0, 12) : name;
+}
+
+/** Turns "/1.0/instances/c1?project=a" into "instances/c1". */
+export function formatSource(url: string): string {
+  return url
+    .replace(/^\/1\.0\/?|\?.*/g, "")
+    .split("/")
+    .map((part) => shortName(decodeURIComponent(part)))
+    .join("/");
+}
+
+/** A template tag that quotes each value for a POSIX shell. */
+export function command(parts: TemplateStringsArray, ...values: string[]): string {
+  const quote = (word: string): string => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replace(/'/g, "'\\''")}'`);
+  return "covey " + parts.reduce((text, part, index) => text + quote(values[index - 1] ?? "") + part);
+}
+
+/** Encodes a join or trust token as the command-line clients do. */
+export function encodeToken(nameField: string, name: string, metadata: Record<string, unknown> | null): string {
+  const { fingerprint, addresses, secret, expiresAt = "0001-01-01T00:00:00Z" } = metadata ?? {};
+  const json = JSON.stringify({ [nameField]: name, fingerprint, addresses, secret, expires_at: expiresAt });
+  return btoa(String.fromCharCode(...new TextEncoder().encode(json)));
+}

@@ -1,0 +1,49 @@
+/** The server's key tables, from which the configuration forms are built. */
+import { apiUrl } from "./api";
+import { useResource } from "./resource";
+
+export interface KeyInfo {
+  name: string;
+  shortdesc: string;
+  longdesc: string;
+  type: string;
+  default?: string;
+  choices: string[];
+  applies: string;
+  secret: boolean;
+  scope: string;
+}
+
+type Entity = Record<string, { keys: Record<string, Omit<KeyInfo, "name">>[] }>;
+export type KeyTables = Record<string, Entity>;
+export type KeyGroups = [title: string, keys: KeyInfo[]][];
+
+export function useKeyTables(): KeyTables | undefined {
+  return useResource<{ configs: KeyTables }>(apiUrl("/metadata/configuration")).value?.configs;
+}
+
+/** Returns an entity's settable keys by group. Patterns such as `user.*` have no field of their own. */
+export function keyGroups(tables: KeyTables | undefined, entity: string): KeyGroups {
+  return Object.entries(tables?.[entity] ?? {})
+    .map(([title, { keys }]): KeyGroups[number] => [
+      title,
+      keys
+        .flatMap((row) => Object.entries(row).map(([name, info]) => ({ ...info, name })))
+        .filter(({ name, applies }) => !/[*<]|^volatile\./.test(name) && applies !== "never"),
+    ])
+    .filter(([, keys]) => keys.length > 0);
+}
+
+/** Returns the variants that have a table of their own, such as the drivers for the prefix "storage_". */
+export function variantsOf(tables: KeyTables | undefined, prefix: string, except: RegExp): string[] {
+  return Object.keys(tables ?? {})
+    .filter((name) => name.startsWith(prefix))
+    .map((name) => name.slice(prefix.length))
+    .filter((name) => !except.test(name));
+}
+
+/** Returns a test for whether a key of the entity has a separate value on each member. */
+export function memberKeyTest(tables: KeyTables | undefined, entity: string): (name: string) => boolean {
+  const keys = keyGroups(tables, entity).flatMap(([, group]) => group);
+  return (name) => keys.some((key) => key.name === name && key.scope === "local");
+}

@@ -1,0 +1,102 @@
+/** Samples the resource usage of the instances on screen. The server stores no history, so the page keeps one. */
+import { useEffect, useRef } from "preact/hooks";
+
+import { forEachLimited, get } from "./api";
+import { instanceKey, instanceUrl, instances, isActive } from "./instances";
+import { isOffline } from "./session";
+import { Store, repeat, useStore } from "./store";
+import type { Instance, InstanceState } from "./types";
+
+const TICK_MS = 500;
+const SAMPLE_MS = 3000;
+const SAMPLES_MAX = 100;
+const HISTORIES_MAX = 500;
+const NS_PER_MS = 1e6;
+
+export interface Usage {
+  takenMs: number;
+  state: InstanceState;
+  /** Oldest first. CPU is in percent of one core, memory in bytes, and traffic in bytes per second. */
+  cpu: number[];
+  memory: number[];
+  traffic: number[];
+}
+
+const usages = new Store(new Map<string, Usage>());
+const attemptedMs = new Map<string, number>();
+
+function externalInterfaces(state: InstanceState): NonNullable<InstanceState["network"]>[string][] {
+  return Object.values(state.network ?? {}).filter(({ type }) => type !== "loopback");
+}
+
+export function addressesOf(state: InstanceState): string[] {
+  return externalInterfaces(state)
+    .flatMap(({ addresses }) => addresses)
+    .filter(({ scope }) => scope === "global")
+    .map(({ address }) => address);
+}
+
+function totalTraffic(state: InstanceState): number {
+  return externalInterfaces(state).reduce(
+    (sum, { counters }) => sum + counters.bytes_received + counters.bytes_sent,
+    0,
+  );
+}
+
+function withSample(old: Usage | undefined, state: InstanceState): Usage {
+  const takenMs = performance.now();
+  if (!old) {
+    return { takenMs, state, cpu: [], memory: [state.memory.usage], traffic: [] };
+  }
+  const elapsedMs = takenMs - old.takenMs;
+  // Counters start again from zero when the instance restarts.
+  const append = (series: number[], value: number): number[] => [...series.slice(1 - SAMPLES_MAX), Math.max(0, value)];
+  return {
+    takenMs,
+    state,
+    cpu: append(old.cpu, (100 * (state.cpu.usage - old.state.cpu.usage)) / NS_PER_MS / elapsedMs),
+    memory: append(old.memory, state.memory.usage),
+    traffic: append(old.traffic, (1000 * (totalTraffic(state) - totalTraffic(old.state))) / elapsedMs),
+  };
+}
+
+async function sample(key: string): Promise<void> {
+  const instance = instances.value.value?.get(key);
+  if (
+    !instance ||
+    !isActive(instance) ||
+    isOffline(instance.location) ||
+    performance.now() - (attemptedMs.get(key) ?? -Infinity) < SAMPLE_MS
+  ) {
+    return;
+  }
+  const all = usages.value;
+  attemptedMs.delete(key); // keeps the map in the order of use
+  attemptedMs.set(key, performance.now());
+  for (const oldest of [...attemptedMs.keys()].slice(0, -HISTORIES_MAX)) {
+    attemptedMs.delete(oldest);
+    all.delete(oldest);
+  }
+  try {
+    all.set(key, withSample(all.get(key), await get<InstanceState>(instanceUrl(instance, "/state"))));
+  } catch {
+    all.delete(key); // shown as unknown; the member's status gives the reason
+  }
+  usages.set(all);
+}
+
+/** Keeps sampling the given instances, and returns a function that looks up an instance's usage. */
+export function useUsage(shown: Instance[]): (instance: Instance) => Usage | undefined {
+  const keys = useRef<string[]>([]);
+  keys.current = shown.map(instanceKey);
+  useEffect(
+    () =>
+      repeat(
+        () => forEachLimited(keys.current, async (key) => (keys.current.includes(key) ? sample(key) : undefined)),
+        TICK_MS,
+      ),
+    [],
+  );
+  const all = useStore(usages);
+  return (instance) => (isActive(instance) ? all.get(instanceKey(instance)) : undefined);
+}

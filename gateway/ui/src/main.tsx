@@ -1,0 +1,219 @@
+/** The entry point: login, the frame around all screens, and routing. */
+import { type JSX, render } from "preact";
+import { useEffect, useState } from "preact/hooks";
+
+import { Empty, Notice, Page } from "./components/basics";
+import { DialogHost } from "./components/dialog";
+import { Action, Toasts } from "./components/feedback";
+import { apiUrl } from "./data/api";
+import { followEvents } from "./data/events";
+import { shortName } from "./data/format";
+import { followInstances } from "./data/instances";
+import { useResource } from "./data/resource";
+import { link, route } from "./data/route";
+import {
+  identity,
+  isAdministrator,
+  logOut,
+  loginError,
+  members,
+  outage,
+  selectedProject,
+  server,
+  startSession,
+  watchCluster,
+} from "./data/session";
+import { useStore } from "./data/store";
+import type { Identity, Named } from "./data/types";
+import { AccessScreen } from "./screens/access";
+import { ActivityScreen, OperationsBar } from "./screens/activity";
+import { ClusterScreen } from "./screens/cluster/cluster";
+import { ImagesScreen } from "./screens/images";
+import { InstanceScreen } from "./screens/instance/instance";
+import { InstancesScreen } from "./screens/instances";
+import { LaunchScreen } from "./screens/launch";
+import { NetworksScreen } from "./screens/networks";
+import { ProfilesScreen } from "./screens/profiles";
+import { ProjectsScreen } from "./screens/projects";
+import { SettingsScreen } from "./screens/settings";
+import { StorageScreen } from "./screens/storage";
+import "./style.css";
+
+interface Section {
+  /** In lower case, it is also the first segment of the route. */
+  title: string;
+  /** An SVG path on a 24 × 24 grid. Sections without one are not in the navigation. */
+  icon?: string;
+  administrators?: boolean;
+  screen: (path: string[]) => JSX.Element;
+}
+
+const SECTIONS: Section[] = [
+  {
+    title: "Instances",
+    icon: "M12 3l8 4.5v9L12 21l-8-4.5v-9zM4 7.5l8 4.5 8-4.5M12 12v9",
+    screen: ([project, name, tab = "overview"]) =>
+      project && name ? <InstanceScreen project={project} name={name} tab={tab} /> : <InstancesScreen />,
+  },
+  { title: "Launch", screen: () => <LaunchScreen /> },
+  {
+    title: "Cluster",
+    icon: "M4 4h16v6H4zM4 14h16v6H4zM8 7h1M8 17h1",
+    screen: ([tab = "members"]) => <ClusterScreen tab={tab} />,
+  },
+  { title: "Activity", icon: "M3 12h4l3-7 4 14 3-7h4", screen: ([tab = "events"]) => <ActivityScreen tab={tab} /> },
+  { title: "Images", icon: "M12 4l9 5-9 5-9-5zM3 14l9 5 9-5", screen: () => <ImagesScreen /> },
+  { title: "Profiles", icon: "M6 3h9l4 4v14H6zM10 12h5M10 16h5", screen: () => <ProfilesScreen /> },
+  {
+    title: "Storage",
+    icon: "M5 6c0-4 14-4 14 0s-14 4-14 0v12c0 4 14 4 14 0V6M5 12c0 4 14 4 14 0",
+    screen: (path) => <StorageScreen path={path} />,
+  },
+  {
+    title: "Networks",
+    icon: "M9 3h6v5H9zM3 16h6v5H3zM15 16h6v5h-6zM12 8v4M6 16v-4h12v4",
+    screen: ([name]) => <NetworksScreen name={name} />,
+  },
+  { title: "Projects", icon: "M3 6h7l2 2h9v11H3z", screen: () => <ProjectsScreen /> },
+  { title: "Access", icon: "M5 11h14v9H5zM8 11V8a4 4 0 018 0v3", screen: () => <AccessScreen /> },
+  { title: "Settings", icon: "M4 7h16M4 17h16M9 4v6M15 14v6", administrators: true, screen: () => <SettingsScreen /> },
+];
+
+function ThemeChoice(): JSX.Element {
+  const [theme, setTheme] = useState(localStorage.getItem("theme") ?? "");
+  useEffect(() => {
+    document.documentElement.dataset.theme = theme;
+    localStorage.setItem("theme", theme);
+  }, [theme]);
+  return (
+    <select aria-label="Theme" value={theme} onInput={(event) => setTheme(event.currentTarget.value)}>
+      <option value="">System theme</option>
+      <option value="light">Light</option>
+      <option value="dark">Dark</option>
+    </select>
+  );
+}
+
+function ProjectChoice(): JSX.Element {
+  const projects = useResource<Named[]>(apiUrl("/projects", { recursion: 1 }), /^project-/).value ?? [];
+  return (
+    <select
+      aria-label="Project"
+      value={useStore(selectedProject)}
+      onInput={(event) => selectedProject.set(event.currentTarget.value)}
+    >
+      <option value="">All projects</option>
+      {projects.map(({ name }) => (
+        <option key={name} value={name}>
+          {name}
+        </option>
+      ))}
+    </select>
+  );
+}
+
+function ClusterProblems(): JSX.Element | null {
+  const reason = useStore(outage);
+  const offline = useStore(members)
+    .filter(({ status }) => status === "Offline")
+    .map((member) => member.server_name);
+  if (reason) {
+    return <Notice>{reason}</Notice>;
+  }
+  return offline.length === 0 ? null : (
+    <Notice tone="warn">
+      <span>Offline: {offline.join(", ")}. The rest of the cluster is working.</span>
+      <a href={link("cluster")}>Show members</a>
+    </Notice>
+  );
+}
+
+function Frame({ user }: { user: Identity }): JSX.Element {
+  const [first, ...path] = useStore(route);
+  useEffect(() => {
+    const stops = [followInstances(), followEvents(), watchCluster()];
+    return () => stops.forEach((stop) => stop());
+  }, []);
+  const sections = SECTIONS.filter((section) => !section.administrators || isAdministrator());
+  const current = sections.find(({ title }) => title.toLowerCase() === (first || "instances"));
+  const { server_name: serverName, server_version: version } = server.value?.environment ?? {};
+  return (
+    <div class="frame">
+      <aside>
+        <a class="brand" href={link("instances")}>
+          <img src="icon.svg" alt="" />
+          covey
+        </a>
+        <ProjectChoice />
+        <nav aria-label="Main">
+          {sections.map(
+            (section) =>
+              section.icon && (
+                <a
+                  key={section.title}
+                  href={link(section.title.toLowerCase())}
+                  aria-current={section === current ? "page" : undefined}
+                >
+                  <svg viewBox="0 0 24 24" aria-hidden="true">
+                    <path d={section.icon} />
+                  </svg>
+                  {section.title}
+                </a>
+              ),
+          )}
+        </nav>
+        <div class="account">
+          <small>
+            {shortName(user.name)} on {serverName}, version {version}
+          </small>
+          <ThemeChoice />
+          {user.login && <Action run={logOut}>Log out</Action>}
+        </div>
+      </aside>
+      <main>
+        <ClusterProblems />
+        {current?.screen(path) ?? (
+          <Page title="Not found">
+            <Empty title="This page does not exist">Choose one from the menu.</Empty>
+          </Page>
+        )}
+      </main>
+      <OperationsBar />
+      <DialogHost />
+      <Toasts />
+    </div>
+  );
+}
+
+function LoginScreen(): JSX.Element {
+  const error = useStore(loginError);
+  // A cookie whose login has ended would hide a trusted client certificate.
+  return (
+    <main class="login card">
+      <h1 class="brand">
+        <img src="icon.svg" alt="" />
+        Log in to covey
+      </h1>
+      {error && <Notice>{error}</Notice>}
+      <p>Run this command on a member, or on a client that the cluster trusts, and open the link that it prints.</p>
+      <code class="command">covey ui</code>
+      <p class="muted">A trusted client certificate in this browser also works.</p>
+      <div class="actions">
+        <Action run={logOut}>Use my certificate</Action>
+      </div>
+      <Toasts />
+    </main>
+  );
+}
+
+function App(): JSX.Element | null {
+  const user = useStore(identity);
+  if (!user) {
+    return null;
+  }
+  return user.trusted ? <Frame user={user} /> : <LoginScreen />;
+}
+
+document.documentElement.dataset.theme = localStorage.getItem("theme") ?? "";
+render(<App />, document.body);
+void startSession();

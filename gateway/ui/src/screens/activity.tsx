@@ -1,0 +1,169 @@
+/** Operations and the event timeline, and the bar that shows running operations on every screen. */
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { Card, Empty, Page, Status, Table, Tabs } from "../components/basics";
+import { Action } from "../components/feedback";
+import { apiUrl, change, segments } from "../data/api";
+import {
+  FINISHED_OPERATIONS_MAX,
+  TIMELINE_MAX,
+  type TimelineEntry,
+  isRunning,
+  operations,
+  timeline,
+} from "../data/events";
+import { formatSource, formatTime, plural, shortName } from "../data/format";
+import { link } from "../data/route";
+import { useStore } from "../data/store";
+import type { Operation } from "../data/types";
+
+const ENTRIES_PER_PAGE = 200;
+
+function objectOf(operation: Operation): string {
+  return formatSource(
+    Object.values(operation.resources ?? {})
+      .flat()
+      .at(-1) ?? "",
+  );
+}
+
+function Progress({ operation }: { operation: Operation }): JSX.Element {
+  const text = String(Object.entries(operation.metadata ?? {}).find(([key]) => key.endsWith("_progress"))?.[1] ?? "");
+  const percent = /(\d+)%/.exec(text)?.[1];
+  return (
+    <span class="meter">
+      {percent ? <progress max={100} value={percent} /> : <progress />}
+      {text}
+    </span>
+  );
+}
+
+export function OperationsBar(): JSX.Element {
+  // Terminals and consoles run until the user leaves them.
+  const tasks = useStore(operations).filter((one) => isRunning(one) && !/^(Executing|Showing)/.test(one.description));
+  const newest = useStore(timeline).find((entry) => entry.event)?.event;
+  const [first] = tasks;
+  return (
+    <footer class="operations-bar">
+      <a href={link("activity", first ? "operations" : "events")}>
+        {first ? plural(tasks.length, "running operation") : "No running operations"}
+      </a>
+      {first && (
+        <>
+          <span>
+            {first.description} {objectOf(first)}
+          </span>
+          <Progress operation={first} />
+        </>
+      )}
+      {!first && newest && (
+        <span class="muted">
+          {newest.action} {formatSource(newest.source)}
+        </span>
+      )}
+    </footer>
+  );
+}
+
+function Operations(): JSX.Element {
+  return (
+    <Card
+      title="Operations"
+      actions={<small>Running ones, and the last {FINISHED_OPERATIONS_MAX} that this page saw</small>}
+    >
+      <Table
+        rows={useStore(operations)}
+        empty={["No operations", "Launches, moves and backups appear here as they run."]}
+        columns={[
+          ["Started", (operation) => formatTime(operation.created_at)],
+          [
+            "Operation",
+            (operation) => (
+              <>
+                {operation.description}
+                <small>{operation.err}</small>
+              </>
+            ),
+          ],
+          ["Object", objectOf],
+          ["Member", (operation) => operation.location],
+          ["Status", (one) => (isRunning(one) ? <Progress operation={one} /> : <Status text={one.status} />)],
+        ]}
+        actions={(operation) =>
+          isRunning(operation) &&
+          operation.may_cancel && (
+            <Action run={() => change("DELETE", apiUrl(segments`/operations/${operation.id}`))}>Cancel</Action>
+          )
+        }
+      />
+    </Card>
+  );
+}
+
+function Entry({ entry: { event, timestamp, project, location } }: { entry: TimelineEntry }): JSX.Element {
+  if (!event) {
+    return (
+      <li class="gap">
+        <time>{formatTime(timestamp)}</time>Events may be missing here: the stream could not resume.
+      </li>
+    );
+  }
+  const details = [
+    project && `in ${project}`,
+    location !== "none" && location && `on ${location}`,
+    event.requestor && `by ${shortName(event.requestor.username)} (${event.requestor.protocol})`,
+  ];
+  return (
+    <li>
+      <time>{formatTime(timestamp)}</time>
+      <span>
+        <strong>{event.action}</strong> {formatSource(event.source)}
+      </span>
+      <span class="muted">{details.filter(Boolean).join(" ")}</span>
+    </li>
+  );
+}
+
+function Timeline(): JSX.Element {
+  const [filter, setFilter] = useState("");
+  const [limit, setLimit] = useState(ENTRIES_PER_PAGE);
+  const entries = useStore(timeline).filter(
+    (entry) => !entry.event || !filter || JSON.stringify(entry).includes(filter),
+  );
+  return (
+    <Card
+      title="Events"
+      actions={
+        <input
+          type="search"
+          aria-label="Filter events"
+          placeholder="Filter"
+          value={filter}
+          onInput={(event) => setFilter(event.currentTarget.value)}
+        />
+      }
+    >
+      {entries.length === 0 && (
+        <Empty title="No events yet">
+          Every change in the cluster appears here once, in commit order. The page keeps the last {TIMELINE_MAX}.
+        </Empty>
+      )}
+      <ol class="timeline">
+        {entries.slice(0, limit).map((entry) => (
+          <Entry entry={entry} />
+        ))}
+      </ol>
+      {entries.length > limit && <button onClick={() => setLimit(limit + ENTRIES_PER_PAGE)}>Show older events</button>}
+    </Card>
+  );
+}
+
+export function ActivityScreen({ tab }: { tab: string }): JSX.Element {
+  return (
+    <Page title="Activity">
+      <Tabs base={["activity"]} names={["Events", "Operations"]} current={tab} />
+      {tab === "operations" ? <Operations /> : <Timeline />}
+    </Page>
+  );
+}

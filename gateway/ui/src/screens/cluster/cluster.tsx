@@ -1,0 +1,207 @@
+/** The cluster: members, join tokens, warnings, and the tabs for planning. */
+import type { JSX } from "preact";
+import { useEffect, useState } from "preact/hooks";
+
+import { Card, Empty, Page, ResourceTable, Status, Table, Tabs, Tags } from "../../components/basics";
+import { Meter } from "../../components/charts";
+import { AskButton, showToken } from "../../components/dialog";
+import { EditButton } from "../../components/editor";
+import { Action } from "../../components/feedback";
+import { apiUrl, change, forEachLimited, get, post, segments } from "../../data/api";
+import { command, encodeToken, formatBytes, formatSource, formatTime } from "../../data/format";
+import { instances } from "../../data/instances";
+import { useResource } from "../../data/resource";
+import { isAdministrator, isClustered, members } from "../../data/session";
+import { repeat, useStore } from "../../data/store";
+import type { Member, MemberState, Operation } from "../../data/types";
+import { Rebalance } from "./rebalance";
+import { WhatIf } from "./what_if";
+
+const LOAD_POLL_MS = 5000;
+const WARNING_POLL_MS = 10_000;
+
+interface Warning {
+  uuid: string;
+  type: string;
+  status: string;
+  severity: string;
+  location: string;
+  entity_url: string;
+  last_message: string;
+  last_seen_at: string;
+}
+
+function useMemberStates(): Record<string, MemberState | undefined> {
+  const [states, setStates] = useState<Record<string, MemberState | undefined>>({});
+  const sample = async ({ server_name: name, status }: Member): Promise<void> => {
+    const url = apiUrl(segments`/cluster/members/${name}/state`);
+    // A member that does not respond is shown without load until its status explains why.
+    const state = status === "Offline" ? undefined : await get<MemberState>(url).catch(() => undefined);
+    setStates((old) => ({ ...old, [name]: state }));
+  };
+  useEffect(() => repeat(() => forEachLimited(members.value, sample), LOAD_POLL_MS), [members.value.length]);
+  return states;
+}
+
+function MemberActions({ member }: { member: Member }): JSX.Element {
+  const name = member.server_name;
+  const url = apiUrl(segments`/cluster/members/${name}`);
+  const setState = (action: string): Promise<unknown> => change("POST", `${url}/state`, { action });
+  return (
+    <>
+      {member.status === "Evacuated" ? (
+        <AskButton
+          label="Restore"
+          title={`Restore ${name}?`}
+          text="Its instances move back and start."
+          command={() => command`cluster restore ${name}`}
+          submit={() => setState("restore")}
+        />
+      ) : (
+        <AskButton
+          label="Evacuate"
+          title={`Evacuate ${name}?`}
+          disabled={member.status !== "Online"}
+          text="Its instances are stopped, moved to other members and started there, as cluster.evacuate specifies."
+          command={() => command`cluster evacuate ${name}`}
+          submit={() => setState("evacuate")}
+        />
+      )}
+      <EditButton
+        what={name}
+        url={url}
+        entity="cluster"
+        fields={["description", "failure_domain", "roles", "groups", "config"]}
+      />
+    </>
+  );
+}
+
+async function createJoinToken({ name }: { name: string }): Promise<void> {
+  const operation = await post<Operation>(apiUrl("/cluster/members"), { server_name: name });
+  showToken(
+    `Join token for ${name}`,
+    "On the new host, run “covey admin init” and paste this token. It works once.",
+    encodeToken("server_name", name, operation.metadata),
+  );
+}
+
+function Members(): JSX.Element {
+  const list = useStore(members);
+  const states = useMemberStates();
+  const counts = new Map<string, number>();
+  useStore(instances).value?.forEach(({ location }) => counts.set(location, (counts.get(location) ?? 0) + 1));
+  const memory = ({ sysinfo: { total_ram: total, free_ram, buffered_ram } }: MemberState): JSX.Element => {
+    const used = total - free_ram - buffered_ram;
+    return <Meter used={used} total={total} label={`${formatBytes(used)} of ${formatBytes(total)}`} />;
+  };
+  return (
+    <Card
+      title="Members"
+      actions={
+        isAdministrator() && (
+          <AskButton
+            label="Add member"
+            title="Create a join token"
+            button="Create token"
+            primary
+            submit={createJoinToken}
+            fields={{ name: { label: "Name of the new member", required: true } }}
+            command={({ name }) => command`cluster add ${name}`}
+          />
+        )
+      }
+    >
+      <Table
+        rows={list}
+        empty={["Loading…", ""]}
+        columns={[
+          [
+            "Name",
+            (member) => (
+              <>
+                <strong>{member.server_name}</strong>
+                <small>{member.url}</small>
+              </>
+            ),
+          ],
+          [
+            "Status",
+            (member) => (
+              <>
+                <Status text={member.status} />
+                {member.status !== "Online" && <small>{member.message}</small>}
+              </>
+            ),
+          ],
+          ["Roles", (member) => <Tags names={member.roles} />],
+          ["Failure domain", (member) => member.failure_domain],
+          ["Instances", (member) => counts.get(member.server_name) ?? 0],
+          ["Load", (member) => states[member.server_name]?.sysinfo.load_averages[0]?.toFixed(2)],
+          ["Memory, with cache", ({ server_name: name }) => states[name] && memory(states[name])],
+        ]}
+        actions={isAdministrator() ? (member) => <MemberActions member={member} /> : undefined}
+      />
+    </Card>
+  );
+}
+
+function Warnings(): JSX.Element {
+  const warnings = useResource<Warning[]>(apiUrl("/warnings", { recursion: 1 }), /^warning-/, WARNING_POLL_MS);
+  const open = { ...warnings, value: warnings.value?.filter(({ status }) => status !== "resolved") };
+  return (
+    <Card title="Warnings">
+      <ResourceTable
+        from={open}
+        empty={["No warnings", "Nothing needs attention."]}
+        columns={[
+          [
+            "Warning",
+            (warning) => (
+              <>
+                <strong>{warning.type}</strong>
+                <small>{warning.last_message}</small>
+              </>
+            ),
+          ],
+          ["Severity", (warning) => <Status text={warning.severity} />],
+          ["Object", (warning) => formatSource(warning.entity_url) || warning.location],
+          ["Last seen", (warning) => formatTime(warning.last_seen_at)],
+        ]}
+        actions={({ uuid, status }) => (
+          <Action
+            disabled={status !== "new"}
+            run={() => change("PUT", apiUrl(segments`/warnings/${uuid}`), { status: "acknowledged" })}
+          >
+            {status === "new" ? "Acknowledge" : "Acknowledged"}
+          </Action>
+        )}
+      />
+    </Card>
+  );
+}
+
+export function ClusterScreen({ tab }: { tab: string }): JSX.Element {
+  const planning = isClustered() && isAdministrator();
+  if (planning && (tab === "what-if" || tab === "rebalance")) {
+    return (
+      <Page title="Cluster">
+        <Tabs base={["cluster"]} names={["Members", "What if", "Rebalance"]} current={tab} />
+        {tab === "what-if" ? <WhatIf /> : <Rebalance />}
+      </Page>
+    );
+  }
+  return (
+    <Page title="Cluster">
+      {planning && <Tabs base={["cluster"]} names={["Members", "What if", "Rebalance"]} current="members" />}
+      {isClustered() ? (
+        <Members />
+      ) : (
+        <div class="card">
+          <Empty title="This server is not clustered">Run “covey cluster enable NAME” on it to add more hosts.</Empty>
+        </div>
+      )}
+      {isAdministrator() && <Warnings />}
+    </Page>
+  );
+}

@@ -1,0 +1,84 @@
+/** A preview of rebalancing, and the button that carries it out. */
+import type { JSX } from "preact";
+
+import { Card, Loaded, Notice, Table } from "../../components/basics";
+import { Meter } from "../../components/charts";
+import { AskButton } from "../../components/dialog";
+import { apiUrl, change } from "../../data/api";
+import { command, formatPercent, plural } from "../../data/format";
+import { useResource } from "../../data/resource";
+
+const REASONS: Record<string, string> = {
+  rules: "It breaks a placement rule",
+  count: "Evens out the number of instances",
+  memory: "Evens out memory use",
+  cpu: "Evens out CPU load",
+};
+
+interface Plan {
+  moves: { instance: string; project: string; from: string; to: string; why: string }[];
+  members: {
+    member: string;
+    instances: number;
+    instances_after: number;
+    memory: number;
+    memory_after: number;
+    cpu: number;
+    cpu_after: number;
+  }[];
+  more: boolean;
+}
+
+function beforeAndAfter(before: number, after: number): JSX.Element {
+  return <Meter used={after} total={100} label={`${formatPercent(before)} → ${formatPercent(after)}`} />;
+}
+
+function PlanCards({ plan }: { plan: Plan }): JSX.Element {
+  return (
+    <>
+      <Card
+        title="Planned moves"
+        actions={
+          <AskButton
+            label="Rebalance"
+            title={`Move ${plural(plan.moves.length, "instance")}?`}
+            primary
+            disabled={plan.moves.length === 0}
+            command={() => command`cluster rebalance`}
+            text="Running instances are stopped for their move and started again. The plan is computed again first."
+            submit={() => change("POST", apiUrl("/cluster/rebalance"), {})}
+          />
+        }
+      >
+        {plan.more && <Notice tone="warn">The plan has reached its maximum length. Further moves will follow.</Notice>}
+        <Table
+          rows={plan.moves}
+          empty={["The cluster is balanced", "No move would improve it."]}
+          columns={[
+            ["Instance", (move) => move.instance],
+            ["Project", (move) => move.project],
+            ["Move", (move) => `${move.from} → ${move.to}`],
+            ["Reason", ({ why }) => <span class={why === "rules" ? "status bad" : ""}>{REASONS[why] ?? why}</span>],
+          ]}
+        />
+      </Card>
+      <Card title="Members before and after">
+        <Table
+          rows={plan.members}
+          empty={["No member accepts instances", "Check scheduler.instance on the members."]}
+          columns={[
+            ["Member", (row) => row.member],
+            ["Instances", (row) => `${row.instances} → ${row.instances_after}`],
+            ["Memory", (row) => beforeAndAfter(row.memory, row.memory_after)],
+            ["CPU", (row) => beforeAndAfter(row.cpu, row.cpu_after)],
+          ]}
+        />
+      </Card>
+    </>
+  );
+}
+
+export function Rebalance(): JSX.Element {
+  const plan = useResource<Plan>(apiUrl("/cluster/rebalance"), /^(instance-(created|deleted|updated)|cluster-)/);
+  return <Loaded from={plan}>{(value) => <PlanCards plan={value} />}</Loaded>;
+}

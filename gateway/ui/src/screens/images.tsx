@@ -1,0 +1,88 @@
+/** The images of a project. */
+import type { JSX } from "preact";
+
+import { Card, Page, ResourceTable, Tags } from "../components/basics";
+import { AskButton, DeleteButton } from "../components/dialog";
+import { EditButton } from "../components/editor";
+import { UploadButton } from "../components/feedback";
+import { apiUrl, change, segments } from "../data/api";
+import { command, formatBytes, formatTime, shortName } from "../data/format";
+import { useResource } from "../data/resource";
+import { useProject } from "../data/session";
+import type { Image } from "../data/types";
+
+/** The server of the command-line clients' remote `images:`. */
+export const DEFAULT_IMAGE_SERVER = "https://images.linuxcontainers.org";
+
+function ImageActions({ image: { fingerprint }, project }: { image: Image; project: string }): JSX.Element {
+  const url = apiUrl(segments`/images/${fingerprint}`, { project });
+  const what = `image ${shortName(fingerprint)}`;
+  return (
+    <>
+      <AskButton
+        label="Add alias"
+        title={`Add an alias to ${what}`}
+        fields={{ name: { label: "Alias", required: true } }}
+        command={({ name }) => command`image alias create ${name} ${shortName(fingerprint)} --project ${project}`}
+        submit={({ name }) => change("POST", apiUrl("/images/aliases", { project }), { name, target: fingerprint })}
+      />
+      <EditButton
+        what={what}
+        url={url}
+        entity=""
+        fields={["public", "auto_update", "expires_at", "profiles", "properties"]}
+      />
+      <DeleteButton what={what} url={url} />
+    </>
+  );
+}
+
+export function ImagesScreen(): JSX.Element {
+  const project = useProject();
+  const url = apiUrl("/images", { project });
+  const images = useResource<Image[]>(apiUrl("/images", { project, recursion: 1 }), /^image-/);
+  return (
+    <Page
+      title="Images"
+      actions={
+        <>
+          <UploadButton label="Upload" upload={(file) => change("POST", url, file)} />
+          <AskButton
+            label="Download"
+            title="Download an image from a server"
+            primary
+            fields={{
+              server: { label: "Image server", initial: DEFAULT_IMAGE_SERVER, required: true },
+              protocol: { label: "Protocol", choices: ["simplestreams", "lxd"] },
+              alias: { label: "Alias", hint: "For example, debian/12.", required: true },
+            }}
+            submit={(source) => change("POST", url, { source: { type: "image", mode: "pull", ...source } })}
+          />
+        </>
+      }
+    >
+      <Card title={`Project ${project}`}>
+        <ResourceTable
+          from={images}
+          empty={["No images", "Download one from an image server, or upload a tarball."]}
+          columns={[
+            [
+              "Image",
+              (image) => (
+                <>
+                  {image.properties.description}
+                  <small>{shortName(image.fingerprint)}</small>
+                </>
+              ),
+            ],
+            ["Aliases", (image) => <Tags names={image.aliases.map(({ name }) => name)} />],
+            ["Size", (image) => formatBytes(image.size)],
+            ["Access", (image) => (image.public ? "public" : "private") + (image.cached ? ", cached" : "")],
+            ["Added", (image) => formatTime(image.uploaded_at)],
+          ]}
+          actions={(image) => <ImageActions image={image} project={project} />}
+        />
+      </Card>
+    </Page>
+  );
+}

@@ -1,0 +1,163 @@
+/** A file browser for an instance. */
+import type { JSX } from "preact";
+import { useEffect, useState } from "preact/hooks";
+
+import { Card, Loaded, Table } from "../../components/basics";
+import { AskButton, DeleteButton, Dialog, openDialog } from "../../components/dialog";
+import { Action, UploadButton } from "../../components/feedback";
+import { change, forEachLimited, request } from "../../data/api";
+import { formatBytes } from "../../data/format";
+import { instanceUrl } from "../../data/instances";
+import { useResource } from "../../data/resource";
+import type { Instance } from "../../data/types";
+
+/** Each entry's attributes cost a request. */
+const ENTRIES_PER_PAGE = 100;
+const EDITABLE_BYTES_MAX = 1 << 20;
+
+interface Attributes {
+  type: string;
+  mode: string;
+  owner: string;
+}
+
+function useAttributes(urls: string[]): Map<string, Attributes> {
+  const [known, setKnown] = useState(new Map<string, Attributes>());
+  useEffect(() => {
+    let wanted = true;
+    void forEachLimited(
+      urls.filter((url) => !known.has(url)),
+      async (url) => {
+        // An entry that vanished or cannot be read is listed without attributes.
+        const response = wanted ? await request(url, { method: "HEAD" }).catch(() => undefined) : undefined;
+        const header = (name: string): string => response?.headers.get(`X-LXD-${name}`) ?? "";
+        const attributes = { type: header("type"), mode: header("mode"), owner: `${header("uid")}:${header("gid")}` };
+        if (response) {
+          setKnown((old) => new Map(old).set(url, attributes));
+        }
+      },
+    );
+    return () => (wanted = false);
+  }, [urls.join()]);
+  return known;
+}
+
+async function readText(url: string): Promise<string> {
+  const reader = (await request(url)).body?.getReader();
+  const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+  let text = "";
+  for (let bytes = 0, part = await reader?.read(); part && !part.done; part = await reader?.read()) {
+    bytes += part.value.length;
+    try {
+      text += decoder.decode(part.value, { stream: true });
+    } catch {
+      bytes = Infinity;
+    }
+    if (bytes > EDITABLE_BYTES_MAX || part.value.includes(0)) {
+      await reader?.cancel();
+      throw new Error(`Only UTF-8 text up to ${formatBytes(EDITABLE_BYTES_MAX)} can be opened. Download the file.`);
+    }
+  }
+  return text;
+}
+
+function FileDialog({ path, url, original }: { path: string; url: string; original: string }): JSX.Element {
+  const [text, setText] = useState(original);
+  // A text area turns every line ending into LF.
+  const lineEnd = original.includes("\r\n") ? "\r\n" : "\n";
+  return (
+    <Dialog title={path} wide submit={() => change("POST", url, new Blob([text.replace(/\r?\n/g, lineEnd)]))}>
+      <textarea
+        aria-label="Contents"
+        rows={24}
+        wrap="off"
+        spellcheck={false}
+        value={text}
+        onInput={(event) => setText(event.currentTarget.value)}
+      />
+    </Dialog>
+  );
+}
+
+export function Files({ instance }: { instance: Instance }): JSX.Element {
+  const [directory, setDirectory] = useState<string[]>([]);
+  const [limit, setLimit] = useState(ENTRIES_PER_PAGE);
+  const pathOf = (...names: string[]): string => "/" + [...directory, ...names].join("/");
+  const urlOf = (...names: string[]): string => instanceUrl(instance, "/files", { path: pathOf(...names) });
+  const listing = useResource<string[]>(urlOf());
+  const names = [...(listing.value ?? [])].sort();
+  const shown = names.slice(0, limit);
+  const attributes = useAttributes(shown.map((name) => urlOf(name)));
+  const of = (name: string): Attributes | undefined => attributes.get(urlOf(name));
+  const enter = (path: string[]): void => {
+    setDirectory(path);
+    setLimit(ENTRIES_PER_PAGE);
+  };
+  const open = async (name: string): Promise<void> =>
+    openDialog(<FileDialog path={pathOf(name)} url={urlOf(name)} original={await readText(urlOf(name))} />);
+  const makeDirectory = ({ name }: { name: string }): Promise<unknown> =>
+    request(urlOf(name), { method: "POST", headers: { "X-LXD-type": "directory" } });
+  return (
+    <Card
+      title="Files"
+      actions={
+        <>
+          <AskButton
+            label="New directory"
+            title="Create a directory"
+            button="Create"
+            fields={{ name: { label: "Name", required: true } }}
+            submit={makeDirectory}
+          />
+          <UploadButton label="Upload" upload={(file) => change("POST", urlOf(file.name), file)} />
+        </>
+      }
+    >
+      <nav class="path" aria-label="Path">
+        {["/", ...directory].map((name, depth) => (
+          <button class="plain link" onClick={() => enter(directory.slice(0, depth))}>
+            {name}
+          </button>
+        ))}
+      </nav>
+      <Loaded from={listing}>
+        {() => (
+          <Table
+            rows={shown}
+            empty={["This directory is empty", "Upload a file or create a directory."]}
+            columns={[
+              [
+                "Name",
+                (name) =>
+                  of(name)?.type === "directory" ? (
+                    <button class="plain link" onClick={() => enter([...directory, name])}>
+                      {name}/
+                    </button>
+                  ) : (
+                    name
+                  ),
+              ],
+              ["Type", (name) => of(name)?.type],
+              ["Mode", (name) => of(name)?.mode],
+              ["Owner", (name) => of(name)?.owner],
+            ]}
+            actions={(name) => (
+              <>
+                {of(name)?.type === "file" && <Action run={() => open(name)}>Open</Action>}
+                {of(name)?.type === "file" && (
+                  <a class="button" download={name} href={urlOf(name)}>
+                    Download
+                  </a>
+                )}
+                <DeleteButton what={pathOf(name)} url={urlOf(name)} />
+              </>
+            )}
+          />
+        )}
+      </Loaded>
+      {names.length > limit && (
+        <button onClick={() => setLimit(limit + ENTRIES_PER_PAGE)}>Show more ({names.length - limit} left)</button>
+      )}
+    </Card>
+  );
+}

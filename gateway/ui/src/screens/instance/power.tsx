@@ -1,0 +1,85 @@
+/** Starting, stopping and deleting one instance or many. */
+import type { JSX } from "preact";
+
+import { AskButton } from "../../components/dialog";
+import { Action } from "../../components/feedback";
+import { change, forEachLimited, messageOf } from "../../data/api";
+import { plural } from "../../data/format";
+import { instanceUrl, isActive } from "../../data/instances";
+import type { Instance } from "../../data/types";
+
+const STOP_TIMEOUT_S = 60;
+const FAILURES_NAMED = 3;
+
+function setState(instance: Instance, action: string, force = false): Promise<unknown> {
+  return change("PUT", instanceUrl(instance, "/state"), { action, force, timeout: STOP_TIMEOUT_S });
+}
+
+/** A failure does not stop the others. */
+async function forAll(targets: Instance[], work: (instance: Instance) => Promise<unknown>): Promise<void> {
+  const failures: string[] = [];
+  await forEachLimited(targets, async (instance) => {
+    await work(instance).catch((error: unknown) => failures.push(`${instance.name}: ${messageOf(error)}`));
+  });
+  if (failures.length > 0) {
+    const more = failures.length > FAILURES_NAMED ? `\nand ${failures.length - FAILURES_NAMED} more` : "";
+    throw new Error(failures.slice(0, FAILURES_NAMED).join("\n") + more);
+  }
+}
+
+async function stopAndDelete(instance: Instance): Promise<void> {
+  if (isActive(instance) || instance.status === "Frozen") {
+    await setState(instance, "stop", true);
+    if (instance.ephemeral) {
+      return;
+    }
+  }
+  await change("DELETE", instanceUrl(instance));
+}
+
+export function PowerActions({ targets, deleted }: { targets: Instance[]; deleted?: () => void }): JSX.Element {
+  const startable = targets.filter(({ status }) => status === "Stopped" || status === "Frozen");
+  const running = targets.filter(isActive);
+  const stoppable = targets.filter((instance) => isActive(instance) || instance.status === "Frozen");
+  const describe = (list: Instance[]): string =>
+    (list.length === 1 && list[0]?.name) || plural(list.length, "instance");
+  return (
+    <>
+      <Action
+        disabled={startable.length === 0}
+        run={() => forAll(startable, (one) => setState(one, one.status === "Frozen" ? "unfreeze" : "start"))}
+      >
+        Start
+      </Action>
+      <AskButton
+        label="Restart"
+        title={`Restart ${describe(running)}?`}
+        disabled={running.length === 0}
+        submit={() => forAll(running, (one) => setState(one, "restart"))}
+      />
+      <AskButton
+        label="Stop"
+        title={`Stop ${describe(stoppable)}?`}
+        disabled={stoppable.length === 0}
+        fields={{
+          how: {
+            label: "Method",
+            choices: [
+              ["", "Shut down cleanly"],
+              ["force", "Kill immediately"],
+            ],
+          },
+        }}
+        submit={({ how }) => forAll(stoppable, (one) => setState(one, "stop", how === "force"))}
+      />
+      <AskButton
+        label="Delete"
+        title={`Delete ${describe(targets)}?`}
+        disabled={targets.length === 0}
+        danger
+        text="Running instances are stopped first. Their files and snapshots are deleted. This cannot be undone."
+        submit={() => forAll(targets, stopAndDelete).then(deleted)}
+      />
+    </>
+  );
+}

@@ -1,0 +1,204 @@
+/** The list of instances. Only the rows in view are rendered and sampled, so its cost does not grow with the list. */
+import type { JSX } from "preact";
+import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
+
+import { Empty, Loaded, Page, Status } from "../components/basics";
+import { Graph } from "../components/charts";
+import { formatBytes, formatPercent, plural } from "../data/format";
+import { instanceKey, instances } from "../data/instances";
+import { link } from "../data/route";
+import { isClustered, isOffline, members, selectedProject } from "../data/session";
+import { useStore } from "../data/store";
+import type { Instance } from "../data/types";
+import { type Usage, addressesOf, useUsage } from "../data/usage";
+import { PowerActions } from "./instance/power";
+
+/** Must equal the row height of `.instances` in style.css. */
+const ROW_PX = 44;
+const ROWS_BEYOND_VIEW = 6;
+
+const SORT_KEYS = { Name: "name", Status: "status", Project: "project", Member: "location" } as const;
+type SortColumn = keyof typeof SORT_KEYS;
+const collator = new Intl.Collator(undefined, { numeric: true });
+
+function matches(instance: Instance, words: string[]): boolean {
+  const { name, project, status, location, description } = instance;
+  const text = `${name} ${project} ${status} ${location} ${description}`.toLowerCase();
+  return words.every((word) => text.includes(word));
+}
+
+interface RowProps {
+  instance: Instance;
+  usage?: Usage;
+  selected: boolean;
+  toggle: () => void;
+}
+
+function Row({ instance, usage, selected, toggle }: RowProps): JSX.Element {
+  const cpu = usage?.cpu.at(-1);
+  return (
+    <tr class={selected ? "selected" : ""}>
+      <td>
+        <input type="checkbox" aria-label={`Select ${instance.name}`} checked={selected} onChange={toggle} />
+      </td>
+      <td title={instance.description}>
+        <a href={link("instances", instance.project, instance.name)}>{instance.name}</a>
+      </td>
+      <td>
+        <Status text={isOffline(instance.location) ? "Offline" : instance.status} />
+      </td>
+      <td class="optional">{instance.project}</td>
+      {isClustered() && <td class="optional">{instance.location}</td>}
+      <td class="optional mono">{usage && addressesOf(usage.state).join(", ")}</td>
+      <td class="optional">
+        {usage && cpu !== undefined && (
+          <span class="spark">
+            <Graph samples={usage.cpu} floor={10} />
+            {formatPercent(cpu)}
+          </span>
+        )}
+      </td>
+      <td>{usage && formatBytes(usage.state.memory.usage)}</td>
+    </tr>
+  );
+}
+
+interface ListProps {
+  rows: Instance[];
+  selection: Set<string>;
+  select: (keys: Set<string>) => void;
+  header: (column: SortColumn, optional?: boolean) => JSX.Element;
+}
+
+function List({ rows, selection, select, header }: ListProps): JSX.Element {
+  const scroller = useRef<HTMLDivElement>(null);
+  const [topRow, setTopRow] = useState(0);
+  const [heightPx, setHeightPx] = useState(innerHeight);
+  useLayoutEffect(() => {
+    const update = (): void => setHeightPx(innerHeight);
+    addEventListener("resize", update);
+    return () => removeEventListener("resize", update);
+  }, []);
+  const count = Math.ceil(heightPx / ROW_PX) + 2 * ROWS_BEYOND_VIEW;
+  const first = Math.max(0, Math.min(topRow - ROWS_BEYOND_VIEW, rows.length - count));
+  const shown = rows.slice(first, first + count);
+  const usageOf = useUsage(shown);
+  const allSelected = selection.size > 0 && rows.every((row) => selection.has(instanceKey(row)));
+  const toggle = (key: string): void => {
+    const changed = new Set(selection);
+    select(changed.delete(key) ? changed : changed.add(key));
+  };
+  return (
+    <div
+      class="card table instances"
+      ref={scroller}
+      onScroll={() => setTopRow(Math.floor((scroller.current?.scrollTop ?? 0) / ROW_PX))}
+    >
+      <table aria-rowcount={rows.length + 1}>
+        <thead>
+          <tr>
+            <th>
+              <input
+                type="checkbox"
+                aria-label="Select all"
+                checked={allSelected}
+                onChange={() => select(new Set(allSelected ? [] : rows.map(instanceKey)))}
+              />
+            </th>
+            {header("Name")}
+            {header("Status")}
+            {header("Project", true)}
+            {isClustered() && header("Member", true)}
+            <th class="optional">Addresses</th>
+            <th class="optional">CPU</th>
+            <th>Memory</th>
+          </tr>
+        </thead>
+        <tbody>
+          <tr aria-hidden="true" style={{ height: first * ROW_PX }} />
+          {shown.map((instance) => (
+            <Row
+              key={instanceKey(instance)}
+              instance={instance}
+              usage={usageOf(instance)}
+              selected={selection.has(instanceKey(instance))}
+              toggle={() => toggle(instanceKey(instance))}
+            />
+          ))}
+          <tr aria-hidden="true" style={{ height: (rows.length - first - shown.length) * ROW_PX }} />
+        </tbody>
+      </table>
+    </div>
+  );
+}
+
+export function InstancesScreen(): JSX.Element {
+  const all = useStore(instances);
+  const project = useStore(selectedProject);
+  useStore(members);
+  const [search, setSearch] = useState("");
+  const [order, setOrder] = useState<{ column: SortColumn; sign: number }>({ column: "Name", sign: 1 });
+  const [selection, setSelection] = useState(new Set<string>());
+  const rows = useMemo(() => {
+    const words = search.toLowerCase().split(" ");
+    const field = SORT_KEYS[order.column];
+    return [...(all.value?.values() ?? [])]
+      .filter((instance) => (!project || instance.project === project) && matches(instance, words))
+      .sort((a, b) => order.sign * (collator.compare(a[field], b[field]) || collator.compare(a.name, b.name)));
+  }, [all, project, search, order]);
+  // Instances that a filter hides are never acted on.
+  const selected = rows.filter((instance) => selection.has(instanceKey(instance)));
+  const header = (column: SortColumn, optional = false): JSX.Element => {
+    const direction = order.sign > 0 ? "ascending" : "descending";
+    return (
+      <th class={optional ? "optional" : ""} aria-sort={order.column === column ? direction : undefined}>
+        <button class="plain" onClick={() => setOrder({ column, sign: order.column === column ? -order.sign : 1 })}>
+          {column}
+        </button>
+      </th>
+    );
+  };
+  const empty = search ? (
+    <Empty title="No instance matches">Search by name, status, project, member or description.</Empty>
+  ) : (
+    <Empty title="No instances yet">
+      <a href={link("launch")}>Launch the first one.</a>
+    </Empty>
+  );
+  return (
+    <Page
+      title="Instances"
+      actions={
+        <a class="button primary" href={link("launch")}>
+          Launch
+        </a>
+      }
+    >
+      <div class="toolbar">
+        <input
+          type="search"
+          aria-label="Search instances"
+          placeholder="Search"
+          value={search}
+          onInput={(event) => setSearch(event.currentTarget.value)}
+        />
+        <span class="muted">
+          {selected.length > 0 && `${selected.length} of `}
+          {plural(rows.length, "instance")}
+        </span>
+        <div class="actions">
+          <PowerActions targets={selected} />
+        </div>
+      </div>
+      <Loaded from={all}>
+        {() =>
+          rows.length > 0 ? (
+            <List rows={rows} selection={selection} select={setSelection} header={header} />
+          ) : (
+            <div class="card">{empty}</div>
+          )
+        }
+      </Loaded>
+    </Page>
+  );
+}

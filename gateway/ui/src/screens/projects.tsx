@@ -1,0 +1,74 @@
+/** Projects, and how much of their limits they use. */
+import type { JSX } from "preact";
+
+import { Card, Page, ResourceTable } from "../components/basics";
+import { Meter } from "../components/charts";
+import { CreateButton, USED_BY, nameColumn } from "../components/collection";
+import { DeleteButton } from "../components/dialog";
+import { EditButton } from "../components/editor";
+import { apiUrl, segments } from "../data/api";
+import { formatBytes } from "../data/format";
+import { useResource } from "../data/resource";
+import { isAdministrator, selectedProject } from "../data/session";
+import type { Named } from "../data/types";
+
+function Limits({ project }: { project: string }): JSX.Element {
+  const { value, error } = useResource<{ resources: Record<string, { Limit: number; Usage: number }> }>(
+    apiUrl(segments`/projects/${project}/state`),
+    /^(project|instance|storage-volume)-(created|updated|deleted)/,
+  );
+  return (
+    <>
+      {error}
+      {Object.entries(value?.resources ?? {})
+        .filter(([, { Limit }]) => Limit >= 0)
+        .map(([name, { Limit, Usage }]) => {
+          const format = /^(memory|disk)/.test(name) ? formatBytes : String;
+          return (
+            <Meter key={name} used={Usage} total={Limit} label={`${name}: ${format(Usage)} of ${format(Limit)}`} />
+          );
+        })}
+    </>
+  );
+}
+
+export function ProjectsScreen(): JSX.Element {
+  const projects = useResource<Named[]>(apiUrl("/projects", { recursion: 1 }), /^project-/);
+  const urlOf = (name: string): string => apiUrl(segments`/projects/${name}`);
+  const hasLimits = ({ config }: Named): boolean => Object.keys(config).some((key) => key.startsWith("limits."));
+  return (
+    <Page title="Projects" actions={isAdministrator() && <CreateButton kind="project" url={apiUrl("/projects")} />}>
+      <Card title="Projects">
+        <ResourceTable
+          from={projects}
+          empty={["No projects", "Ask an administrator for access to a project."]}
+          columns={[
+            nameColumn(),
+            ["Restricted", (project) => (/^(true|1|yes|on)$/i.test(project.config.restricted ?? "") ? "yes" : "no")],
+            ["Limits", (project) => (hasLimits(project) ? <Limits project={project.name} /> : "none")],
+            USED_BY,
+          ]}
+          actions={({ name }) =>
+            isAdministrator() && (
+              <>
+                <EditButton
+                  what={`project ${name}`}
+                  url={urlOf(name)}
+                  entity="project"
+                  fields={["description", "config"]}
+                />
+                {name !== "default" && (
+                  <DeleteButton
+                    what={`project ${name}`}
+                    url={urlOf(name)}
+                    then={() => selectedProject.value === name && selectedProject.set("")}
+                  />
+                )}
+              </>
+            )
+          }
+        />
+      </Card>
+    </Page>
+  );
+}

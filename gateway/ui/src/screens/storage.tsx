@@ -1,0 +1,176 @@
+/** Storage pools, the custom volumes of a pool, and a volume's snapshots and backups. */
+import type { JSX } from "preact";
+
+import { Card, Page, ResourceTable, Status } from "../components/basics";
+import { Meter } from "../components/charts";
+import {
+  CONFIG_FIELD,
+  NAME_FIELD,
+  USED_BY,
+  createOnAllMembers,
+  nameColumn,
+  parseConfig,
+} from "../components/collection";
+import { AskButton, DeleteButton } from "../components/dialog";
+import { EditButton } from "../components/editor";
+import { type OwnerUrl, SavedStates } from "../components/saved_states";
+import { apiUrl, change, segments } from "../data/api";
+import { formatBytes } from "../data/format";
+import { memberKeyTest, useKeyTables } from "../data/keys";
+import { useResource } from "../data/resource";
+import { link } from "../data/route";
+import { isAdministrator, isClustered, members, server, useProject } from "../data/session";
+import { useStore } from "../data/store";
+import type { Pool, Volume } from "../data/types";
+
+function PoolUsage({ pool, target }: { pool: string; target?: string }): JSX.Element {
+  const url = apiUrl(segments`/storage-pools/${pool}/resources`, { target });
+  const { value, error } = useResource<{ space: { used: number; total: number } }>(url);
+  const { used = 0, total = 0 } = value?.space ?? {};
+  const amounts = value ? `${formatBytes(used)} of ${formatBytes(total)}` : error;
+  return <Meter used={used} total={total} label={target ? `${target}: ${amounts}` : amounts} />;
+}
+
+function Pools(): JSX.Element {
+  const pools = useResource<Pool[]>(apiUrl("/storage-pools", { recursion: 1 }), /^storage-pool-/);
+  const tables = useKeyTables();
+  const online = useStore(members)
+    .filter(({ status }) => status !== "Offline")
+    .map((member) => member.server_name);
+  const drivers = server.value?.environment.storage_supported_drivers.map(({ Name }) => Name) ?? [];
+  const urlOf = (name: string): string => apiUrl(segments`/storage-pools/${name}`);
+  return (
+    <Page
+      title="Storage"
+      actions={
+        isAdministrator() && (
+          <AskButton
+            label="Create pool"
+            title="Create a storage pool"
+            button="Create"
+            primary
+            fields={{
+              name: NAME_FIELD,
+              driver: { label: "Driver", choices: drivers, initial: "dir" },
+              config: CONFIG_FIELD,
+            }}
+            submit={async (pool) =>
+              createOnAllMembers(
+                "/storage-pools",
+                { ...pool, config: parseConfig(pool.config) },
+                memberKeyTest(tables, `storage_${pool.driver}`),
+              )
+            }
+          />
+        )
+      }
+    >
+      <Card title="Pools">
+        <ResourceTable
+          from={pools}
+          empty={["No storage pools", "Instances need a pool. Create one first."]}
+          columns={[
+            nameColumn((pool) => link("storage", pool.name)),
+            ["Driver", (pool) => pool.driver],
+            ["Status", (pool) => <Status text={pool.status} />],
+            isAdministrator() && [
+              "Disk space",
+              ({ name, status }) =>
+                status === "Created" &&
+                (isClustered() ? online : [undefined]).map((target) => <PoolUsage pool={name} target={target} />),
+            ],
+            USED_BY,
+          ]}
+          actions={({ name, driver }) =>
+            isAdministrator() && (
+              <>
+                <EditButton
+                  what={`pool ${name}`}
+                  url={urlOf(name)}
+                  entity={`storage_${driver}`}
+                  fields={["description", "config"]}
+                />
+                <DeleteButton what={`pool ${name}`} url={urlOf(name)} />
+              </>
+            )
+          }
+        />
+      </Card>
+    </Page>
+  );
+}
+
+/** Several members can each have a volume of the same name. */
+function volumeUrl(pool: string, project: string, name: string, location: string): OwnerUrl {
+  const target = location === "none" ? "" : location;
+  return (suffix, query) =>
+    apiUrl(segments`/storage-pools/${pool}/volumes/custom/${name}` + suffix, { project, target, ...query });
+}
+
+function Volumes({ pool }: { pool: string }): JSX.Element {
+  const project = useProject();
+  const path = segments`/storage-pools/${pool}/volumes/custom`;
+  const driver = useResource<Pool>(apiUrl(segments`/storage-pools/${pool}`)).value?.driver;
+  const all = useResource<Volume[]>(apiUrl(path, { project, recursion: 1 }), /^storage-volume-/);
+  const volumes = { ...all, value: all.value?.filter(({ name }) => !name.includes("/")) };
+  const targets = useStore(members).map((member) => member.server_name);
+  return (
+    <Page
+      title={pool}
+      parent={["Storage", link("storage")]}
+      actions={
+        <AskButton
+          label="Create volume"
+          title="Create a custom volume"
+          button="Create"
+          primary
+          fields={{
+            name: NAME_FIELD,
+            size: { label: "Size", hint: "For example, 10GiB. Empty means the pool's default." },
+            target: { label: "Member", choices: [["", "Automatic"], ...targets] },
+          }}
+          submit={({ name, size, target }) =>
+            change("POST", apiUrl(path, { project, target }), { name, config: size ? { size } : {} })
+          }
+        />
+      }
+    >
+      <Card title={`Custom volumes of project ${project}`}>
+        <ResourceTable
+          from={volumes}
+          empty={["No custom volumes", "A custom volume holds data that outlives instances."]}
+          columns={[
+            nameColumn<Volume>((volume) => link("storage", pool, volume.name, volume.location)),
+            ["Type", (volume) => volume.content_type],
+            ["Size", (volume) => volume.config.size ?? "no limit"],
+            isClustered() && ["Member", (volume) => volume.location || "all"],
+            USED_BY,
+          ]}
+          actions={({ name, location }) => (
+            <>
+              <EditButton
+                what={`volume ${name}`}
+                url={volumeUrl(pool, project, name, location)("")}
+                entity={`storage_volume_${driver}`}
+                fields={["description", "config"]}
+              />
+              <DeleteButton what={`volume ${name}`} url={volumeUrl(pool, project, name, location)("")} />
+            </>
+          )}
+        />
+      </Card>
+    </Page>
+  );
+}
+
+export function StorageScreen({ path: [pool, volume, location = ""] }: { path: string[] }): JSX.Element {
+  const project = useProject();
+  if (pool && volume) {
+    return (
+      <Page title={volume} parent={[pool, link("storage", pool)]}>
+        <SavedStates url={volumeUrl(pool, project, volume, location)} />
+      </Page>
+    );
+  }
+  return pool ? <Volumes pool={pool} /> : <Pools />;
+}

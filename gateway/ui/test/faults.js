@@ -1,0 +1,68 @@
+/** An open page while members are killed. */
+import assert from "node:assert/strict";
+
+import {
+  act,
+  expectingFailedRequests,
+  field,
+  follow,
+  host,
+  inBrowser,
+  loginLink,
+  row,
+  screenshot,
+  sees,
+} from "./support.js";
+
+await inBrowser(async (open) => {
+  const leader = await host("leader");
+  const [serving, third] = ["node1", "node2", "node3"].filter((name) => name !== leader);
+  const covey = (...words) => host("covey", serving, ...words);
+  await covey("launch", "busybox", "stranded", "--target", leader);
+  await covey("launch", "busybox", "healthy", "--target", third);
+  const page = await open(await loginLink(serving));
+  await row(page, "stranded").getByText("Running").waitFor();
+
+  await expectingFailedRequests(async () => {
+    // The leader is also the member of an instance.
+    await covey("profile", "create", "before");
+    await host("kill", leader);
+    await covey("profile", "create", "after");
+    await sees(page, `Offline: ${leader}`);
+    await row(page, "stranded").getByText("Offline").waitFor();
+    await screenshot(page, "member-offline");
+    await field(page, "Select healthy").check();
+    await act(page, page, "Stop", { Method: "force" });
+    await row(page, "healthy").getByText("Stopped").waitFor();
+    await follow(page, "stranded");
+    await sees(page, `Its member ${leader} is offline`);
+
+    await follow(page, "Activity");
+    await field(page, "Filter events").fill("profile-created");
+    await sees(page, "profiles/after");
+    const entries = await page.getByRole("listitem").allInnerTexts();
+    assert.deepEqual(
+      entries.map((text) => /profiles\/(\w+)/.exec(text)?.[1]),
+      ["after", "before"],
+    );
+
+    await follow(page, "Instances");
+    await host("kill", third);
+    await sees(page, "The cluster has no leader");
+    await row(page, "healthy").waitFor();
+    await host("start", leader);
+    await host("start", third);
+    await row(page, "stranded").getByText("Running").waitFor();
+
+    // Changes that are made while the page's own member is down appear when it returns.
+    await host("kill", serving);
+    await sees(page, "which serves this page, does not respond");
+    await host("covey", third, "init", "busybox", "newcomer", "--target", third);
+    await host("start", serving);
+    await row(page, "newcomer").waitFor();
+    await page.getByRole("alert").waitFor({ state: "detached" });
+    await follow(page, "Activity");
+    await sees(page, /instances\/newcomer|Events may be missing/);
+    await page.close();
+  });
+});

@@ -1,0 +1,304 @@
+/** The main action of every screen, on a cluster that starts empty. */
+import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { readFileSync } from "node:fs";
+
+import {
+  act,
+  api,
+  button,
+  covey,
+  expectingFailedRequests,
+  field,
+  fillDialog,
+  follow,
+  host,
+  inBrowser,
+  loginLink,
+  row,
+  screenshot,
+  sees,
+  until,
+} from "./support.js";
+
+const MARKUP = "<img src=x onerror=alert(1)><b>bold</b>";
+
+async function upload(page, files) {
+  const [chooser] = await Promise.all([page.waitForEvent("filechooser"), button(page, "Upload").click()]);
+  await chooser.setFiles(files);
+}
+
+async function setKey(scope, key, value) {
+  await field(scope, "Find a key").first().fill(key);
+  await field(scope, key).fill(value);
+}
+
+async function images(page) {
+  await follow(page, "Images");
+  await sees(page, "No images");
+  await upload(page, await host("image"));
+  await act(page, page, "Add alias", { Alias: "busybox" });
+  await row(page, "busybox").locator(".tag").waitFor();
+  await screenshot(page, "images");
+}
+
+async function networks(page) {
+  await follow(page, "Networks");
+  await act(page, page, "Create network", { Name: "br0", Type: "bridge", Configuration: "ipv4.address=10.77.0.1/24" });
+  await row(page, "br0").getByText("Created").waitFor();
+  await act(page, page, "Create ACL", { Name: "web" });
+  await act(page, page, "Add rule", { Protocol: "tcp", "Destination ports": "443" });
+  assert.equal((await api("/network-acls/web")).ingress[0].destination_port, "443");
+  await screenshot(page, "networks");
+  await follow(page, "br0");
+  await act(page, page, "Create forward", {
+    "Listen address": "192.0.2.80",
+    "Listen ports": "80",
+    "Target address": "10.77.0.9",
+  });
+  await sees(page, "tcp 80 → 10.77.0.9:80");
+  await screenshot(page, "network");
+}
+
+async function profiles(page) {
+  await follow(page, "Profiles");
+  await act(page, page, "Create profile", { Name: "small", Description: MARKUP });
+  await button(row(page, "small"), "Edit").click();
+  const dialog = page.locator("dialog");
+  await setKey(dialog, "limits.processes", "500");
+  await field(dialog, "Name of a new device").fill("eth0");
+  await field(dialog, "Device type").selectOption("nic");
+  await field(dialog, "Name of a new device").press("Enter");
+  await setKey(dialog.locator("fieldset"), "network", "br0");
+  assert.match(await field(dialog, "YAML").inputValue(), /limits.processes: "500"[^]*network: br0/);
+  await screenshot(page, "editor");
+  await fillDialog(page);
+  await row(page, "small").getByText("eth0").waitFor();
+  await sees(page, MARKUP);
+}
+
+async function launch(page) {
+  await follow(page, "Instances");
+  await follow(page, "Launch");
+  await field(page, "Name").fill("web1");
+  await field(page, "small").check();
+  await field(page, "Memory").fill("256MiB");
+  await field(page, "Target").selectOption("node2");
+  await row(page, "node2").getByText("Chosen").waitFor();
+  await screenshot(page, "launch");
+  await button(page, "Launch").click();
+  await page.locator(".page-header").getByText("Running").waitFor();
+  const instance = await api("/instances/web1");
+  assert.deepEqual([instance.location, instance.config["limits.memory"]], ["node2", "256MiB"]);
+  await row(page, "node2").getByText("Chosen").waitFor();
+  await page.getByRole("region", { name: "CPU" }).getByText("%").first().waitFor();
+  await screenshot(page, "instance");
+}
+
+/** The page is served by node1, and the container runs on node2. */
+async function terminals(page) {
+  await follow(page, "Terminal");
+  await page.locator(".xterm-rows").getByText("#").first().waitFor();
+  await page.keyboard.type("echo $(hostname)-$((6 * 7)); udhcpc -qn -s /usr/share/udhcpc/default.script\n");
+  await sees(page, "web1-42");
+  await sees(page, "lease of 10.77.0.");
+  await screenshot(page, "terminal");
+  await page.keyboard.type("exit\n");
+  await sees(page, "The session has ended.");
+  await covey("exec", "web1", "--", "sh", "-c", `echo '${MARKUP}' >/dev/console`);
+  await follow(page, "Console");
+  await sees(page, MARKUP);
+}
+
+async function files(page) {
+  await follow(page, "Files");
+  await button(page, "root/").click();
+  const name = "<i>a&b #1+.txt";
+  await upload(page, { name, mimeType: "text/plain", buffer: Buffer.from(`${MARKUP}\r\n`) });
+  await button(row(page, name), "Open").click();
+  assert.equal(await field(page, "Contents").inputValue(), `${MARKUP}\n`);
+  await fillDialog(page, { Contents: "grüß\n" });
+  await page.locator("dialog").waitFor({ state: "detached" });
+  const [download] = await Promise.all([page.waitForEvent("download"), follow(page, "Download")]);
+  assert.equal(readFileSync(await download.path(), "utf8"), "grüß\r\n");
+  await act(page, page, "New directory", { Name: "logs" });
+  await button(page, "logs/").waitFor();
+  await screenshot(page, "files");
+}
+
+async function snapshots(page) {
+  await follow(page, "Snapshots");
+  await act(page, page, "Take snapshot", { Name: "before" });
+  await act(page, page, "Create backup", { Name: "weekly" });
+  await row(page, "weekly").waitFor();
+  await screenshot(page, "snapshots");
+  await covey("exec", "web1", "--", "rmdir", "/root/logs");
+  await act(page, row(page, "before"), "Restore");
+  await covey("exec", "web1", "--", "test", "-d", "/root/logs");
+}
+
+async function configuration(page) {
+  await follow(page, "Configuration");
+  await field(page, "Find a key").first().fill("limits.processes");
+  await sees(page, "from small");
+  const yaml = field(page, "YAML");
+  const edit = async () => yaml.fill((await yaml.inputValue()).replace("config:\n", "config:\n  user.version: 1.10\n"));
+  await edit();
+  await screenshot(page, "configuration");
+  await covey("config", "set", "web1", "user.other=1");
+  await expectingFailedRequests(async () => {
+    await button(page, "Save").click();
+    await sees(page, "another change was made meanwhile");
+  });
+  await button(page, "Dismiss").click();
+  await button(page, "Reload").click();
+  await field(page, "Find a key").first().fill("");
+  await field(page, "user.other").waitFor();
+  await edit();
+  await button(page, "Save").click();
+  await sees(page, "Saved");
+  const { config } = await api("/instances/web1");
+  assert.deepEqual([config["user.version"], config["user.other"]], ["1.10", "1"]);
+}
+
+async function instanceList(page) {
+  await follow(page, "Instances");
+  for (const name of ["batch1", "batch2", "db1", "web2"]) {
+    await covey("init", "busybox", name, "--target", "node1");
+  }
+  await covey("exec", "web1", "--", "udhcpc", "-qn", "-s", "/usr/share/udhcpc/default.script");
+  await row(page, "web1").getByText("10.77.0.").waitFor();
+  await field(page, "Search instances").fill("stopped");
+  await field(page, "Select all").check();
+  await sees(page, "4 of 4 instances");
+  await button(page, "Start").click();
+  await sees(page, "No instance matches");
+  await field(page, "Search instances").fill("");
+  await row(page, "web2").getByText("%").waitFor();
+  await screenshot(page, "instances");
+  await field(page, "Search instances").fill("batch");
+  await expectingFailedRequests(async () => {
+    // a usage sample can overlap the deletion
+    await act(page, page, "Delete");
+    await sees(page, "No instance matches");
+  });
+  assert.equal((await api("/instances")).length, 3);
+}
+
+async function cluster(page) {
+  await follow(page, "Cluster");
+  await row(page, "database-leader").getByText(" of ").waitFor();
+  await screenshot(page, "cluster");
+  await button(page, "Add member").click();
+  await fillDialog(page, { "Name of the new member": "node4" });
+  const token = JSON.parse(Buffer.from(await field(page, "Token").inputValue(), "base64"));
+  const listed = (await covey("cluster", "list-tokens", "--format", "csv")).split(",")[1];
+  assert.equal(token.secret, JSON.parse(Buffer.from(listed, "base64")).secret);
+  await page.keyboard.press("Escape");
+
+  await follow(page, "What if");
+  await button(page, "node2").click();
+  await sees(page, "Quorum holds");
+  await row(page, "web1").getByText("Stays down").waitFor();
+  await screenshot(page, "what-if");
+  await button(page, "node3").click();
+  await sees(page, "Quorum is lost");
+
+  await covey("stop", "--force", "db1", "web2");
+  await covey("init", "busybox", "web3", "--target", "node1");
+  await follow(page, "Rebalance");
+  await sees(page, "node1 → node3");
+  await screenshot(page, "rebalance");
+  await act(page, page, "Rebalance");
+  await follow(page, "Members");
+  await row(page, "node3").getByRole("cell", { name: "1", exact: true }).waitFor();
+  await act(page, row(page, "node3"), "Evacuate");
+  await row(page, "node3").getByText("Evacuated", { exact: true }).waitFor();
+  await act(page, row(page, "node3"), "Restore");
+  await row(page, "node3").getByText("Online").waitFor();
+}
+
+async function storage(page) {
+  await follow(page, "Storage");
+  await act(page, page, "Create pool", { Name: "bulk" });
+  await row(page, "bulk")
+    .getByText(/node3: .* of /)
+    .waitFor();
+  await screenshot(page, "storage");
+  await follow(page, "bulk");
+  await act(page, page, "Create volume", { Name: "data", Member: "node3" });
+  await follow(page, "data");
+  await act(page, page, "Take snapshot");
+  await row(page, "snap0").waitFor();
+}
+
+async function administration(page) {
+  await follow(page, "Projects");
+  await act(page, page, "Create project", { Name: "team", Description: MARKUP });
+  await button(row(page, "team"), "Edit").click();
+  await setKey(page, "limits.instances", "5");
+  await fillDialog(page);
+  await sees(page, "instances: 0 of 5");
+  await screenshot(page, "projects");
+
+  await follow(page, "Access");
+  await button(page, "Add client").click();
+  await fillDialog(page, { Name: MARKUP, Projects: "team" });
+  await covey("remote", "add", "team", await field(page, "Token").inputValue(), "--project", "team");
+  await page.keyboard.press("Escape");
+  await row(page, MARKUP).getByText("team").waitFor();
+  await screenshot(page, "access");
+
+  await follow(page, "Settings");
+  await setKey(page, "images.remote_cache_expiry", "3");
+  await screenshot(page, "settings");
+  await button(page, "Save").click();
+  await until(async () => (await api("")).config["images.remote_cache_expiry"] === "3");
+}
+
+async function activity(page) {
+  await follow(page, "Activity");
+  await page
+    .getByRole("listitem")
+    .filter({ hasText: /instance-created instances\/web1.*by root \(login\)/ })
+    .waitFor();
+  await field(page, "Theme").selectOption("dark");
+  await screenshot(page, "events");
+  await follow(page, "Operations");
+  await row(page, "Evacuating").getByText("Success").waitFor();
+  await screenshot(page, "operations");
+}
+
+async function narrowWindow(page) {
+  await page.setViewportSize({ width: 390, height: 760 });
+  for (const name of ["Cluster", "Settings", "Instances"]) {
+    await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name }).press("Enter");
+    await page.getByRole("heading", { name, level: 1 }).waitFor();
+    assert(await page.locator("main").evaluate((main) => main.scrollWidth <= main.clientWidth), `${name} overflows`);
+  }
+  await screenshot(page, "narrow");
+}
+
+await inBrowser(async (open) => {
+  const page = await open(await loginLink("node1"));
+  await sees(page, "No instances yet");
+  for (const step of [
+    images,
+    networks,
+    profiles,
+    launch,
+    terminals,
+    files,
+    snapshots,
+    configuration,
+    instanceList,
+    cluster,
+    storage,
+    administration,
+    activity,
+    narrowWindow,
+  ]) {
+    await step(page);
+    assert.equal(await page.locator("main img, main b, main i").count(), 0, `markup was rendered in ${step.name}`);
+  }
+});

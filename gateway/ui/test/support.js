@@ -1,0 +1,114 @@
+/** Shared by the browser tests, which tests/compat/web_ui.py starts. Standard input and output are its channel. */
+import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { chromium } from "playwright-core";
+
+const TIMEOUT_MS = 60_000;
+const RETRY_MS = 200;
+const FAILED_REQUEST = /^(Failed to load resource|WebSocket connection to)/;
+
+const replies = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+const problems = [];
+let failuresExpected = false;
+
+/** Calls a method of `Host` in web_ui.py. */
+export async function host(...call) {
+  console.log(JSON.stringify(call));
+  return JSON.parse((await replies.next()).value);
+}
+
+export const covey = (...words) => host("covey", "node1", ...words);
+export const api = (path) => host("get", "node1", `/1.0${path}`);
+
+export async function loginLink(member) {
+  return /https:\S+/.exec(await host("covey", member, "ui"))[0];
+}
+
+export async function until(condition) {
+  for (const deadline = Date.now() + TIMEOUT_MS; !(await condition()); await sleep(RETRY_MS)) {
+    assert(Date.now() < deadline, `timed out waiting for ${condition}`);
+  }
+}
+
+/** Any error in the browser's console fails the test, except for failed requests during `work`. */
+export async function expectingFailedRequests(work) {
+  failuresExpected = true;
+  await work();
+  failuresExpected = false;
+}
+
+export async function screenshot(page, name) {
+  if (process.env.COVEY_SCREENSHOTS) {
+    await sleep(500);
+    await page.screenshot({ path: `${process.env.COVEY_SCREENSHOTS}/${name}.png` });
+  }
+}
+
+export const button = (scope, name) => scope.getByRole("button", { name, exact: true });
+export const field = (scope, name) => scope.getByLabel(name, { exact: true });
+export const row = (page, text) => page.getByRole("row").filter({ hasText: text });
+export const follow = (page, name) => page.getByRole("link", { name, exact: true }).first().click();
+export const sees = (scope, text) => scope.getByText(text).first().waitFor();
+
+/** Fills in the open dialog and presses its main button. */
+export async function fillDialog(page, values = {}) {
+  const dialog = page.locator("dialog");
+  for (const [label, value] of Object.entries(values)) {
+    const control = field(dialog, label);
+    const isSelect = await control.evaluate((element) => element.tagName === "SELECT");
+    await (isSelect ? control.selectOption(value) : control.fill(value));
+  }
+  await dialog.locator("form > .actions button").last().click();
+}
+
+/** Presses the button `name` in `scope`, fills in its dialog, and waits for success. */
+export async function act(page, scope, name, values = {}) {
+  await button(scope, name).click();
+  await fillDialog(page, values);
+  await page.locator("dialog").waitFor({ state: "detached" });
+}
+
+/** Runs `test` with a function that opens a URL in a new browser profile. */
+export async function inBrowser(test) {
+  const executablePath = process.env.PATH.split(":")
+    .map((directory) => `${directory}/chromium`)
+    .find(existsSync);
+  assert(executablePath, "chromium is not on PATH");
+  const browser = await chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
+  const pages = [];
+  const open = async (url, options = {}) => {
+    const context = await browser.newContext({
+      ignoreHTTPSErrors: true,
+      viewport: { width: 1280, height: 760 },
+      ...options,
+    });
+    const page = await context.newPage();
+    pages.push(page);
+    page.setDefaultTimeout(TIMEOUT_MS);
+    page.on("pageerror", (error) => problems.push(error.stack));
+    page.on("dialog", (dialog) => problems.push(`a script opened a dialog: ${dialog.message()}`));
+    page.on("console", (message) => {
+      if (message.type() === "error" && !(failuresExpected && FAILED_REQUEST.test(message.text()))) {
+        problems.push(`${message.text()} (${message.location().url})`);
+      }
+    });
+    await page.goto(url);
+    return page;
+  };
+  try {
+    await test(open);
+    assert.equal(problems.length, 0, "errors in the browser's console");
+  } catch (error) {
+    console.error(error, problems);
+    for (const page of pages.filter((one) => !one.isClosed())) {
+      console.error(`--- ${page.url()}\n${await page.locator("body").innerText()}`);
+      await screenshot(page, "failure");
+    }
+    process.exitCode = 1;
+  }
+  await browser.close();
+  process.stdin.destroy();
+}

@@ -1,0 +1,335 @@
+/* covey.v1.Logins, on the leader. The database stores only digests of secrets. Active logins travel in the view, where
+ * view_classify() resolves them to their owners on every member.
+ *
+ * The writes have no request key, because a stored result would have to contain a secret. They are idempotent instead,
+ * except that a retried CreateLogin can leave an unused pending login, which expires. */
+#include "logins.h"
+
+#include "covey/v1/login.rpc.h"
+#include "proto/core/login_secret.h"
+#include "server/cluster/members.h"
+#include "server/core/base/timestamp.h"
+#include "server/core/base/view.h"
+#include "server/core/events/events.h"
+
+#include <string.h>
+
+enum {
+    LINK_SECONDS = 10 * 60, /* enough to copy the link and accept the server's certificate in the browser */
+    LOGIN_SECONDS = 24 * 60 * 60,
+    LOGINS_PER_OWNER_MAX = 32,
+    LOGINS_MAX = 1024, /* every member receives all active logins with each view */
+    UUID_SIZE = 37,
+};
+static const int64_t NS_PER_S = 1000000000;
+
+struct login_write {
+    const struct caller *caller;
+    int64_t now;
+    char uuid[UUID_SIZE];
+    char digest[FINGERPRINT_SIZE];
+    char link_digest[FINGERPRINT_SIZE];
+    const char *id; /* of the login to revoke; NULL means the caller's own */
+};
+
+static struct login_write write_for(struct rpc_call *call)
+{
+    return (struct login_write){.caller = rpc_caller(call), .now = time_unix_ns() / NS_PER_S};
+}
+
+static int require_table(struct sql *sql, struct error *err)
+{
+    bool present = false;
+    if (view_logins_stored(sql, &present, err) != STATUS_OK) {
+        return err->code;
+    }
+    if (!present) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Logins are unavailable until all members are upgraded");
+    }
+    return STATUS_OK;
+}
+
+/* Commits the write, and waits until every live member has the resulting view. */
+static int commit_and_propagate(db_write_fn write, struct login_write *in, struct error *err)
+{
+    if (daemon_write(the_daemon, NULL, write, in, NULL, NULL, NULL, err) != STATUS_OK) {
+        return err->code;
+    }
+    view_propagate(the_daemon);
+    return STATUS_OK;
+}
+
+static void emit_event(const char *action, const struct login_write *in)
+{
+    char source[sizeof "/1.0/auth/logins/" + UUID_SIZE];
+    snprintf(source, sizeof source, "/1.0/auth/logins/%s", in->uuid);
+    events_lifecycle(action, source, "", in->caller, NULL, NULL);
+}
+
+static Covey__V1__LoginCookie *cookie_response(struct arena *arena, const char *value, int seconds)
+{
+    Covey__V1__LoginCookie *out = arena_alloc(arena, sizeof *out);
+    covey__v1__login_cookie__init(out);
+    out->cookie =
+        arena_printf(arena, LOGIN_COOKIE "=%s; Max-Age=%d; Path=/; Secure; HttpOnly; SameSite=Strict", value, seconds);
+    return out;
+}
+
+static int check_limits(struct sql *sql, const char *owner, struct error *err)
+{
+    int64_t own = 0, all = 0;
+    if (sql_get_int(sql, &own, err, "SELECT count(*) FROM logins WHERE owner = ?1", "s", owner) != STATUS_OK ||
+        sql_get_int(sql, &all, err, "SELECT count(*) FROM logins", "") != STATUS_OK) {
+        return err->code;
+    }
+    if (own >= LOGINS_PER_OWNER_MAX || all >= LOGINS_MAX) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Too many logins: at most %d per client and %d in total. Revoke one with `covey ui revoke`",
+                         LOGINS_PER_OWNER_MAX, LOGINS_MAX);
+    }
+    return STATUS_OK;
+}
+
+static int insert_login(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct login_write *in = ud;
+    const struct caller *caller = in->caller;
+    if (require_table(sql, err) != STATUS_OK ||
+        sql_exec(sql, err, "DELETE FROM logins WHERE expires_at <= ?1", "i", in->now) != STATUS_OK ||
+        check_limits(sql, caller->username, err) != STATUS_OK ||
+        sql_exec(sql, err,
+                 "INSERT INTO logins (uuid, digest, owner, local, certificate, created_at, expires_at,"
+                 " certificate_id) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7,"
+                 " (SELECT id FROM certificates WHERE fingerprint = ?3))",
+                 "sssisii", in->uuid, in->digest, caller->username, (int64_t)(caller->class == CALLER_LOCAL_ADMIN),
+                 caller->cert_pem != NULL ? caller->cert_pem : "", in->now, in->now + LINK_SECONDS) != STATUS_OK) {
+        return err->code;
+    }
+    emit_event("login-created", in);
+    return STATUS_OK;
+}
+
+static int create_login(struct rpc_call *call, const Covey__V1__CreateLoginRequest *request,
+                        Covey__V1__CreateLoginResponse **response, struct error *err, void *ud)
+{
+    struct arena *arena = rpc_arena(call);
+    struct login_write in = write_for(call);
+    if (in.caller->class == CALLER_MEMBER || str_eq(in.caller->protocol, VIEW_LOGIN_PROTOCOL)) {
+        return error_set(err, STATUS_PERMISSION_DENIED,
+                         "A login link requires a client certificate or the local socket");
+    }
+    char *secret = arena_alloc(arena, 2 * LOGIN_SECRET_BYTES + 1);
+    random_hex(secret, LOGIN_SECRET_BYTES);
+    covey_assert(login_secret_digest(secret, in.digest));
+    uuid_new(in.uuid);
+    if (daemon_write(the_daemon, NULL, insert_login, &in, NULL, NULL, NULL, err) != STATUS_OK) {
+        return err->code;
+    }
+    Covey__V1__CreateLoginResponse *out = *response = arena_alloc(arena, sizeof *out);
+    covey__v1__create_login_response__init(out);
+    out->id = arena_strdup(arena, in.uuid);
+    out->secret = secret;
+    out->expires_at = timestamp_make((in.now + LINK_SECONDS) * NS_PER_S, arena);
+    return STATUS_OK;
+}
+
+static int refuse_link(struct error *err)
+{
+    return error_set(err, STATUS_PERMISSION_DENIED, "The login link is invalid, expired or already used");
+}
+
+static int activate_login(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct login_write *in = ud;
+    if (require_table(sql, err) != STATUS_OK) {
+        return err->code;
+    }
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT uuid, active FROM logins WHERE expires_at > ?3"
+                                     " AND ((digest = ?1 AND NOT active) OR (digest = ?2 AND active))",
+                                     "ssi", in->link_digest, in->digest, in->now);
+    const bool found = sql_next(row);
+    const bool retried = found && sql_int(row, 1) != 0;
+    snprintf(in->uuid, sizeof in->uuid, "%s", found ? sql_text(row, 0) : "");
+    if (sql_done(row, err) != STATUS_OK) {
+        return err->code;
+    }
+    if (!found) {
+        return refuse_link(err);
+    }
+    if (!retried) {
+        emit_event("login-redeemed", in);
+    }
+    return sql_exec(sql, err,
+                    "UPDATE logins SET digest = ?2, active = 1, address = ?3, expires_at = ?4 WHERE uuid = ?1", "sssi",
+                    in->uuid, in->digest, in->caller->address, in->now + LOGIN_SECONDS);
+}
+
+static int redeem_login(struct rpc_call *call, const Covey__V1__RedeemLoginRequest *request,
+                        Covey__V1__LoginCookie **response, struct error *err, void *ud)
+{
+    struct login_write in = write_for(call);
+    if (!login_secret_digest(request->secret, in.link_digest)) {
+        return refuse_link(err);
+    }
+    /* A retry after a leader change has the same request ID, and so derives the same cookie. */
+    char cookie[2 * LOGIN_SECRET_BYTES + 1];
+    const char *seed = arena_printf(rpc_arena(call), "%s:%s", request->secret, rpc_request_id(call));
+    sha256_hex(seed, strlen(seed), cookie);
+    covey_assert(login_secret_digest(cookie, in.digest));
+    if (commit_and_propagate(activate_login, &in, err) != STATUS_OK) {
+        return err->code;
+    }
+    *response = cookie_response(rpc_arena(call), cookie, LOGIN_SECONDS);
+    return STATUS_OK;
+}
+
+/* The owner whose logins the caller may see, or NULL for all. */
+static const char *visible_owner(const struct caller *caller)
+{
+    return caller->restricted ? caller->username : NULL;
+}
+
+static int remove_login(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct login_write *in = ud;
+    if (require_table(sql, err) != STATUS_OK) {
+        return err->code;
+    }
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT uuid FROM logins WHERE (uuid = ?1 OR (?1 IS NULL AND digest = ?2))"
+                                     " AND (?3 IS NULL OR (owner = ?3 AND NOT local))",
+                                     "sss", in->id, in->caller->fingerprint, visible_owner(in->caller));
+    const bool found = sql_next(row);
+    snprintf(in->uuid, sizeof in->uuid, "%s", found ? sql_text(row, 0) : "");
+    if (sql_done(row, err) != STATUS_OK) {
+        return err->code;
+    }
+    if (!found) {
+        return in->id != NULL ? error_set(err, STATUS_NOT_FOUND, "Login not found") : STATUS_OK;
+    }
+    emit_event("login-deleted", in);
+    return sql_exec(sql, err, "DELETE FROM logins WHERE uuid = ?1", "s", in->uuid);
+}
+
+static int end_login(struct rpc_call *call, const Covey__V1__Empty *request, Covey__V1__LoginCookie **response,
+                     struct error *err, void *ud)
+{
+    struct login_write in = write_for(call);
+    if (str_eq(in.caller->protocol, VIEW_LOGIN_PROTOCOL) && commit_and_propagate(remove_login, &in, err) != STATUS_OK) {
+        return err->code;
+    }
+    *response = cookie_response(rpc_arena(call), "", 0);
+    return STATUS_OK;
+}
+
+static int delete_login(struct rpc_call *call, const Covey__V1__DeleteLoginRequest *request,
+                        Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    struct login_write in = write_for(call);
+    in.id = request->id;
+    return commit_and_propagate(remove_login, &in, err);
+}
+
+struct login_list {
+    struct rpc_call *call;
+    Covey__V1__ListLoginsResponse *out;
+};
+
+static int read_logins(struct sql *sql, void *ud, struct error *err)
+{
+    const struct login_list *list = ud;
+    const struct caller *caller = rpc_caller(list->call);
+    struct arena *arena = rpc_arena(list->call);
+    Covey__V1__ListLoginsResponse *out = list->out;
+    if (require_table(sql, err) != STATUS_OK) {
+        return err->code;
+    }
+    struct sql_stmt *row =
+        sql_query(sql,
+                  "SELECT uuid, owner, coalesce(name, ''), active, address, created_at, expires_at, digest = ?3"
+                  " FROM logins LEFT JOIN certificates ON fingerprint = owner"
+                  " WHERE expires_at > ?1 AND (?2 IS NULL OR (owner = ?2 AND NOT local)) ORDER BY logins.id",
+                  "iss", time_unix_ns() / NS_PER_S, visible_owner(caller), caller->fingerprint);
+    out->n_logins = 0;
+    while (out->n_logins < LOGINS_MAX && sql_next(row)) {
+        Covey__V1__Login *login = out->logins[out->n_logins++] = arena_alloc(arena, sizeof *login);
+        covey__v1__login__init(login);
+        login->id = arena_strdup(arena, sql_text(row, 0));
+        login->owner = arena_strdup(arena, sql_text(row, 1));
+        login->owner_name = arena_strdup(arena, sql_text(row, 2));
+        login->status = sql_int(row, 3) != 0 ? "active" : "pending";
+        login->address = arena_strdup(arena, sql_text(row, 4));
+        login->created_at = timestamp_make(sql_int(row, 5) * NS_PER_S, arena);
+        login->expires_at = timestamp_make(sql_int(row, 6) * NS_PER_S, arena);
+        login->current = sql_int(row, 7) != 0;
+    }
+    return sql_done(row, err);
+}
+
+static int list_logins(struct rpc_call *call, const Covey__V1__ListLoginsRequest *request,
+                       Covey__V1__ListLoginsResponse **response, struct error *err, void *ud)
+{
+    struct arena *arena = rpc_arena(call);
+    Covey__V1__ListLoginsResponse *out = arena_alloc(arena, sizeof *out);
+    covey__v1__list_logins_response__init(out);
+    out->logins = arena_alloc(arena, LOGINS_MAX * sizeof(Covey__V1__Login *));
+    struct login_list list = {call, out};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_logins, &list, NULL, err) != STATUS_OK) {
+        return err->code;
+    }
+    if (request->recursion == 0) {
+        out->urls = arena_alloc(arena, (out->n_logins + 1) * sizeof *out->urls);
+        for (; out->n_urls < out->n_logins; out->n_urls++) {
+            out->urls[out->n_urls] = arena_printf(arena, "/1.0/auth/logins/%s", out->logins[out->n_urls]->id);
+        }
+        out->n_logins = 0;
+    }
+    *response = out;
+    return STATUS_OK;
+}
+
+static char *display_name(const char *username, struct arena *arena)
+{
+    const struct view *view = view_get();
+    const char *name = username;
+    for (size_t i = 0; i < view->message->n_certificates; i++) {
+        const Covey__Internal__V1__ViewCertificate *certificate = view->message->certificates[i];
+        if (str_eq(certificate->fingerprint, username) && !str_empty(certificate->name)) {
+            name = certificate->name;
+        }
+    }
+    char *copy = arena_strdup(arena, name);
+    view_unref(view);
+    return copy;
+}
+
+static int get_identity(struct rpc_call *call, const Covey__V1__Empty *request, Covey__V1__Identity **response,
+                        struct error *err, void *ud)
+{
+    const struct caller *caller = rpc_caller(call);
+    Covey__V1__Identity *out = *response = arena_alloc(rpc_arena(call), sizeof *out);
+    covey__v1__identity__init(out);
+    if (caller->class == CALLER_NONE) {
+        return STATUS_OK;
+    }
+    out->trusted = true;
+    out->name = display_name(caller->username, rpc_arena(call));
+    out->login = str_eq(caller->protocol, VIEW_LOGIN_PROTOCOL);
+    out->restricted = caller->restricted;
+    out->projects = caller->projects;
+    while (caller->restricted && caller->projects[out->n_projects] != NULL) {
+        out->n_projects++;
+    }
+    return STATUS_OK;
+}
+
+void logins_bind(void)
+{
+    static const struct rpc_binding bindings[] = {
+        RPC_METHOD(Api_Logins, CreateLogin, create_login), RPC_METHOD(Api_Logins, RedeemLogin, redeem_login),
+        RPC_METHOD(Api_Logins, EndLogin, end_login),       RPC_METHOD(Api_Logins, ListLogins, list_logins),
+        RPC_METHOD(Api_Logins, DeleteLogin, delete_login), RPC_METHOD(Api_Logins, GetIdentity, get_identity),
+    };
+    rpc_bind("covey.v1.Logins", bindings, sizeof bindings / sizeof *bindings, NULL);
+}

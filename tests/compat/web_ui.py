@@ -1,0 +1,169 @@
+"""The web UI in Chromium, against three members. The scripts in gateway/ui/test drive the browser.
+
+COVEY_SCREENSHOTS=DIRECTORY saves a picture of each screen.
+"""
+import json
+import os
+import re
+import shutil
+import subprocess
+
+import harness
+from harness import ROOT, busybox_image, certificate_body, client_certificate, main, refused, test, wait_until
+from host_cluster import HostCluster
+
+OFFLINE_THRESHOLD = {"cluster.offline_threshold": "11"}
+
+
+class Host:
+    """The functions that a script can call with `host(NAME, ARGUMENT…)`."""
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.members = {member.name: member for member in cluster}
+        self.proxy = None
+
+    def covey(self, name, *arguments):
+        return self.members[name].covey(*arguments).stdout
+
+    def get(self, name, path):
+        return self.members[name].rest.get(path)
+
+    def image(self):
+        return busybox_image()
+
+    def leader(self):
+        return self.cluster.leader().name
+
+    def kill(self, name):
+        self.members[name].kill()
+
+    def start(self, name):
+        self.members[name].start()
+
+    def certificate(self, name, projects):
+        """Trusts a new certificate, and returns its path without the extension."""
+        base = client_certificate(name)
+        self.cluster[1].rest.post("/1.0/certificates", {
+            "type": "client", "name": name, "certificate": certificate_body(base), "restricted": bool(projects),
+            "projects": projects})
+        return base
+
+    def secret(self, name, certificate):
+        return self.members[name].tls(cert=certificate).post("/1.0/auth/logins", {})["secret"]
+
+    def incus_webui(self, name):
+        member = self.members[name]
+        environment = member.environment() | {"INCUS_DIR": member.dir, "INCUS_CONF": f"{member.test.dir}/incus-conf",
+                                              "PATH": "/nonexistent"}  # so that it opens no browser
+        self.proxy = subprocess.Popen([shutil.which("incus"), "webui"], env=environment, stdout=subprocess.PIPE,
+                                      text=True)
+        return re.search(r"http://\S+", self.proxy.stdout.readline()).group()
+
+
+def run_script(cluster, name):
+    host = Host(cluster)
+    environment = dict(os.environ, HOME=harness.CURRENT.dir, TMPDIR=harness.CURRENT.dir)
+    with subprocess.Popen(["node", os.path.join(ROOT, "gateway", "ui", "test", name)], stdin=subprocess.PIPE,
+                          stdout=subprocess.PIPE, text=True, env=environment) as script:
+        try:
+            for line in script.stdout:
+                function, *arguments = json.loads(line)
+                print(json.dumps(getattr(host, function)(*arguments)), file=script.stdin, flush=True)
+        finally:
+            script.stdin.close()
+            if host.proxy:
+                host.proxy.terminate()
+                host.proxy.wait()
+    assert script.returncode == 0, f"{name} failed"
+
+
+@test(600)
+def web_ui_screens():
+    """The main action of every screen, with markup in users' text."""
+    run_script(HostCluster(3), "screens.js")
+
+
+@test(400)
+def web_ui_faults():
+    """An open page while the leader, an instance's member and the page's own member are killed."""
+    cluster = harness.Cluster(3, config=OFFLINE_THRESHOLD)
+    cluster.import_image()
+    run_script(cluster, "faults.js")
+
+
+@test(400)
+def web_ui_access():
+    """Login links, restricted users, revocation, client certificates, other origins, and `incus webui`."""
+    cluster = harness.Cluster(3)
+    cluster.import_image()
+    run_script(cluster, "access.js")
+
+
+def log_in(member, secret):
+    reply = member.tls().request("POST", "/1.0/auth/login", {"secret": secret})
+    assert reply.code == 200, reply.body
+    return {"Cookie": reply.headers["Set-Cookie"].split(";")[0]}
+
+
+@test(180)
+def logins():
+    """Logins without a browser: permissions, limits, expiry, and validity on every member."""
+    cluster = harness.Cluster(3)
+    admin = cluster[1].rest
+    admin.post("/1.0/projects", {"name": "team"})
+    tenant = client_certificate("tenant")
+    admin.post("/1.0/certificates", {"type": "client", "name": "tenant", "certificate": certificate_body(tenant),
+                                     "restricted": True, "projects": ["team"]})
+    refused(403, "not authorized", cluster[1].tls().post, "/1.0/auth/logins", {})
+    link = admin.post("/1.0/auth/logins", {})
+    refused(403, "not authorized", cluster[1].tls().get, "/1.0/projects",
+            headers={"Cookie": f"__Host-covey-login={link['secret']}"})
+    full = log_in(cluster[2], link["secret"])
+    for secret in (link["secret"], full["Cookie"].split("=")[1], "", "0" * 64):
+        refused(403, "invalid, expired or already used", cluster[3].tls().post, "/1.0/auth/login", {"secret": secret})
+    limited = log_in(cluster[3], cluster[2].tls(cert=tenant).post("/1.0/auth/logins", {})["secret"])
+    assert full["Cookie"].split("=")[1] not in cluster[1].admin("sql", "global", ".dump").stdout
+
+    for member in cluster:
+        browser = member.tls()  # one connection, whose requests must not share a login or a cached response
+        assert len(browser.get("/1.0/projects", headers=full)) == 2
+        assert browser.get("/1.0/projects", headers=limited) == ["/1.0/projects/team"]
+        assert browser.get("/1.0", headers=full)["auth"] == "trusted"
+        assert browser.get("/1.0")["auth"] == "untrusted"
+    refused(403, "requires a client certificate", browser.post, "/1.0/auth/logins", {}, headers=full)
+    refused(404, "Login not found", browser.delete, f"/1.0/auth/logins/{link['id']}", headers=limited)
+    (own,) = browser.get("/1.0/auth/logins?recursion=1", headers=limited)
+    assert own["current"] and own["owner_name"] == "tenant" and own["status"] == "active", own
+
+    # An origin that may call the API still cannot use the cookie.
+    admin.patch("/1.0", {"config": {"core.https_allowed_origin": "*"}})
+    refused(403, "not authorized", browser.get, "/1.0/projects", headers=full | {"Origin": "https://example.org"})
+
+    # The login follows its owner's permissions, and ends with the certificate.
+    admin.patch(f"/1.0/certificates/{own['owner']}", {"projects": ["default"]})
+    assert browser.get("/1.0/projects", headers=limited) == ["/1.0/projects/default"]
+    for _ in range(31):
+        cluster[1].tls(cert=tenant).post("/1.0/auth/logins", {})
+    refused(400, "Too many logins", cluster[1].tls(cert=tenant).post, "/1.0/auth/logins", {})
+    admin.delete(f"/1.0/certificates/{own['owner']}")
+    refused(403, "not authorized", browser.get, "/1.0/projects", headers=limited)
+    assert cluster[1].covey("ui", "list", "--format", "csv").stdout.count("\n") == 1
+
+    # A restarted member knows the login without a leader. A day later the login and an unused link have expired.
+    unused = admin.post("/1.0/auth/logins", {})["secret"]
+    for member in cluster:
+        member.stop()
+    cluster[1].start(wait=False)
+    wait_until(lambda: cluster[1].tls().get("/1.0/auth/identity", headers=full)["login"], 60, "the stored login")
+    cluster[1].stop()
+    for member in cluster:
+        member.extra_environment["COVEY_TEST_CLOCK_OFFSET_S"] = str(25 * 3600)
+        member.start(wait=False)
+    for member in cluster:
+        member.wait_ready()
+    refused(403, "not authorized", cluster[2].tls().get, "/1.0/projects", headers=full)
+    refused(403, "invalid, expired or already used", cluster[2].tls().post, "/1.0/auth/login", {"secret": unused})
+
+
+main()
