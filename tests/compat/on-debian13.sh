@@ -7,7 +7,8 @@ quiet() { "$@" >/tmp/log 2>&1 </dev/null || { tail -n 60 /tmp/log; echo "failed:
 
 grep -qx 'VERSION_ID="13"' /etc/os-release
 /covey/deploy/deps run # nothing is missing, by the names of Debian 12
-quiet cmake -S /covey -B /build -G Ninja -DCMAKE_BUILD_TYPE=None -DCMAKE_C_FLAGS=-O0 -DCMAKE_INSTALL_PREFIX=/usr
+quiet cmake -S /covey -B /build -G Ninja -DCMAKE_BUILD_TYPE=None -DCMAKE_C_FLAGS=-O0 -DCMAKE_INSTALL_PREFIX=/usr \
+  -DCOVEY_UI=OFF # npm's registry cannot be reached from here
 quiet ninja -C /build all test_rpc_tls
 quiet cmake --install /build
 echo "built in $SECONDS s"

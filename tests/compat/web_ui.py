@@ -148,7 +148,7 @@ def logins():
     refused(400, "Too many logins", cluster[1].tls(cert=tenant).post, "/1.0/auth/logins", {})
     admin.delete(f"/1.0/certificates/{own['owner']}")
     refused(403, "not authorized", browser.get, "/1.0/projects", headers=limited)
-    assert cluster[1].covey("ui", "list", "--format", "csv").stdout.count("\n") == 1
+    assert cluster[1].covey("config", "login", "list", "--format", "csv").stdout.count("\n") == 1
 
     # A restarted member knows the login without a leader. A day later the login and an unused link have expired.
     unused = admin.post("/1.0/auth/logins", {})["secret"]

@@ -91,7 +91,7 @@ command_function run_volume_copy, run_volume_move;
 /* volume_list.c */
 command_function run_volume_list;
 /* ui.c */
-command_function run_ui, run_ui_list, run_ui_revoke;
+command_function run_ui, run_login_list, run_login_revoke;
 
 /* warning.c */
 command_function run_warning_list, run_warning_ack, run_warning_delete;

@@ -1,4 +1,4 @@
-/* ui: login links for the web UI, and the logins that result from them. */
+/* ui and config login: login links for the web UI, and the logins that result from them. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/columns.h"
@@ -21,7 +21,7 @@ int run_ui(struct cli *cli, struct error *err)
     const bool extra = name[0] != '\0';
     free(name);
     if (extra) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Expected `list`, `revoke` or REMOTE: instead of \"%s\"",
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Expected a remote, such as REMOTE:, instead of \"%s\"",
                          cli->argv[0]);
     }
     int status = remote_reach(cli, client, &url, &certificate, err);
@@ -72,7 +72,7 @@ static char *login_expiry(const json_t *login)
     return xstrdup(text);
 }
 
-int run_ui_list(struct cli *cli, struct error *err)
+int run_login_list(struct cli *cli, struct error *err)
 {
     static const struct column all[] = {{'i', "ID", login_id},
                                         {'o', "OWNER", login_owner},
@@ -91,7 +91,7 @@ int run_ui_list(struct cli *cli, struct error *err)
     return status;
 }
 
-int run_ui_revoke(struct cli *cli, struct error *err)
+int run_login_revoke(struct cli *cli, struct error *err)
 {
     struct covey_client *client;
     char *id = NULL;

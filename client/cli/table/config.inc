@@ -43,6 +43,13 @@
  "Show the devices of an instance as YAML", run_device_show, &noun_instances},
 {"config device unset", "", "[<remote>:]<instance> <device> <key>", 3, 3, "",
  "Remove an option of a device", run_device_unset, &noun_instances},
+{"config login", "", "", 0, 0, "",
+ "Manage the logins of the web UI", NULL,
+ .description = "`covey ui` creates a login."},
+{"config login list", "ls", "[<remote>:]", 0, 1, "format",
+ "List the logins of the web UI", run_login_list},
+{"config login revoke", "", "[<remote>:]<id>", 1, 1, "",
+ "Revoke a login or an unused login link", run_login_revoke},
 {"config metadata", "", "", 0, 0, "",
  "Manage the image metadata of instances", NULL,
  .description = "The metadata is the file metadata.yaml of the instance's image. It lists the image's properties and "

@@ -3,10 +3,6 @@
  "Print a one-time login link for the web UI", run_ui,
  .description = "The link works once, within ten minutes. The login has your permissions, and lasts for a day or until "
                 "it is revoked or your certificate is no longer trusted."},
-{"ui list", "ls", "[<remote>:]", 0, 1, "format",
- "List the logins of the web UI", run_ui_list},
-{"ui revoke", "", "[<remote>:]<id>", 1, 1, "",
- "Revoke a login or an unused login link", run_ui_revoke},
 {"warning", "", "", 0, 0, "",
  "Manage warnings", NULL,
  .description = "A warning reports a condition on a member or an object that needs an administrator's attention."},

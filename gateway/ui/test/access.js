@@ -99,7 +99,7 @@ await inBrowser(async (open) => {
   await withoutLink(open, origin);
 
   await expectingFailedRequests(async () => {
-    await covey("ui", "revoke", (await covey("ui", "list", "--format", "csv")).split(",")[0]);
+    await covey("config", "login", "revoke", (await covey("config", "login", "list", "--format", "csv")).split(",")[0]);
     await sees(admin, "Your login has ended.");
     await admin.goto(await loginLink("node1"));
     await button(admin, "Log out").click();

@@ -84,7 +84,7 @@ static int check_limits(struct sql *sql, const char *owner, struct error *err)
     }
     if (own >= LOGINS_PER_OWNER_MAX || all >= LOGINS_MAX) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Too many logins: at most %d per client and %d in total. Revoke one with `covey ui revoke`",
+                         "Too many logins: at most %d per client and %d in total. See `covey config login`",
                          LOGINS_PER_OWNER_MAX, LOGINS_MAX);
     }
     return STATUS_OK;
