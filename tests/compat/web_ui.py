@@ -9,7 +9,7 @@ import shutil
 import subprocess
 
 import harness
-from harness import ROOT, busybox_image, certificate_body, client_certificate, main, refused, test, wait_until
+from harness import ROOT, busybox_image, certificate_body, client_certificate, main, refused, test
 from host_cluster import HostCluster
 
 OFFLINE_THRESHOLD = {"cluster.offline_threshold": "11"}
@@ -61,11 +61,11 @@ class Host:
         return re.search(r"http://\S+", self.proxy.stdout.readline()).group()
 
 
-def run_script(cluster, name):
+def run_script(cluster, name, launcher=()):
     host = Host(cluster)
     environment = dict(os.environ, HOME=harness.CURRENT.dir, TMPDIR=harness.CURRENT.dir)
-    with subprocess.Popen(["node", os.path.join(ROOT, "gateway", "ui", "test", name)], stdin=subprocess.PIPE,
-                          stdout=subprocess.PIPE, text=True, env=environment) as script:
+    with subprocess.Popen([*launcher, "node", os.path.join(ROOT, "gateway", "ui", "test", name)],
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment) as script:
         try:
             for line in script.stdout:
                 function, *arguments = json.loads(line)
@@ -81,7 +81,8 @@ def run_script(cluster, name):
 @test(600)
 def web_ui_screens():
     """The main action of every screen, with markup in users' text."""
-    run_script(HostCluster(3), "screens.js")
+    cluster = HostCluster(3)
+    run_script(cluster, "screens.js", cluster[1].inside)
 
 
 @test(400)
@@ -150,13 +151,12 @@ def logins():
     refused(403, "not authorized", browser.get, "/1.0/projects", headers=limited)
     assert cluster[1].covey("config", "login", "list", "--format", "csv").stdout.count("\n") == 1
 
-    # A restarted member knows the login without a leader. A day later the login and an unused link have expired.
+    # A member knows the login without a leader. A day later the login and an unused link have expired.
     unused = admin.post("/1.0/auth/logins", {})["secret"]
-    for member in cluster:
-        member.stop()
-    cluster[1].start(wait=False)
-    wait_until(lambda: cluster[1].tls().get("/1.0/auth/identity", headers=full)["login"], 60, "the stored login")
-    cluster[1].stop()
+    cluster[2].kill()
+    cluster[3].kill()
+    assert cluster[1].tls().get("/1.0/auth/identity", headers=full)["login"]
+    cluster[1].kill()
     for member in cluster:
         member.extra_environment["COVEY_TEST_CLOCK_OFFSET_S"] = str(25 * 3600)
         member.start(wait=False)

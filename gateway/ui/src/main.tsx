@@ -136,7 +136,7 @@ function Frame({ user }: { user: Identity }): JSX.Element {
   }, []);
   const sections = SECTIONS.filter((section) => !section.administrators || isAdministrator());
   const current = sections.find(({ title }) => title.toLowerCase() === (first || "instances"));
-  const { server_name: serverName, server_version: version } = server.value?.environment ?? {};
+  const serverName = server.value?.environment.server_name;
   return (
     <div class="frame">
       <aside>
@@ -164,7 +164,7 @@ function Frame({ user }: { user: Identity }): JSX.Element {
         </nav>
         <div class="account">
           <small>
-            {shortName(user.name)} on {serverName}, version {version}
+            {shortName(user.name)} on {serverName}
           </small>
           <ThemeChoice />
           {user.login && <Action run={logOut}>Log out</Action>}

@@ -44,7 +44,7 @@ async function images(page) {
 
 async function networks(page) {
   await follow(page, "Networks");
-  await act(page, page, "Create network", { Name: "br0", Type: "bridge", Configuration: "ipv4.address=10.77.0.1/24" });
+  await act(page, page, "Create network", { Name: "br0", Type: "bridge", Configuration: "ipv4.address=10.99.0.1/24" });
   await row(page, "br0").getByText("Created").waitFor();
   await act(page, page, "Create ACL", { Name: "web" });
   await act(page, page, "Add rule", { Protocol: "tcp", "Destination ports": "443" });
@@ -54,9 +54,9 @@ async function networks(page) {
   await act(page, page, "Create forward", {
     "Listen address": "192.0.2.80",
     "Listen ports": "80",
-    "Target address": "10.77.0.9",
+    "Target address": "10.99.0.9",
   });
-  await sees(page, "tcp 80 → 10.77.0.9:80");
+  await sees(page, "tcp 80 → 10.99.0.9:80");
   await screenshot(page, "network");
 }
 
@@ -101,7 +101,7 @@ async function terminals(page) {
   await page.locator(".xterm-rows").getByText("#").first().waitFor();
   await page.keyboard.type("echo $(hostname)-$((6 * 7)); udhcpc -qn -s /usr/share/udhcpc/default.script\n");
   await sees(page, "web1-42");
-  await sees(page, "lease of 10.77.0.");
+  await sees(page, "lease of 10.99.0.");
   await screenshot(page, "terminal");
   await page.keyboard.type("exit\n");
   await sees(page, "The session has ended.");
@@ -167,7 +167,7 @@ async function instanceList(page) {
     await covey("init", "busybox", name, "--target", "node1");
   }
   await covey("exec", "web1", "--", "udhcpc", "-qn", "-s", "/usr/share/udhcpc/default.script");
-  await row(page, "web1").getByText("10.77.0.").waitFor();
+  await row(page, "web1").getByText("10.99.0.").waitFor();
   await field(page, "Search instances").fill("stopped");
   await field(page, "Select all").check();
   await sees(page, "4 of 4 instances");

@@ -14,7 +14,6 @@ export interface Identity {
 export interface Server {
   environment: {
     server_name: string;
-    server_version: string;
     server_clustered: boolean;
     storage_supported_drivers: { Name: string }[];
   };

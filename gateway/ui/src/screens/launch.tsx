@@ -31,8 +31,8 @@ function usePlacementPreview(project: string, target: string, body?: object): Pr
   useEffect(() => {
     let wanted = true;
     const dryRun = (): Promise<Preview> =>
-      post<{ metadata: Placement }>(apiUrl("/instances", { project, target, "dry-run": 1 }), body).then(
-        ({ metadata }) => ({ placement: metadata }),
+      post<Placement>(apiUrl("/instances", { project, target, "dry-run": 1 }), body).then(
+        (placement) => ({ placement }),
         (error: unknown) => ({ error: messageOf(error) }),
       );
     const timer = setTimeout(
