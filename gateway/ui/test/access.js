@@ -54,7 +54,7 @@ async function restrictedUser(open, origin) {
   assert.equal(await row(page, "secret").count(), 0);
   assert.equal(await page.getByRole("link", { name: "Settings" }).count(), 0);
   await follow(page, "Launch");
-  await page.getByText("Chosen").first().waitFor();
+  await page.getByText("Chosen", { exact: true }).first().waitFor();
   for (const name of ["Cluster", "Activity", "Images", "Profiles", "Storage", "Networks", "Projects", "Access"]) {
     await follow(page, name);
     await page.getByRole("heading", { name, level: 1 }).waitFor();

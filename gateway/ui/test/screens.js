@@ -84,13 +84,13 @@ async function launch(page) {
   await field(page, "small").check();
   await field(page, "Memory").fill("256MiB");
   await field(page, "Target").selectOption("node2");
-  await row(page, "node2").getByText("Chosen").waitFor();
+  await row(page, "node2").getByText("Chosen", { exact: true }).waitFor();
   await screenshot(page, "launch");
   await button(page, "Launch").click();
   await page.locator(".page-header").getByText("Running").waitFor();
   const instance = await api("/instances/web1");
   assert.deepEqual([instance.location, instance.config["limits.memory"]], ["node2", "256MiB"]);
-  await row(page, "node2").getByText("Chosen").waitFor();
+  await row(page, "node2").getByText("Chosen", { exact: true }).waitFor();
   await page.getByRole("region", { name: "CPU" }).getByText("%").first().waitFor();
   await screenshot(page, "instance");
 }
