@@ -1,4 +1,4 @@
-/* The table of configuration keys: every key of the API is known, its values are judged, and what is not built says so. */
+/* The instance key table: every key of the API is known and validated, and unimplemented ones say so. */
 #include "proto/core/core.h"
 #include "server/model/key_rules.h"
 

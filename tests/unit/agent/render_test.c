@@ -124,7 +124,8 @@ static void limits(void **state)
     bad_repeated("{{ 1", " or 1", 100000, " }}", "nested deeper");
     bad_repeated("", "{% if 1 %}", 50000, "", "nested deeper");
     bad_repeated("{% set a = \"0123456789\" %}", "{% set a = a|add:a %}", 64, "{{ a }}", "is larger than");
-    bad_repeated("{% set l = \"a,a,a,a,a,a,a,a,a,a\"|split:\",\" %}", "{% for x in l %}", 10, "", "a block is not closed");
+    bad_repeated("{% set l = \"a,a,a,a,a,a,a,a,a,a\"|split:\",\" %}", "{% for x in l %}", 10, "",
+                 "a block is not closed");
     struct buf text = {0};
     buf_puts(&text, "{% set l = \"a,a,a,a,a,a,a,a,a,a\"|split:\",\" %}");
     for (int i = 0; i < 20; i++) {
