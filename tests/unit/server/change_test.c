@@ -143,7 +143,8 @@ static int delete_pool(struct rpc_call *call, const Covey__V1__DeleteStoragePool
 static int update_network(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
                           struct error *err, void *ud)
 {
-    const int status = network_update(call, message, response, err, ud);
+    const int status =
+        network_update(call, (const Covey__V1__UpdateNetworkRequest *)message, (Covey__V1__Empty **)response, err, ud);
     atomic_fetch_add(&test.returned, 1);
     return status;
 }
