@@ -1,5 +1,6 @@
 /* Converts the messages of LXD's migration protocol (covey/internal/v1/lxd_migration.proto) to and from covey's. */
 #include "offer.h"
+#include "incus_keys.h"
 
 #include "covey/internal/v1/lxd_migration.pb-c.h"
 #include "proto/rpc/codec.h"
@@ -165,7 +166,7 @@ static Covey__V1__InstanceSnapshot *read_was(const SnapshotOffer *from, struct a
     for (size_t i = 0; i < from->n_config; i++) {
         Covey__V1__InstanceSnapshot__ConfigEntry *entry = arena_alloc(arena, sizeof *entry);
         covey__v1__instance_snapshot__config_entry__init(entry);
-        entry->key = text_of(from->config[i]->key);
+        entry->key = (char *)key_from_incus(text_of(from->config[i]->key));
         entry->value = text_of(from->config[i]->value);
         out->config[out->n_config++] = entry;
     }
