@@ -23,7 +23,8 @@ def table_row(path: Path) -> str:
 
 def main() -> None:
     rows = "".join(table_row(Path(name)) for name in sys.argv[2:])
-    Path(sys.argv[1]).write_text(f'#include "gateway/ui_files.h"\nconst struct ui_file ui_files[] = {{\n{rows}{{0}}}};\n')
+    table = f"const struct ui_file ui_files[] = {{\n{rows}{{0}}}};\n"
+    Path(sys.argv[1]).write_text('#include "gateway/ui_files.h"\n' + table)
 
 
 if __name__ == "__main__":

@@ -101,6 +101,11 @@ def quickstart():
     said = demo.run()
     assert "cluster form" in said and said.count("RUNNING") == 3 and PING in "".join(said.splitlines()[-3:]), said
     demo.assert_apis_on_loopback()
+    address, secret = re.search(r"https://(\S+)/ui/#login=(\w+)", said).groups()
+    browser = Client(address=address)
+    assert b"app.js" in browser.request("GET", "/ui/").body
+    cookie = browser.request("POST", "/1.0/auth/login", {"secret": secret}).headers["Set-Cookie"].split(";")[0]
+    assert len(browser.get("/1.0/instances", headers={"Cookie": cookie})) == 3
     subnet = demo.read(".subnet")
     assert subnet == "10.201.78"
     assert demo.succeeds("c3", f"ping -c1 -W30 {user_host.ADDRESS}"), "a container does not reach the host"

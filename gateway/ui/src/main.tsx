@@ -141,7 +141,7 @@ function Frame({ user }: { user: Identity }): JSX.Element {
     <div class="frame">
       <aside>
         <a class="brand" href={link("instances")}>
-          <img src="icon.svg" alt="" />
+          <img src="/ui/icon.svg" alt="" />
           covey
         </a>
         <ProjectChoice />
@@ -191,7 +191,7 @@ function LoginScreen(): JSX.Element {
   return (
     <main class="login card">
       <h1 class="brand">
-        <img src="icon.svg" alt="" />
+        <img src="/ui/icon.svg" alt="" />
         Log in to covey
       </h1>
       {error && <Notice>{error}</Notice>}

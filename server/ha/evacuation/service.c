@@ -22,7 +22,7 @@ static int member_state_update(struct rpc_call *call, const Covey__V1__UpdateMem
     }
     int checks = member_find(request->name, &member, err); /* who is down cannot be evacuated by hand: its instances may still run */
     struct op_spec spec = {.kind = evacuate ? &evacuate_kind : &restore_kind, .member = member, .request = &request->base};
-    return instance_op(call, &spec, checks, response, err);
+    return op_create_checked(call, &spec, checks, response, err);
 }
 
 static const struct rpc_binding bindings[] = {RPC_METHOD(Api_Cluster, UpdateMemberState, member_state_update)};

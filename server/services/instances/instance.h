@@ -100,10 +100,6 @@ int instance_start(struct op *op, const struct instance *instance, const Covey__
 /* Clean stop, by force when that fails or timeout_s is 0. Records nothing. `leads`: asked for as the leader, and not by a member that stops its own. */
 int instance_shut_down(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, bool leads, struct error *err); /* sweep.c */
 int64_t instance_shutdown_s(const struct settings *config); /* the time limit that its configuration gives a stop of the host */
-static inline int instance_op(struct rpc_call *call, const struct op_spec *spec, int checks, Covey__V1__Operation **out, struct error *err)
-{
-    return op_create_checked(call, spec, checks, out, err);
-}
 void instance_event(const char *action, const struct instance *instance, const struct caller *requestor, const char *context_json);
 void instance_event_renamed(const struct instance *instance, const char *former, const struct caller *requestor);
 

@@ -275,5 +275,5 @@ int instance_restore(struct rpc_call *call, const Covey__V1__UpdateInstanceReque
                          .member = in.found != NULL ? in.found->member : 0,
                          .resources_json = instance_resources(in.arena, in.project, request->name),
                          .request = &args.base};
-    return instance_op(call, &op, checks, out, err);
+    return op_create_checked(call, &op, checks, out, err);
 }
