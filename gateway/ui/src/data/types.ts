@@ -12,11 +12,7 @@ export interface Identity {
 }
 
 export interface Server {
-  environment: {
-    server_name: string;
-    server_clustered: boolean;
-    storage_supported_drivers: { Name: string }[];
-  };
+  environment: { server_name: string; server_clustered: boolean; storage_supported_drivers: { Name: string }[] };
 }
 
 /** An object with a name and configuration: a profile, project, pool, volume, network or ACL. */
