@@ -9,7 +9,7 @@ import shutil
 import subprocess
 
 import harness
-from harness import ROOT, busybox_image, certificate_body, client_certificate, main, refused, test
+from harness import ROOT, busybox_image, certificate_body, client_certificate, main, refused, test, wait_until
 from host_cluster import HostCluster
 
 OFFLINE_THRESHOLD = {"cluster.offline_threshold": "11"}
@@ -164,6 +164,8 @@ def logins():
         member.wait_ready()
     refused(403, "not authorized", cluster[2].tls().get, "/1.0/projects", headers=full)
     refused(403, "invalid, expired or already used", cluster[2].tls().post, "/1.0/auth/login", {"secret": unused})
+    count = ("sql", "global", "SELECT 'left: ' || count(*) FROM logins")
+    wait_until(lambda: "left: 0" in cluster[1].admin(*count).stdout, 60, "the deletion of expired logins")
 
 
 main()

@@ -176,6 +176,16 @@ async function instanceList(page) {
   await field(page, "Search instances").fill("");
   await row(page, "web2").getByText("%").waitFor();
   await screenshot(page, "instances");
+  await covey("config", "set", "db1", "security.protection.delete=true");
+  await field(page, "Search instances").fill("db1");
+  await button(page, "Delete").click();
+  await fillDialog(page);
+  await page.locator("dialog").getByRole("alert").waitFor();
+  await page.keyboard.press("Escape");
+  assert.equal((await api("/instances/db1")).status, "Running");
+  await covey("exec", "db1", "--", "poweroff");
+  await row(page, "db1").getByText("Stopped").waitFor();
+
   await field(page, "Search instances").fill("batch");
   await expectingFailedRequests(async () => {
     // a usage sample can overlap the deletion
@@ -204,7 +214,7 @@ async function cluster(page) {
   await button(page, "node3").click();
   await sees(page, "Quorum is lost");
 
-  await covey("stop", "--force", "db1", "web2");
+  await covey("stop", "--force", "web2");
   await covey("init", "busybox", "web3", "--target", "node1");
   await follow(page, "Rebalance");
   await sees(page, "node1 → node3");

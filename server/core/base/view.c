@@ -488,7 +488,10 @@ static void classify_login(const struct view *view, const Covey__Internal__V1__V
     struct caller owner = {.class = login->local ? CALLER_CLIENT : CALLER_NONE, .arena = caller->arena};
     if (!login->local) {
         snprintf(owner.fingerprint, sizeof owner.fingerprint, "%s", login->owner);
-        owner.cert_pem = str_empty(login->certificate) ? NULL : login->certificate;
+        /* The revocation list can be checked only with the certificate itself. */
+        const Covey__Internal__V1__ViewCertificate *stored = trusted(view, login->owner);
+        const char *pem = stored != NULL ? stored->certificate : login->certificate;
+        owner.cert_pem = str_empty(pem) ? NULL : pem;
         classify_certificate(view, &owner);
     }
     if (owner.class == CALLER_CLIENT) {

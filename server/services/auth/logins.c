@@ -11,6 +11,7 @@
 #include "server/core/base/timestamp.h"
 #include "server/core/base/view.h"
 #include "server/core/events/events.h"
+#include "server/core/scheduler/scheduler.h"
 
 #include <string.h>
 
@@ -19,6 +20,7 @@ enum {
     LOGIN_SECONDS = 24 * 60 * 60,
     LOGINS_PER_OWNER_MAX = 32,
     LOGINS_MAX = 1024, /* every member receives all active logins with each view */
+    EXPIRY_RETRY_MS = 10 * 1000,
     UUID_SIZE = 37,
 };
 static const int64_t NS_PER_S = 1000000000;
@@ -75,6 +77,32 @@ static Covey__V1__LoginCookie *cookie_response(struct arena *arena, const char *
     return out;
 }
 
+static int delete_expired(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    return sql_exec(sql, err, "DELETE FROM logins WHERE expires_at <= ?1", "i", time_unix_ns() / NS_PER_S);
+}
+
+static bool view_has_expired_login(int64_t elapsed_ms)
+{
+    const struct view *view = view_get();
+    const int64_t now = time_unix_ns() / NS_PER_S;
+    bool expired = false;
+    for (size_t i = 0; i < view->message->n_logins; i++) {
+        expired = expired || view->message->logins[i]->expires_at <= now;
+    }
+    view_unref(view);
+    return expired && elapsed_ms >= EXPIRY_RETRY_MS;
+}
+
+/* An expired login is refused in any case. Deleting it creates a new view, which also closes its event streams. */
+static void expire_logins(void)
+{
+    struct error err = ERROR_INIT;
+    if (daemon_write(the_daemon, NULL, delete_expired, NULL, NULL, NULL, NULL, &err) != STATUS_OK) {
+        log_warn("login.expiry", "error=\"%s\"", err.text);
+    }
+}
+
 static int check_limits(struct sql *sql, const char *owner, struct error *err)
 {
     int64_t own = 0, all = 0;
@@ -94,8 +122,7 @@ static int insert_login(struct sql *sql, void *ud, struct buf *result, struct er
 {
     const struct login_write *in = ud;
     const struct caller *caller = in->caller;
-    if (require_table(sql, err) != STATUS_OK ||
-        sql_exec(sql, err, "DELETE FROM logins WHERE expires_at <= ?1", "i", in->now) != STATUS_OK ||
+    if (require_table(sql, err) != STATUS_OK || delete_expired(sql, NULL, NULL, err) != STATUS_OK ||
         check_limits(sql, caller->username, err) != STATUS_OK ||
         sql_exec(sql, err,
                  "INSERT INTO logins (uuid, digest, owner, local, certificate, created_at, expires_at,"
@@ -331,5 +358,8 @@ void logins_bind(void)
         RPC_METHOD(Api_Logins, EndLogin, end_login),       RPC_METHOD(Api_Logins, ListLogins, list_logins),
         RPC_METHOD(Api_Logins, DeleteLogin, delete_login), RPC_METHOD(Api_Logins, GetIdentity, get_identity),
     };
+    static const struct scheduler_job expiry = {
+        .name = "login-expiry", .is_due = view_has_expired_login, .run = expire_logins};
+    scheduler_add(&expiry);
     rpc_bind("covey.v1.Logins", bindings, sizeof bindings / sizeof *bindings, NULL);
 }

@@ -139,6 +139,7 @@ static int handle_exit(const struct report *report, const struct instance *insta
     if (instance_record_stop(NULL, instance, instance->ephemeral, err) != STATUS_OK) {
         return (int)err->code;
     }
+    instance_event("instance-shutdown", instance, NULL, NULL);
     return instance->ephemeral ? instance_remove_ephemeral(NULL, instance, spec, err) : STATUS_OK;
 }
 

@@ -7,6 +7,7 @@ import { Store } from "./store";
 import type { Instance } from "./types";
 
 const REFRESH_DELAY_MS = 150;
+const RETRY_MS = 3000;
 /** With more changed instances than this, one list request is cheaper than a request for each. */
 const SINGLE_REFRESHES_MAX = 40;
 
@@ -19,7 +20,7 @@ const STATUS_AFTER: Record<string, string> = {
   "instance-paused": "Frozen",
 };
 const RECORD_CHANGES = /^instance-(created|updated|renamed|restored|rebuilt|ready)$/;
-const LIST_CHANGES = /^(project-renamed|cluster-member-(renamed|evacuated|restored|healed))$/;
+const LIST_CHANGES = /^(project-renamed|profile-(updated|renamed)|cluster-member-(renamed|evacuated|restored|healed))$/;
 
 type InstanceName = Pick<Instance, "project" | "name">;
 
@@ -41,6 +42,7 @@ export function isActive(instance: Instance): boolean {
 const stale = new Map<string, InstanceName>();
 let listStale = false;
 let timer = 0;
+let retryTimer = 0;
 let refreshing = false;
 
 function put(key: string, instance?: Instance): void {
@@ -53,12 +55,20 @@ function put(key: string, instance?: Instance): void {
   instances.set({ ...instances.value });
 }
 
+function retryLater(error: unknown): void {
+  instances.set({ ...instances.value, error: messageOf(error) });
+  clearTimeout(retryTimer);
+  if (!(error instanceof ApiError && error.status === 403)) {
+    retryTimer = setTimeout(() => markStale(), RETRY_MS);
+  }
+}
+
 async function loadList(): Promise<void> {
   try {
     const list = await get<Instance[]>(apiUrl("/instances", { recursion: 1, "all-projects": "true" }));
     instances.set({ value: new Map(list.map((instance) => [instanceKey(instance), instance])), error: "" });
   } catch (error) {
-    instances.set({ ...instances.value, error: messageOf(error) });
+    retryLater(error);
   }
 }
 
@@ -69,7 +79,7 @@ async function loadOne(name: InstanceName): Promise<void> {
     if (error instanceof ApiError && error.status === 404) {
       put(instanceKey(name));
     } else {
-      instances.set({ ...instances.value, error: messageOf(error) });
+      retryLater(error);
     }
   }
 }

@@ -140,7 +140,7 @@ function Volumes({ pool }: { pool: string }): JSX.Element {
           from={volumes}
           empty={["No custom volumes", "A custom volume holds data that outlives instances."]}
           columns={[
-            nameColumn<Volume>((volume) => link("storage", pool, volume.name, volume.location)),
+            nameColumn<Volume>((volume) => link("storage", pool, volume.name, volume.location, project)),
             ["Type", (volume) => volume.content_type],
             ["Size", (volume) => volume.config.size ?? "no limit"],
             isClustered() && ["Member", (volume) => volume.location || "all"],
@@ -163,8 +163,9 @@ function Volumes({ pool }: { pool: string }): JSX.Element {
   );
 }
 
-export function StorageScreen({ path: [pool, volume, location = ""] }: { path: string[] }): JSX.Element {
-  const project = useProject();
+export function StorageScreen({ path }: { path: string[] }): JSX.Element {
+  const selected = useProject();
+  const [pool, volume, location = "", project = selected] = path;
   if (pool && volume) {
     return (
       <Page title={volume} parent={[pool, link("storage", pool)]}>

@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 
 import { AskButton } from "../../components/dialog";
 import { Action } from "../../components/feedback";
-import { change, forEachLimited, messageOf } from "../../data/api";
+import { change, forEachLimited, get, messageOf } from "../../data/api";
 import { plural } from "../../data/format";
 import { instanceUrl, isActive } from "../../data/instances";
 import type { Instance } from "../../data/types";
@@ -27,7 +27,12 @@ async function forAll(targets: Instance[], work: (instance: Instance) => Promise
   }
 }
 
-async function stopAndDelete(instance: Instance): Promise<void> {
+async function stopAndDelete(listed: Instance): Promise<void> {
+  // The server checks the protection only after the stop, which already deletes an ephemeral instance.
+  const instance = await get<Instance>(instanceUrl(listed));
+  if (/^(true|1|yes|on)$/i.test(instance.expanded_config["security.protection.delete"] ?? "")) {
+    throw new Error("It is protected by security.protection.delete");
+  }
   if (isActive(instance) || instance.status === "Frozen") {
     await setState(instance, "stop", true);
     if (instance.ephemeral) {
