@@ -244,6 +244,9 @@ static int set_fence(struct op *op, uint64_t member, struct error *err)
 
 static int fence_for_move(struct op *op, uint64_t member, struct error *err)
 {
+    if (member == 0) {
+        return set_fence(op, 0, err);
+    }
     if (member_online(the_daemon, member)) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "The member has come back online");
     }

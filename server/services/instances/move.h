@@ -21,7 +21,7 @@ int instance_came_home(struct sql *sql, int64_t instance, uint64_t member, struc
 
 /* Waits until an offline member can no longer run instances, and closes the shared pools to it. It must do so as a part
  * of `op`: a second operation might never get a worker while all workers wait for theirs. */
-typedef int (*member_fence_fn)(struct op *op, uint64_t member, struct error *err);
+typedef int (*member_fence_fn)(struct op *op, uint64_t member /* 0 only lifts the bar */, struct error *err);
 /* Sets the function that a requested move uses before it takes a root volume from an offline member. */
 void instance_moves_fenced_by(member_fence_fn fence);
 

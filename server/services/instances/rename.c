@@ -335,6 +335,10 @@ static int move_held(struct run *run, struct error *err)
     if (run->abandoned) {
         return move_abandoned(run, err);
     }
+    /* An earlier run may have barred the member, which has come back since. */
+    if (op_taken_up(run->op) && fence_member(run->op, 0, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const bool runs = code_alive(instance_live_status(run->instance, run->spec, op_arena(run->op)));
     if (runs && has_arrived(run)) {
         if (daemon_read(the_daemon, DB_LINEARIZABLE, read_there, run, NULL, err) != STATUS_OK) {

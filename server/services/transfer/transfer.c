@@ -211,6 +211,9 @@ static int unpack_image(struct transfer *transfer, struct error *err)
     ProtobufCMessage *answer = NULL;
     request.spec = transfer->instance;
     request.image = (char *)transfer->image;
+    if (transfer->moved != NULL) { /* a deposed leader must not continue or undo a hand-over */
+        return transfer__create_root(transfer, &request, err);
+    }
     const int status = agent_call(the_daemon, transfer->member, "CreateInstance", &request.base, &answer,
                                   op_arena(transfer->op), UNPACK_IMAGE_MS, err);
     transfer->keys = (const Covey__Internal__V1__InstanceKeys *)answer;
