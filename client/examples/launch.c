@@ -68,7 +68,7 @@ int main(int argc, char **argv)
     struct covey_error err;
     int exit_code;
     if (argc != 5) {
-        fprintf(stderr, "usage: %s HOST:PORT FOLDER IMAGE NAME\n", argv[0]);
+        fprintf(stderr, "usage: %s HOST:PORT DIRECTORY IMAGE NAME\n", argv[0]);
         return 2;
     }
     const char *image = argv[3], *name = argv[4];

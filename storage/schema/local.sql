@@ -1,4 +1,4 @@
--- The local database of a member (spec/cluster.md 12.1). Every statement may run again on an existing file.
+-- The local database of a member. Every statement may run again on an existing file.
 CREATE TABLE IF NOT EXISTS schema (id INTEGER PRIMARY KEY AUTOINCREMENT NOT NULL, version INTEGER NOT NULL UNIQUE, updated_at INTEGER NOT NULL);
 CREATE TABLE IF NOT EXISTS config (id INTEGER PRIMARY KEY AUTOINCREMENT NOT NULL, key TEXT NOT NULL UNIQUE, value TEXT NOT NULL);
 CREATE TABLE IF NOT EXISTS patches (id INTEGER PRIMARY KEY AUTOINCREMENT NOT NULL, name TEXT NOT NULL UNIQUE, applied_at INTEGER NOT NULL);

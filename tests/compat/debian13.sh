@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Builds covey on Debian 13, with the packages that deploy/deps installs there, and runs it: the hand-over of TLS connections to that gRPC, a daemon, a container.
-# The root folder is in memory; it and ccache's folder are kept in $COVEY_CACHE_DIR (/var/cache/covey). Needs root.
+# Builds covey on Debian 13 with the packages that deploy/deps installs there. Then tests the handover of TLS
+# connections to that gRPC version, a daemon and a container. Needs root.
+# The root directory is in memory. It and the ccache directory are cached in $COVEY_CACHE_DIR (/var/cache/covey).
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 cache=${COVEY_CACHE_DIR:-/var/cache/covey}
-root=$1 # an empty folder
+root=$1 # an empty directory
 kept=$cache/debian-13-$(cat deploy/deps deploy/make-debian-image | sha256sum | cut -c1-16).tar.zst
 
 mount -t tmpfs -o mode=0755,size=6g covey-debian-13 "$root"
@@ -25,7 +26,7 @@ fi
 mkdir -p "$root/covey" "$root/ccache"
 git ls-files -z --cached --others --exclude-standard | tar --null -T - --ignore-failed-read -cf - | tar -C "$root/covey" -xf -
 
-# What runs there sees processes, devices and network of its own.
+# The build gets its own processes, devices and network.
 inside=$(cat <<'END'
 set -e
 mount --make-rprivate /
@@ -47,7 +48,7 @@ urandom 1 9
 tty 5 0
 NODES
 ip link set lo up
-# Not chroot: who is in one may make no user namespaces.
+# A process in a chroot cannot create user namespaces, so chroot is not used.
 mkdir -p "$0/former"
 cd "$0"
 pivot_root . former

@@ -70,7 +70,7 @@ def differential_tables():
             missing += [f"{entity} {group}: {name}" for name in names if not fnmatch.filter(tried, name)]
     assert not missing, f"differential_inputs.py lacks {missing}"
     with open(os.path.join(harness.ROOT, "docs", "guide", "differences.md"), encoding="utf-8") as page:
-        rows = re.findall(r"^\| \*\*(.+?)\*\* \| .+ \| .+ \|$", page.read(), re.MULTILINE)
+        rows = re.findall(r"^- \*\*(.+?):\*\* ", page.read(), re.MULTILINE)
     assert sorted(rows) == sorted(DIFFERENCES), set(rows) ^ set(DIFFERENCES)
 
 

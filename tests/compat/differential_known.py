@@ -1,4 +1,4 @@
-"""The deliberate differences between covey and LXD 5.0.2. docs/guide/differences.md has a row for each name here.
+"""The deliberate differences between covey and LXD 5.0.2. docs/guide/differences.md has an item for each name here.
 
 A pattern is a regular expression for the whole label of a case, "SCOPE KEY=VALUE" (differential_values.py).
 """

@@ -33,7 +33,7 @@ def pages():
     """In the order of the table of contents."""
     with open(os.path.join(GUIDE, "README.md"), encoding="utf-8") as file:
         names = re.findall(r"\]\(([\w-]+\.md)\)", file.read())
-    missing = set(os.listdir(GUIDE)) - set(names) - {"README.md"}
+    missing = {name for name in os.listdir(GUIDE) if name.endswith(".md")} - set(names) - {"README.md"}
     assert not missing, f"docs/guide/README.md does not name {missing}"
     return names
 

@@ -132,6 +132,7 @@ def check_objects(source, member):
     assert member.rest.get("/1.0/projects/team")["config"]["limits.containers"] == "1"
     assert member.rest.get("/1.0/storage-pools/default/volumes/custom/spare")["config"]["user.note"] == "unattached"
     assert len(member.rest.get("/1.0/storage-pools/default/volumes/custom/data/snapshots")) == 1
+    assert "/1.0/instances/web/snapshots/first" in member.rest.get("/1.0/instances/web/snapshots")
     clients = [one for one in member.rest.get("/1.0/certificates?recursion=1") if one["type"] == "client"]
     assert [(one["restricted"], one["projects"]) for one in clients] == [(True, ["team"])], clients
 

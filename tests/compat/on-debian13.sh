@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# What debian13.sh does inside of Debian 13.
+# The part of debian13.sh that runs inside Debian 13.
 set -euo pipefail
 export HOME=/root LC_ALL=C.UTF-8 PATH=/usr/sbin:/usr/bin:/sbin:/bin CCACHE_DIR=/ccache CMAKE_C_COMPILER_LAUNCHER=ccache
 
 quiet() { "$@" >/tmp/log 2>&1 </dev/null || { tail -n 60 /tmp/log; echo "failed: $*"; exit 1; }; }
 
 grep -qx 'VERSION_ID="13"' /etc/os-release
-/covey/deploy/deps run # nothing is missing, by the names of Debian 12
+/covey/deploy/deps run # checks that the Debian 12 package names resolve
 quiet cmake -S /covey -B /build -G Ninja -DCMAKE_BUILD_TYPE=None -DCMAKE_C_FLAGS=-O0 -DCMAKE_INSTALL_PREFIX=/usr \
   -DCOVEY_UI=OFF # npm's registry cannot be reached from here
 quiet ninja -C /build all test_rpc_tls

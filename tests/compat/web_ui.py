@@ -49,6 +49,13 @@ class Host:
             "projects": projects})
         return base
 
+    def accepts_password(self):
+        base, member = client_certificate(), self.cluster[1]
+        login = json.dumps({"type": "client", "password": harness.PASSWORD})
+        result = member.run(["curl", "-sk", "--cert", f"{base}.crt", "--key", f"{base}.key", "--data", login,
+                             f"https://{member.core_address}/1.0/certificates"])
+        return json.loads(result.stdout)["type"] != "error"
+
     def secret(self, name, certificate):
         return self.members[name].tls(cert=certificate).post("/1.0/auth/logins", {})["secret"]
 

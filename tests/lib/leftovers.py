@@ -76,6 +76,7 @@ def power_off(member):
         for pid in found:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
+            _thaw(_cgroups(pid))
     member.kill()
 
 
@@ -125,6 +126,14 @@ def mounts(test_id):
     return points[::-1]
 
 
+def _thaw(folders):
+    """Under cgroup v1, a frozen process does not die of SIGKILL until it is thawed."""
+    for folder in folders:
+        if "/lxc." in folder and b"FROZEN" in _read(f"{folder}/freezer.state"):
+            with contextlib.suppress(OSError), open(f"{folder}/freezer.state", "w", encoding="ascii") as file:
+                file.write("THAWED")
+
+
 def kill_all(test_id):
     """Ends every process of the test; returns their pids."""
     killed, groups = set(), set()
@@ -140,6 +149,7 @@ def kill_all(test_id):
                     os.kill(pid, number)
                 except ProcessLookupError:
                     pass
+        _thaw(groups)
         killed |= found
         deadline = time.monotonic() + GONE_SECONDS
         while time.monotonic() < deadline and any(_alive(pid) for pid in found):

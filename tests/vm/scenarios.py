@@ -159,5 +159,10 @@ def debian_container():
         os.unlink(image)
 
 
+@scenario(HOUR)
+def overlay_encryption():
+    in_machine(QEMU, script("overlay-encryption"))
+
+
 if __name__ == "__main__":
     main()

@@ -75,7 +75,7 @@ func (c cloud) attach(operation *covey.Operation, stream string, data []byte) st
 
 func main() {
 	if len(os.Args) != 5 {
-		log.Fatal("usage: launch HOST:PORT FOLDER IMAGE NAME")
+		log.Fatal("usage: launch HOST:PORT DIRECTORY IMAGE NAME")
 	}
 	connection, image, name := connect(os.Args[1], os.Args[2]), os.Args[3], os.Args[4]
 	c := cloud{context.Background(), covey.NewOperationsClient(connection)}

@@ -197,7 +197,7 @@ async function instanceList(page) {
 
 async function cluster(page) {
   await follow(page, "Cluster");
-  await row(page, "database-leader").getByText(" of ").waitFor();
+  await row(page, "leader").getByText(" of ").waitFor();
   await screenshot(page, "cluster");
   await button(page, "Add member").click();
   await fillDialog(page, { "Name of the new member": "node4" });
@@ -261,9 +261,11 @@ async function administration(page) {
 
   await follow(page, "Settings");
   await setKey(page, "images.remote_cache_expiry", "3");
+  await field(page, "YAML").fill(`${await field(page, "YAML").inputValue()}# the password must survive this edit\n`);
   await screenshot(page, "settings");
   await button(page, "Save").click();
   await until(async () => (await api("")).config["images.remote_cache_expiry"] === "3");
+  assert.equal(await host("accepts_password"), true);
 }
 
 async function activity(page) {

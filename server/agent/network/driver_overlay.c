@@ -7,6 +7,7 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <glob.h>
 #include <ifaddrs.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -288,10 +289,12 @@ static int choose_mtu(struct network *network, struct error *err)
 /* ---- links and addresses ---- */
 
 /* The kernel cannot change the port of a VXLAN link, so a link with other parameters is replaced. */
-static int delete_outdated_tunnel(const struct network *network, const char *name, struct error *err)
+static int delete_outdated_tunnel(const struct network *network, struct error *err)
 {
     const struct overlay_state *state = network->driver_state;
     const char *local = state->own->tunnel_address;
+    char name[IF_NAMESIZE];
+    overlay__tunnel_name(network, name);
     if (!tool__interface(name)) {
         return STATUS_OK;
     }
@@ -315,9 +318,6 @@ static int apply_tunnel(const struct network *network, struct error *err)
     char name[IF_NAMESIZE];
     struct buf lines = {0};
     overlay__tunnel_name(network, name);
-    if (delete_outdated_tunnel(network, name, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     if (*local != '\0' && !tool__interface(name)) {
         buf_printf(&lines, "link add name %s type vxlan id %lld local %s dstport %lld nolearning\n", name,
                    (long long)overlay__number(network, "overlay.id"), local,
@@ -447,6 +447,26 @@ static int apply_addresses(const struct network *network, struct error *err)
 
 /* ---- the driver ---- */
 
+/* The firewall guards only the current VNI. The kernel is asked, because a crash can lose the previous configuration. */
+static int delete_tunnels_of_other_vnis(const struct network *network, struct error *err)
+{
+    char own[IF_NAMESIZE];
+    char *pattern = xasprintf("/sys/class/net/%s/brif/covey-??????", network->name);
+    glob_t ports = {0};
+    int status = STATUS_OK;
+    overlay__tunnel_name(network, own);
+    glob(pattern, 0, NULL, &ports);
+    for (size_t i = 0; i < ports.gl_pathc && status == STATUS_OK; i++) {
+        const char *port = strrchr(ports.gl_pathv[i], '/') + 1;
+        if (strcmp(port, own) != 0) {
+            status = link__delete(port, err);
+        }
+    }
+    globfree(&ports);
+    free(pattern);
+    return status;
+}
+
 static int delete_tunnel(const struct network *network, struct error *err)
 {
     char name[IF_NAMESIZE];
@@ -474,13 +494,12 @@ static int apply_overlay(struct network *now, const struct network *before, stru
         return bridge__make_link(now, err);
     }
     choose_own_addresses(now);
-    const bool new_vni = before != NULL && overlay__number(before, "overlay.id") != overlay__number(now, "overlay.id");
-    /* The firewall and the IPsec policies are in place before the tunnel carries a packet. */
-    if (choose_mtu(now, err) != STATUS_OK || (new_vni && delete_tunnel(before, err) != STATUS_OK) ||
-        bridge__make_link(now, err) != STATUS_OK || overlay__apply_firewall(now, err) != STATUS_OK ||
-        overlay__apply_encryption(now, err) != STATUS_OK || apply_tunnel(now, err) != STATUS_OK ||
-        apply_addresses(now, err) != STATUS_OK || bridge__apply_routes(now, err) != STATUS_OK ||
-        overlay__reconcile_nics(now, err) != STATUS_OK) {
+    /* The firewall and the IPsec policies are in place for as long as a tunnel can carry a packet. */
+    if (choose_mtu(now, err) != STATUS_OK || delete_tunnels_of_other_vnis(now, err) != STATUS_OK ||
+        delete_outdated_tunnel(now, err) != STATUS_OK || bridge__make_link(now, err) != STATUS_OK ||
+        overlay__apply_firewall(now, err) != STATUS_OK || overlay__apply_encryption(now, err) != STATUS_OK ||
+        apply_tunnel(now, err) != STATUS_OK || apply_addresses(now, err) != STATUS_OK ||
+        bridge__apply_routes(now, err) != STATUS_OK || overlay__reconcile_nics(now, err) != STATUS_OK) {
         return (int)err->code;
     }
     state->has_addresses = true;

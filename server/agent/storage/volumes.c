@@ -289,7 +289,7 @@ static int put_new(const struct volume_plan *plan, const char *folder, struct er
         status = error_set(err, STATUS_ABORTED, "The volume was removed while it was being created");
     else if (plan->replace && is_read(hash_path(plan->path)))
         status = error_set(err, STATUS_FAILED_PRECONDITION,
-                           "The volume is being read for a backup or a copy: try again when that has ended");
+                           "The volume is being read for a backup or a copy: try again when it has finished");
     else if (rename_into_place(folder, plan->path, plan->replace) < 0 && !made_meanwhile(plan, errno))
         status = error_errno(err, errno, "Failed to move the volume into place");
     pthread_mutex_unlock(&removed.lock);

@@ -137,7 +137,7 @@ static int keep_lost_copy(struct sql *sql, const struct switchover *work, struct
     }
     work->in->left = name;
     const char *description =
-        arena_printf(arena, "What member %s held of instance %s when it was lost", now->member_name, now->name);
+        arena_printf(arena, "Data that failed member %s held for instance %s", now->member_name, now->name);
     int status =
         sql_exec(sql, err,
                  "INSERT INTO instances (node_id, project_id, name, architecture, type, stateful, creation_date,"

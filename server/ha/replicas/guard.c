@@ -460,7 +460,7 @@ static int require_lease(const char *project, const char *name, struct error *er
     }
     keep_renewing();
     return status == STATUS_OK ? STATUS_OK
-                               : error_prefix(err, "This member has no lease for instances that others can start");
+                               : error_prefix(err, "This member has no lease for instances that can fail over");
 }
 
 /* Whether another member could start the instance, or give one of its volumes to another instance. */
@@ -498,7 +498,7 @@ static int check_seen(const struct guarded *one, struct error *err)
     }
     int status = watchdog_ask("look", answer, sizeof answer, err);
     return status == STATUS_OK && watchdog_flag(answer, one->container) != 'r' && status_of(one) == CODE_RUNNING
-               ? error_set(err, STATUS_FAILED_PRECONDITION, "covey-watchdog does not find the processes of \"%s\"",
+               ? error_set(err, STATUS_FAILED_PRECONDITION, "covey-watchdog cannot find the processes of \"%s\"",
                            one->name)
                : status;
 }

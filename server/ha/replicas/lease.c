@@ -253,8 +253,8 @@ int lease_await_end(uint64_t member, bool gone, struct error *err)
     }
     if (longest.ms == 0) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "The member may run its instances without end: cluster.healing_threshold was not set when it "
-                         "was there. One that will not come back can be removed with --force");
+                         "The member may still be running its instances: cluster.healing_threshold was not set while "
+                         "it was online. If it is permanently lost, remove it with --force");
     }
     pthread_mutex_lock(&leases.lock);
     struct granted_lease *given = given_to(member);

@@ -31,15 +31,14 @@ void takeover_tell(const struct change_over *over, const struct instance *now, c
     time_rfc3339(over->taken_ns / NS_PER_S * NS_PER_S, taken, sizeof taken);
     const char *was = over->was->member_name;
     const char *rest =
-        over->gone
-            ? arena_printf(arena, "What changed later is lost with %s", was)
-            : arena_printf(arena, "What %s holds of it is instance \"%s\" there: delete that when it is of no use", was,
-                           over->left);
+        over->gone ? arena_printf(arena, "Later changes were lost with %s", was)
+                   : arena_printf(arena, "The old data on %s is in instance \"%s\"; delete it when no longer required",
+                                  was, over->left);
     const struct warning warning = {.kind = WARNING_REPLICA_STARTED,
                                     .project = now->project,
                                     .entity_url = instance_url(arena, "instances", now->project, now->name),
                                     .message =
-                                        arena_printf(arena, "Instance \"%s\" goes on at %s with what it was at %s. %s",
+                                        arena_printf(arena, "Instance \"%s\" moved to %s with its data as of %s. %s",
                                                      now->name, now->member_name, taken, rest)};
     log_warn("replicas.started", "text=\"%s\"", warning.message);
     warnings_raise(the_daemon, &warning);
@@ -208,7 +207,7 @@ int take_over(struct rpc_call *call, const Covey__Internal__V1__TakeOverRequest 
               Covey__V1__Operation **response, struct error *err, void *ud)
 {
     if (request->leader != daemon_id(the_daemon) || request->term != daemon_term(the_daemon)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Another member leads since this member was watched");
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The leader has changed since this member was watched");
     }
     if (request->gone ? attach_member_ready(request->member) : member_online(the_daemon, request->member)) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "The member has come back online");
@@ -309,8 +308,8 @@ int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct e
                        left.shared == 0
                    ? (int)err->code
                    : error_set(err, STATUS_FAILED_PRECONDITION,
-                               "The member answers, and %" PRId64 " of its instances are in storage pools that all "
-                               "members see: evacuate it first, or delete them",
+                               "The member is still reachable, and %" PRId64 " of its instances are in remote "
+                               "storage pools: evacuate it first, or delete them",
                                left.shared);
     }
     request.leader = daemon_id(daemon);
@@ -340,7 +339,7 @@ int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct e
     }
     if (left.shared > 0) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "What the member has in storage pools that all members see cannot be taken over yet: %s",
+                         "The member's instances and volumes in remote storage pools cannot be taken over yet: %s",
                          why.text);
     }
     const char *way = daemon_phase() == DAEMON_BLOCKED /* no instance can be changed */

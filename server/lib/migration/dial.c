@@ -179,7 +179,7 @@ static int check_certificate(const struct dialled *in, const char *wanted, struc
     }
     return read && strcmp(found, expected) == 0
                ? STATUS_OK
-               : error_set(err, STATUS_UNAVAILABLE, "The other server has another certificate than the request says");
+               : error_set(err, STATUS_UNAVAILABLE, "The other server's certificate differs from the requested one");
 }
 
 static int begin_tls(struct dialled *in, const struct url_parts *place, const char *certificate, struct error *err)
@@ -211,7 +211,7 @@ static int send_head(struct dialled *in, const struct buf *head, int64_t until_m
         int n = SSL_write(in->ssl, head->data + done, (int)(head->len - done));
         done += n > 0 ? (size_t)n : 0;
         if (n <= 0 && !wait_to_retry(in, n, until_ms)) {
-            return error_set(err, STATUS_UNAVAILABLE, "The other server takes no request");
+            return error_set(err, STATUS_UNAVAILABLE, "Failed to send the request to the other server");
         }
     }
     return STATUS_OK;
@@ -226,7 +226,7 @@ static int read_head(struct dialled *in, char head[HEAD_BYTES_MAX], int64_t unti
         int n = SSL_read(in->ssl, head + len, 1);
         len += n > 0 ? 1 : 0;
         if (n <= 0 && !wait_to_retry(in, n, until_ms)) {
-            return error_set(err, STATUS_UNAVAILABLE, "The other server gives no answer");
+            return error_set(err, STATUS_UNAVAILABLE, "The other server did not respond");
         }
     }
     head[len] = '\0';

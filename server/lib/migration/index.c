@@ -46,7 +46,7 @@ static int receive_text(struct migration_stream *fs, json_t **out, struct error 
     buf_free(&text);
     return status != STATUS_OK || *out != NULL
                ? status
-               : error_set(err, STATUS_INVALID_ARGUMENT, "The other server's settings make no sense");
+               : error_set(err, STATUS_INVALID_ARGUMENT, "The other server's settings are invalid");
 }
 
 /* ---- settings ---- */
@@ -105,7 +105,7 @@ int migration_index_send(struct migration_stream *fs, const VolumeSettings *sett
     }
     if (json_integer_value(json_object_get(answer, "StatusCode")) != ANSWER_WELL) {
         const char *why = json_string_value(json_object_get(answer, "Error"));
-        error_set(err, STATUS_FAILED_PRECONDITION, "The other server says: %.400s", why != NULL ? why : "no");
+        error_set(err, STATUS_FAILED_PRECONDITION, "The other server reported: %.400s", why != NULL ? why : "no");
     }
     json_decref(answer);
     return (int)err->code;

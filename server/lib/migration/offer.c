@@ -210,7 +210,7 @@ int migration_offer_receive(struct migration_stream *control, struct arena *aren
     }
     if (header->_form_case == LXD(HEADER___FORM__NOT_SET) || header->n_snapshots > SNAPSHOTS_MAX ||
         header->n_snapshots != header->n_snapshot_names) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The other server's offer makes no sense");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The other server's offer is invalid");
     }
     out->refresh = header->refresh;
     out->index = header->index >= INDEX_VERSION;
@@ -252,7 +252,7 @@ int migration_outcome_receive(struct migration_stream *control, struct error *er
     const Covey__Internal__V1__Lxd__Outcome *outcome = (const Covey__Internal__V1__Lxd__Outcome *)receive_message(
         control, &covey__internal__v1__lxd__outcome__descriptor, &arena, err);
     if (outcome != NULL && !outcome->success) {
-        error_set(err, STATUS_FAILED_PRECONDITION, "The other server says: %s", text_of(outcome->message));
+        error_set(err, STATUS_FAILED_PRECONDITION, "The other server reported: %s", text_of(outcome->message));
     }
     arena_clear(&arena);
     return (int)err->code;

@@ -3,6 +3,7 @@
 #include "overlay.h"
 
 #include <ctype.h>
+#include <stdlib.h>
 #include <string.h>
 
 /* A row of networks_addresses. Addresses that it lacks are 0 and "". */
@@ -172,6 +173,21 @@ static int check_fixed_address(const struct overlay *overlay, const char *text, 
                      overlay->name);
 }
 
+/* The kernel refuses forwarding entries for multicast and all-zero addresses. The prefix is that of member_hwaddr(). */
+static int check_hwaddr(const struct overlay *overlay, const char *hwaddr, struct error *err)
+{
+    char member_prefix[sizeof "0a:00:00:"];
+    snprintf(member_prefix, sizeof member_prefix, "0a:%02x:%02x:", (unsigned)(overlay->id >> 8 & 0xff),
+             (unsigned)(overlay->id & 0xff));
+    if ((strtoul(hwaddr, NULL, 16) & 1) != 0 || hwaddr[strspn(hwaddr, "0:")] == '\0') {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "MAC address \"%s\" is a multicast or all-zero address", hwaddr);
+    }
+    if (str_prefix(hwaddr, member_prefix)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "MAC address \"%s\" is reserved for cluster members", hwaddr);
+    }
+    return STATUS_OK;
+}
+
 /* Looks for other rows that hold something of `row`, and returns INVALID_ARGUMENT for the first. Fields that have the
  * same value in `tolerated` (may be NULL) are skipped. */
 static int check_conflicts(struct sql *sql, const struct overlay *overlay, const struct address_row *row,
@@ -196,6 +212,9 @@ static int check_conflicts(struct sql *sql, const struct overlay *overlay, const
          tolerated != NULL && str_eq(old->fixed_ipv6, row->fixed_ipv6)},
     };
 #undef HOLDERS
+    if (!str_eq(old->hwaddr, row->hwaddr) && check_hwaddr(overlay, row->hwaddr, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     for (size_t i = 0; i < sizeof checks / sizeof *checks; i++) {
         enum { NOBODY, NIC, MEMBER };
         int64_t holder = NOBODY;

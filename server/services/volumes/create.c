@@ -402,7 +402,7 @@ int delete_storage_volume(struct rpc_call *call, const Covey__V1__StorageVolumeR
 /* ---- the leader's sweep ---- */
 
 /* The database may be older than the volume, which may have been completed since. Epoch 0 has that examined before the
- * removal (server/ha/recovery/left.c). */
+ * removal (server/ha/recovery/leftovers.c). */
 static int write_unfinished(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct volume *volume = ud;

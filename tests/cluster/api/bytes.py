@@ -265,7 +265,7 @@ def check_running(member, holder):
     push(member, "/mnt/file", b"in memory", uid="5")
     assert execute(member.rest, "c1", ["sh", "-c", "cat /mnt/file; stat -c %u /mnt/file"])[1] == b"in memory5\n"
     refused(400, "not a regular file, directory or link", member.rest.get, f"{FILES}/mnt/pipe")
-    assert "Nobody reads the pipe" in push(member, "/mnt/pipe", b"x", code=400).json["error"]
+    assert "No reader on the pipe" in push(member, "/mnt/pipe", b"x", code=400).json["error"]
 
 
 def check_logs(cluster, leader, asked):

@@ -60,6 +60,10 @@ def check_refusals(cluster):
         refused(400, text, member.rest.patch, f"{PATH}?target=node2", {"config": config})
     refused(400, '"vlan" is not supported', cluster.create, "bad", member,
             devices={"eth0": {"type": "nic", "nictype": "bridged", "parent": NAME, "vlan": "5"}})
+    for hwaddr in ("01:00:5e:00:00:01", "00:00:00:00:00:00"):
+        refused(400, "MAC address", member.rest.post, "/1.0/instances", {
+            "name": "bad", "source": {"type": "none"}, "config": {"volatile.eth0.hwaddr": hwaddr},
+            "devices": {"eth0": {"type": "nic", "network": NAME}}})
     assert member.rest.get(PATH)["config"] == before
 
 

@@ -207,7 +207,7 @@ def upgrade_with_a_member_lost():
         wait_until(lambda: cluster[1].rest.get("/1.0/instances/c1")["status"] == "Running", 30, "c1 goes on")
         assert cluster[1].rest.get("/1.0/instances/rests")["status"] == "Stopped"
         told = [one["last_message"] for one in cluster[1].rest.get("/1.0/warnings?recursion=1")]
-        assert any("goes on at" in text and "is lost with node3" in text for text in told), told
+        assert any("with its data as of" in text and "were lost with node3" in text for text in told), told
         cluster[1].rest.put("/1.0/instances/c1/state", {"action": "stop", "force": True})
 
 

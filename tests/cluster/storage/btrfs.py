@@ -155,7 +155,8 @@ def btrfs_pools():
     drivers = {one["Name"]: one["Version"] for one in known}
     assert {"dir", "btrfs"} <= set(drivers) and drivers["btrfs"][0].isdigit(), drivers
     for driver in ("lvm", "zfs", "ceph"):
-        refused((400, 500), f'Storage driver "{driver}" is not available on this host', first.rest.post, "/1.0/storage-pools",
+        refused((400, 500), f'Storage driver "{driver}" is not available on this host',
+                first.rest.post, "/1.0/storage-pools",
                 {"name": "x", "driver": driver})
 
     # A standalone server, set up by a preseed.

@@ -4,7 +4,7 @@ import { useEffect, useState } from "preact/hooks";
 import { parse, stringify } from "yaml";
 
 import { ApiError, change, getTagged, messageOf } from "../data/api";
-import { keyGroups, useKeyTables } from "../data/keys";
+import { isHidden, keyGroups, useKeyTables } from "../data/keys";
 import type { Config, Devices } from "../data/types";
 import { Notice } from "./basics";
 import { Dialog, Field, openDialog } from "./dialog";
@@ -32,7 +32,7 @@ function isMapOf(value: unknown, check: (item: unknown) => boolean): boolean {
 }
 
 /** Configuration values are strings, and are kept as typed: 1.10 does not become 1.1. */
-function parseDocument(text: string): Document {
+function parseDocument(text: string, loaded: Document): Document {
   const typed: unknown = parse(text);
   if (!isMapOf(typed, () => true)) {
     throw new Error("The document must be a map of fields");
@@ -49,6 +49,12 @@ function parseDocument(text: string): Document {
   for (const field of ["description", "config", "devices"].filter((name) => document[name] != null)) {
     document[field] = literal[field];
   }
+  // As text, the placeholder of a hidden value would become the new secret.
+  for (const [key, value] of Object.entries(loaded.config ?? {})) {
+    if (isHidden(value) && document.config?.[key] === "true") {
+      document.config[key] = value;
+    }
+  }
   return document;
 }
 
@@ -59,12 +65,18 @@ function useEditor({
   inherited,
 }: Editable): [JSX.Element, () => Promise<void>, () => Promise<void>] {
   const tables = useKeyTables();
-  const [state, setState] = useState<{ document: Document; text: string; etag: string; error: string }>();
+  const [state, setState] = useState<{
+    loaded: Document;
+    document: Document;
+    text: string;
+    etag: string;
+    error: string;
+  }>();
   const [loadError, setLoadError] = useState("");
   const load = async (): Promise<void> => {
     const { value, etag } = await getTagged<Document>(url);
     const document = Object.fromEntries(fields.map((field) => [field, value[field]]));
-    setState({ document, text: stringify(document, { lineWidth: 0 }), etag, error: "" });
+    setState({ loaded: document, document, text: stringify(document, { lineWidth: 0 }), etag, error: "" });
   };
   useEffect(() => void load().catch((error: unknown) => setLoadError(messageOf(error))), [url]);
   if (!state) {
@@ -79,7 +91,7 @@ function useEditor({
   };
   const editText = (text: string): void => {
     try {
-      setState({ ...state, text, document: parseDocument(text), error: "" });
+      setState({ ...state, text, document: parseDocument(text, state.loaded), error: "" });
     } catch (error) {
       setState({ ...state, text, error: messageOf(error) });
     }

@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { type KeyGroups, type KeyInfo, type KeyTables, keyGroups } from "../data/keys";
+import { type KeyGroups, type KeyInfo, type KeyTables, isHidden, keyGroups } from "../data/keys";
 import type { Config, Devices } from "../data/types";
 
 /** Values that apply where the object sets none, with the name of the profile that provides each. */
@@ -38,8 +38,9 @@ interface KeyProps {
   onChange: (value: string) => void;
 }
 
-function KeyField({ name, info, value, inherited, onChange }: KeyProps): JSX.Element {
-  const fallback = inherited?.value ?? info?.default ?? "";
+function KeyField({ name, info, value: stored, inherited, onChange }: KeyProps): JSX.Element {
+  const value = isHidden(stored) ? "" : stored;
+  const fallback = isHidden(stored) ? "set, and not shown" : (inherited?.value ?? info?.default ?? "");
   const choices = info?.type === "bool" ? ["true", "false"] : (info?.choices ?? []);
   const control = {
     value,

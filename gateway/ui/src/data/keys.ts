@@ -47,3 +47,8 @@ export function memberKeyTest(tables: KeyTables | undefined, entity: string): (n
   const keys = keyGroups(tables, entity).flatMap(([, group]) => group);
   return (name) => keys.some((key) => key.name === name && key.scope === "local");
 }
+
+/** The server returns a secret that is set as `true` instead of its text, and keeps it if it gets `true` back. */
+export function isHidden(value: unknown): boolean {
+  return value === true;
+}

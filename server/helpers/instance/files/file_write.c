@@ -346,7 +346,7 @@ static int write_through(const struct file_work *work, const struct target *targ
     bool pipe = S_ISFIFO(target->st.st_mode);
     int file = file__open_found(work, target->item, O_WRONLY | (pipe ? O_NONBLOCK : O_TRUNC));
     if (file < 0 && pipe && errno == ENXIO) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Nobody reads the pipe \"%.200s\"", work->path);
+        return error_set(err, STATUS_FAILED_PRECONDITION, "No reader on the pipe \"%.200s\"", work->path);
     }
     if (file < 0 || (pipe && fcntl(file, F_SETFL, 0) < 0)) {
         return error_errno(err, errno, "Failed to open \"%.200s\"", work->path);

@@ -134,7 +134,7 @@ function Members(): JSX.Element {
               </>
             ),
           ],
-          ["Roles", (member) => <Tags names={member.roles} />],
+          ["Roles", (member) => <Tags names={member.roles.map((role) => role.replace("database-", ""))} />],
           ["Failure domain", (member) => member.failure_domain],
           ["Instances", (member) => counts.get(member.server_name) ?? 0],
           ["Load", (member) => states[member.server_name]?.sysinfo.load_averages[0]?.toFixed(2)],
