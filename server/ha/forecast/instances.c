@@ -1,0 +1,248 @@
+/* Predicts the fate of each instance, with the rules and in the order of a takeover (server/ha/replicas): member by
+ * member, first the instances in shared pools and then those with replicas. */
+#include "forecast.h"
+
+#include "server/cluster/members.h"
+#include "server/ha/evacuation/rules.h"
+#include "server/ha/replicas/choice.h"
+#include "server/ha/replicas/replicas.h"
+#include "server/model/storage_keys.h"
+#include "server/services/pools/remote.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { NS_PER_S = 1000000000 };
+
+struct subject { /* an instance that may be affected */
+    const struct instance *instance;
+    struct forecast_member *member;
+    bool shared;      /* its root disk is in a pool that all members see */
+    int64_t lease_ms; /* the longest lease that its member may hold; 0 = unlimited, -1 = none yet */
+    bool leased;      /* it runs only under a limited lease */
+    struct replica *replicas;
+    size_t replica_count;
+    Covey__V1__InstanceForecast *result;
+};
+
+static struct forecast_member *find_member(const struct forecast *forecast, uint64_t id)
+{
+    for (size_t i = 0; i < forecast->member_count; i++) {
+        if (forecast->members[i].id == id) {
+            return &forecast->members[i];
+        }
+    }
+    return NULL;
+}
+
+static bool has_replica_elsewhere(const struct subject *subject)
+{
+    for (size_t i = 0; i < subject->replica_count; i++) {
+        if (subject->replicas[i].snapshot == 0 && subject->replicas[i].member != subject->instance->member) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns why no failover would be attempted, or NULL. */
+static const char *find_obstacle(const struct forecast *forecast, const struct subject *subject)
+{
+    const struct instance *instance = subject->instance;
+    if (!subject->shared && !has_replica_elsewhere(subject)) {
+        return replicas_wanted(instance) > 0 ? "It has no replica on another member yet."
+                                             : "It is on local storage, and replica.members is not set.";
+    }
+    if (!forecast->answer->quorum) {
+        return "The cluster would have no quorum, so nothing could fail over.";
+    }
+    if (!forecast->healing) {
+        return "Automatic failover is off, because cluster.healing_threshold is not set.";
+    }
+    if (!forecast->majority) {
+        return "Automatic failover needs more than half of all members to be online.";
+    }
+    if (instance->phase != PHASE_CREATED) {
+        return "It is being created or deleted.";
+    }
+    if (str_eq(settings_get(&instance->own.config, EVACUATION_ORIGIN), instance->member_name)) {
+        return "An evacuation has left it on this member, where it stays until the member is restored.";
+    }
+    if (subject->lease_ms == 0 || (subject->lease_ms < 0 && !subject->shared)) {
+        return "Its member does not hold a limited lease yet, so the cluster could not be sure that it has stopped.";
+    }
+    return NULL;
+}
+
+/* Loads the placement facts as they would be after the failovers that were predicted before this one. */
+static int load_query(struct sql *sql, const struct forecast *forecast, const struct subject *subject,
+                      struct placement_query *query, struct arena *arena, struct error *err)
+{
+    if (failover_query_load(sql, subject->instance, &forecast->survivors, query, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < query->count; i++) {
+        const struct forecast_member *member = find_member(forecast, query->members[i].id);
+        query->members[i].instances += member != NULL ? member->arrivals : 0;
+    }
+    return STATUS_OK;
+}
+
+static void set_target(const struct forecast *forecast, const struct subject *subject, uint64_t id)
+{
+    struct forecast_member *target = find_member(forecast, id);
+    covey_assert(target != NULL); /* placement chooses among the survivors */
+    target->arrivals++;
+    subject->result->fails_over = true;
+    subject->result->target = (char *)target->name;
+}
+
+static const char *predict_shared(struct forecast *forecast, const struct subject *subject,
+                                  struct placement_query *query, const char *remote_pools)
+{
+    const char *device = NULL;
+    if (evacuation_decide("", false, &subject->instance->expanded, remote_pools, &device) != EVACUATION_MIGRATE) {
+        return device != NULL ? arena_printf(forecast->arena, "Its device \"%s\" works only on this member.", device)
+                              : "Its cluster.evacuate setting keeps it on this member.";
+    }
+    placement_decide_in_turn(query, &forecast->turn);
+    if (query->member == 0) {
+        return "No surviving member may run it.";
+    }
+    set_target(forecast, subject, query->member);
+    return "It is on shared storage, so it would move without losing data.";
+}
+
+static const char *predict_replicated(struct forecast *forecast, const struct subject *subject,
+                                      struct placement_query *query, struct arena *arena)
+{
+    const struct replica *replica = failover_choose_replica(subject->instance, subject->replicas,
+                                                            subject->replica_count, query, &forecast->turn, arena);
+    if (replica == NULL) {
+        return "No surviving member that has a replica may run it.";
+    }
+    const int64_t age_ns = time_unix_ns() - replica->taken_ns;
+    set_target(forecast, subject, replica->member);
+    subject->result->data_loss_seconds = age_ns > 0 ? age_ns / NS_PER_S : 0;
+    return arena_printf(forecast->arena, "It would continue from its replica on %s and lose the changes since then.",
+                        subject->result->target);
+}
+
+static int predict_failover(struct sql *sql, struct forecast *forecast, const struct subject *subject,
+                            const char *remote_pools, struct error *err)
+{
+    const char *reason = find_obstacle(forecast, subject);
+    if (reason == NULL) {
+        struct placement_query query;
+        struct arena scratch; /* the facts about all members, for one instance */
+        arena_init(&scratch);
+        if (load_query(sql, forecast, subject, &query, &scratch, err) == STATUS_OK) {
+            reason = subject->shared ? predict_shared(forecast, subject, &query, remote_pools)
+                                     : predict_replicated(forecast, subject, &query, &scratch);
+        }
+        arena_clear(&scratch);
+    }
+    subject->result->reason = (char *)reason;
+    return reason != NULL ? STATUS_OK : (int)err->code;
+}
+
+/* Without a quorum, a surviving member cannot renew its lease and must stop the instances that depend on it. */
+static bool loses_lease(const struct subject *subject)
+{
+    const struct instance *instance = subject->instance;
+    if (!subject->leased) {
+        return false;
+    }
+    const int64_t status = instance_status(the_daemon, instance->member, instance->project, instance->name, NULL);
+    return status == CODE_RUNNING || status == CODE_FROZEN;
+}
+
+static int load_subject(struct sql *sql, struct subject *subject, struct arena *arena, struct error *err)
+{
+    const struct instance *instance = subject->instance;
+    int64_t shared = 0;
+    bool known = false;
+    subject->lease_ms = -1;
+    if (sql_get_int(sql, &shared, err, "SELECT count(*) FROM storage_pools o WHERE o.id = ?1 AND o." POOL_REMOTE, "i",
+                    instance->pool_id) != STATUS_OK ||
+        replicas_known(sql, &known, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    subject->shared = shared > 0;
+    if (known && sql_get_int(sql, &subject->lease_ms, err,
+                             "SELECT coalesce((SELECT longest_ms FROM nodes_leases WHERE node_id = ?1), -1)", "i",
+                             (int64_t)instance->member) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (subject->lease_ms > 0 && lease_covers(sql, instance, &subject->leased, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return replicas_load(sql, &(struct replica_filter){.instance = instance->id}, arena, &subject->replicas,
+                         &subject->replica_count, err);
+}
+
+static Covey__V1__InstanceForecast *add_result(const struct forecast *forecast, const struct instance *instance)
+{
+    Covey__V1__FailureForecast *answer = forecast->answer;
+    Covey__V1__InstanceForecast *result = arena_alloc(forecast->arena, sizeof *result);
+    covey__v1__instance_forecast__init(result);
+    result->name = (char *)instance->name;
+    result->project = (char *)instance->project;
+    result->location = (char *)instance->member_name;
+    answer->instances = arena_grow(forecast->arena, answer->instances, answer->n_instances, sizeof(void *));
+    answer->instances[answer->n_instances++] = result;
+    return result;
+}
+
+static int by_project_and_name(const void *a, const void *b)
+{
+    const struct instance *x = a, *y = b;
+    const int order = strcmp(x->project, y->project);
+    return order != 0 ? order : strcmp(x->name, y->name);
+}
+
+static int by_takeover_order(const void *a, const void *b)
+{
+    const struct subject *x = a, *y = b;
+    if (x->member->id != y->member->id) {
+        return x->member->id < y->member->id ? -1 : 1;
+    }
+    return x->shared != y->shared ? y->shared - x->shared : by_project_and_name(x->instance, y->instance);
+}
+
+int forecast_instances(struct sql *sql, struct forecast *forecast, struct error *err)
+{
+    struct arena *arena = forecast->arena;
+    struct instance *instances = NULL;
+    const char *remote_pools = NULL;
+    size_t count = 0, lost_count = 0;
+    if (instances_load(sql, &(struct instance_filter){0}, true, arena, &instances, &count, err) != STATUS_OK ||
+        pools_remote(sql, arena, &remote_pools, err) != STATUS_OK || count == 0) {
+        return (int)err->code;
+    }
+    qsort(instances, count, sizeof *instances, by_project_and_name);
+    struct subject *lost = arena_alloc(arena, count * sizeof *lost);
+    for (size_t i = 0; i < count; i++) {
+        struct subject subject = {.instance = &instances[i], .member = find_member(forecast, instances[i].member)};
+        if (subject.member == NULL || (!subject.member->named && (subject.member->down || forecast->answer->quorum))) {
+            continue;
+        }
+        if (load_subject(sql, &subject, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (subject.member->named) {
+            subject.result = add_result(forecast, subject.instance);
+            lost[lost_count++] = subject;
+        } else if (loses_lease(&subject)) {
+            add_result(forecast, subject.instance)->reason =
+                (char *)"Its member survives, but would stop it because leases cannot be renewed without a quorum.";
+        }
+    }
+    qsort(lost, lost_count, sizeof *lost, by_takeover_order);
+    for (size_t i = 0; i < lost_count; i++) {
+        if (predict_failover(sql, forecast, &lost[i], remote_pools, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}

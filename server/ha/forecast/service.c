@@ -1,0 +1,150 @@
+/* covey.v1.Forecasts: finds the members that would be lost, and whether the others could act. Runs on the leader. */
+#include "forecast.h"
+
+#include "server/cluster/members.h"
+#include "server/cluster/noun.h"
+#include "server/core/base/keys.h"
+#include "server/ha/evacuation/rules.h"
+
+#include <string.h>
+
+static bool contains_id(const uint64_t *ids, size_t count, uint64_t id)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (ids[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void load_members(struct forecast *forecast)
+{
+    struct online_members *online = &forecast->survivors;
+    online_members(online, forecast->arena);
+    const struct view *view = view_get();
+    forecast->members = arena_alloc(forecast->arena, (view->message->n_members + 1) * sizeof *forecast->members);
+    for (size_t i = 0; i < view->message->n_members; i++) {
+        const Covey__Internal__V1__ViewMember *member = view->message->members[i];
+        if (member->state != MEMBER_PENDING) {
+            forecast->members[forecast->member_count++] = (struct forecast_member){
+                .id = member->id,
+                .name = arena_strdup(forecast->arena, member->name),
+                .voter = member->raft_role == ROLE_VOTER,
+                .down =
+                    !member_online(the_daemon, member->id) || contains_id(online->lost, online->lost_count, member->id),
+            };
+        }
+    }
+    view_unref(view);
+}
+
+/* Returns false if there is no such member. */
+static bool mark_member(struct forecast *forecast, const char *name)
+{
+    for (size_t i = 0; i < forecast->member_count; i++) {
+        if (str_eq(forecast->members[i].name, name)) {
+            forecast->members[i].named = true;
+            return true;
+        }
+    }
+    return false;
+}
+
+static int mark_listed_members(struct forecast *forecast, struct error *err)
+{
+    char *rest = arena_strdup(forecast->arena, forecast->request->members);
+    if (*rest == '\0') {
+        return STATUS_OK;
+    }
+    for (const char *name = strsep(&rest, ","); name != NULL; name = strsep(&rest, ",")) {
+        if (!mark_member(forecast, name)) {
+            return error_set(err, STATUS_NOT_FOUND, "Cluster member \"%.64s\" not found", name);
+        }
+    }
+    return STATUS_OK;
+}
+
+static int mark_failure_domain(struct sql *sql, struct forecast *forecast, struct error *err)
+{
+    const char *domain = forecast->request->failure_domain;
+    size_t found = 0;
+    if (str_empty(domain)) {
+        return STATUS_OK;
+    }
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT n.name FROM nodes n LEFT JOIN nodes_failure_domains d"
+                                   " ON d.id = n.failure_domain_id WHERE coalesce(d.name, 'default') = ?1",
+                                   "s", domain);
+    while (sql_next(s)) {
+        found += mark_member(forecast, sql_text(s, 0));
+    }
+    if (sql_done(s, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return found > 0 ? STATUS_OK
+                     : error_set(err, STATUS_NOT_FOUND, "No cluster member is in failure domain \"%.64s\"", domain);
+}
+
+static void count_survivors(struct forecast *forecast)
+{
+    Covey__V1__FailureForecast *answer = forecast->answer;
+    const struct online_members online = forecast->survivors;
+    struct online_members *survivors = &forecast->survivors;
+    struct healing_member *heard = arena_alloc(forecast->arena, (forecast->member_count + 1) * sizeof *heard);
+    *survivors =
+        (struct online_members){.ids = arena_alloc(forecast->arena, (online.count + 1) * sizeof *survivors->ids)};
+    for (size_t i = 0; i < forecast->member_count; i++) {
+        const struct forecast_member *member = &forecast->members[i];
+        const bool survives = !member->named && !member->down;
+        answer->voters += member->voter;
+        answer->voters_left += member->voter && survives;
+        heard[i] = (struct healing_member){.id = member->id, .silence_ms = survives ? 0 : -1};
+        if (survives && contains_id(online.ids, online.count, member->id)) {
+            survivors->ids[survivors->count++] = member->id;
+        }
+    }
+    answer->quorum = 2 * answer->voters_left > answer->voters;
+    forecast->majority = healing_majority(heard, forecast->member_count, REPORT_FRESH_MS);
+}
+
+static int read_forecast(struct sql *sql, void *ud, struct error *err)
+{
+    struct forecast *forecast = ud;
+    if (mark_failure_domain(sql, forecast, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    count_survivors(forecast);
+    return forecast_instances(sql, forecast, err);
+}
+
+static int get_failure_forecast(struct rpc_call *call, const Covey__V1__GetFailureForecastRequest *request,
+                                Covey__V1__FailureForecast **response, struct error *err, void *ud)
+{
+    struct forecast forecast = {
+        .request = request, .arena = rpc_arena(call), .healing = config_int("cluster.healing_threshold") > 0};
+    if (!daemon_clustered(the_daemon)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Server is not clustered");
+    }
+    if (str_empty(request->members) && str_empty(request->failure_domain)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Name at least one cluster member or a failure domain");
+    }
+    forecast.answer = arena_alloc(forecast.arena, sizeof *forecast.answer);
+    covey__v1__failure_forecast__init(forecast.answer);
+    forecast.turn = placement_turn();
+    load_members(&forecast);
+    if (mark_listed_members(&forecast, err) != STATUS_OK ||
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_forecast, &forecast, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *response = forecast.answer;
+    return STATUS_OK;
+}
+
+static void bind_methods(struct daemon *daemon)
+{
+    static const struct rpc_binding bindings[] = {RPC_METHOD(Api_Forecasts, GetFailureForecast, get_failure_forecast)};
+    rpc_bind("covey.v1.Forecasts", bindings, sizeof bindings / sizeof *bindings, NULL);
+}
+
+const struct noun forecast_noun = {.bind = bind_methods};
