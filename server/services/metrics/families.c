@@ -45,7 +45,7 @@ static const struct {
     [PROCESSES] = {"procs_total", false, "Number of processes and threads."},
 };
 
-static void add_label(struct buf *out, const char *name, const char *value, const char *after)
+void metrics_add_label(struct buf *out, const char *name, const char *value, const char *after)
 {
     buf_printf(out, "%s=\"", name);
     for (const char *c = value; *c != '\0'; c++) {
@@ -68,11 +68,11 @@ static struct buf *begin_sample(struct metrics *metrics, const struct metrics_ow
     struct buf *out = &metrics->samples[family];
     buf_puts(out, "{");
     for (; labels != NULL && labels[0] != NULL; labels += 2) {
-        add_label(out, labels[0], labels[1], ",");
+        metrics_add_label(out, labels[0], labels[1], ",");
     }
-    add_label(out, "name", owner->name, ",");
-    add_label(out, "project", owner->project, ",");
-    add_label(out, "type", "container", "} ");
+    metrics_add_label(out, "name", owner->name, ",");
+    metrics_add_label(out, "project", owner->project, ",");
+    metrics_add_label(out, "type", "container", "} ");
     return out;
 }
 
@@ -117,7 +117,15 @@ void metrics_write(const struct metrics *const *sets, size_t count, const char *
             write_samples(samples, prefix, name, out);
         }
     }
-    buf_puts(out, "# EOF\n");
+    buf_puts(out, METRICS_END);
+}
+
+void metrics_describe(struct buf *out)
+{
+    for (size_t i = 0; i < FAMILIES; i++) {
+        buf_printf(out, "| `lxd_%s` | %s | %s |\n", families[i].name, families[i].counts ? "counter" : "gauge",
+                   families[i].help);
+    }
 }
 
 void metrics_free(struct metrics *metrics)

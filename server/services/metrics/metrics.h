@@ -42,6 +42,8 @@ enum family { /* in output order */
               FAMILIES
 };
 
+#define METRICS_END "# EOF\n" /* the last line that metrics_write() writes */
+
 struct metrics { /* zero-initialise */
     struct buf samples[FAMILIES];
 };
@@ -58,6 +60,10 @@ void metrics_add_time(struct metrics *metrics, const struct metrics_owner *owner
                       uint64_t ns);
 /* Writes the samples of all sets, omitting empty families. Metric names begin with `prefix`. */
 void metrics_write(const struct metrics *const *sets, size_t count, const char *prefix, struct buf *out);
+/* Writes name="value", escaped, and then `after`. */
+void metrics_add_label(struct buf *out, const char *name, const char *value, const char *after);
+/* Writes a Markdown table row for each family. */
+void metrics_describe(struct buf *out);
 void metrics_free(struct metrics *metrics);
 
 /* ---- measure.c ---- */

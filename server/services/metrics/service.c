@@ -2,6 +2,7 @@
  * expires measures again, while other requests wait for it. */
 #include "metrics.h"
 
+#include "cluster_families.h"
 #include "covey/v1/metrics.rpc.h"
 #include "server/agent/registry/statuses.h"
 #include "server/cluster/noun.h"
@@ -24,6 +25,13 @@ static struct {
     struct project_metrics *projects;
     size_t count;
 } kept;
+
+static void (*write_cluster)(struct buf *out);
+
+void metrics_set_cluster_writer(void (*write)(struct buf *out))
+{
+    write_cluster = write;
+}
 
 static struct metrics *metrics_of(const char *project)
 {
@@ -98,6 +106,11 @@ static int get_metrics(struct rpc_call *call, const Covey__V1__GetMetricsRequest
     metrics_write(shown, count, str_prefix(request->client, "Incus ") ? "incus_" : "lxd_", &text);
     pthread_mutex_unlock(&lock);
     free(shown);
+    if (!one && !caller.restricted && write_cluster != NULL) {
+        text.len -= strlen(METRICS_END); /* the cluster's series go between LXD's and the end marker */
+        write_cluster(&text);
+        buf_puts(&text, METRICS_END);
+    }
     Covey__V1__GetMetricsResponse *out = arena_alloc(rpc_arena(call), sizeof *out);
     covey__v1__get_metrics_response__init(out);
     out->text = arena_strdup(rpc_arena(call), text.data);

@@ -1,0 +1,25 @@
+/* What the files of this directory share. */
+#ifndef COVEY_SERVER_HEALTH_H
+#define COVEY_SERVER_HEALTH_H
+
+#include "covey/v1/diagnosis.rpc.h"
+#include "survey.h"
+
+/* cluster_metrics.c: appends the covey_* series. Blocks while the leader surveys the cluster. */
+void cluster_metrics_write(struct buf *out);
+
+/* examine.c */
+struct problems {
+    struct arena *arena;
+    Covey__V1__Problem **list;
+    size_t count;
+};
+/* Borrows the texts. */
+void problems_add(struct problems *problems, const char *check, const char *location, const char *description,
+                  const char *fix);
+Api_Diagnosis_ExamineMember examine_member;
+
+/* doctor.c */
+Api_Diagnosis_ListProblems list_problems;
+
+#endif

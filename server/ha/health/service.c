@@ -1,0 +1,51 @@
+/* Binds covey.v1.Diagnosis, and answers the readiness probe. */
+#include "health.h"
+
+#include "covey/v1/profile.pb-c.h"
+#include "server/cluster/noun.h"
+#include "server/core/base/phase.h"
+#include "server/services/metrics/cluster_families.h"
+
+enum { READY_MS = 2000 };
+
+/* Makes an ordinary read, which takes the path of a client's request and which leaders of every version answer. */
+static bool leader_answers(struct arena *arena)
+{
+    Covey__V1__GetProfileRequest request = COVEY__V1__GET_PROFILE_REQUEST__INIT;
+    struct rpc_options options = {.timeout_ms = READY_MS};
+    ProtobufCMessage *answer = NULL;
+    struct rpc_channel *self = member_channel(the_daemon, daemon_id(the_daemon), ERROR_IGNORED);
+    if (self == NULL) {
+        return false;
+    }
+    request.name = (char *)"default";
+    const int status =
+        rpc_unary(self, "covey.v1.Profiles", "GetProfile", &request.base, &answer, arena, &options, ERROR_IGNORED);
+    rpc_channel_unref(self);
+    return status == STATUS_OK;
+}
+
+static int get_readiness(struct rpc_call *call, const Covey__V1__DiagnosisRequest *request,
+                         Covey__V1__Readiness **response, struct error *err, void *ud)
+{
+    if (daemon_phase() != DAEMON_READY || !leader_answers(rpc_arena(call))) {
+        return error_set(err, STATUS_UNAVAILABLE, "This member cannot serve requests at the moment");
+    }
+    *response = arena_alloc(rpc_arena(call), sizeof **response);
+    covey__v1__readiness__init(*response);
+    (*response)->ready = true;
+    return STATUS_OK;
+}
+
+static void bind_methods(struct daemon *daemon)
+{
+    static const struct rpc_binding bindings[] = {
+        RPC_METHOD(Api_Diagnosis, GetReadiness, get_readiness),
+        RPC_METHOD(Api_Diagnosis, ListProblems, list_problems),
+        RPC_METHOD(Api_Diagnosis, ExamineMember, examine_member),
+    };
+    rpc_bind("covey.v1.Diagnosis", bindings, sizeof bindings / sizeof *bindings, NULL);
+    metrics_set_cluster_writer(cluster_metrics_write);
+}
+
+const struct noun health_noun = {.bind = bind_methods};

@@ -1,0 +1,166 @@
+/* See survey.h. */
+#include "survey.h"
+
+#include "server/cluster/members.h"
+#include "server/core/base/identity.h"
+#include "server/core/scheduler/timetable.h"
+#include "server/ha/replicas/replicas.h"
+#include "server/model/key_table.h"
+#include "server/services/pools/pools.h"
+
+#include <stdlib.h>
+
+enum {
+    POOL_ANSWER_MS = 2000,
+    NS_PER_S = 1000000000,
+    LOOK_BACK_MINUTES = 24 * 60, /* how far back a missed replica is searched; each minute costs a schedule check */
+    FINGERPRINT_SHORT = 12,
+    CERTIFICATE_TYPE_SERVER = 2, /* each member reports its own */
+};
+
+struct reading {
+    struct survey *survey;
+    struct agent_question *questions; /* one for each element of survey->pools */
+};
+
+static int read_pools(struct sql *sql, struct reading *reading, struct error *err)
+{
+    struct survey *survey = reading->survey;
+    struct arena *arena = survey->arena;
+    int status = STATUS_OK;
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT p.id, p.name, n.id, n.name FROM storage_pools_nodes x"
+                                   " JOIN storage_pools p ON p.id = x.storage_pool_id JOIN nodes n ON n.id = x.node_id"
+                                   " WHERE p.state = 1 AND n.state <> ?1 ORDER BY p.name, n.name",
+                                   "i", (int64_t)MEMBER_PENDING);
+    while (status == STATUS_OK && sql_next(s)) {
+        Covey__Internal__V1__PoolSpec *spec = NULL;
+        const uint64_t member = (uint64_t)sql_int(s, 2);
+        const size_t at = survey->pool_count++;
+        status = pool_spec_of(sql, sql_int(s, 0), member, &spec, arena, err);
+        survey->pools = arena_grow(arena, survey->pools, at, sizeof *survey->pools);
+        survey->pools[at] = (struct pool_usage){.pool = arena_strdup(arena, sql_text(s, 1)),
+                                                .member = arena_strdup(arena, sql_text(s, 3))};
+        reading->questions = arena_grow(arena, reading->questions, at, sizeof *reading->questions);
+        reading->questions[at] = (struct agent_question){.member = member, .request = (ProtobufCMessage *)spec};
+    }
+    const int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
+    return status != STATUS_OK ? status : done;
+}
+
+static bool missed_replica(const struct instance *instance, int64_t newest_ns)
+{
+    const char *schedule = settings_get(&instance->expanded.config, REPLICA_SCHEDULE);
+    const int64_t last = time_unix_ns() / NS_PER_S / 60 - REPLICA_GRACE_MINUTES, first = newest_ns / NS_PER_S / 60 + 1;
+    const struct timetable_round round = {
+        .first_minute = first > last - LOOK_BACK_MINUTES ? first : last - LOOK_BACK_MINUTES, .last_minute = last};
+    return timetable_due(&round, key_value(&instance_keys, REPLICA_SCHEDULE, schedule), instance->id, 0) != 0;
+}
+
+static int64_t age_s(int64_t unix_ns)
+{
+    const int64_t age_ns = time_unix_ns() - unix_ns;
+    return age_ns > 0 ? age_ns / NS_PER_S : 0;
+}
+
+static int read_ages(struct sql *sql, struct survey *survey, const struct instance *instance, struct error *err)
+{
+    struct instance_ages ages = {instance->project, instance->name, -1, -1, false};
+    int64_t newest_ns = 0;
+    if (replicas_wanted(instance) > 0) {
+        if (sql_get_int(sql, &newest_ns, err,
+                        "SELECT coalesce(max(taken_date), ?2) FROM instances_replicas"
+                        " WHERE instance_id = ?1 AND snapshot_id = 0",
+                        "ii", instance->id, instance->created_ns) != STATUS_OK) {
+            return (int)err->code;
+        }
+        ages.replica_s = age_s(newest_ns);
+        ages.replica_stale = missed_replica(instance, newest_ns);
+    }
+    if (!str_empty(settings_get(&instance->expanded.config, "snapshots.schedule"))) {
+        if (sql_get_int(sql, &newest_ns, err,
+                        "SELECT coalesce(max(creation_date), ?2) FROM instances_snapshots"
+                        " WHERE instance_id = ?1 AND operation = ''",
+                        "ii", instance->id, instance->created_ns) != STATUS_OK) {
+            return (int)err->code;
+        }
+        ages.snapshot_s = age_s(newest_ns);
+    }
+    if (ages.replica_s >= 0 || ages.snapshot_s >= 0) {
+        survey->instances = arena_grow(survey->arena, survey->instances, survey->instance_count, sizeof ages);
+        survey->instances[survey->instance_count++] = ages;
+    }
+    return STATUS_OK;
+}
+
+static int read_survey(struct sql *sql, void *ud, struct error *err)
+{
+    struct reading *reading = ud;
+    struct instance *instances = NULL;
+    size_t count = 0;
+    bool known = false;
+    if (read_pools(sql, reading, err) != STATUS_OK || replicas_known(sql, &known, err) != STATUS_OK || !known ||
+        instances_load(sql, &(struct instance_filter){0}, true, reading->survey->arena, &instances, &count, err) !=
+            STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (read_ages(sql, reading->survey, &instances[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+int survey_take(struct survey *out, struct arena *arena, struct error *err)
+{
+    struct reading reading = {.survey = out};
+    *out = (struct survey){.arena = arena};
+    if (daemon_read(the_daemon, DB_LOCAL, read_survey, &reading, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const size_t asked = out->pool_count;
+    agent_ask_each(reading.questions, asked, "GetPoolResources", POOL_ANSWER_MS, arena);
+    out->pool_count = 0;
+    for (size_t i = 0; i < asked; i++) {
+        const Covey__V1__StoragePoolResources *answer = (Covey__V1__StoragePoolResources *)reading.questions[i].answer;
+        if (answer != NULL && answer->space != NULL) {
+            out->pools[out->pool_count++] = (struct pool_usage){out->pools[i].pool, out->pools[i].member,
+                                                                answer->space->used, answer->space->total};
+        }
+    }
+    return STATUS_OK;
+}
+
+static void add_certificate(struct certificate_expiry **list, size_t *count, const char *kind, const char *name,
+                            const char *pem, struct arena *arena)
+{
+    int64_t from = 0, until = 0;
+    if (!str_empty(pem) && cert_dates(pem, &from, &until, ERROR_IGNORED) == STATUS_OK) {
+        *list = arena_grow(arena, *list, *count, sizeof **list);
+        (*list)[(*count)++] = (struct certificate_expiry){kind, name, until};
+    }
+}
+
+size_t survey_certificates(bool trusted, struct certificate_expiry **out, struct arena *arena)
+{
+    char fingerprint[FINGERPRINT_SIZE];
+    size_t count = 0;
+    *out = NULL;
+    add_certificate(out, &count, "server", "server.crt", the_daemon->server.cert_pem, arena);
+    if (daemon_clustered(the_daemon)) {
+        char *pem = identity_presented(fingerprint);
+        add_certificate(out, &count, "cluster", "cluster.crt", pem, arena);
+        free(pem);
+    }
+    const struct view *view = view_get();
+    for (size_t i = 0; trusted && i < view->message->n_certificates; i++) {
+        const Covey__Internal__V1__ViewCertificate *one = view->message->certificates[i];
+        if (one->type != CERTIFICATE_TYPE_SERVER) {
+            add_certificate(out, &count, "trusted", arena_printf(arena, "%.*s", FINGERPRINT_SHORT, one->fingerprint),
+                            one->certificate, arena);
+        }
+    }
+    view_unref(view);
+    return count;
+}

@@ -1,0 +1,39 @@
+/* Facts about the cluster that both the metrics and the doctor report. Everything lives in the given arena. */
+#ifndef COVEY_SERVER_HEALTH_SURVEY_H
+#define COVEY_SERVER_HEALTH_SURVEY_H
+
+#include "server/core/base/daemon.h"
+
+enum {
+    REPLICA_GRACE_MINUTES = 15, /* a scheduled replica may take this long before it counts as stale */
+};
+
+struct pool_usage {
+    const char *pool, *member;
+    uint64_t used, total; /* bytes */
+};
+struct instance_ages {
+    const char *project, *name;
+    int64_t replica_s, snapshot_s; /* since the newest one, or else since the creation; -1 if none are wanted */
+    bool replica_stale;
+};
+struct certificate_expiry {
+    const char *kind, *name; /* kind: server, cluster or trusted */
+    int64_t unix_s;
+};
+
+struct survey {
+    struct arena *arena;
+    struct pool_usage *pools; /* of the members that answered */
+    size_t pool_count;
+    struct instance_ages *instances; /* only those with replicas or scheduled snapshots */
+    size_t instance_count;
+};
+
+/* On the leader: reads its own copy of the database and asks the members for their pools. Blocks for a few seconds at
+ * most. */
+int survey_take(struct survey *out, struct arena *arena, struct error *err);
+/* Lists this member's certificates and, with `trusted`, those of the trust store, named by short fingerprint. */
+size_t survey_certificates(bool trusted, struct certificate_expiry **out, struct arena *arena);
+
+#endif

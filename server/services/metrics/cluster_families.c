@@ -1,0 +1,116 @@
+/* See cluster_families.h. Pure. */
+#include "cluster_families.h"
+
+#include "metrics.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+static const struct {
+    const char *name, *type, *labels[2], *help;
+} families[CLUSTER_FAMILIES] = {
+    [METRIC_HAS_LEADER] = {"has_leader", "gauge", {0}, "1 if this member knows a leader."},
+    [METRIC_IS_LEADER] = {"is_leader", "gauge", {0}, "1 if this member is the leader."},
+    [METRIC_LEADER_CHANGES] = {"leader_changes_total", "counter", {0}, "Leader changes that this member has seen."},
+    [METRIC_COMMIT] = {"raft_commit_seconds", "histogram", {0}, "Time to commit a log entry as the leader."},
+    [METRIC_FSYNC] = {"raft_fsync_seconds", "histogram", {0}, "Time to write log entries to this member's disk."},
+    [METRIC_REQUESTS] = {"api_requests_total", "counter", {"method", "result"}, "API requests to this member."},
+    [METRIC_REQUEST_DURATION] = {"api_request_seconds",
+                                 "histogram",
+                                 {"method"},
+                                 "Time to answer, without streams and waits."},
+    [METRIC_CERTIFICATE_EXPIRY] = {"certificate_expiry_seconds",
+                                   "gauge",
+                                   {"kind", "name"},
+                                   "When it expires, as Unix time."},
+    [METRIC_VOTERS] = {"voters", "gauge", {0}, "Voters. Leader only."},
+    [METRIC_VOTERS_ONLINE] = {"voters_online", "gauge", {0}, "Voters that are online. Leader only."},
+    [METRIC_MEMBERS] = {"members", "gauge", {"state"}, "Members: online, offline, evacuated or blocked. Leader only."},
+    [METRIC_LAG] = {"raft_lag_entries",
+                    "gauge",
+                    {"member"},
+                    "Log entries that a member has not confirmed. Leader only."},
+    [METRIC_DATABASE_SIZE] = {"database_size_bytes", "gauge", {0}, "Size of the cluster database. Leader only."},
+    [METRIC_OPERATIONS] = {"operations", "gauge", {0}, "Running operations, without tokens. Leader only."},
+    [METRIC_WARNINGS] = {"warnings", "gauge", {"type", "severity"}, "Warnings with the status new. Leader only."},
+    [METRIC_POOL_USED] = {"pool_used_bytes", "gauge", {"pool", "member"}, "Used space of a pool. Leader only."},
+    [METRIC_POOL_SIZE] = {"pool_size_bytes", "gauge", {"pool", "member"}, "Size of a pool. Leader only."},
+    [METRIC_REPLICA_AGE] = {"replica_age_seconds",
+                            "gauge",
+                            {"project", "name"},
+                            "Age of the newest replica. Leader only."},
+    [METRIC_REPLICA_STALE] = {"replica_stale",
+                              "gauge",
+                              {"project", "name"},
+                              "1 if a scheduled replica is late. Leader only."},
+    [METRIC_SNAPSHOT_AGE] = {"snapshot_age_seconds",
+                             "gauge",
+                             {"project", "name"},
+                             "Age of the newest snapshot, with snapshots.schedule. Leader only."},
+};
+
+/* Writes a line up to its value. `values` has the family's two label values and a bucket's bound; each may be NULL. */
+static struct buf *begin_line(struct cluster_samples *samples, enum cluster_family family, const char *suffix,
+                              const char *const values[3])
+{
+    const char *const names[] = {families[family].labels[0], families[family].labels[1], "le"};
+    struct buf *out = &samples->lines[family];
+    bool any = false;
+    buf_printf(out, "covey_%s%s", families[family].name, suffix);
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        if (values[i] != NULL) {
+            buf_puts(out, any ? "," : "{");
+            metrics_add_label(out, names[i], values[i], "");
+            any = true;
+        }
+    }
+    buf_puts(out, any ? "} " : " ");
+    return out;
+}
+
+void cluster_sample(struct cluster_samples *samples, enum cluster_family family, const char *first, const char *second,
+                    uint64_t value)
+{
+    buf_printf(begin_line(samples, family, "", (const char *[]){first, second, NULL}), "%" PRIu64 "\n", value);
+}
+
+void cluster_histogram(struct cluster_samples *samples, enum cluster_family family, const char *label,
+                       const struct histogram *histogram)
+{
+    const double us_per_s = 1e6;
+    const char *values[] = {label, NULL, NULL};
+    uint64_t count = 0;
+    for (size_t i = 0; i <= HISTOGRAM_BOUNDS; i++) {
+        char bound[32] = "+Inf";
+        if (i < HISTOGRAM_BOUNDS) {
+            snprintf(bound, sizeof bound, "%g", (double)histogram_bounds_us[i] / us_per_s);
+        }
+        count += histogram->buckets[i];
+        buf_printf(begin_line(samples, family, "_bucket", (const char *[]){label, NULL, bound}), "%" PRIu64 "\n",
+                   count);
+    }
+    buf_printf(begin_line(samples, family, "_sum", values), "%.6f\n", (double)histogram->sum_us / us_per_s);
+    buf_printf(begin_line(samples, family, "_count", values), "%" PRIu64 "\n", count);
+}
+
+void cluster_samples_flush(struct cluster_samples *samples, struct buf *out)
+{
+    for (size_t i = 0; i < CLUSTER_FAMILIES; i++) {
+        if (samples->lines[i].len > 0) {
+            buf_printf(out, "# HELP covey_%s %s\n# TYPE covey_%s %s\n", families[i].name, families[i].help,
+                       families[i].name, families[i].type);
+            buf_add(out, samples->lines[i].data, samples->lines[i].len);
+        }
+        buf_free(&samples->lines[i]);
+    }
+}
+
+void cluster_families_describe(struct buf *out)
+{
+    for (size_t i = 0; i < CLUSTER_FAMILIES; i++) {
+        const char *const *labels = families[i].labels;
+        buf_printf(out, "| `covey_%s` | %s | %s%s%s | %s |\n", families[i].name, families[i].type,
+                   labels[0] != NULL ? labels[0] : "", labels[1] != NULL ? ", " : "",
+                   labels[1] != NULL ? labels[1] : "", families[i].help);
+    }
+}

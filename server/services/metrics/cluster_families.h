@@ -1,0 +1,49 @@
+/* The metric families that describe the cluster, and their text format. server/ha/health supplies the values. */
+#ifndef COVEY_SERVER_METRICS_CLUSTER_FAMILIES_H
+#define COVEY_SERVER_METRICS_CLUSTER_FAMILIES_H
+
+#include "proto/core/core.h"
+#include "proto/core/histogram.h"
+
+enum cluster_family {
+    METRIC_HAS_LEADER,
+    METRIC_IS_LEADER,
+    METRIC_LEADER_CHANGES,
+    METRIC_COMMIT,
+    METRIC_FSYNC,
+    METRIC_REQUESTS,
+    METRIC_REQUEST_DURATION,
+    METRIC_CERTIFICATE_EXPIRY,
+    METRIC_VOTERS,
+    METRIC_VOTERS_ONLINE,
+    METRIC_MEMBERS,
+    METRIC_LAG,
+    METRIC_DATABASE_SIZE,
+    METRIC_OPERATIONS,
+    METRIC_WARNINGS,
+    METRIC_POOL_USED,
+    METRIC_POOL_SIZE,
+    METRIC_REPLICA_AGE,
+    METRIC_REPLICA_STALE,
+    METRIC_SNAPSHOT_AGE,
+    CLUSTER_FAMILIES
+};
+
+struct cluster_samples { /* zero-initialize */
+    struct buf lines[CLUSTER_FAMILIES];
+};
+
+/* `first` and `second` are the values of the family's labels, or NULL where it has fewer. */
+void cluster_sample(struct cluster_samples *samples, enum cluster_family family, const char *first, const char *second,
+                    uint64_t value);
+void cluster_histogram(struct cluster_samples *samples, enum cluster_family family, const char *label,
+                       const struct histogram *histogram);
+/* Writes the families that have samples, and frees the samples. */
+void cluster_samples_flush(struct cluster_samples *samples, struct buf *out);
+/* Writes a Markdown table row for each family. */
+void cluster_families_describe(struct buf *out);
+
+/* service.c; at startup: `write` appends the cluster's series to a scrape. */
+void metrics_set_cluster_writer(void (*write)(struct buf *out));
+
+#endif

@@ -1,0 +1,165 @@
+"""Each fault makes its alert fire in a real Prometheus, and `covey admin doctor` names it."""
+import contextlib
+import json
+import os
+import re
+import subprocess
+import time
+import urllib.parse
+import urllib.request
+
+from harness import Cluster, certificate_body, client_certificate, main, test, wait_until
+
+MONITORING = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../deploy/monitoring")
+DAMAGE = ('for f in /etc/subuid /proc/sys/user/max_uts_namespaces "$(command -v nft)"; do'
+          ' [ ! -e "$f" ] || mount --bind /dev/null "$f"; done; exec "$@"')
+
+
+def read(name):
+    with open(os.path.join(MONITORING, name), encoding="utf-8") as file:
+        return file.read()
+
+
+def write(path, text):
+    with open(path, "w", encoding="utf-8") as file:
+        file.write(text)
+
+
+def trust(member, cert, **fields):
+    member.rest.post("/1.0/certificates", {"type": "metrics", "certificate": certificate_body(cert), **fields})
+
+
+@contextlib.contextmanager
+def prometheus(cluster):
+    """Runs Prometheus with the shipped rules, without their waiting times. Yields a function for queries."""
+    directory, cert, address = cluster[1].test.dir, client_certificate("scraper"), f"{cluster[1].host}:9090"
+    trust(cluster[1], cert)
+    write(f"{directory}/alerts.yml", re.sub(r"for: \w+", "for: 1s", read("alerts.yml")))
+    write(f"{directory}/prometheus.yml", json.dumps({
+        "global": {"scrape_interval": "1s", "evaluation_interval": "1s"}, "rule_files": ["alerts.yml"],
+        "scrape_configs": [{
+            "job_name": "covey", "metrics_path": "/1.0/metrics", "scheme": "https",
+            "static_configs": [{"targets": [member.address for member in cluster]}],
+            "tls_config": {"cert_file": f"{cert}.crt", "key_file": f"{cert}.key", "insecure_skip_verify": True}}]}))
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+    def query(text):
+        try:
+            with opener.open(f"http://{address}/api/v1/query?query={urllib.parse.quote(text)}", timeout=20) as reply:
+                return [one["metric"] for one in json.load(reply)["data"]["result"]]
+        except OSError:  # it is still starting
+            return []
+
+    with subprocess.Popen(["prometheus", f"--config.file={directory}/prometheus.yml", "--log.level=warn",
+                           f"--storage.tsdb.path={directory}/tsdb", f"--web.listen-address={address}"]) as process:
+        try:
+            yield query
+        finally:
+            process.kill()
+
+
+@contextlib.contextmanager
+def full_pool(cluster):
+    """Creates the pool `small`, which is full on the first member."""
+    path = f"{cluster[1].test.dir}/small"
+    os.mkdir(path)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "small", path], check=True)
+    try:
+        for member in cluster:
+            config = {"source": path} if member is cluster[1] else {}
+            member.rest.post(f"/1.0/storage-pools?target={member.name}",
+                             {"name": "small", "driver": "dir", "config": config})
+        cluster[1].rest.post("/1.0/storage-pools", {"name": "small", "driver": "dir"})
+        write(f"{path}/filler", "x" * 980_000)
+        yield
+    finally:
+        subprocess.run(["umount", "--lazy", path], check=True)
+
+
+def age_a_replica(member):
+    """Makes the replica older than its last scheduled time, which was two hours ago."""
+    then = time.gmtime(time.time() - 7200)
+    config = {"replica.members": "1", "replica.schedule": f"{then.tm_min} {then.tm_hour} * * *",
+              "snapshots.schedule": "0 0 1 1 *"}
+    member.rest.post("/1.0/instances", {"name": "c1", "source": {"type": "none"}, "config": config})
+    wait_until(lambda: member.rest.get("/1.0/instances/c1/replicas"), 60, "a replica")
+    member.admin("sql", "global", f"UPDATE instances_replicas SET taken_date = taken_date - {3 * 3600 * 10**9}")
+
+
+def trust_an_expiring_certificate(member):
+    cert = client_certificate("expiring")
+    subprocess.run(["openssl", "req", "-x509", "-key", f"{cert}.key", "-sha384", "-days", "2", "-subj", "/CN=expiring",
+                    "-out", f"{cert}.crt"], check=True, capture_output=True)
+    trust(member, cert, restricted=True, projects=["default"])
+    scrape = member.tls(cert).request("GET", "/1.0/metrics")
+    assert scrape.code == 200 and b"covey_" not in scrape.body, scrape.body
+
+
+def expect_problems(member, *beginnings):
+    def found():
+        result = member.admin("doctor", check=False)
+        missing = [one for one in beginnings if not re.search(f"^{re.escape(one)}.*\n  Fix: .", result.stdout, re.M)]
+        assert result.returncode == 1 and not missing, (missing, result.stdout, result.stderr)
+        return True
+    wait_until(found, 30, "the doctor's findings", every=1)
+
+
+def readiness(member):
+    return member.tls().request("GET", "/1.0/ready").code
+
+
+@test(300)
+def alerts_and_doctor_report_faults():
+    cluster = Cluster(3, config={"cluster.offline_threshold": "10"})
+    wait_until(lambda: list(cluster.roles().values()).count("voter") == 3, 60, "three voters")
+    assert [readiness(member) for member in cluster] == [200] * 3
+    healthy = cluster[2].admin("doctor", check=False)  # the test host may lack an ID range or disk space
+    assert set(re.findall(r"^\[(.*?)\]", healthy.stdout, re.M)) <= {"id-range", "pool"} and not healthy.stderr, healthy
+    assert healthy.returncode == ("Fix:" in healthy.stdout), healthy
+    expected = set(re.findall(r"alert: (\w+)", read("alerts.yml")))
+    with prometheus(cluster) as query, contextlib.ExitStack() as stack:
+        def firing():
+            return {one["alertname"] for one in query('ALERTS{alertstate="firing"}')}
+
+        def expect_alerts(*names):
+            wait_until(lambda: firing() >= set(names), 60, f"the alerts {names}", every=0.5)
+            expected.difference_update(names)
+
+        wait_until(lambda: len(query("covey_has_leader == 1")) == 3, 60, "three scrapes", every=0.5)
+        assert firing() <= {"CoveyPoolAlmostFull"}, firing()
+        stack.enter_context(full_pool(cluster))
+        age_a_replica(cluster[1])
+        trust_an_expiring_certificate(cluster[1])
+        expect_alerts("CoveyPoolAlmostFull", "CoveyReplicaStale", "CoveyCertificateExpiring")
+        expect_problems(cluster[2], "[pool] node1: The storage pool small", "[replica] Instance c1",
+                        "[certificate] The trusted")
+
+        def change_leader():
+            cluster.leader().restart()
+            return query("increase(covey_leader_changes_total[15m]) > 3")
+        wait_until(change_leader, 90, "several leader changes", every=1)
+        expect_alerts("CoveyFrequentLeaderChanges")
+
+        leader = cluster.leader()
+        damaged, other = [one for one in cluster if one is not leader]
+        damaged.launcher = ("unshare", "--mount", "--propagation", "slave", "sh", "-c", DAMAGE, "sh")
+        damaged.extra_environment = {"COVEY_TEST_CLOCK_OFFSET_S": "60", "COVEY_TEST_SCHEMA_LEVEL_BUMP": "1"}
+        damaged.restart()
+        expect_problems(other, *(f"[{check}] {damaged.name}"
+                                 for check in ("program", "kernel", "id-range", "clock", "version")))
+        expect_alerts("CoveyWarning")
+        for panel in json.loads(read("dashboard.json"))["panels"]:
+            wait_until(lambda panel=panel: query(panel["targets"][0]["expr"]), 30, f"data for {panel['title']}")
+
+        damaged.kill()
+        expect_problems(other, f"[member] {damaged.name}", "[quorum] The quorum has no reserve")
+        expect_alerts("CoveyMemberDown", "CoveyMemberOffline", "CoveyQuorumWithoutReserve")
+        assert readiness(other) == 200
+        leader.kill()
+        expect_alerts("CoveyNoLeader")
+        assert readiness(other) == 503
+        expect_problems(other, "[quorum] There is no quorum")
+    assert not expected, f"alerts without a fault in this test: {expected}"
+
+
+main()
