@@ -10,6 +10,9 @@ target_link_libraries(covey_server PUBLIC covey_flags covey_host covey_scriptlet
 add_executable(coveyd "${CMAKE_CURRENT_LIST_DIR}/daemon/main.c" "${CMAKE_CURRENT_LIST_DIR}/daemon/authorities.c")
 target_link_libraries(coveyd PRIVATE covey_server)
 install(TARGETS coveyd RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
+add_executable(covey-metrics-reference "${PROJECT_SOURCE_DIR}/docs/tools/metrics_reference.c")
+target_link_libraries(covey-metrics-reference PRIVATE covey_server)
+set_target_properties(covey-metrics-reference PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/bin")
 
 # Tests of what is pure or needs no cluster: every tests/unit/server/<noun>_test.c links the daemon's library.
 file(GLOB server_tests CONFIGURE_DEPENDS "${PROJECT_SOURCE_DIR}/tests/unit/server/*_test.c")

@@ -12,6 +12,7 @@ add_library(covey_storage_raft STATIC
   ${CMAKE_CURRENT_LIST_DIR}/raft_shim_disk.c
   ${CMAKE_CURRENT_LIST_DIR}/raft_shim_snapshot.c
   ${CMAKE_CURRENT_LIST_DIR}/raft_sizes.c
+  ${CMAKE_CURRENT_LIST_DIR}/raft_stats.c
   ${CMAKE_CURRENT_LIST_DIR}/raft_tidy.c
   ${CMAKE_CURRENT_LIST_DIR}/raft_wire.c)
 target_link_libraries(covey_storage_raft PUBLIC covey_core covey_proto_gen covey_libraft PkgConfig::UV PkgConfig::OPENSSL)

@@ -1,5 +1,6 @@
 /* The Raft participant: its thread, hand-over from other threads, status. See raft_node.h and raft_node_private.h. */
 #include "raft_node_private.h"
+#include "raft_stats.h"
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -225,6 +226,7 @@ static void node_poll(struct raft_node *node)
     barrier_submit(node);
     raft_shim_poll(&node->shim);
     node__change_run(node);
+    raft_stats__update(node);
     bool moved = node__status_update(node);
     bool leader = node->raft.state == RAFT_LEADER, ready = node__ready(node);
     uint64_t term = node->raft.current_term, leader_id = node__leader_id(node);

@@ -5,6 +5,7 @@
  * longer commit are abandoned before another leader's entry is applied. */
 #include "raft_node_private.h"
 
+#include "raft_stats.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -149,6 +150,7 @@ void raft_node_propose(struct raft_node *node, const void *data, size_t len, voi
     bool fits = len <= RAFT_ENTRY_BYTES_MAX; /* an oversized entry is passed on as its length only, and refused */
     struct node_proposal *proposal = xcalloc(1, sizeof *proposal + (fits ? len : 0));
     proposal->handle = handle;
+    proposal->began_us = histogram_now_us();
     proposal->len = len;
     if (fits) {
         memcpy(proposal->data, data, len);
@@ -171,6 +173,7 @@ static int fsm_apply(struct raft_fsm *fsm, const struct raft_buffer *buf, void *
     if (head != NULL && head->index == index && head->term == term) {
         handle = head->handle;
         head->settled = true;
+        histogram_record_since(&raft_commit_duration, head->began_us);
     } else if (head != NULL && (head->index <= index || node->raft.state != RAFT_LEADER)) {
         for (; head != NULL; head = head->next) {
             proposal_unknown(node, head);

@@ -35,6 +35,7 @@ struct node_proposal {
     struct node_proposal *prev, *next;
     struct raft_node *node;
     uint64_t index, term;
+    int64_t began_us;
     void *handle;
     bool settled; /* apply or abandoned was called */
     size_t len;

@@ -1,6 +1,7 @@
 /* The shim's guards for writing and loading the log and the metadata (N4, N5, N16, G7, G11); see raft_shim.h. */
 #include "raft_shim_private.h"
 
+#include "raft_stats.h"
 #include <stdlib.h>
 
 /* Exits because the log or the metadata cannot be written; libraft would continue with a wrong state. */
@@ -21,6 +22,7 @@ struct shim_append {
     raft_io_append_cb done;
     struct raft_end end;
     unsigned cuts;
+    int64_t began_us;
 };
 
 /* Records that the log on disk reaches `end`. */
@@ -45,6 +47,7 @@ static void append_done(struct raft_io_append *request, int status)
     if (status == 0 && append->cuts == append->shim->cuts) {
         shim__stored(append->shim, append->end);
     }
+    histogram_record_since(&raft_fsync_duration, append->began_us);
     append->done(append->original, status);
     free(append);
 }
@@ -59,6 +62,7 @@ int shim__append(struct raft_io *io, struct raft_io_append *request, const struc
     append->shim = shim;
     append->original = request;
     append->done = done;
+    append->began_us = histogram_now_us();
     for (unsigned i = 0; i < n; i++) {
         covey_assert(entries[i].buf.len % 8 == 0); /* R5: other lengths are refused earlier */
         raft_sizes_push(&shim->sizes, entries[i].buf.len);

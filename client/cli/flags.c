@@ -12,6 +12,7 @@ const struct flag flag_table[] = {
     {"version", "version", 0, NULL, "Print the version"},
     {"format", "format", 'f', "format", "Output format: table, compact, csv, json or yaml"},
     {"target", "target", 0, "member", "Cluster member; for a new or moved instance, also @GROUP"},
+    {"failure-domain", "failure-domain", 0, "name", "Assume that all members of this failure domain die"},
     {"force", "force", 'f', NULL, "Force the action, as described above"},
     {"force-project", "force", 'f', NULL, "Delete the project's contents too, after a confirmation"},
     {"allow-inconsistent", "allow-inconsistent", 0, NULL, "Ignore files that change or vanish during the copy"},

@@ -3,6 +3,8 @@
  * Threads: any; each call has one lock, never held while foreign code runs. A reference is held for every batch in flight, so tags stay valid.
  * gRPC allows one write and one read at a time per call: writes queue here (bounded by RPC_STREAM_QUEUE_BYTES_MAX for rpc_send). */
 #include "rpc_private.h"
+
+#include "call_stats.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -20,6 +22,7 @@ struct rpc_call *call__new(bool is_server, const struct method *method)
     call->method = method;
     call->deadline_ms = INT64_MAX;
     call->more = -1;
+    atomic_init(&call->began_us, is_server ? histogram_now_us() : 0);
     call->recv_tag.fn = call__on_recv;
     call->send_tag.fn = on_send;
     call->out_tail = &call->out_head;
@@ -401,6 +404,7 @@ int rpc_half_close(struct rpc_call *call)
 void server__finish_raw(struct rpc_call *call, grpc_byte_buffer *buffer, int status, const struct error *err)
 {
     covey_assert(call->is_server);
+    call_stats__record(call, status);
     if (call->bunch != NULL) {
         call_batch__answer(call, buffer, status, err);
         return;

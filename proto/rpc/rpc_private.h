@@ -92,6 +92,7 @@ struct rpc_call {
     bool peer_member, from_unix, claimed; /* the peer itself is a member; local socket; it spoke for somebody else */
     char passed_by[FINGERPRINT_SIZE];     /* the member's certificate that passed the call on, "" = none */
     unsigned forwarded;
+    _Atomic int64_t began_us; /* 0 once the call has been counted (call_stats.c) */
     char request_id[37];
     grpc_metadata_array metadata; /* received: initial (server), initial (client) */
     grpc_auth_context *auth;

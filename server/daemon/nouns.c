@@ -20,7 +20,9 @@
     X(placement)                                                                                                       \
     X(guest)                                                                                                           \
     X(evacuation)                                                                                                      \
-    X(replicas)
+    X(replicas)                                                                                                        \
+    X(forecast)                                                                                                        \
+    X(health)
 
 #define DECLARE(name) extern const struct noun name##_noun;
 #define ADDRESS(name) &name##_noun,

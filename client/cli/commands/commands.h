@@ -68,6 +68,8 @@ command_function run_noun_show, run_noun_create, run_given_create, run_noun_dele
 command_function run_operation_list, run_operation_show, run_operation_delete, run_monitor, run_rpc, run_version;
 /* placement.c */
 command_function run_cluster_rebalance;
+/* what_if.c */
+command_function run_cluster_what_if;
 /* profile.c */
 command_function run_profile_list, run_profile_copy, run_profile_assign, run_profile_add, run_profile_remove;
 /* project.c */

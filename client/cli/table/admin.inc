@@ -18,6 +18,10 @@
 {"admin activateifneeded", "", "", 0, 0, "",
  "Start the daemon if instances or network clients need it", run_admin_activateifneeded,
  .description = "For use at boot with socket activation."},
+{"admin doctor", "", "", 0, 0, "",
+ "Check all members, and name each problem with its fix", run_admin_doctor,
+ .description = "Checks programs, kernel features, ID ranges, clocks, versions, the quorum, storage pools, "
+                "certificates and replicas. The exit status is 1 if there is a problem."},
 {"admin recover", "", "", 0, 0, "",
  "Import instances and volumes that are in storage pools but not in the database", run_admin_recover,
  .description = "Use this after the database has been lost or restored from an older backup."},

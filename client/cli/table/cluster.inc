@@ -81,6 +81,12 @@
 {"cluster rebalance", "", "[<remote>:]", 0, 1, "format,dry-run",
  "Move instances to balance the load of the members", run_cluster_rebalance,
  .examples = "covey cluster rebalance --dry-run"},
+{"cluster what-if", "", "[<remote>:][<member>...]", 0, -1, "format,failure-domain",
+ "Show what would happen if members died now", run_cluster_what_if,
+ .description = "Tells whether the cluster would keep its quorum, which instances would fail over, and how much recent "
+                "data they would lose. Nothing is changed.",
+ .examples = "covey cluster what-if node2 node3\n"
+             "covey cluster what-if --failure-domain rack1"},
 {"cluster evacuate", "evac", "[<remote>:]<member>", 1, 1, "force-yes,action",
  "Move or stop all instances of a member", run_cluster_evacuate,
  .description = "Use this before maintenance. The key cluster.evacuate of each instance decides whether it is moved "

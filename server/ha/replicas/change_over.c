@@ -3,6 +3,7 @@
  * never starts automatically. */
 #include "takeover.h"
 
+#include "choice.h"
 #include "server/core/base/quota.h"
 #include "server/services/instances/copy_source.h"
 #include "server/services/instances/guest_changes.h"
@@ -24,64 +25,13 @@ struct switchover {
 
 /* ---- which replica ---- */
 
-static const struct replica *find_replica(const struct switchover *work, uint64_t member, int64_t taken_ns)
-{
-    for (size_t i = 0; i < work->count; i++) {
-        const struct replica *one = &work->replicas[i];
-        if (one->member == member && one->snapshot == 0 && one->taken_ns == taken_ns) {
-            return one;
-        }
-    }
-    return NULL;
-}
-
-/* The time of the newest replica on any suitable member. */
-static int64_t newest_time(const struct switchover *work)
-{
-    struct arena *arena = work->in->arena;
-    struct scriptlet_candidate *offers = NULL;
-    const size_t offer_count = placement_offers(&work->place, &offers, arena);
-    uint64_t *offered = arena_alloc(arena, (offer_count + 1) * sizeof *offered);
-    struct replica_place *places = arena_alloc(arena, (work->count + 1) * sizeof *places);
-    size_t count = 0;
-    for (size_t i = 0; i < offer_count; i++) {
-        offered[i] = offers[i].id;
-    }
-    for (size_t i = 0; i < work->count; i++) {
-        if (work->replicas[i].snapshot == 0) {
-            places[count++] = (struct replica_place){work->replicas[i].member, work->replicas[i].taken_ns};
-        }
-    }
-    return replicas_newest(offered, offer_count, places, count);
-}
-
-/* If several members have that replica, placement decides. */
 static int choose_replica(struct sql *sql, struct switchover *work, struct error *err)
 {
-    struct placement_query *place = &work->place;
     const struct instance *now = work->now;
-    *place = (struct placement_query){.reason = REASON_EVACUATION,
-                                      .project = now->project_id,
-                                      .instance = now->id,
-                                      .leaves = now->member,
-                                      .group = settings_get(&now->own.config, "volatile.cluster.group"),
-                                      .architecture = architecture_name((int)now->architecture),
-                                      .config = &now->expanded.config,
-                                      .devices = &now->expanded.devices,
-                                      .online = work->in->online};
-    if (placement_load(sql, place, work->in->arena, err) != STATUS_OK ||
-        instance_avoid_namesakes(sql, now, place, work->in->arena, err) != STATUS_OK) {
+    if (failover_query_load(sql, now, &work->in->online, &work->place, work->in->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    placement_decide(place);
-    const int64_t taken_ns = newest_time(work);
-    for (size_t i = 0; i < place->count; i++) {
-        if (find_replica(work, place->members[i].id, taken_ns) == NULL) {
-            place->members[i].lacks = now->name;
-        }
-    }
-    placement_decide(place);
-    work->chosen = find_replica(work, place->member, taken_ns);
+    work->chosen = failover_choose_replica(now, work->replicas, work->count, &work->place, NULL, work->in->arena);
     return work->chosen != NULL
                ? STATUS_OK
                : error_set(err, STATUS_FAILED_PRECONDITION,

@@ -100,6 +100,13 @@ int lease_bar(struct sql *sql, const char *operation, uint64_t member, struct er
     " instances_profiles ip JOIN profiles_devices d ON d.profile_id = ip.profile_id JOIN profiles_devices_config c"    \
     " ON c.profile_device_id = d.id WHERE" REMOTE_DEVICE "))"
 
+int lease_covers(struct sql *sql, const struct instance *instance, bool *covered, struct error *err)
+{
+    struct sql_stmt *s = sql_query(sql, REPLICATED " AND i.id = ?2", "ii", (int64_t)instance->member, instance->id);
+    *covered = sql_next(s);
+    return sql_done(s, err);
+}
+
 static Covey__Internal__V1__ReplicatedInstance **add_instance(Covey__Internal__V1__ReplicatedInstance **list,
                                                               size_t *count, const char *project, const char *name,
                                                               struct arena *arena)

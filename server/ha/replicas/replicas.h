@@ -21,6 +21,8 @@ size_t replicas_wanted(const struct instance *instance);
 
 Internal_Replicas_RenewLease renew_lease;
 void leases_note_leadership(void); /* at each tick of the leader */
+/* Inside a transaction: whether the instance may run only while its member holds a lease. */
+int lease_covers(struct sql *sql, const struct instance *instance, bool *covered, struct error *err);
 /* Inside a write of a move: the member gets no lease until the operation ends, or this is called with member 0. */
 int lease_bar(struct sql *sql, const char *operation, uint64_t member, struct error *err);
 /* For a member that gets no more leases: returns once all its leases have ended. An unlimited lease is an error, unless

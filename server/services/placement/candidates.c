@@ -9,6 +9,7 @@
 #include "server/core/base/restrictions.h"
 #include "server/core/operations/operations.h"
 #include "server/services/volumes/devices.h"
+#include "turn.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -254,16 +255,31 @@ int placement_load(struct sql *sql, struct placement_query *query, struct arena 
 
 /* ---- the decision ---- */
 
+static _Atomic uint64_t last_chosen; /* a new leader starts at the lowest ID */
+
+uint64_t placement_turn(void)
+{
+    return last_chosen;
+}
+
 void placement_decide(struct placement_query *query)
 {
-    static _Atomic uint64_t last; /* the member chosen last; a new leader starts at the lowest ID */
+    placement_decide_in_turn(query, NULL);
+}
+
+void placement_decide_in_turn(struct placement_query *query, uint64_t *turn)
+{
     const struct placement_wish wish = {.group = query->group != NULL,
                                         .architecture = query->architecture,
                                         .named = query->target != 0 ? query->target : query->named,
-                                        .last = last};
+                                        .last = turn != NULL ? *turn : last_chosen};
     query->member = placement_choose(query->members, query->count, &wish);
     if (wish.named == 0 && query->member != 0) {
-        last = query->member;
+        if (turn != NULL) {
+            *turn = query->member;
+        } else {
+            last_chosen = query->member;
+        }
     }
     struct placement_member *target = query->target != 0 ? placement_member_of(query, query->target) : NULL;
     if (target != NULL) { /* a user's choice overrides the automatic one */
