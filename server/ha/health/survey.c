@@ -27,25 +27,26 @@ static int read_pools(struct sql *sql, struct reading *reading, struct error *er
 {
     struct survey *survey = reading->survey;
     struct arena *arena = survey->arena;
-    int status = STATUS_OK;
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT p.id, p.name, n.id, n.name FROM storage_pools_nodes x"
                                    " JOIN storage_pools p ON p.id = x.storage_pool_id JOIN nodes n ON n.id = x.node_id"
                                    " WHERE p.state = 1 AND n.state <> ?1 ORDER BY p.name, n.name",
                                    "i", (int64_t)MEMBER_PENDING);
-    while (status == STATUS_OK && sql_next(s)) {
+    while (sql_next(s)) {
         Covey__Internal__V1__PoolSpec *spec = NULL;
         const uint64_t member = (uint64_t)sql_int(s, 2);
         const size_t at = survey->pool_count++;
-        status = pool_spec_of(sql, sql_int(s, 0), member, &spec, arena, err);
+        if (pool_spec_of(sql, sql_int(s, 0), member, &spec, arena, err) != STATUS_OK) {
+            sql_done(s, ERROR_IGNORED);
+            return (int)err->code;
+        }
         survey->pools = arena_grow(arena, survey->pools, at, sizeof *survey->pools);
         survey->pools[at] = (struct pool_usage){.pool = arena_strdup(arena, sql_text(s, 1)),
                                                 .member = arena_strdup(arena, sql_text(s, 3))};
         reading->questions = arena_grow(arena, reading->questions, at, sizeof *reading->questions);
         reading->questions[at] = (struct agent_question){.member = member, .request = (ProtobufCMessage *)spec};
     }
-    const int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
-    return status != STATUS_OK ? status : done;
+    return sql_done(s, err);
 }
 
 static bool missed_replica(const struct instance *instance, int64_t newest_ns)
