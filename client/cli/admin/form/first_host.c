@@ -255,7 +255,7 @@ static const char *send_order(struct formation *run, struct guest *guest, struct
 /* All hosts join at the same time, and one that fails does not stop the others. Returns the number of failures. */
 static size_t join_hosts(struct formation *run)
 {
-    const char *tokens[FORM_HOSTS_MAX];
+    const char *tokens[FORM_HOSTS_MAX] = {0};
     size_t failures = 0;
     for (size_t i = 0; i < run->lobby.count; i++)
         tokens[i] = send_order(run, &run->lobby.guests[i], &run->lobby.guests[i].result);
