@@ -89,7 +89,10 @@ def run_script(cluster, name, launcher=()):
 def web_ui_screens():
     """The main action of every screen, with markup in users' text."""
     cluster = HostCluster(3)
-    run_script(cluster, "screens.js", cluster[1].inside)
+    # Chromium aborts its requests whenever an address of its host changes, so it gets a host without a daemon.
+    desktop = cluster.add(start=False)
+    desktop.shell("sysctl", "net.ipv6.conf.all.disable_ipv6=1")
+    run_script(cluster, "screens.js", desktop.inside)
 
 
 @test(400)

@@ -253,7 +253,7 @@ static int submit_new_instance(struct cli *cli, const struct new_instance *new, 
     json_t *request = NULL;
     char *made = NULL;
     if (!dry_run)
-        cli_say(cli, "Creating %s\n", *new->name ? new->name : "the instance");
+        cli_say(cli, "Creating %s\n", !str_empty(new->name) ? new->name : "the instance");
     if (creation_request(cli, new->client, new->image, new->remote, new->name, &request, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -447,7 +447,7 @@ static int apply_addresses(const struct network *network, struct error *err)
 
 /* ---- the driver ---- */
 
-/* The firewall guards only the current VNI. The kernel is asked, because a crash can lose the previous configuration. */
+/* The firewall guards only the current VNI. This asks the kernel, because a crash can lose the old configuration. */
 static int delete_tunnels_of_other_vnis(const struct network *network, struct error *err)
 {
     char own[IF_NAMESIZE];

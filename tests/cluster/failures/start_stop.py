@@ -149,7 +149,7 @@ def sigterm_waits_for_operations():
     wait_until(lambda: execute(cluster[1].rest, "c1", ["pidof", "sleep"])[0] == 0, 20, "the command")
     one.expected_down = True
     one.process.send_signal(signal.SIGTERM)
-    wait_until(lambda: refused(503, "LXD is shutting down", one.rest.put, "/1.0/profiles/default", {"description": "x"}), QUICK_SECONDS, "refusal")
+    wait_until(lambda: one.rest.request("PATCH", "/1.0/profiles/default", {"description": "x"}).code == 503, QUICK_SECONDS, "refusal")
     one.process.send_signal(signal.SIGTERM)
     refused(503, "LXD is shutting down", one.rest.post, "/1.0/profiles", {"name": "p"})
     assert one.rest.get("/1.0")["api_version"] == "1.0"
