@@ -63,6 +63,7 @@ int instances__visit(struct host *host, const InstanceSpec *spec, struct instanc
     if (enter_or_register(host, spec, out, err) != STATUS_OK) {
         return (int)err->code;
     }
+    covey_assert(*out != NULL);
     if (owners__finish(host, *out, spec, err) != STATUS_OK) {
         instances__leave(host, *out);
         *out = NULL;

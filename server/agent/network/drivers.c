@@ -9,7 +9,7 @@ static const struct network_driver *const drivers[] = {&overlay_driver, &bridge_
 
 const struct network_driver *network_driver_find(int64_t type, const char *mode)
 {
-    for (size_t i = 0; i < sizeof drivers / sizeof *drivers; i++) {
+    for (size_t i = 0; i < sizeof drivers / sizeof(const struct network_driver *); i++) {
         if (drivers[i]->type == type && (drivers[i]->mode == NULL || str_eq(drivers[i]->mode, mode))) {
             return drivers[i];
         }

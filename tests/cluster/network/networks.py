@@ -57,8 +57,8 @@ def network_bridge_serves_containers():
     for last in (".0", ".255"):
         edge = {"eth0": static | {"ipv4.address": gateway.rsplit(".", 1)[0] + last}}
         refused(400, 'device option "ipv4.address"', member.rest.post, "/1.0/profiles", {"name": "edge", "devices": edge})
-        refused(400, "which an interface cannot have", member.rest.patch, "/1.0/profiles/default", {"devices": edge})
-        refused(400, "which an interface cannot have", member.rest.patch, "/1.0/instances/c1", {"devices": edge})
+        refused(400, "which no interface can have", member.rest.patch, "/1.0/profiles/default", {"devices": edge})
+        refused(400, "which no interface can have", member.rest.patch, "/1.0/instances/c1", {"devices": edge})
     member.lxc("launch", "bb", "c2", "-d", f"eth0,ipv4.address={fixed}")
     wait_until(lambda: address("c2") == fixed, 60, "the fixed address of c2")
     assert lease(member, "br0", "static", "c2")[0]["address"] == fixed

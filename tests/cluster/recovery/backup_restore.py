@@ -131,7 +131,7 @@ def bad_files_change_nothing():
     newer = bytearray(good)
     newer[8] = 9
     for data, text in ((b"", "not a backup"), (b"hello", "not a backup"), (good[:60], "truncated"), (good[:-1], "truncated"), (good + b"x", "damaged"),
-                       (bytes(flipped), "checksum"), (bytes(newer), "format version 9"), (content(foreign), "another cluster")):
+                       (bytes(flipped), "checksum"), (bytes(newer), "format version 9"), (content(foreign), "a different cluster")):
         with open(bad, "wb") as out:
             out.write(data)
         result = cluster[1].admin("cluster", "restore", "-q", bad, check=False)

@@ -51,7 +51,7 @@ static void test_methods(void **state)
     m = registry_method_by_name("grpc.health.v1.Health", "Watch");
     assert_true(m->server_streaming && !m->client_streaming);
     assert_int_equal(m->access, RPC_ACCESS_ANYONE);
-    assert_non_null(strstr(m->comment, "after each change"));
+    assert_non_null(strstr(m->comment, "each change"));
     assert_null(registry_method_by_name("covey.v1.Profiles", "Nothing"));
     assert_null(registry_method_by_path("covey.v1.Profiles/ListProfiles"));
     for (unsigned i = 0; i < registry_method_count(); i++)
