@@ -26,7 +26,7 @@ static int get_host_state(struct rpc_call *call, const Covey__Internal__V1__Host
     covey__v1__member_state__init(out);
     out->sysinfo = arena_alloc(arena, sizeof(*out->sysinfo));
     host__load(out->sysinfo, arena);
-    out->storage_pools = arena_alloc(arena, (request->n_pools + 1) * sizeof(*out->storage_pools));
+    out->storage_pools = arena_alloc(arena, (request->n_pools + 1) * sizeof(void *));
     for (size_t i = 0; i < request->n_pools; i++) {
         Covey__V1__MemberState__StoragePoolsEntry *entry = arena_alloc(arena, sizeof(*entry));
         covey__v1__member_state__storage_pools_entry__init(entry);

@@ -286,7 +286,7 @@ static void images(void **state)
     expect(run_input(NULL, "$C image import $T/absent.tar"), 1, "", NULL);
     expect(run_input(NULL, "cd $T && $C -q image export abc && cat image.tar.xz"), 0, "bytes", "");
     expect(run_input(NULL, "cd $T && rm -f x.tar.xz; $C image export short x; ls x*"), 2, "", NULL);
-    expect_in(run_input(NULL, "$C image export evil"), 1, "", "file name that is no name");
+    expect_in(run_input(NULL, "$C image export evil"), 1, "", "invalid file name");
 }
 
 /* What stands at a name that the user gives is written into, unless it is a plain file; half a file does not stay. */

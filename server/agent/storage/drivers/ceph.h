@@ -107,7 +107,7 @@ int ceph__remove_later(const struct pool *pool, const struct ceph_image *image, 
 
 /* ---- ceph_unpacked.c; `path` is images/FINGERPRINT in the pool's directory ---- */
 struct ceph_image ceph__unpacked(const struct pool *pool, const char *path, const char *file_system);
-int ceph__unpacked_exists(const struct pool *pool, const char *path, bool *there, struct error *err);
+int ceph__unpacked_exists(const struct pool *pool, const char *path, bool *exists, struct error *err);
 /* Renames the complete and unmapped image `made` to `as`. If another member was faster, removes it instead. */
 int ceph__publish(const struct ceph_image *made, const struct ceph_image *as, struct error *err);
 int ceph__unpacked_remove(const struct pool *pool, const char *fingerprint, struct error *err); /* for all members */
