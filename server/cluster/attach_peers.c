@@ -83,13 +83,13 @@ size_t attach_take_halted(struct attach_halted **out, struct arena *arena)
     size_t count = 0;
     pthread_mutex_lock(&attach.lock);
     *out = arena_alloc(arena, (HASH_COUNT(attach.halted) + 1) * sizeof **out);
-    struct halted_entry *one, *next;
-    HASH_ITER(hh, attach.halted, one, next)
-    {
+    struct halted_entry *one = attach.halted, *next;
+    HASH_CLEAR(hh, attach.halted); /* frees the table; the entries stay linked */
+    for (; one != NULL; one = next) {
+        next = one->hh.next;
         char *key = arena_strdup(arena, one->key), *slash = strchr(key, '/');
         *slash = '\0';
         (*out)[count++] = (struct attach_halted){.project = key, .name = slash + 1};
-        HASH_DEL(attach.halted, one);
         free(one->key);
         free(one);
     }

@@ -122,7 +122,7 @@ static void test_fields(void **state)
     assert_false(registry_message(&covey__v1__get_profile_request__descriptor)->has_maps);
     const struct message_info *info = registry_message_by_name("covey.v1.Device");
     assert_true(info->json_list);
-    assert_non_null(strstr(info->comment, "Options of a device"));
+    assert_non_null(strstr(info->comment, "options of a device"));
     assert_int_equal(registry_message(&google__protobuf__timestamp__descriptor)->kind, MESSAGE_TIMESTAMP);
     assert_null(registry_message_by_name("covey.v1.Nothing"));
 }
