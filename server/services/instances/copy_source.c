@@ -121,6 +121,7 @@ static int resolve_copy(struct sql *sql, struct creation *creation, struct error
     if (copy_source_load(sql, creation->project, creation->request->source, arena, from, err) != STATUS_OK) {
         return (int)err->code;
     }
+    covey_assert(from->instance != NULL);
     struct spec source = from->instance->own;
     creation->profiles = from->instance->profiles;
     creation->profile_count = from->instance->profile_count;

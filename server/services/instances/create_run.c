@@ -25,6 +25,7 @@ int creation_load_snapshots(struct op *op, const struct instance *instance, stru
                             struct error *err)
 {
     struct snapshot_rows in = {op_arena(op), instance->id, list, count};
+    *count = 0;
     return daemon_read(the_daemon, DB_LINEARIZABLE, read_snapshot_rows, &in, NULL, err);
 }
 
