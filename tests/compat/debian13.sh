@@ -13,7 +13,7 @@ mkdir -p "$cache/ccache"
 if [ ! -f "$kept" ]; then
   # shellcheck disable=SC2016 # the hooks' shell expands "$1", the new root
   if ! log=$(deploy/make-debian-image --bare trixie "$root" --include=ccache,libcmocka-dev --customize-hook='copy-in deploy/deps /root' \
-    --customize-hook='chroot "$1" /root/deps build' 2>&1); then
+    --customize-hook='chroot "$1" env COVEY_UI=OFF /root/deps build' 2>&1); then
     tail -n 60 <<<"$log"
     exit 1
   fi
