@@ -72,12 +72,13 @@ int overlay__check_encryption(const struct network *network, struct error *err)
 
 /* ---- policies ---- */
 
+/* UDP is named by its number, because a minimal host has no /etc/protocols. */
 static void add_policy_commands(struct buf *lines, bool install, const char *local, long long port)
 {
     const char *any = strchr(local, ':') != NULL ? "::/0" : "0.0.0.0/0";
     const char *const ends[][3] = {{local, any, "out"}, {any, local, "in"}};
     for (size_t i = 0; i < 2; i++) {
-        buf_printf(lines, "xfrm policy %s src %s dst %s proto udp dport %lld dir %s", install ? "update" : "delete",
+        buf_printf(lines, "xfrm policy %s src %s dst %s proto 17 dport %lld dir %s", install ? "update" : "delete",
                    ends[i][0], ends[i][1], port, ends[i][2]);
         if (install) {
             buf_printf(lines, " tmpl proto esp reqid %lld mode transport", port);

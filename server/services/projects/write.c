@@ -59,6 +59,7 @@ static int load_project(struct sql *sql, const struct project_change *in, const 
 {
     struct projects_read read = {.arena = in->arena, .only = in->name};
     if (project_id(sql, in->name, id, err) != STATUS_OK || projects__read(sql, &read, err) != STATUS_OK) {
+        covey_assert(err->code != STATUS_OK);
         return (int)err->code;
     }
     covey_assert(read.count == 1);
