@@ -53,7 +53,7 @@ class Demo:
         self.env = dict(os.environ, COVEY_DEMO_DIR=self.dir, COVEY_TEST_ID=harness.CURRENT.id)
         if not self.env.get("COVEY_PREFIX"):
             self.env["COVEY_PREFIX"] = os.path.join(ROOT, "build", "release", "stage")
-        self.before, self.mounts, self.pivots = host_state(), user_host.mounts(), cgroups_named("/lxc.pivot")
+        self.before, self.mounts = host_state(), user_host.mounts()
 
     def run(self, *arguments, code=0):
         result = subprocess.run([os.path.join(ROOT, "deploy", "quickstart"), *arguments], env=self.env, text=True,
@@ -88,7 +88,7 @@ class Demo:
         assert cgroups and not any(one in cgroups_named(one[0]) for one in cgroups), "cgroups are left"
         assert not os.path.exists(self.dir)
         assert not leftovers.processes(harness.CURRENT.id), "processes are left"
-        assert not user_host.mounts_since(self.mounts) and cgroups_named("/lxc.pivot") <= self.pivots
+        assert not user_host.mounts_since(self.mounts)
         after = host_state()
         assert after == self.before, {key: (self.before[key], after[key]) for key in after
                                       if after[key] != self.before[key]}

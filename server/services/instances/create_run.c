@@ -24,8 +24,8 @@ static int read_snapshot_rows(struct sql *sql, void *ud, struct error *err)
 int creation_load_snapshots(struct op *op, const struct instance *instance, struct snapshot **list, size_t *count,
                             struct error *err)
 {
-    struct snapshot_rows in = {op_arena(op), instance->id, list, count};
-    *count = 0;
+    struct snapshot_rows in = {op_arena(op), instance->id, list, NULL};
+    in.count = count;
     return daemon_read(the_daemon, DB_LINEARIZABLE, read_snapshot_rows, &in, NULL, err);
 }
 

@@ -59,7 +59,6 @@ static int load_project(struct sql *sql, const struct project_change *in, const 
 {
     struct projects_read read = {.arena = in->arena, .only = in->name};
     if (project_id(sql, in->name, id, err) != STATUS_OK || projects__read(sql, &read, err) != STATUS_OK) {
-        covey_assert(err->code != STATUS_OK);
         return (int)err->code;
     }
     covey_assert(read.count == 1);
@@ -70,6 +69,7 @@ static int load_project(struct sql *sql, const struct project_change *in, const 
 /* A project is empty if it has nothing but its default profile. */
 static bool is_empty(const Covey__V1__Project *project)
 {
+    covey_assert(project != NULL);
     for (size_t i = 0; i < project->n_used_by; i++) {
         if (!str_prefix(project->used_by[i], "/1.0/profiles/default?")) {
             return false;
@@ -222,8 +222,11 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     const Covey__V1__Project *project = NULL;
     struct settings before = {0}, after = in->config;
     int64_t id = 0;
-    if (load_project(sql, in, &project, &id, err) != STATUS_OK ||
-        etag_check(in->if_match, project->etag, err) != STATUS_OK) {
+    if (load_project(sql, in, &project, &id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    covey_assert(project != NULL);
+    if (etag_check(in->if_match, project->etag, err) != STATUS_OK) {
         return (int)err->code;
     }
     settings_from_map(&before, project->config, project->n_config, in->arena);
