@@ -163,6 +163,9 @@ static int by_name(const void *a, const void *b)
 static const Covey__Internal__V1__InstanceUsage *usage_of(const Covey__Internal__V1__HostUsage *host,
                                                           const struct balance_instance *instance)
 {
+    if (host->n_instances == 0) {
+        return NULL;
+    }
     Covey__Internal__V1__InstanceUsage key = COVEY__INTERNAL__V1__INSTANCE_USAGE__INIT, *wanted = &key;
     key.project = (char *)instance->project_name;
     key.name = (char *)instance->name;
@@ -188,8 +191,12 @@ static void store_figures(struct measuring *in)
         fleet->members[i].memory_used = (double)second->memory_used;
         fleet->members[i].cpus = second->cpus;
         fleet->members[i].cpus_used = cpu_rate(first->cpu_ns, second->cpu_ns, second->taken_ns - first->taken_ns);
-        qsort(first->instances, first->n_instances, sizeof(void *), by_name);
-        qsort(second->instances, second->n_instances, sizeof(void *), by_name);
+        if (first->n_instances > 0) { /* an empty list is NULL, which qsort does not accept */
+            qsort(first->instances, first->n_instances, sizeof(void *), by_name);
+        }
+        if (second->n_instances > 0) {
+            qsort(second->instances, second->n_instances, sizeof(void *), by_name);
+        }
     }
     for (size_t i = 0; i < fleet->instance_count; i++) {
         struct balance_instance *instance = &fleet->instances[i];
