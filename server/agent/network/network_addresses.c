@@ -1,4 +1,4 @@
-/* Finds the addresses of a filtered NIC that names none. A standard bridge chooses one that nobody else has, and keeps
+/* Finds the addresses of a filtered NIC that names none. A standard bridge chooses one that is not in use, and keeps
  * it in the NIC's file for the DHCP server (network_nics.c) while the instance is on this member. Any thread. */
 #include "network_private.h"
 #include "server/model/device_rules.h"

@@ -276,7 +276,7 @@ static int stop_original(struct migration *run, const struct item *item, struct 
         return STATUS_OK;
     }
     const json_t *record = migrate_get(run, &run->source, source_path(run, item, ""), ERROR_IGNORED);
-    if (is_stopped(record)) { /* it stopped just after the time limit, or somebody else stopped it */
+    if (is_stopped(record)) { /* it stopped just after the time limit, or another client stopped it */
         return STATUS_OK;
     }
     if (!cli_switch(run->cli, "force")) {

@@ -105,7 +105,7 @@ static bool is_in_project(const struct item *item, const char *project)
     return str_eq(item->kind == ITEM_PROJECT ? item->name : item->project, project);
 }
 
-/* Applies --project and --skip. Every selected object gets ACTION_CREATE for now. */
+/* Applies --project and --skip. Every selected object starts as ACTION_CREATE. */
 static int select_items(struct migration *run, struct error *err)
 {
     const char *skipped[CLI_FLAGS_MAX], *project = cli_flag(run->cli, "project");
