@@ -92,7 +92,6 @@ def measure(cluster, base):
     with open(source, "wb") as file:
         for _ in range(BYTES >> 20):
             file.write(os.urandom(1 << 20))
-    cluster.import_image()
     times = {}
     for name in ("node1", "node2"):
         cluster[1].rest.post(f"/1.0/instances?target={name}",
