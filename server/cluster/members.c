@@ -37,6 +37,7 @@ int member_call(struct daemon *daemon, uint64_t member, const char *service, con
     int64_t end = time_mono_ms() + AGENT_RECONNECT_MS;
     int status;
     for (;;) { /* agent calls may be repeated; a member that has just come back may not be connected again yet */
+        *err = (struct error)ERROR_INIT; /* a successful call must not leave the error of an earlier attempt */
         status = rpc_unary(channel, service, method, request, response, arena, &options, err);
         if (status != STATUS_UNAVAILABLE || err->not_leader || time_mono_ms() >= end || !member_online(daemon, member)) {
             break;

@@ -81,6 +81,7 @@ int limits__remember(struct host *host, const InstanceSpec *spec, struct error *
 
 static int validate_limits(const struct host *host, const InstanceSpec *spec, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     json_t *values = compute_limits(host, spec, err);
     json_decref(values);
     return err->code;

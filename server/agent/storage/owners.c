@@ -122,6 +122,7 @@ static char *read_progress(const struct host *host, const char *key)
 static int wait_for_end(struct host *host, const InstanceSpec *spec, const char *key, char **progress,
                         struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     int64_t until = spec->asks_again ? time_mono_ms() + PROGRESS_AFTER_MS : INT64_MAX;
     bool late = false;
     registry__lock(host);

@@ -228,6 +228,7 @@ static int64_t backup_size(const struct host *host, const char *id, bool finishe
 int backups__make(struct host *host, const Request *request, Covey__Internal__V1__MakeBackupResponse *out,
                   struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     if (!host__name_ok(request->id)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid backup ID");
     }

@@ -301,6 +301,7 @@ static int check_dependencies(struct sql *sql, struct found_list *list, const st
 
 static int compare_with_database(struct sql *sql, void *ud, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     struct search *in = ud;
     struct found_list *list = in->list;
     size_t kept = 0;

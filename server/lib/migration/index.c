@@ -94,6 +94,7 @@ static VolumeSettings *read_settings(const json_t *from, struct arena *arena)
 int migration_index_send(struct migration_stream *fs, const VolumeSettings *settings, Snapshot *const *snapshots,
                          size_t count, const json_t *inner, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     json_t *list = json_array(), *answer = NULL;
     for (size_t i = 0; i < count; i++) {
         json_array_append_new(list, describe_volume(snapshots[i]->name, snapshots[i]->settings, inner));

@@ -247,6 +247,7 @@ int migration_outcome_send(struct migration_stream *control, const struct error 
 
 int migration_outcome_receive(struct migration_stream *control, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     struct arena arena;
     arena_init(&arena);
     const Covey__Internal__V1__Lxd__Outcome *outcome = (const Covey__Internal__V1__Lxd__Outcome *)receive_message(

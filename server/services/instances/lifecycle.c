@@ -203,6 +203,7 @@ static int do_stop(struct op *op, const struct change *change, const struct inst
     instance_status(the_daemon, instance->member, instance->project, instance->name, &pid);
     int status = agent_call(the_daemon, instance->member, "StopInstance", &request.base, &answer, arena, wait_ms, err);
     if (status == STATUS_DEADLINE_EXCEEDED && is_patient(change)) {
+        *err = (struct error)ERROR_INIT;
         status = wait_patiently(op, instance, pid, err);
     }
     if (status == STATUS_OK) {

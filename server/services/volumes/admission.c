@@ -217,6 +217,7 @@ static bool gains_host_ids(const struct check *check)
 
 static int check_restrictions_of(struct sql *sql, const struct check *check, int64_t project, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     const struct volume_admission *in = check->in;
     struct restrictions restrictions;
     if (restrictions_load(sql, project, &restrictions, check->arena, err) != STATUS_OK || !restrictions.on) {

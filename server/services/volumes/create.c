@@ -139,6 +139,7 @@ int volume_insert(struct sql *sql, struct volume *volume, int64_t term, struct e
 
 static int load_names(struct sql *sql, struct volume_creation *in, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     char *project = NULL, *member = NULL;
     if (sql_get_text(sql, &project, err, "SELECT name FROM projects WHERE id = ?1", "i", in->volume.project_id) ==
             STATUS_OK &&

@@ -1,6 +1,7 @@
 """Hosts end up with what the database says, when a change of a network fails late or misses a member."""
 import concurrent.futures
 import json
+import os
 
 from harness import main, refused, test, wait_until
 from host_cluster import HostCluster
@@ -34,6 +35,25 @@ def check_failed_write(leader, other):
         wait_until(lambda: mtu(member) == 1500 and "chain acl" not in rules(member), 60, "the former configuration")
 
 
+def check_slow_restart(member):
+    """A stop without a time limit outlasts the first wait on the host. Its timeout must not fail the start."""
+    source = f"{member.dir}.slow"
+    os.mkdir(source)
+    os.chmod(source, 0o777)
+    with open(f"{source}/init", "w", encoding="ascii") as file:
+        file.write("#!/bin/sh\ntrap 'sleep 4; exit' PWR\ntouch /mnt/up\nwhile :; do sleep 600 & wait; done\n")
+    os.chmod(f"{source}/init", 0o755)
+    member.rest.post(f"/1.0/instances?target={member.name}", {
+        "name": "slow", "source": {"type": "image", "alias": "busybox"},
+        "config": {"raw.lxc": "lxc.init.cmd=/mnt/init"},
+        "devices": {"share": {"type": "disk", "source": source, "path": "/mnt"},
+                    "eth0": {"type": "nic", "network": "br0"}}})
+    member.rest.put("/1.0/instances/slow/state", {"action": "start"})
+    wait_until(lambda: os.path.exists(f"{source}/up"), 60, "the init")
+    member.rest.put("/1.0/instances/slow/state", {"action": "restart", "timeout": -1})
+    member.rest.put("/1.0/instances/slow/state", {"action": "stop", "force": True})
+
+
 def check_missed_change(cluster, leader, other):
     leader.rest.post("/1.0/network-acls", {"name": "a"})
     leader.rest.patch("/1.0/networks/br0", {"config": {"security.acls": "a"}})
@@ -55,6 +75,8 @@ def network_changes_reach_hosts():
     leader.rest.post("/1.0/networks", {"name": "br0", "config": {"ipv4.address": "10.99.0.1/24",
                                                                  "ipv6.address": "none"}})
     check_failed_write(leader, other)
+    cluster.import_image()
+    check_slow_restart(leader)
     check_missed_change(cluster, leader, other)
 
 

@@ -58,6 +58,7 @@ static int find_shared_snapshot(const struct ceph_image *image, bool *ready, str
 /* Other members may do the same at the same time, so a step that fails matters only if the result is missing. */
 static int prepare_shared_snapshot(const struct ceph_image *image, const char *snapshot, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     struct error create = ERROR_INIT, protect = ERROR_INIT;
     bool ready = false;
     if (find_shared_snapshot(image, &ready, err) || ready)

@@ -263,6 +263,7 @@ int ceph__present(const struct pool *pool, struct error *err)
 /* Succeeds if another member has already removed the entry. */
 static int forget_member(const struct ceph_image *at, const char *key, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     struct error why = ERROR_INIT;
     if (ceph__directory_set(at, key, NULL, &why) == STATUS_OK)
         return STATUS_OK;

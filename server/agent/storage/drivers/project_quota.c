@@ -61,6 +61,7 @@ static uint32_t find_unused_id(int fd)
  * the tree, so no link is followed and only directories and regular files are opened. Takes `fd`. */
 static int assign_tree(int fd, uint32_t id, int depth, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     DIR *dir = fdopendir(fd);
     if (!dir || depth > DEPTH_MAX || set_project_id(fd, id, true) < 0) {
         error_errno(err, depth > DEPTH_MAX ? ELOOP : errno, "Failed to set the quota project of a directory");
