@@ -7,6 +7,7 @@
 #include "timezone.h"
 #include <arpa/inet.h>
 #include <inttypes.h>
+#include <net/if.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,7 +17,11 @@ enum {
     STANDBY_MAX = 5,
     NUMBER_MAX = INT32_MAX, /* for seconds, days and so on, so that sums in nanoseconds cannot overflow */
     ADDRESS_BYTES_MAX = 300,
+    HOST_BYTES_MAX = 253,
+    URL_BYTES_MAX = 2048,
 };
+
+#define ALPHANUMERIC "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 
 static bool is_not_zero(const char *value)
 {
@@ -105,6 +110,85 @@ static int check_addresses(const char *value, struct error *err)
     return STATUS_OK;
 }
 
+static bool consists_of(const char *value, const char *characters, size_t length_max)
+{
+    return strspn(value, characters) == strlen(value) && strlen(value) <= length_max;
+}
+
+static bool is_host_name(const char *value)
+{
+    return consists_of(value, ALPHANUMERIC "-.", HOST_BYTES_MAX);
+}
+
+static bool is_bridge_name(const char *value)
+{
+    return consists_of(value, ALPHANUMERIC "-_.", IFNAMSIZ - 1) && strchr(ALPHANUMERIC, value[0]) != NULL;
+}
+
+static bool is_pem_certificate(const char *value)
+{
+    return strstr(value, "-----BEGIN CERTIFICATE-----") != NULL && strstr(value, "-----END CERTIFICATE-----") != NULL;
+}
+
+static bool is_pem_key(const char *value)
+{
+    return strstr(value, "PRIVATE KEY-----") != NULL && strstr(value, "BEGIN ENCRYPTED") == NULL &&
+           strstr(value, ",ENCRYPTED") == NULL;
+}
+
+static bool is_maas_key(const char *value)
+{
+    const char *first = strchr(value, ':'), *last = strrchr(value, ':');
+    return first != NULL && first > value && strchr(first + 1, ':') == last && last > first + 1 && last[1] != '\0' &&
+           is_printable(value) && strchr(value, ' ') == NULL && strlen(value) <= URL_BYTES_MAX;
+}
+
+static int check_maas_url(const char *value, struct error *err)
+{
+    const char *host = str_prefix(value, "http://") || str_prefix(value, "https://") ? strchr(value, '/') + 2 : "";
+    if (host[0] == '\0' || host[0] == '/' || host[0] == ':') {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Value must be an http:// or https:// URL");
+    }
+    if (!consists_of(value, ALPHANUMERIC "-._~:/[]%", URL_BYTES_MAX)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Value must be a URL of at most %d bytes, without spaces, user name, query or fragment",
+                         URL_BYTES_MAX);
+    }
+    return STATUS_OK;
+}
+
+/* HOST or HOST:PORT, with an IPv6 address in brackets. */
+static bool is_host_and_port(const char *text)
+{
+    const bool bracketed = text[0] == '[';
+    const size_t length = bracketed ? strspn(text + 1, "0123456789abcdefABCDEF:.") : strspn(text, ALPHANUMERIC "-._");
+    if (length == 0 || (bracketed && text[length + 1] != ']')) {
+        return false;
+    }
+    const char *rest = text + length + (bracketed ? 2 : 0);
+    int64_t port = 0;
+    return rest[0] == '\0' || (rest[0] == ':' && parse_i64(rest + 1, 1, UINT16_MAX, &port) == 0);
+}
+
+static int check_ovsdb_remotes(const char *value, struct error *err)
+{
+    for (const char *at = value;; at += strspn(at, " ")) {
+        char item[ADDRESS_BYTES_MAX];
+        const size_t length = strcspn(at, ",");
+        snprintf(item, sizeof item, "%.*s", (int)length, at);
+        const bool remote = (str_prefix(item, "tcp:") || str_prefix(item, "ssl:")) && is_host_and_port(item + 4);
+        const bool local = str_prefix(item, "unix:/") && str_plain(item);
+        if (length >= sizeof item || (!remote && !local)) {
+            return error_set(err, STATUS_INVALID_ARGUMENT,
+                             "Each connection must be unix:/PATH, tcp:HOST:PORT or ssl:HOST:PORT");
+        }
+        if (at[length] == '\0') {
+            return STATUS_OK;
+        }
+        at += length + 1;
+    }
+}
+
 const struct value_type server_boolean = {VALUE_BOOL, "invalid boolean"};
 const struct value_type server_count = {VALUE_INTEGER, "Value must not be negative", .max = NUMBER_MAX};
 const struct value_type server_compression = {VALUE_STRING, .check = compression_check};
@@ -130,6 +214,18 @@ static const struct value_type http_header = {VALUE_STRING, "only printable ASCI
 static const struct value_type time_zone = {VALUE_STRING, .check = timezone_check};
 static const struct value_type instance_type_list = {VALUE_STRING, .check = instance_types_check};
 static const struct value_type scriptlet = {VALUE_SCRIPTLET};
+static const struct value_type maas_key = {VALUE_STRING, "Value must have the form CONSUMER:TOKEN:SECRET", is_maas_key};
+static const struct value_type maas_url = {VALUE_STRING, .check = check_maas_url};
+static const struct value_type maas_machine = {
+    VALUE_STRING, "Value must be a host name of letters, digits, hyphens and dots", is_host_name};
+static const struct value_type bridge_name = {
+    VALUE_STRING, "Value must be an interface name of at most 15 letters, digits, hyphens, underscores and dots",
+    is_bridge_name};
+static const struct value_type ovsdb_remotes = {VALUE_STRING, .check = check_ovsdb_remotes};
+static const struct value_type pem_certificates = {VALUE_LINES, "Value must be a certificate in PEM format",
+                                                   is_pem_certificate};
+static const struct value_type pem_key = {VALUE_LINES, "Value must be an unencrypted private key in PEM format",
+                                          is_pem_key};
 
 static const struct config_key server_rows[] = {
     {"backups.compression_algorithm", &server_compression, "gzip", KEY_LIVE,
@@ -149,12 +245,15 @@ static const struct config_key server_rows[] = {
     {"cluster.max_voters", &voter_count, "3", KEY_LIVE, "Maximum number of database voters."},
     {"cluster.offline_threshold", &offline_seconds, "20", KEY_LIVE,
      "Seconds without contact after which a member is offline."},
-    {"core.bgp_address", &address, NULL, KEY_REFUSED, "BGP.", .local = true},
-    {"core.bgp_asn", &as_number, "0", KEY_IGNORED, "Accepted but ignored (BGP)."},
-    {"core.bgp_routerid", &router_id, NULL, KEY_IGNORED, "Accepted but ignored (BGP).", .local = true},
+    {"core.bgp_address", &address, NULL, KEY_LIVE, "Address on which this member speaks BGP.", .local = true,
+     .port = BGP_PORT},
+    {"core.bgp_asn", &as_number, "0", KEY_LIVE, "Autonomous system number of the cluster; 0 disables BGP."},
+    {"core.bgp_routerid", &router_id, NULL, KEY_LIVE, "BGP router ID of this member, written as an IPv4 address.",
+     .local = true},
     {"core.debug_address", &debug_address, NULL, KEY_REFUSED,
      "LXD's profiler for the Go runtime. Use `perf` to profile covey.", .local = true},
-    {"core.dns_address", &address, NULL, KEY_REFUSED, "DNS zones.", .local = true},
+    {"core.dns_address", &address, NULL, KEY_LIVE,
+     "Address on which network zones are served to secondary DNS servers.", .local = true, .port = DNS_PORT},
     {"core.https_address", &address, NULL, KEY_LIVE, "Address of the HTTPS API.", .local = true},
     {"core.https_allowed_credentials", &server_boolean, "false", KEY_LIVE,
      "Allow cross-origin requests to use the browser's client certificate (CORS)."},
@@ -192,12 +291,21 @@ static const struct config_key server_rows[] = {
      "Starlark scriptlet that chooses the member for an instance.", .later = true},
     {"instances.types", &instance_type_list, NULL, KEY_LIVE,
      "Additional instance types for `launch -t`: `small=c1-m2 aws:t4g.nano=c2-m0.5`.", .later = true},
-    {"maas.api.key", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (MAAS)."},
-    {"maas.api.url", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (MAAS)."},
-    {"maas.machine", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (MAAS).", .local = true},
-    {"network.ovn.integration_bridge", &any_string, "br-int", KEY_IGNORED, "Accepted but ignored (OVN)."},
-    {"network.ovn.northbound_connection", &any_string, "unix:/var/run/ovn/ovnnb_db.sock", KEY_IGNORED,
-     "Accepted but ignored (OVN)."},
+    {"maas.api.key", &maas_key, NULL, KEY_LIVE, "API key for MAAS, as `CONSUMER:TOKEN:SECRET`."},
+    {"maas.api.url", &maas_url, NULL, KEY_LIVE, "URL of the MAAS server, such as `http://192.0.2.1:5240/MAAS`."},
+    {"maas.machine", &maas_machine, NULL, KEY_LIVE, "Name of this host in MAAS; by default the host's name.",
+     .local = true},
+    {"network.ovn.ca_cert", &pem_certificates, NULL, KEY_LIVE,
+     "Authority that signed the certificates of OVN's databases, in PEM; by default `/etc/ovn/ovn-central.crt`.",
+     .later = true},
+    {"network.ovn.client_cert", &pem_certificates, NULL, KEY_LIVE,
+     "Client certificate for `ssl:` connections to OVN, in PEM; by default `/etc/ovn/cert_host`.", .later = true},
+    {"network.ovn.client_key", &pem_key, NULL, KEY_LIVE,
+     "Private key of that client certificate, in PEM; by default `/etc/ovn/key_host`.", .later = true},
+    {"network.ovn.integration_bridge", &bridge_name, "br-int", KEY_LIVE,
+     "Open vSwitch bridge that `ovn-controller` manages."},
+    {"network.ovn.northbound_connection", &ovsdb_remotes, "unix:/var/run/ovn/ovnnb_db.sock", KEY_LIVE,
+     "OVN's northbound database: `unix:PATH`, `tcp:HOST:PORT` or `ssl:HOST:PORT`; several are separated by commas."},
     {"rbac.agent.private_key", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (RBAC)."},
     {"rbac.agent.public_key", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (RBAC)."},
     {"rbac.agent.url", &any_string, NULL, KEY_REFUSED, "Role-based access control."},
@@ -243,6 +351,17 @@ int server_key_check(const char *name, const char *value, struct error *err)
     default:
         return server_key_explain(key->type, value, err);
     }
+}
+
+bool server_key_is_secret(const char *name)
+{
+    return str_eq(name, "maas.api.key") || str_eq(name, "network.ovn.client_key");
+}
+
+bool server_key_was_ignored(const char *name)
+{
+    return str_prefix(name, "maas.") || str_eq(name, "network.ovn.integration_bridge") ||
+           str_eq(name, "network.ovn.northbound_connection");
 }
 
 /* ---- cluster members ---- */

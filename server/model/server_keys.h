@@ -4,6 +4,8 @@
 
 #include "key_table.h"
 
+enum { DNS_PORT = 53, BGP_PORT = 179 }; /* the defaults of core.dns_address and core.bgp_address */
+
 /* The types of the server keys that a project can override. */
 extern const struct value_type server_boolean, server_count, server_compression, server_architecture;
 
@@ -11,6 +13,10 @@ extern const struct value_type server_boolean, server_count, server_compression,
 int server_key_check(const char *name, const char *value, struct error *err);
 /* Sets the reason for a value of a server key that got KEY_BREAKS_RULE. */
 int server_key_explain(const struct value_type *type, const char *value, struct error *err);
+/* Whether errors must not quote the key's value, although administrators can read it. */
+bool server_key_is_secret(const char *name);
+/* Whether a released version stored the key without effect. See server/services/config/watch.h. */
+bool server_key_was_ignored(const char *name);
 
 int member_key_check(const char *name, const char *value, struct error *err);
 

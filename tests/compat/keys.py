@@ -44,8 +44,8 @@ def keys_profiles_of_others():
         assert result.returncode == 1 and error in result.stderr, result.stderr
     assert member.rest.get("/1.0/profiles/swap")["config"].keys() == {"limits.memory.swap", "linux.kernel_modules",
                                                                       "security.idmap.isolated"}
-    result = member.lxc("config", "set", "core.dns_address", ":8444", check=False)
-    assert "cannot set 'core.dns_address' to ':8444': not implemented" in result.stderr, result.stderr
+    result = member.lxc("config", "set", "rbac.api.url", "x", check=False)
+    assert "cannot set 'rbac.api.url' to 'x': not implemented" in result.stderr, result.stderr
     member.lxc("config", "set", "core.proxy_http", "http://10.0.0.1:3128")
 
 

@@ -20,6 +20,11 @@ static const struct {
     {WARNING_IMAGES_LOST, WARNING_MODERATE, "Image files of a member were lost"},
     {WARNING_BACKUPS_LOST, WARNING_HIGH, "Backups of a member were lost"},
     {WARNING_STORED_VALUE, WARNING_LOW, "Stored value is no longer valid"},
+    {WARNING_INACTIVE_KEYS, WARNING_MODERATE, "Stored configuration is inactive"},
+    {WARNING_MAAS_UNREACHABLE, WARNING_MODERATE, "Unable to connect to MAAS"},
+    {WARNING_MAAS_DEVICE, WARNING_MODERATE, "MAAS refused a change of a device"},
+    {WARNING_OVN_UNREACHABLE, WARNING_HIGH, "Unable to connect to OVN"},
+    {WARNING_BGP_UNAVAILABLE, WARNING_HIGH, "BGP unavailable"},
 };
 
 const char *warning_kind_name(enum warning_kind kind)

@@ -19,6 +19,11 @@ enum warning_kind {
     WARNING_IMAGES_LOST = 10,        /* member: had them on a custom volume */
     WARNING_BACKUPS_LOST = 11,       /* likewise */
     WARNING_STORED_VALUE = 12,       /* entity: has a stored value that a request could not set today */
+    WARNING_INACTIVE_KEYS = 13,      /* member: has the keys; none for global keys */
+    WARNING_MAAS_UNREACHABLE = 14,
+    WARNING_MAAS_DEVICE = 15, /* entity: an instance whose device MAAS refuses; none for a deleted instance */
+    WARNING_OVN_UNREACHABLE = 16,
+    WARNING_BGP_UNAVAILABLE = 17, /* member: cannot run its BGP daemon */
 };
 enum warning_status { WARNING_NEW = 1, WARNING_ACKNOWLEDGED = 2, WARNING_RESOLVED = 3 };
 enum warning_severity { WARNING_LOW, WARNING_MODERATE, WARNING_HIGH };

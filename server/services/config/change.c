@@ -1,6 +1,7 @@
 /* What a PUT or PATCH of /1.0 asks for: sorts keys into global and local, checks all before anything happens. Pure. */
 #include "server/core/base/keys.h"
 #include "server.h"
+#include "server/model/server_keys.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -28,6 +29,11 @@ bool server__reads_texts_only(const char *client)
     return str_prefix(client, "Incus ") || str_prefix(client, "LXC-MIGRATE "); /* incus-migrate */
 }
 
+bool server__sets_again(const char *stored, const char *value, bool replace)
+{
+    return !replace || !str_eq(stored, value);
+}
+
 /* One key; the whole refusal in err. */
 static int read_key(const char *name, const value_t *value, const json_t *now, struct config_change *out, struct error *err)
 {
@@ -51,7 +57,8 @@ static int read_key(const char *name, const value_t *value, const json_t *now, s
     }
     struct error reason = ERROR_INIT;
     const char *present = json_string_value(json_object_get(now, name));
-    if ((present == NULL || strcmp(present, text) != 0) && config_key_check(key, text, &reason) != STATUS_OK) {
+    const bool activates = server_key_was_ignored(name) && server__sets_again(present, text, out->replace);
+    if ((present == NULL || strcmp(present, text) != 0 || activates) && config_key_check(key, text, &reason) != STATUS_OK) {
         return config_key_refuse(key, text, reason.text, err);
     }
     char canonical[300];

@@ -8,6 +8,7 @@
 #include "server/core/events/events.h"
 #include "server/core/operations/operations.h"
 #include "server/cluster/members.h"
+#include "server/model/server_keys.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -63,14 +64,17 @@ static bool is_named(const Covey__Internal__V1__SetConfigRequest *request, const
     return false;
 }
 
-static int set_one(struct sql *sql, const json_t *now, const char *key, const char *value, struct error *err)
+static int set_one(struct sql *sql, const json_t *now, const char *key, const char *value, bool replace, struct error *err)
 {
     const char *old = json_string_value(json_object_get(now, key));
-    if (str_eq(old, value)) {
-        return STATUS_OK;
+    if (server__sets_again(old, value, replace) && server__mark_global(sql, key, !str_empty(value), err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (str_empty(value)) {
-        return sql_exec(sql, err, "DELETE FROM config WHERE key = ?1", "s", key);
+        return old != NULL ? sql_exec(sql, err, "DELETE FROM config WHERE key = ?1", "s", key) : STATUS_OK;
+    }
+    if (str_eq(old, value)) {
+        return STATUS_OK;
     }
     return old != NULL ? sql_exec(sql, err, "UPDATE config SET value = ?2 WHERE key = ?1", "ss", key, value)
                        : sql_exec(sql, err, "INSERT INTO config (key, value) VALUES (?1, ?2)", "ss", key, value);
@@ -92,13 +96,13 @@ static int set_write(struct sql *sql, void *ud, struct buf *result, struct error
     int status = check_etag(in, now, err);
     status = status == STATUS_OK ? config_bytes(sql, &before, err) : status;
     for (size_t i = 0; i < in->request->n_config && status == STATUS_OK; i++) {
-        status = set_one(sql, now, in->request->config[i]->key, in->request->config[i]->value, err);
+        status = set_one(sql, now, in->request->config[i]->key, in->request->config[i]->value, in->request->replace, err);
     }
     const char *key;
     json_t *value;
     json_object_foreach(now, key, value) {
-        if (status == STATUS_OK && in->request->replace && !is_named(in->request, key)) {
-            status = sql_exec(sql, err, "DELETE FROM config WHERE key = ?1", "s", key);
+        if (status == STATUS_OK && in->request->replace && !server__is_marker(key) && !is_named(in->request, key)) {
+            status = set_one(sql, now, key, "", false, err);
         }
     }
     json_decref(now);
@@ -126,7 +130,8 @@ static int check_request(Covey__Internal__V1__SetConfigRequest *request, struct 
         if (key == NULL || key->local) {
             return error_set(err, STATUS_INVALID_ARGUMENT, "cannot set '%s' to '%s': unknown key", entry->key, entry->value);
         }
-        if (!is_stored(entry) && config_key_check(key, entry->value, &reason) != STATUS_OK) {
+        const bool activates = server_key_was_ignored(key->name) && !request->replace;
+        if ((!is_stored(entry) || activates) && config_key_check(key, entry->value, &reason) != STATUS_OK) {
             return config_key_refuse(key, entry->value, reason.text, err);
         }
         if (key->hidden && entry->value[0] != '\0') {

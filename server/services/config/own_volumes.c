@@ -108,6 +108,7 @@ static int apply_volumes(const struct own_volumes *wanted, struct error *err)
 
 int server__place_own(const struct own_volumes *before, const struct own_volumes *after, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     struct error undone = ERROR_INIT;
     if (local_state_set(the_daemon->local, NOTE, "moving", err) != STATUS_OK ||
         apply_volumes(after, err) == STATUS_OK) {

@@ -4,6 +4,7 @@
 
 #include "covey/v1/server.rpc.h"
 #include "server/core/base/daemon.h"
+#include "server/model/key_table.h"
 #include <jansson.h>
 
 /* Addresses where clients reach this member, as a new JSON array of "host:port"; wildcards expanded; empty when not listening. */
@@ -52,6 +53,27 @@ struct config_change {
  * server__visible_config() makes it, or NULL) are taken as they are: a full update brings all keys, and an older version may have stored what is refused now. */
 int config_change_read(const Google__Protobuf__Struct *config, const json_t *now, bool replace, struct config_change *out, struct error *err);
 void config_change_clear(struct config_change *change);
+/* Whether an update that names a key sets it. A full update (`replace`) also names the keys that it leaves alone. */
+bool server__sets_again(const char *stored, const char *value, bool replace);
+
+/* ---- watch.c ---- */
+void server__watch_bind(void);
+void server__watch_ready(void);
+/* Runs the `check` hooks for an update. Whatever the result, server__notify_watchers() must follow. */
+int server__check_watched(const struct config_change *change, struct error *err);
+void server__notify_watchers(void);
+
+/* ---- inactive.c ---- */
+void server__inactive_bind(void);
+/* The stored value of a key, or NULL. *active is false if an earlier version stored it without effect. */
+const char *server__stored_value(const struct config_key *key, bool *active, struct arena *arena);
+/* Record that a key was set or unset. They do nothing for a key that never was ignored. */
+int server__mark_global(struct sql *sql, const char *key, bool active, struct error *err);
+int server__mark_local(const char *key, bool active, struct error *err);
+bool server__is_marker(const char *name); /* a row that server__mark_global() wrote */
+/* Request an update of the warning about global keys, or about this member's. Never block. */
+void server__review_inactive(void);
+void server__review_local_inactive(void);
 
 Api_Server_GetConfigurationMetadata server__get_key_metadata; /* metadata.c */
 

@@ -167,8 +167,16 @@ static int store_local(const struct config_change *change, const json_t *local, 
 {
     for (size_t i = 0; i < server_keys.count; i++) {
         const char *key = server_keys.keys[i].name;
-        if (server_keys.keys[i].local && strcmp(after(change, local, key), before(local, key)) != 0 &&
-            daemon_set_local_config(the_daemon, key, after(change, local, key), err) != STATUS_OK) {
+        if (!server_keys.keys[i].local) {
+            continue;
+        }
+        const char *value = after(change, local, key), *stored = before(local, key);
+        if (!str_eq(value, stored) && daemon_set_local_config(the_daemon, key, value, err) != STATUS_OK) {
+            return err->code;
+        }
+        const bool named = change->replace || json_object_get(change->local, key) != NULL;
+        if (named && server__sets_again(stored, value, change->replace) &&
+            server__mark_local(key, !str_empty(value), err) != STATUS_OK) {
             return err->code;
         }
     }
@@ -181,6 +189,9 @@ static int apply(struct rpc_call *call, const struct config_change *change, cons
     char old_core[300], old_cluster[300];
     const char *core = after(change, local, "core.https_address"), *cluster = after(change, local, "cluster.https_address");
     int status = check_addresses(change, local, err);
+    if (status == STATUS_OK) {
+        status = server__check_watched(change, err);
+    }
     bool moved = status == STATUS_OK && (strcmp(core, before(local, "core.https_address")) != 0 || strcmp(cluster, before(local, "cluster.https_address")) != 0);
     if (moved) {
         listener_get(old_core, sizeof old_core, old_cluster, sizeof old_cluster);
@@ -210,6 +221,8 @@ static int apply(struct rpc_call *call, const struct config_change *change, cons
         }
     }
     json_decref(local);
+    server__notify_watchers();
+    server__review_local_inactive();
     return status;
 }
 
@@ -257,6 +270,15 @@ static void bind_methods(struct daemon *daemon)
 {
     rpc_bind("covey.v1.Server", bindings, sizeof bindings / sizeof *bindings, NULL);
     control__bind();
+    server__watch_bind();
+    server__inactive_bind();
 }
 
-const struct noun config_noun = {.bind = bind_methods, .ready = server__own_volumes_ready};
+static void start_serving(struct daemon *daemon)
+{
+    server__own_volumes_ready(daemon);
+    server__watch_ready();
+    server__review_local_inactive();
+}
+
+const struct noun config_noun = {.bind = bind_methods, .ready = start_serving};

@@ -38,7 +38,7 @@ def check_content(configs):
     expect("network_macvlan", "common", "parent", scope="local")
     expect("storage_lvm", "common", "lvm.vg_name", scope="local", fixed=True)
     expect("storage_volume_zfs", "common", "zfs.blocksize", applies="creation")
-    for entity, name in (("server", "core.bgp_address"), ("network_macvlan", "ipv4.routes"),
+    for entity, name in (("server", "core.debug_address"), ("network_macvlan", "ipv4.routes"),
                          ("network_bridge", "parent"), ("storage_dir", "size"),
                          ("storage_volume_dir", "zfs.blocksize")):
         assert name not in keys_of(configs[entity]), (entity, name)
@@ -63,7 +63,7 @@ def check_completion(member):
         return member.covey("__complete", "--", *line.split(" ")).stdout.split()
 
     assert complete("config set core.https_ad") == ["core.https_address="]
-    assert complete("config set core.bgp_ad") == []
+    assert complete("config set core.debug_ad") == []
     assert complete("config get c1 limits.mem")[0] == "limits.memory"
     assert complete("profile set default security.nesting=") == ["security.nesting=true", "security.nesting=false"]
     assert complete("network set n1 ipv4.nat=t") == ["ipv4.nat=true"]

@@ -117,6 +117,16 @@ static void values_are_checked(void **state)
     check_value("core.trust_ca_certificates", "no", NULL);
     check_value("core.bgp_asn", "4294967295", "Value must not be greater than '4294967294'");
     check_value("core.bgp_routerid", "fe80::1", "Not an IPv4 address");
+    check_value("maas.api.key", "a:b:c", NULL);
+    check_value("maas.api.key", "a::c", "Value must have the form CONSUMER:TOKEN:SECRET");
+    check_value("maas.api.url", "http://[2001:db8::1]:5240/MAAS", NULL);
+    check_value("maas.api.url", "http://", "Value must be an http:// or https:// URL");
+    check_value("network.ovn.northbound_connection", "ssl:[2001:db8::1]:6641, tcp:db.example:6641,unix:/run/nb", NULL);
+    static const char *const remotes[] = {"tcp:", "tcp:a:0", "ssl:[::1", "unix:nb", "udp:a:1", "tcp:a:1,"};
+    for (size_t i = 0; i < sizeof remotes / sizeof *remotes; i++) {
+        check_value("network.ovn.northbound_connection", remotes[i],
+                    "Each connection must be unix:/PATH, tcp:HOST:PORT or ssl:HOST:PORT");
+    }
     check_value("core.proxy_http", "http://10.0.0.1:3128", NULL);
     assert_null(config_key_find("no.such.key"));
     assert_null(config_key_find("user."));
@@ -179,7 +189,10 @@ static void refusals_name_key_and_rule(void **state)
         const char *json, *text;
     } cases[] = {
         {"{\"a.b\":\"c\"}", "cannot set 'a.b' to 'c': unknown key"},
-        {"{\"core.dns_address\":\":9\"}", "cannot set 'core.dns_address' to ':9': not implemented"},
+        {"{\"rbac.api.url\":\"x\"}", "cannot set 'rbac.api.url' to 'x': not implemented"},
+        {"{\"maas.api.key\":\"a:b\"}", "cannot set 'maas.api.key' to '...': Value must have the form CONSUMER:TOKEN:SECRET"},
+        {"{\"network.ovn.client_key\":\"x\"}",
+         "Cannot set \"network.ovn.client_key\" to \"...\": Value must be an unencrypted private key in PEM format"},
         {"{\"core.https_trusted_proxy\":\"192.0.2.1,proxy\"}", "cannot set 'core.https_trusted_proxy' to '192.0.2.1,proxy': Not an IP address \"proxy\""},
         {"{\"cluster.max_voters\":3}", "cannot set 'cluster.max_voters': invalid type float64"},
         {"{\"cluster.max_voters\":true}", "cannot set 'cluster.max_voters' to 'true': invalid integer"},
