@@ -2,6 +2,7 @@
  * pipe. They are received like an upload: counted, verified by fingerprint and stored atomically. Apart from that data,
  * this process sees only a short JSON object that covey-download builds. Blocks until it is done or the call is
  * cancelled. */
+#include "download.h"
 #include "images.h"
 #include "proto/core/program.h"
 #include "server/agent/system/helper.h"
@@ -22,8 +23,8 @@ typedef Covey__Internal__V1__ImageFacts Facts;
 typedef Covey__Internal__V1__ImageFacts__PropertiesEntry Property;
 
 /* Passes on only those variables of the daemon's environment that configure proxies and certificates. */
-static int run_downloader(struct host *host, const char *command, json_t *in, int64_t timeout_ms, json_t **out,
-                          struct error *err)
+int host_run_downloader(struct host *host, const char *command, json_t *in, int64_t timeout_ms, json_t **out,
+                        struct error *err)
 {
     static const char *const passed[] = {"SSL_CERT_FILE", "https_proxy", "HTTPS_PROXY", "no_proxy", "NO_PROXY"};
     char *program = program_find("covey-download", err);
@@ -130,7 +131,7 @@ int images__resolve(struct host *host, const Covey__Internal__V1__ResolveImageRe
                              request->secret, "architectures", list_architectures(request->architecture));
     json_object_update(in, more);
     json_decref(more);
-    int status = run_downloader(host, "resolve", in, RESOLVE_MS_MAX, &answer, err);
+    int status = host_run_downloader(host, "resolve", in, RESOLVE_MS_MAX, &answer, err);
     if (status)
         return status;
     Remote *found = parse_remote_image(json_object_get(answer, "image"), arena);
@@ -219,7 +220,7 @@ static int download_files(struct download *in, const Covey__Internal__V1__Downlo
     struct error why = ERROR_INIT;
     json_t *answer = NULL, *command = request_for(request->server);
     json_object_set_new(command, "files", list_files(request->image));
-    int status = worker__start_program(&worker, run_downloader, in->host, "fetch", command, true, err);
+    int status = worker__start_program(&worker, host_run_downloader, in->host, "fetch", command, true, err);
     if (status)
         return status;
     in->pipe = worker.ours;
@@ -278,7 +279,7 @@ int images__push(struct host *host, const Covey__Internal__V1__PushImageRequest 
                       "project", request->project, "filename", info.filename, "sends", files, "profiles", profiles);
         json_object_update(in, more);
         json_decref(more);
-        status = run_downloader(host, "push", in, HELPER_TRANSFER_MS_MAX, NULL, err);
+        status = host_run_downloader(host, "push", in, HELPER_TRANSFER_MS_MAX, NULL, err);
         host_image_info_free(&info);
     }
     free(path[0]);

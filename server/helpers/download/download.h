@@ -9,6 +9,7 @@
 enum {
     DOWNLOAD_JSON_BYTES_MAX = 64 << 20, /* the largest known product list has 20 MB */
     DOWNLOAD_ANSWER_BYTES_MAX = 8 << 20,
+    DOWNLOAD_API_BYTES_MAX = 4 << 20, /* in base64, it must fit into the answer to the daemon */
     DOWNLOAD_URL_BYTES_MAX = 4096,
     DOWNLOAD_FILES_MAX = 2,
 };
@@ -42,6 +43,10 @@ struct web_upload {
 };
 int web_post_files(const char *url, const struct web_upload *files, size_t count, const char *const *headers,
                    json_t **out, struct error *err);
+/* Sends one request to an API, over HTTP or HTTPS, without redirects or proxies. `in` has "method", "url",
+ * "authorization", "timeout_ms" and optionally the encoded "form". Any response is a success, and sets "status", "body"
+ * (base64) and "retry_after_s" in `out`. A timeout gives DEADLINE_EXCEEDED. */
+int web_request(const json_t *in, json_t *out, struct error *err);
 void url_add(struct buf *url, const char *text); /* escapes it as one segment or value */
 
 /* lxd.c, simplestreams.c, direct.c: resolve an `alias` on a server. *image has "fingerprint", "architecture", "size",

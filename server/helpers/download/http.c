@@ -1,6 +1,6 @@
-/* HTTPS with libcurl. Every transfer has limits on its size, on the time until the response begins, and on its lowest
- * speed. If the command has the server's certificate, only its public key identifies the server. Otherwise the host's
- * certificate authorities do. */
+/* HTTP with libcurl; image servers need HTTPS. Every transfer has limits on its size, on the time until the response
+ * begins, and on its lowest speed. If the command has the server's certificate, only its public key identifies the
+ * server. Otherwise the host's certificate authorities do. */
 #include "download.h"
 #include <curl/curl.h>
 #include <openssl/evp.h>
@@ -83,6 +83,7 @@ struct transfer {
     void *ud;
     int64_t left;
     bool tolerant;
+    bool is_api; /* plain HTTP is allowed, and the sink also gets the body of an error response */
     struct web_answer *answer;
     struct error err;
 };
@@ -118,11 +119,12 @@ static size_t on_data(char *data, size_t size, size_t count, void *ud)
     const size_t len = size * count;
     long status = 0;
     curl_easy_getinfo(in->curl, CURLINFO_RESPONSE_CODE, &status);
-    if (status < 200 || status > 299) {
+    if ((status < 200 || status > 299) && !in->is_api) {
         return len; /* discard the body of an error response */
     }
     if ((int64_t)len > in->left) {
-        error_set(&in->err, STATUS_RESOURCE_EXHAUSTED, "The image server sent more data than is allowed");
+        error_set(&in->err, STATUS_RESOURCE_EXHAUSTED, "The %sserver sent more data than is allowed",
+                  in->is_api ? "" : "image ");
         return 0;
     }
     in->left -= (int64_t)len;
@@ -133,7 +135,7 @@ static void set_options(struct transfer *in, const char *url)
 {
     CURL *curl = in->curl;
     curl_easy_setopt(curl, CURLOPT_URL, url);
-    curl_easy_setopt(curl, CURLOPT_PROTOCOLS_STR, "https");
+    curl_easy_setopt(curl, CURLOPT_PROTOCOLS_STR, in->is_api ? "http,https" : "https");
     curl_easy_setopt(curl, CURLOPT_REDIR_PROTOCOLS_STR, "https");
     curl_easy_setopt(curl, CURLOPT_FOLLOWLOCATION, 1L);
     curl_easy_setopt(curl, CURLOPT_MAXREDIRS, (long)REDIRECTS_MAX);
@@ -173,7 +175,9 @@ static int perform_transfer(struct transfer *in, const char *url, struct error *
     if (in->err.code != STATUS_OK) {
         *err = in->err;
     } else if (code != CURLE_OK) {
-        error_set(err, STATUS_UNAVAILABLE, "%s: %s", host, why[0] != '\0' ? why : curl_easy_strerror(code));
+        const bool timed_out = in->is_api && code == CURLE_OPERATION_TIMEDOUT;
+        error_set(err, timed_out ? STATUS_DEADLINE_EXCEEDED : STATUS_UNAVAILABLE, "%s: %s", host,
+                  why[0] != '\0' ? why : curl_easy_strerror(code));
     } else if ((status < 200 || status > 299) && !in->tolerant) {
         error_set(err, status == 404 ? STATUS_NOT_FOUND : STATUS_UNAVAILABLE, "%s: HTTP status %ld", host, status);
     }
@@ -183,7 +187,7 @@ static int perform_transfer(struct transfer *in, const char *url, struct error *
 
 static int begin_transfer(struct transfer *in, const char *url, struct error *err)
 {
-    if (strncasecmp(url, "https://", 8) != 0 || strlen(url) >= DOWNLOAD_URL_BYTES_MAX) {
+    if (!in->is_api && (strncasecmp(url, "https://", 8) != 0 || strlen(url) >= DOWNLOAD_URL_BYTES_MAX)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Only https:// URLs are supported for image servers");
     }
     in->err = (struct error)ERROR_INIT;
@@ -265,6 +269,50 @@ int web_json(const char *url, int64_t bytes_max, json_t **out, struct error *err
             error_set(err, STATUS_UNAVAILABLE, "The image server returned HTTP status %lld", (long long)answer.status);
     }
     buf_free(&text);
+    return status;
+}
+
+/* ---- requests to an API ---- */
+
+int web_request(const json_t *in, json_t *out, struct error *err)
+{
+    struct web_answer answer;
+    struct buf body = {0};
+    struct transfer transfer = {.sink = collect_body,
+                                .ud = &body,
+                                .left = DOWNLOAD_API_BYTES_MAX,
+                                .tolerant = true,
+                                .is_api = true,
+                                .answer = &answer};
+    const char *url = text_of(in, "url"), *form = text_of(in, "form");
+    if (begin_transfer(&transfer, url, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    char *authorization = xasprintf("Authorization: %s", text_of(in, "authorization"));
+    struct curl_slist *headers = curl_slist_append(curl_slist_append(NULL, authorization), "Accept: application/json");
+    CURL *curl = transfer.curl;
+    curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers);
+    curl_easy_setopt(curl, CURLOPT_FOLLOWLOCATION, 0L);
+    curl_easy_setopt(curl, CURLOPT_PROXY, "");
+    curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, (long)json_integer_value(json_object_get(in, "timeout_ms")));
+    curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, text_of(in, "method"));
+    if (*form != '\0') {
+        curl_easy_setopt(curl, CURLOPT_POSTFIELDS, form);
+    }
+    const int status = perform_transfer(&transfer, url, err);
+    if (status == STATUS_OK) {
+        curl_off_t retry_after_s = 0;
+        char *encoded = base64_encode(body.len > 0 ? body.data : "", body.len);
+        curl_easy_getinfo(curl, CURLINFO_RETRY_AFTER, &retry_after_s);
+        json_object_set_new(out, "status", json_integer(answer.status));
+        json_object_set_new(out, "body", json_string(encoded));
+        json_object_set_new(out, "retry_after_s", json_integer(retry_after_s));
+        free(encoded);
+    }
+    curl_easy_cleanup(curl);
+    curl_slist_free_all(headers);
+    free(authorization);
+    buf_free(&body);
     return status;
 }
 

@@ -205,7 +205,7 @@ int main(int argc, char **argv)
     static const struct {
         const char *name;
         int (*run)(const json_t *in, json_t *out, struct error *err);
-    } commands[] = {{"resolve", resolve_image}, {"fetch", fetch_image}, {"push", push_image}};
+    } commands[] = {{"resolve", resolve_image}, {"fetch", fetch_image}, {"push", push_image}, {"request", web_request}};
     struct error err = ERROR_INIT;
     size_t command = 0;
     log_init("covey-download", LOG_LEVEL_WARN);
