@@ -2,6 +2,7 @@
  * failure, volumes and row are removed. A new leader may repeat every step. */
 #include "create.h"
 #include "lifecycle.h"
+#include "nics.h"
 #include "root_transfer.h"
 #include "server/cluster/cluster.h"
 #include "server/services/volumes/volumes.h"
@@ -98,7 +99,9 @@ static int fill_locked(struct op *op, const Covey__V1__InstanceSource *from, con
     spec->operation = (char *)op_uuid(op);
     transfer_init(&in.transfer, op);
     root_transfer_to(&in.transfer, instance, spec);
-    const bool created = source->fill(&in.transfer, instance, from, err) == STATUS_OK &&
+    struct settings generated = {0}; /* stays empty: the row has its MAC addresses */
+    const bool created = instance_nics_propose(NULL, instance, &generated, op_arena(op), err) == STATUS_OK &&
+                         source->fill(&in.transfer, instance, from, err) == STATUS_OK &&
                          op_write(op, "created", write_created, &in, NULL, err) == STATUS_OK;
     transfer_finish(&in.transfer, created);
     if (!created) {

@@ -65,6 +65,7 @@ int instance_remove(const struct instance *instance, const Covey__Internal__V1__
         return (int)err->code;
     }
     copies_remove(instance_uuid(instance)); /* its snapshots, at once: the pool may be deleted next */
+    instance_nics_publish(instance->id);
     return STATUS_OK;
 }
 

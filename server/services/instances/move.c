@@ -5,6 +5,7 @@
  * In a pool that all members share nothing is copied: one member releases the volumes, and the other takes them.
  * Thread: an operation's. */
 #include "destination.h"
+#include "nics.h"
 #include "root_transfer.h"
 #include "shared_root.h"
 
@@ -276,6 +277,7 @@ int instance_move_to(struct op *op, const struct instance *instance, const struc
     }
     crash_point("move:over");
     finish_move(&move);
+    instance_nics_publish(instance->id);
     return STATUS_OK;
 }
 

@@ -8,16 +8,6 @@
 
 /* ---- hooks ---- */
 
-/* A system that keeps a record of NICs. It stores what it needs in the hook's transaction, and updates anything outside
- * the database after the commit. */
-struct nic_registry {
-    /* Whether it concerns any instance. The hooks cost nothing more while no registry does. */
-    int (*is_used)(struct sql *sql, struct arena *arena, bool *used, struct error *err);
-    /* Makes its record match the instance's expanded devices, which are empty for NIC_DELETE. May be repeated. */
-    int (*store)(struct sql *sql, enum nic_event event, const struct instance *instance, struct arena *arena,
-                 struct error *err);
-};
-
 static int any_overlay_exists(struct sql *sql, struct arena *arena, bool *used, struct error *err)
 {
     struct overlay *overlays = NULL;
@@ -27,9 +17,8 @@ static int any_overlay_exists(struct sql *sql, struct arena *arena, bool *used, 
     return status;
 }
 
-/* A NIC that a profile adds has no MAC address before its first start, but its row needs one now. */
-static int ensure_hwaddr(struct sql *sql, const struct instance *instance, struct device_settings *nic,
-                         struct arena *arena, const char **out, struct error *err)
+int instance_nic_hwaddr(struct sql *sql, const struct instance *instance, struct device_settings *nic,
+                        struct settings *generated, const char **out, struct arena *arena, struct error *err)
 {
     const char *key = arena_printf(arena, "volatile.%s.hwaddr", nic->name);
     *out = settings_get(&nic->options, "hwaddr");
@@ -39,16 +28,28 @@ static int ensure_hwaddr(struct sql *sql, const struct instance *instance, struc
     if (*out != NULL && device_is_mac(*out)) {
         return STATUS_OK;
     }
-    struct spec generated = {0};
-    if (instance_fill_volatile(sql, &generated, &(struct device_set){nic, 1}, arena, err) != STATUS_OK) {
+    struct spec filled = {0};
+    if (instance_fill_volatile(sql, &filled, &(struct device_set){nic, 1}, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    *out = settings_get(&generated.config, key);
+    *out = settings_get(&filled.config, key);
     if (*out == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Option \"hwaddr\" of device \"%s\" is not a MAC address",
                          nic->name);
     }
-    return config_put(sql, instance->id, key, *out, err);
+    settings_set(generated, key, *out, arena);
+    return STATUS_OK;
+}
+
+static int ensure_hwaddr(struct sql *sql, const struct instance *instance, struct device_settings *nic,
+                         struct arena *arena, const char **out, struct error *err)
+{
+    struct settings generated = {0};
+    const int status = instance_nic_hwaddr(sql, instance, nic, &generated, out, arena, err);
+    if (status != STATUS_OK || generated.count == 0) {
+        return status;
+    }
+    return config_put(sql, instance->id, generated.items[0].key, *out, err);
 }
 
 static int store_in_overlays(struct sql *sql, enum nic_event event, const struct instance *instance,
@@ -84,21 +85,58 @@ static int store_in_overlays(struct sql *sql, enum nic_event event, const struct
     return overlay_store_nics(sql, &record, conflicts, err);
 }
 
-static const struct nic_registry registries[] = {{any_overlay_exists, store_in_overlays}};
-enum { REGISTRY_COUNT = sizeof registries / sizeof *registries };
+enum { REGISTRIES_MAX = 4 };
+static struct nic_registry registries[REGISTRIES_MAX] = {{any_overlay_exists, store_in_overlays}};
+static size_t registry_count = 1;
+
+void instance_nics_register(const struct nic_registry *registry)
+{
+    covey_assert(registry_count < REGISTRIES_MAX);
+    registries[registry_count++] = *registry;
+}
+
+int instance_nics_propose(const struct instance *now, const struct instance *next, struct settings *generated,
+                          struct arena *arena, struct error *err)
+{
+    for (size_t i = 0; i < registry_count; i++) {
+        if (registries[i].propose != NULL && registries[i].propose(now, next, generated, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+int instance_nics_check(const struct device_set *changed, struct error *err)
+{
+    for (size_t i = 0; i < registry_count; i++) {
+        if (registries[i].check != NULL && registries[i].check(changed, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+void instance_nics_publish(int64_t instance)
+{
+    for (size_t i = 0; i < registry_count; i++) {
+        if (registries[i].publish != NULL) {
+            registries[i].publish(instance);
+        }
+    }
+}
 
 /* One run of the hooks, for an instance or for the instances of a profile. */
 struct hook_run {
     enum nic_event event;
     int64_t instance, profile;
     struct arena *arena;
-    bool used[REGISTRY_COUNT], any_used;
+    bool used[REGISTRIES_MAX], any_used;
 };
 
 static int find_used_registries(struct sql *sql, void *ud, struct error *err)
 {
     struct hook_run *run = ud;
-    for (size_t i = 0; i < REGISTRY_COUNT; i++) {
+    for (size_t i = 0; i < registry_count; i++) {
         if (registries[i].is_used(sql, run->arena, &run->used[i], err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -123,7 +161,7 @@ static int call_registries(struct sql *sql, struct hook_run *run, struct error *
         if (run->event == NIC_DELETE) {
             instances[i].expanded.devices.count = 0;
         }
-        for (size_t k = 0; k < REGISTRY_COUNT; k++) {
+        for (size_t k = 0; k < registry_count; k++) {
             if (run->used[k] && registries[k].store(sql, run->event, &instances[i], run->arena, err) != STATUS_OK) {
                 return (int)err->code;
             }
@@ -175,6 +213,7 @@ static bool has_network_nic(const struct device_set *devices)
 int instance_nics_prepare_start(const struct instance *instance, struct error *err)
 {
     if (!has_network_nic(&instance->expanded.devices)) {
+        instance_nics_publish(instance->id);
         return STATUS_OK;
     }
     if (instance_check_start_addresses(instance, err) != STATUS_OK) {
@@ -189,6 +228,7 @@ int instance_nics_prepare_start(const struct instance *instance, struct error *e
         (run.any_used && daemon_write(the_daemon, NULL, write_start_hook, &run, NULL, NULL, NULL, err) != STATUS_OK)) {
         return (int)err->code;
     }
+    instance_nics_publish(instance->id);
     return networks_catch_up(instance->member, &instance->expanded.devices, err);
 }
 

@@ -22,11 +22,41 @@ enum nic_event {
     NIC_DELETE,
 };
 
+/* A system that keeps a record of NICs. It stores what it needs in the hook's transaction, and updates anything outside
+ * the database after the commit. */
+struct nic_registry {
+    /* Whether it concerns any instance. The hooks cost nothing more while no registry does. */
+    int (*is_used)(struct sql *sql, struct arena *arena, bool *used, struct error *err);
+    /* Makes its record match the instance's expanded devices, which are empty for NIC_DELETE. May be repeated. */
+    int (*store)(struct sql *sql, enum nic_event event, const struct instance *instance, struct arena *arena,
+                 struct error *err);
+    /* Optional, for an outside system that can refuse. The functions of the same names below call these. */
+    int (*propose)(const struct instance *now, const struct instance *next, struct settings *generated,
+                   struct arena *arena, struct error *err);
+    int (*check)(const struct device_set *changed, struct error *err);
+    void (*publish)(int64_t instance);
+};
+/* Adds a registry of a higher layer. Call it at startup; `registry` has static storage. */
+void instance_nics_register(const struct nic_registry *registry);
+/* Sets *out to the NIC's MAC address. A NIC that a profile adds has none before its first start; it then gets one,
+ * whose volatile key is added to `generated` for the caller to store. In a transaction. */
+int instance_nic_hwaddr(struct sql *sql, const struct instance *instance, struct device_settings *nic,
+                        struct settings *generated, const char **out, struct arena *arena, struct error *err);
+
 /* Call in the transaction that changes an instance: after the write, or before it for NIC_DELETE. An error, such as a
  * conflict or a full subnet, must roll the transaction back. */
 int instance_nics_hook(struct sql *sql, enum nic_event event, int64_t instance, struct error *err);
 /* Runs NIC_CHANGE for the instances of a profile whose devices have just been stored. */
 int instance_nics_hook_profile(struct sql *sql, int64_t profile, struct error *err);
+/* Gives outside systems the NICs and name of `next` before the caller, who holds the instance, stores them. `now` is
+ * NULL for a new instance. The caller stores the volatile keys in `generated` with the change, and calls
+ * instance_nics_publish() if it does not store the change after all. Blocks. */
+int instance_nics_propose(const struct instance *now, const struct instance *next, struct settings *generated,
+                          struct arena *arena, struct error *err);
+/* Asks outside systems whether the new or changed devices of a profile are valid. Changes nothing. Blocks. */
+int instance_nics_check(const struct device_set *changed, struct error *err);
+/* Call after a change or deletion is stored. Waits briefly until outside systems have it; what fails is done later. */
+void instance_nics_publish(int64_t instance);
 /* Call before a start. Refuses conflicts, runs NIC_START, and brings the instance's member up to date with its
  * networks. Blocks. */
 int instance_nics_prepare_start(const struct instance *instance, struct error *err);

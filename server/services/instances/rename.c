@@ -7,6 +7,7 @@
 #include "apply.h"
 #include "destination.h"
 #include "migration.h"
+#include "nics.h"
 #include "relocate.h"
 #include "rules.h"
 #include "snapshots.h"
@@ -213,6 +214,11 @@ static int change_in_place(struct run *run, struct error *err)
             return err->code;
         }
     }
+    /* A move does not depend on outside systems; they follow it later. */
+    if (!moves(run->change) &&
+        instance_nics_propose(run->instance, &run->there, &run->decided, op_arena(run->op), err) != STATUS_OK) {
+        return err->code;
+    }
     if (leaves && agent_call(the_daemon, run->instance->member, "ForgetInstance", &run->spec->base, &answer,
                              op_arena(run->op), 0, err) != STATUS_OK) {
         return err->code;
@@ -395,6 +401,7 @@ static int change_run(struct op *op, struct error *err)
         return err->code;
     }
     int status = run_held(&run, err);
+    instance_nics_publish(change.id);
     instance_leave(change.id);
     return status;
 }

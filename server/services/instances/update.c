@@ -24,6 +24,7 @@ struct work {
     const char *project;
     bool admin, running;
     struct settings decided;           /* by its host */
+    struct settings hwaddrs;           /* of new NICs, as outside systems were told */
     bool followed;                     /* it has the new devices already */
     const struct spec *before, *after; /* expanded, of a change that was made */
     const struct instance *instance;
@@ -181,6 +182,7 @@ static int update(struct sql *sql, struct work *work, struct error *err)
     if (make_plan(sql, work, plan, err) != STATUS_OK) {
         return err->code;
     }
+    changes_apply(&plan->next.config, &work->hwaddrs, work->arena);
     changes_apply(&plan->next.config, &work->decided, work->arena);
     forget_devices(&plan->instance->expanded.devices, &plan->expanded.devices, &plan->next.config, work->arena);
     if (guest_begins_anew(&plan->instance->expanded, &plan->expanded)) {
@@ -211,7 +213,9 @@ static int read_plan(struct sql *sql, void *ud, struct error *err)
         return err->code;
     }
     struct instance next = *in->plan.instance;
-    next.expanded = in->plan.expanded;
+    next.expanded = (struct spec){0};
+    spec_overlay(&next.expanded, &in->plan.expanded, in->work->arena);
+    changes_apply(&next.expanded.config, &in->work->hwaddrs, in->work->arena);
     return instance_agent_spec(sql, &next, in->work->arena, &in->spec, err);
 }
 
@@ -219,6 +223,19 @@ static int read_plan(struct sql *sql, void *ud, struct error *err)
 static int note_follows(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     return config_put(sql, *(const int64_t *)ud, FOLLOWS_KEY, "true", err);
+}
+
+/* Outside systems get a new NIC before a running guest can ask them for its address. */
+static int propose_nics(struct work *work, struct planning *in, struct error *err)
+{
+    struct instance next = *in->plan.instance;
+    next.own = in->plan.next;
+    next.expanded = in->plan.expanded;
+    const int status = instance_nics_propose(in->plan.instance, &next, &work->hwaddrs, work->arena, err);
+    if (status != STATUS_OK || work->hwaddrs.count == 0) {
+        return status;
+    }
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_plan, in, NULL, err);
 }
 
 /* The host agrees, and a running instance has its new limits and devices; *held: the instance, for instance_leave. A plan that fails is for the transaction
@@ -249,6 +266,9 @@ static int ask_host(struct work *work, int64_t *held, struct error *err)
     }
     if (apply_needed(before, next) &&
         apply_instance(in.plan.instance, next, &work->decided, work->arena, err) != STATUS_OK) {
+        return err->code;
+    }
+    if (propose_nics(work, &in, err) != STATUS_OK) {
         return err->code;
     }
     if (!work->running || !apply_follows(before, next)) {
@@ -331,6 +351,7 @@ static atomic_bool follows_noted;
 
 void instance_follow_profiles(const struct instance *instance, struct arena *arena)
 {
+    instance_nics_publish(instance->id);
     /* In this order: a start that has not begun yet reads the changed profile, and one that has ended shows as running. */
     const bool busy = instance_busy(instance->id);
     const int64_t code = instance_status(the_daemon, instance->member, instance->project, instance->name, NULL);
@@ -501,6 +522,7 @@ int update_instance(struct rpc_call *call, const Covey__V1__UpdateInstanceReques
         }
     }
     if (held != 0) {
+        instance_nics_publish(held);
         instance_leave(held);
     }
     return status;
