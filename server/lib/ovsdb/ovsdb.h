@@ -1,0 +1,46 @@
+/* A client for the OVSDB management protocol (RFC 7047), which serves the databases of OVN and Open vSwitch. Calls
+ * block, and a connection belongs to one thread at a time. A server closes a TCP connection that does not answer its
+ * echo requests for ten seconds; they are answered only during a call, so connect for each job. ovsdb_values.h builds
+ * the operations and reads their results. */
+#ifndef COVEY_SERVER_LIB_OVSDB_OVSDB_H
+#define COVEY_SERVER_LIB_OVSDB_OVSDB_H
+
+#include "proto/core/error.h"
+
+#include <jansson.h>
+#include <stdint.h>
+
+enum {
+    OVSDB_CONNECT_MS_MAX = 10 * 1000,    /* for one address: connecting, TLS, and asking whether it leads */
+    OVSDB_REQUEST_MS_MAX = 60 * 1000,    /* the default limit of one transaction */
+    OVSDB_MESSAGE_BYTES_MAX = 512 << 20, /* a switch port takes less than 1 KiB */
+};
+
+struct ovsdb_target {
+    /* Comma-separated: unix:PATH, tcp:HOST[:PORT] or ssl:HOST[:PORT]. An IPv6 host is in brackets. */
+    const char *addresses;
+    const char *database; /* "OVN_Northbound", "OVN_Southbound" or "Open_vSwitch" */
+    /* PEM texts for ssl. Each that is NULL or empty is read from ovn-central.crt, cert_host or key_host in
+     * $OVN_SYSCONFDIR/ovn, by default /etc/ovn. The server's certificate must be signed by the CA; as in Open vSwitch,
+     * its name is not checked. */
+    const char *ca_cert, *client_cert, *client_key;
+    int64_t request_ms; /* 0 selects OVSDB_REQUEST_MS_MAX */
+};
+
+struct ovsdb;
+
+/* Tries the addresses in turn. In a clustered database it takes the leader, or else a follower that is connected to the
+ * cluster. UNAVAILABLE with the reason for each address if none serves the database. */
+int ovsdb_connect(const struct ovsdb_target *target, struct ovsdb **out, struct error *err);
+void ovsdb_close(struct ovsdb *db); /* accepts NULL */
+
+/* Runs an array of operations as one transaction, and always releases `take_operations`. On success *results, unless
+ * `results` is NULL, is an array with one object for each operation, which the caller releases. Errors:
+ *   ABORTED              a `wait` operation failed; nothing was changed
+ *   FAILED_PRECONDITION  the server refused an operation or the commit, as the text says; nothing was changed
+ *   UNAVAILABLE          the request was not sent
+ *   UNKNOWN              the connection or the time limit ended first; the transaction may have been committed
+ * After UNAVAILABLE or UNKNOWN the connection can only be closed. */
+int ovsdb_transact(struct ovsdb *db, json_t *take_operations, json_t **results, struct error *err);
+
+#endif
