@@ -112,6 +112,7 @@ static void average_rates(json_t *part)
 
 int disk_limits__describe(struct device_view *view, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     json_t *limits = json_array(), *part = NULL;
     size_t i = 0;
     for (i = 0; i < view->count && err->code == STATUS_OK; i++) {
@@ -181,6 +182,7 @@ static int detach_limits(const struct part_owner *owner, const json_t *part, str
 
 static int attach_limits(const struct part_owner *owner, const json_t *part, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     if (set_limits(owner, part, true, err) != STATUS_OK) {
         detach_limits(owner, part, ERROR_IGNORED); /* some of the files may have been written */
     }

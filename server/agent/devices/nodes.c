@@ -200,6 +200,7 @@ int hardware__describe(struct device_view *view, const struct device *device, st
  * of the two pairs. */
 static int find_numbers(const json_t *part, struct node *out, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     const char *file = part_text(part, "numbers");
     struct buf text = {0};
     unsigned plain[2] = {0}, shared[2] = {0};

@@ -105,6 +105,7 @@ void tpms__tidy(const struct device_view *view)
 
 static int start_tpm(const struct part_owner *owner, const json_t *part, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     char *lock = lock_path(owner->host, owner->key, part_text(part, "device")), *log = xasprintf("%s.log", lock);
     int process = device_process_find(lock), status = STATUS_OK;
     if (process >= 0) { /* the previous daemon started it */

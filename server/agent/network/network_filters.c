@@ -80,6 +80,7 @@ static int check_rules(const Covey__Internal__V1__NetworkRules *rules, struct ar
 
 int networks__set_rules(struct host *host, const Covey__Internal__V1__NetworkRules *given, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     struct networks *all = host->networks;
     struct network *network = NULL, *next = NULL;
     struct arena arena;
