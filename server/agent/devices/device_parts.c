@@ -1,9 +1,10 @@
 /* The kinds of parts, and the change of a container from one list of parts to another. */
 #include "device_parts.h"
 
-enum { KINDS = 9 };
-static const struct part_kind *const kinds[KINDS] = {&mount_part, &limit_part, &node_part,  &tpm_part, &function_part,
-                                                     &vlan_part,  &nic_part,   &proxy_part, &nat_part};
+enum { KINDS = 10 };
+static const struct part_kind *const kinds[KINDS] = {&mount_part,    &limit_part, &node_part, &tpm_part,
+                                                     &function_part, &vlan_part,  &nic_part,  &ovn_port_part,
+                                                     &proxy_part,    &nat_part};
 
 const struct part_kind *parts__kind(const json_t *part)
 {

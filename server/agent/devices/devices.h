@@ -46,6 +46,7 @@ extern const struct part_kind tpm_part;      /* tpms.c */
 extern const struct part_kind function_part; /* sriov.c */
 extern const struct part_kind vlan_part;     /* vlans.c */
 extern const struct part_kind nic_part;      /* nics.c */
+extern const struct part_kind ovn_port_part; /* nic_ovn.c */
 extern const struct part_kind proxy_part;    /* proxies.c */
 extern const struct part_kind nat_part;
 
@@ -120,6 +121,12 @@ void devices__bind(struct host *host);
 /* ---- sriov.c: adds a free virtual function of at->parent as a part, and points *at to its interface ---- */
 struct network_nic;
 int sriov__choose(struct device_view *view, const struct device *device, struct network_nic *at, struct error *err);
+
+/* ---- nic_ovn.c ---- */
+/* Returns false unless the device is a NIC of an OVN network. */
+bool nic_ovn__find_network(const struct device_view *view, const struct device *device, struct network_nic *out);
+/* Adds the part that plugs in `pair`, the NIC's own part. */
+int nic_ovn__add_port(struct device_view *view, const struct device *device, json_t *pair, struct error *err);
 
 /* ---- nics.c ---- */
 const char *nics__random_address(struct arena *arena, const char *head);

@@ -36,6 +36,9 @@ static int find_parent(const struct device_view *view, const struct device *devi
 {
     const char *network = device_get(device, "network"), *nictype = device_get(device, "nictype"),
                *parent = device_get(device, "parent"), *mtu = device_get(device, "mtu");
+    if (nic_ovn__find_network(view, device, out)) { /* The host may have a network of the same name. */
+        return STATUS_OK;
+    }
     if (network != NULL && networks__nic(view->host, network, out, err) != STATUS_OK) {
         return error_prefix(err, "Failed to start device \"%s\"", device->name);
     }
@@ -300,6 +303,31 @@ static const struct device *with_addresses(const struct device_view *view, const
     return whole;
 }
 
+/* Adds what only some types of NIC have, to the NIC's part or as further parts. */
+static int complete_for_type(struct device_view *view, const struct device *device, const struct network_nic *at,
+                             json_t *part, struct error *err)
+{
+    if (str_eq(at->kind, "routed") || str_eq(at->kind, "ipvlan")) {
+        add_inside(part, device, at->kind);
+        json_object_set_new(part, "probed", list_probed(device, at->kind));
+        if (at->vlan[0] == '\0' && !str_eq(device_get(device, "mode"), "l2") &&
+            check_forwarding(device, at->parent, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (str_eq(device_get(device, "type"), "infiniband")) {
+        return nodes__add_infiniband(view, device, at->parent, err);
+    }
+    if (str_eq(at->kind, "ovn") && nic_ovn__add_port(view, device, part, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!nic_is_pair(at->kind)) {
+        return STATUS_OK;
+    }
+    add_first_name(view, device, part);
+    return add_script(view, device, part, err);
+}
+
 int nics__describe(struct device_view *view, const struct device *device, struct error *err)
 {
     struct network_nic at;
@@ -353,19 +381,5 @@ int nics__describe(struct device_view *view, const struct device *device, struct
     if (mtu_inherited) {
         json_object_set_new(part, "mtu_inherited", json_true());
     }
-    if (pair) {
-        add_first_name(view, device, part);
-    }
-    if (str_eq(at.kind, "routed") || str_eq(at.kind, "ipvlan")) {
-        add_inside(part, device, at.kind);
-        json_object_set_new(part, "probed", list_probed(device, at.kind));
-        if (at.vlan[0] == '\0' && !str_eq(device_get(device, "mode"), "l2") &&
-            check_forwarding(device, at.parent, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    if (str_eq(device_get(device, "type"), "infiniband")) {
-        return nodes__add_infiniband(view, device, at.parent, err);
-    }
-    return pair ? add_script(view, device, part, err) : STATUS_OK;
+    return complete_for_type(view, device, &at, part, err);
 }

@@ -1,6 +1,7 @@
 /* See nic_script.h. The ingress limit is a queueing discipline. The egress limit and all filters are an nftables table
  * on the ingress hook of the host's end. */
 #include "nic_script.h"
+#include "server/agent/network/ovn.h"
 #include "server/agent/system/specs.h"
 #include <arpa/inet.h>
 #include <inttypes.h>
@@ -230,6 +231,14 @@ static void add_routed(const struct nic_setup *setup, const char *family, const 
     }
 }
 
+static void add_ovn_sysctls(const struct nic_setup *setup, struct buf *up)
+{
+    for (const struct ovn_sysctl *one = ovn__port_sysctls; one->family != NULL; one++) {
+        buf_printf(up, "[ ! -d /proc/sys/net/%s ] || echo %s >'/proc/sys/net/%s/conf/%s/%s'\n", one->family, one->value,
+                   one->family, setup->interface, one->name);
+    }
+}
+
 void nic_script(const struct nic_setup *setup, struct buf *up, struct buf *down)
 {
     const char *name = setup->interface, *queue = device_get(setup->device, "queue.tx.length");
@@ -249,6 +258,10 @@ void nic_script(const struct nic_setup *setup, struct buf *up, struct buf *down)
         buf_printf(down, "tc qdisc del dev '%s' root || true\n", name);
     }
     add_table(setup, up, down);
+    if (str_eq(setup->type, "ovn")) { /* Its routes are in OVN's router, not on the host. */
+        add_ovn_sysctls(setup, up);
+        return;
+    }
     if (str_eq(setup->type, "routed")) {
         add_routed(setup, "-4", "169.254.0.1", up, down);
         add_routed(setup, "-6", "fe80::1", up, down);

@@ -8,7 +8,7 @@
 
 struct nic_setup {
     const struct device *device;
-    const char *type;                        /* bridged, p2p, routed */
+    const char *type;                        /* bridged, p2p, routed, ovn */
     const char *interface, *parent, *hwaddr; /* the names must pass nic_name_plain() */
     const char *priority;                    /* of its packets in the host's queues; NULL for the default */
 };

@@ -28,7 +28,7 @@ enum {
 
 bool nic_is_pair(const char *type)
 {
-    return str_eq(type, "bridged") || str_eq(type, "p2p") || str_eq(type, "routed");
+    return str_eq(type, "bridged") || str_eq(type, "p2p") || str_eq(type, "routed") || str_eq(type, "ovn");
 }
 
 static bool is_physical(const json_t *nic)
@@ -247,6 +247,7 @@ static int create_link(const json_t *nic, const char *network, struct error *err
 /* Finds the interface's current name inside the container; "" if it is gone. */
 static int find_inner_name(const json_t *nic, const char *network, char out[IF_NAMESIZE], struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     char option[80];
     const json_t *link = NULL;
     size_t i = 0;

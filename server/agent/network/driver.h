@@ -21,6 +21,9 @@ struct network_driver {
     bool manages_addresses;
     /* All members share one segment: one request creates it, and the database allocates its addresses. */
     bool spans_cluster;
+    /* The network exists only in OVN. Hosts have no record of it, so it can belong to a project. Such a driver has
+     * none of the functions that run on a host. */
+    bool logical;
     /* The prefix length of the subnet that ipv4.address=auto selects. */
     unsigned auto_prefix;
 
@@ -51,7 +54,7 @@ struct network_driver {
 };
 
 /* The others are only found through the table. */
-extern const struct network_driver bridge_driver, overlay_driver;
+extern const struct network_driver bridge_driver, overlay_driver, ovn_driver;
 
 /* The driver for a type that network_type_parse() accepts and a value of bridge.mode, which may be NULL. */
 const struct network_driver *network_driver_find(int64_t type, const char *mode);

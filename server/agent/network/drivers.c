@@ -5,7 +5,7 @@ extern const struct network_driver macvlan_driver, physical_driver;
 
 /* The drivers that a mode selects come before their type's default driver. */
 static const struct network_driver *const drivers[] = {&overlay_driver, &bridge_driver, &macvlan_driver,
-                                                       &physical_driver};
+                                                       &physical_driver, &ovn_driver};
 
 const struct network_driver *network_driver_find(int64_t type, const char *mode)
 {

@@ -53,7 +53,12 @@ struct networks {
     bool stopping;
     bool down; /* the host is shutting down, so nothing is restarted */
     pthread_t watcher;
+    /* When ovn__repair() has work, in monotonic milliseconds; set without the lock. It starts as 0, which is due. */
+    _Atomic int64_t ovn_repair_due_ms;
+    bool ovn_failing; /* the last repair failed, and that has been logged */
 };
+
+#define OVN_REPAIR_NEVER INT64_MAX
 
 /* ---- networks.c ---- */
 const char *network__get(const struct network *network, const char *key);
@@ -62,6 +67,8 @@ bool network__bool(const struct network *network, const char *key);
 bool network__subnet(const struct network *network, const char *family, struct subnet *out);
 /* Call without the lock after a network's addresses or its dnsmasq may have changed. */
 void networks__changed(struct host *host);
+/* Makes the watcher read the list and ovn_repair_due_ms again. Needs no lock. */
+void networks__wake_watcher(struct networks *all);
 
 /* ---- driver_bridge.c: shared with the overlay driver ---- */
 int bridge__check_addresses(const struct device_option *config, size_t count, struct error *err);

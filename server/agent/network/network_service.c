@@ -1,6 +1,7 @@
 /* The handlers for managed networks. They run on the agent's worker threads and may block. */
 #include "covey/internal/v1/agent.rpc.h"
 #include "network_private.h"
+#include "ovn_private.h"
 
 static int apply_network(struct rpc_call *call, const NetworkSpec *request, Covey__V1__Empty **response,
                          struct error *err, void *ud)
@@ -51,4 +52,5 @@ void networks__bind(struct host *host)
     };
     rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
     overlay__bind(host);
+    ovn__bind(host);
 }

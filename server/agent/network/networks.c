@@ -2,6 +2,7 @@
  * removed after the last, so that whatever an interrupted change left is finished or removed by the next one. They are restored at the daemon's start
  * and left alone at its stop. A thread starts DHCP servers that ended by themselves again. Any thread; changes go one at a time and block on tools. */
 #include "network_private.h"
+#include "ovn_private.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -72,6 +73,8 @@ static int network_check(const struct network *network, struct error *err)
 {
     if (network_name_check(network->name, err))
         return err->code;
+    if (network->driver->logical)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Hosts have no networks of type \"%s\"", network_type_name(network->driver->type));
     for (size_t i = 0; i < network->count; i++)
         if (network_key_check(network->driver->type, network->name, network->config[i].key, network->config[i].value, err))
             return err->code;
@@ -136,7 +139,7 @@ static struct network *record_read(struct host *host, const char *name, struct e
 
 /* ---- making, changing, removing (lock held) ---- */
 
-static void wake_watcher(struct networks *all)
+void networks__wake_watcher(struct networks *all)
 {
     uint64_t one = 1;
     if (write(all->wake_fd, &one, sizeof(one)) < 0 && errno != EAGAIN)
@@ -145,7 +148,7 @@ static void wake_watcher(struct networks *all)
 
 void networks__changed(struct host *host)
 {
-    wake_watcher(host->networks);
+    networks__wake_watcher(host->networks);
     if (host->config.addresses_changed)
         host->config.addresses_changed();
 }
@@ -276,7 +279,8 @@ int networks__apply(struct host *host, const NetworkSpec *spec, struct error *er
         if (!rc)
             HASH_ADD_KEYPTR(hh, all->all, now->name, strlen(now->name), now);
         network_free(gone);
-        wake_watcher(all);
+        ovn__follow_network(host, spec->name);
+        networks__wake_watcher(all);
         pthread_mutex_unlock(&all->lock);
     }
     if (rc)
@@ -296,8 +300,9 @@ int networks__remove(struct host *host, const NetworkSpec *spec, struct error *e
     if (network && (rc = take_away(network, err)) == STATUS_OK) {
         HASH_DEL(all->all, network);
         network_free(network);
+        ovn__follow_network(host, spec->name);
     }
-    wake_watcher(all);
+    networks__wake_watcher(all);
     pthread_mutex_unlock(&all->lock);
     return rc;
 }
@@ -378,7 +383,8 @@ static int64_t mend(struct networks *all)
 
 static void *watcher_main(void *ud)
 {
-    struct networks *all = ud;
+    struct host *host = ud;
+    struct networks *all = host->networks;
     struct pollfd *fds = xcalloc(HOST_NETWORKS_MAX + 1, sizeof(*fds));
     for (;;) {
         struct network *network, *next;
@@ -388,7 +394,8 @@ static void *watcher_main(void *ud)
             pthread_mutex_unlock(&all->lock);
             break;
         }
-        int64_t wait = mend(all);
+        int64_t ovn_wait = ovn__repair(host), wait = mend(all);
+        wait = wait < 0 || (ovn_wait >= 0 && ovn_wait < wait) ? ovn_wait : wait;
         fds[0] = (struct pollfd){all->wake_fd, POLLIN, 0};
         HASH_ITER(hh, all->all, network, next)
             if (network->dns_fd >= 0 && count <= HOST_NETWORKS_MAX)
@@ -440,7 +447,7 @@ int networks__start(struct host *host, struct error *err)
     if (dir)
         closedir(dir);
     free(path);
-    if (!rc && pthread_create(&all->watcher, NULL, watcher_main, all) != 0)
+    if (!rc && pthread_create(&all->watcher, NULL, watcher_main, host) != 0)
         rc = error_set(err, STATUS_RESOURCE_EXHAUSTED, "Failed to start a thread");
     if (rc) {
         all->stopping = true;
@@ -475,7 +482,7 @@ void networks__stop(struct host *host)
     all->stopping = true;
     pthread_mutex_unlock(&all->lock);
     if (started) {
-        wake_watcher(all);
+        networks__wake_watcher(all);
         pthread_join(all->watcher, NULL);
     }
     HASH_ITER(hh, all->all, network, next)

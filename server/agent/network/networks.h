@@ -6,7 +6,7 @@
 
 /* How a NIC attaches to a managed network on this host. */
 struct network_nic {
-    const char *kind; /* "bridged", "macvlan" or "physical" */
+    const char *kind; /* "bridged", "macvlan", "physical" or "ovn" */
     char parent[64], mtu[8];
     char vlan[8]; /* of the parent; "" if none */
     bool gvrp;
