@@ -1,0 +1,279 @@
+/* Has the members connect the uplinks in use, and stores their chassis in nodes_ovn. Runs on the leader, apart from the
+ * reconciler, so that a member that does not respond delays no change in OVN. */
+#include "ovn.h"
+
+#include "reconcile.h"
+#include "server/cluster/members.h"
+#include "server/core/warnings/warnings.h"
+#include "server/services/chassis/chassis.h"
+
+#include <stdlib.h>
+
+enum {
+    ROUND_MS = 3000,            /* a round calls only the members that are due */
+    RETRY_MS = 9000,            /* after a failure */
+    REFRESH_MS = 5 * 60 * 1000, /* notices a new system-id */
+};
+
+/* What a member was last asked in this term. */
+struct contact {
+    uint64_t member;
+    char uplinks[65]; /* digest */
+    int64_t due_ms;
+    bool failed;
+};
+
+static struct {
+    pthread_mutex_t lock; /* held during a round; protects the rest */
+    uint64_t term;
+    struct contact *items;
+    size_t count;
+} contacts = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static struct {
+    pthread_mutex_t lock; /* protects the rest; never held during a call */
+    bool queued, running;
+    int64_t due_ms; /* 0 while the cluster does not use OVN */
+} rounds = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+struct call {
+    uint64_t member;
+    bool candidate, recorded, due, was_ready;
+    char *chassis, *southbound; /* allocated; NULL unless the member has reported them */
+    struct error err;
+};
+
+struct round {
+    struct arena arena;
+    struct ovn_usage usage;
+    char uplinks[65];
+    struct call *calls;
+    size_t count;
+};
+
+static int read_round(struct sql *sql, void *ud, struct error *err)
+{
+    struct round *round = ud;
+    const int status = ovn_usage_load(sql, &round->usage, err);
+    if (status != STATUS_OK || (!round->usage.has_networks && !round->usage.recorded)) {
+        return status;
+    }
+    struct sql_stmt *rows =
+        sql_query(sql,
+                  "SELECT group_concat(value) FROM (SELECT DISTINCT value FROM networks JOIN networks_config"
+                  " ON network_id = networks.id AND node_id IS NULL AND key = 'network' WHERE type = ?1 ORDER BY 1)",
+                  "i", (int64_t)NETWORK_OVN);
+    const char *uplinks = sql_next(rows) ? sql_text(rows, 0) : "";
+    sha256_hex(uplinks, strlen(uplinks), round->uplinks);
+    if (sql_done(rows, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    rows = sql_query(sql,
+                     "SELECT id, " OVN_IS_CANDIDATE ", nodes_ovn.state"
+                     " FROM nodes LEFT JOIN nodes_ovn ON node_id = id WHERE nodes.state <> ?1 ORDER BY id",
+                     "i", (int64_t)MEMBER_PENDING);
+    while (sql_next(rows)) {
+        round->calls = arena_grow(&round->arena, round->calls, round->count, sizeof *round->calls);
+        round->calls[round->count++] = (struct call){.member = (uint64_t)sql_int(rows, 0),
+                                                     .candidate = sql_int(rows, 1) != 0,
+                                                     .recorded = sql_int(rows, 2) != CHASSIS_IDLE,
+                                                     .was_ready = sql_int(rows, 2) == CHASSIS_CONNECTED};
+    }
+    return sql_done(rows, err);
+}
+
+static struct contact *get_contact(uint64_t member)
+{
+    for (size_t i = 0; i < contacts.count; i++) {
+        if (contacts.items[i].member == member) {
+            return &contacts.items[i];
+        }
+    }
+    contacts.items = xrealloc(contacts.items, (contacts.count + 1) * sizeof *contacts.items);
+    contacts.items[contacts.count] = (struct contact){.member = member};
+    return &contacts.items[contacts.count++];
+}
+
+static void call_member(void *ud, size_t index, struct arena *arena)
+{
+    struct call *call = ((struct call **)ud)[index];
+    const Covey__Internal__V1__OvnChassis *chassis = NULL;
+    if (chassis_connect(call->member, arena, &chassis, &call->err) == STATUS_OK) {
+        call->err = (struct error)ERROR_INIT;
+        call->chassis = xstrdup(chassis != NULL ? chassis->name : "");
+        call->southbound = xstrdup(chassis != NULL ? chassis->southbound : "");
+    }
+}
+
+static bool was_reached(const struct call *call)
+{
+    const enum status code = call->err.code;
+    return call->due && code != STATUS_UNAVAILABLE && code != STATUS_DEADLINE_EXCEEDED && code != STATUS_CANCELLED &&
+           code != STATUS_UNKNOWN;
+}
+
+/* A member that fails stays a gateway of last resort: it may still serve the uplinks that it had before. */
+static int store_call(struct sql *sql, const struct round *round, const struct call *call, struct error *err)
+{
+    const int64_t member = (int64_t)call->member;
+    const bool ready = call->err.code == STATUS_OK;
+    const struct warning warning = {.kind = WARNING_NETWORK_UNAVAILABLE,
+                                    .member = call->member,
+                                    .entity_member = call->member,
+                                    .message = call->err.text};
+    bool active = false;
+    if (warning_active(sql, &warning, &active, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool warns = !ready && call->candidate && round->usage.has_networks;
+    if (warns != active && (warns ? warning_raise : warning_resolve)(sql, &warning, time_unix_ns(), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!round->usage.has_networks) {
+        return sql_exec(sql, err, "UPDATE nodes_ovn SET state = ?2 WHERE node_id = ?1", "ii", member,
+                        (int64_t)CHASSIS_IDLE);
+    }
+    if (sql_exec(
+            sql, err,
+            "INSERT OR IGNORE INTO nodes_ovn (node_id, chassis, southbound) SELECT id, '', '' FROM nodes WHERE id = ?1",
+            "i", member) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err,
+                    "UPDATE nodes_ovn SET chassis = coalesce(?2, chassis), southbound = coalesce(?3, southbound),"
+                    " state = ?4 WHERE node_id = ?1",
+                    "issi", member, call->chassis, call->southbound,
+                    (int64_t)(ready ? CHASSIS_CONNECTED : CHASSIS_FAILED));
+}
+
+static int write_round(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct round *round = ud;
+    for (size_t i = 0; i < round->count; i++) {
+        if (was_reached(&round->calls[i]) && store_call(sql, round, &round->calls[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    ovn_cluster_changed();
+    return STATUS_OK;
+}
+
+/* `eager` also calls members whose last failure is recent, if no candidate is ready. */
+static int call_members(struct round *round, bool eager, struct error *err)
+{
+    for (size_t i = 0; i < round->count; i++) {
+        eager = eager && !(round->calls[i].candidate && round->calls[i].was_ready);
+    }
+    struct call **due = arena_alloc(&round->arena, (round->count + 1) * sizeof(void *));
+    size_t count = 0;
+    for (struct call *call = round->calls; call < round->calls + round->count; call++) {
+        struct contact *contact = get_contact(call->member);
+        if (call->member != daemon_id(the_daemon) && !attach_member_ready(call->member)) {
+            contact->due_ms = 0;
+        } else if (round->usage.has_networks || call->recorded) {
+            call->due = !str_eq(contact->uplinks, round->uplinks) || time_mono_ms() >= contact->due_ms ||
+                        (eager && contact->failed);
+            due[count] = call;
+            count += call->due;
+        }
+    }
+    if (count == 0) {
+        return STATUS_OK;
+    }
+    members_each(count, call_member, due);
+    const int status = daemon_write(the_daemon, NULL, write_round, round, NULL, NULL, NULL, err);
+    for (size_t i = 0; i < count; i++) {
+        struct contact *contact = get_contact(due[i]->member);
+        memcpy(contact->uplinks, round->uplinks, sizeof contact->uplinks);
+        contact->failed = status != STATUS_OK || due[i]->err.code != STATUS_OK;
+        contact->due_ms = time_mono_ms() + (contact->failed ? RETRY_MS : REFRESH_MS);
+        free(due[i]->chassis);
+        free(due[i]->southbound);
+    }
+    return status;
+}
+
+/* The caller holds contacts.lock, and clears round->arena. */
+static int run_round(struct round *round, bool eager, struct error *err)
+{
+    const uint64_t term = daemon_leading_term(the_daemon);
+    if (contacts.term != term) {
+        contacts.term = term;
+        contacts.count = 0;
+    }
+    arena_init(&round->arena);
+    const int status = daemon_read(the_daemon, DB_LOCAL, read_round, round, NULL, err);
+    const bool used = status != STATUS_OK || round->usage.has_networks || round->usage.recorded;
+    pthread_mutex_lock(&rounds.lock);
+    rounds.due_ms = used ? time_mono_ms() + ROUND_MS : 0;
+    pthread_mutex_unlock(&rounds.lock);
+    contacts.count = used ? contacts.count : 0;
+    return status != STATUS_OK ? status : call_members(round, eager, err);
+}
+
+/* ---- in the background ---- */
+
+static void *rounds_main(void *ud)
+{
+    for (;;) {
+        const bool wanted = background_pause(0) && daemon_leads(the_daemon);
+        pthread_mutex_lock(&rounds.lock);
+        const bool taken = rounds.running = rounds.queued && wanted;
+        rounds.queued = false;
+        pthread_mutex_unlock(&rounds.lock);
+        if (!taken) {
+            return NULL;
+        }
+        struct round round = {0};
+        pthread_mutex_lock(&contacts.lock);
+        run_round(&round, false, ERROR_IGNORED); /* The next round repeats what has failed. */
+        pthread_mutex_unlock(&contacts.lock);
+        arena_clear(&round.arena);
+    }
+}
+
+void ovn_gateways_check(void)
+{
+    pthread_mutex_lock(&rounds.lock);
+    rounds.queued = true;
+    rounds.due_ms = time_mono_ms() + ROUND_MS;
+    if (!rounds.running && background_pause(0)) {
+        rounds.running = background_start("ovn-gateways", rounds_main, NULL) == 0;
+    }
+    pthread_mutex_unlock(&rounds.lock);
+}
+
+void ovn_gateways_tick(void)
+{
+    pthread_mutex_lock(&rounds.lock);
+    const bool due = rounds.due_ms != 0 && time_mono_ms() >= rounds.due_ms;
+    pthread_mutex_unlock(&rounds.lock);
+    if (due) {
+        ovn_gateways_check();
+    }
+}
+
+/* ---- for a new network ---- */
+
+int ovn_connect_uplinks(struct error *err)
+{
+    struct round round = {0};
+    pthread_mutex_lock(&contacts.lock);
+    int status = run_round(&round, true, err);
+    pthread_mutex_unlock(&contacts.lock);
+    const struct call *refusal = NULL;
+    bool any_ready = false;
+    for (const struct call *call = round.calls; call < round.calls + round.count; call++) {
+        if (call->candidate) {
+            any_ready = any_ready || (was_reached(call) ? call->err.code == STATUS_OK : call->was_ready && !call->due);
+            refusal =
+                was_reached(call) && call->err.code != STATUS_OK && call->err.code != STATUS_NOT_FOUND ? call : refusal;
+        }
+    }
+    if (status == STATUS_OK && !any_ready && refusal != NULL) {
+        *err = refusal->err;
+        status = (int)err->code;
+    }
+    arena_clear(&round.arena);
+    return status;
+}

@@ -1,0 +1,251 @@
+/* One comparison of OVN with the cluster database; see reconcile.h.
+ *
+ * OVN is read first and the cluster database second, with a confirmation of the leadership. What is sent is therefore
+ * at least as new as what it replaces, and the fence of rows.c refuses it if anything came in between. */
+#include "reconcile.h"
+
+#include "ovn.h"
+#include "server/lib/ovsdb/ovsdb_values.h"
+#include "server/services/config/watch.h"
+
+enum { ATTEMPTS_MAX = 4 }; /* a scope may be widened, and a former leader's transaction may come in between */
+
+void ovn_ids_add(struct ovn_ids *ids, int64_t id, struct arena *arena)
+{
+    ids->items = arena_grow(arena, ids->items, ids->count, sizeof *ids->items);
+    ids->items[ids->count++] = id;
+}
+
+/* ---- the connection ---- */
+
+struct ovsdb_target ovn_northbound(struct arena *arena)
+{
+    return (struct ovsdb_target){.addresses = config_effective("network.ovn.northbound_connection", arena),
+                                 .database = "OVN_Northbound",
+                                 .ca_cert = config_effective("network.ovn.ca_cert", arena),
+                                 .client_cert = config_effective("network.ovn.client_cert", arena),
+                                 .client_key = config_effective("network.ovn.client_key", arena)};
+}
+
+void ovn_session_close(struct ovn_session *session)
+{
+    ovsdb_close(session->db);
+    session->db = NULL;
+}
+
+static int transact(struct ovn_session *session, json_t *take_operations, json_t **results, struct arena *arena,
+                    struct error *err)
+{
+    if (session->db == NULL) {
+        const struct ovsdb_target target = ovn_northbound(arena);
+        if (ovsdb_connect(&target, &session->db, err) != STATUS_OK) {
+            session->unreachable = true;
+            json_decref(take_operations);
+            return (int)err->code;
+        }
+    }
+    const int status = ovsdb_transact(session->db, take_operations, results, err);
+    session->unreachable = status == STATUS_UNAVAILABLE || status == STATUS_UNKNOWN;
+    if (session->unreachable) {
+        ovn_session_close(session);
+    }
+    return status;
+}
+
+int ovn_list_stored(struct ovn_session *session, const char *cluster, struct ovn_ids *out, struct arena *arena,
+                    struct error *err)
+{
+    json_t *results = NULL;
+    if (transact(session, ovn_select_networks(cluster), &results, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    out->items = ovn_stored_networks(results, &out->count, arena);
+    json_decref(results);
+    return STATUS_OK;
+}
+
+/* ---- one attempt ---- */
+
+struct attempt {
+    const struct ovn_scope *scope;
+    struct arena *arena;
+    struct ovn_stored stored;
+    struct logical_network network;
+    bool too_narrow;
+};
+
+static int read_network(struct sql *sql, void *ud, struct error *err)
+{
+    struct attempt *attempt = ud;
+    return logical_network_load(sql, attempt->scope, attempt->arena, &attempt->network, &attempt->too_narrow, err);
+}
+
+static int build_rows(const struct attempt *attempt, struct ovn_rows *wanted, struct error *err)
+{
+    const struct logical_network *network = &attempt->network;
+    if (network->id == 0) {
+        return STATUS_OK;
+    }
+    if (attempt->scope->nic_count == 0) {
+        ovn_want_topology(network, wanted);
+        if (ovn_want_acls(network, wanted, err) != STATUS_OK || ovn_want_balancers(network, wanted, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return ovn_want_ports(network, wanted, err);
+}
+
+/* Leaves *out NULL if the scope is too narrow. */
+static int find_difference(struct attempt *attempt, json_t **out, struct error *err)
+{
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_network, attempt, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct ovn_rows wanted;
+    ovn_rows_init(&wanted);
+    const int status = attempt->too_narrow ? STATUS_OK : build_rows(attempt, &wanted, err);
+    /* The routes of NICs are also in address sets, and in the routers of peers. */
+    if (attempt->scope->nic_count > 0 &&
+        json_object_size(wanted.tables[OVN_ROUTE]) + json_object_size(attempt->stored.tables[OVN_ROUTE]) > 0) {
+        attempt->too_narrow = true;
+    }
+    if (status == STATUS_OK && !attempt->too_narrow) {
+        *out = ovn_rows_difference(attempt->scope, &attempt->stored, &wanted);
+    }
+    ovn_rows_clear(&wanted);
+    return status;
+}
+
+/* Former peers are known from their ports on the router. */
+static void list_peers(const struct attempt *attempt, struct ovn_ids *peers, struct arena *arena)
+{
+    for (size_t i = 0; i < attempt->network.peer_count; i++) {
+        ovn_ids_add(peers, attempt->network.peers[i].target->id, arena);
+    }
+    const char *uuid = NULL;
+    json_t *row = NULL;
+    json_object_foreach(attempt->stored.tables[OVN_ROUTER_PORT], uuid, row)
+    {
+        const char *key = ovn_stored_key(row);
+        int64_t id = 0;
+        if (str_prefix(key, OVN_KEY_PEER) && parse_i64(key + strlen(OVN_KEY_PEER), 1, INT64_MAX, &id) == 0) {
+            ovn_ids_add(peers, id, arena);
+        }
+    }
+}
+
+/* ABORTED if another attempt is needed. */
+static int attempt_once(struct ovn_session *session, const struct ovn_scope *scope, struct ovn_ids *peers,
+                        struct arena *arena, struct error *err)
+{
+    struct attempt attempt = {.scope = scope, .arena = arena};
+    json_t *selects = ovn_select_scope(scope);
+    json_t *results = NULL;
+    json_t *operations = NULL;
+    int status = transact(session, json_incref(selects), &results, arena, err);
+    if (status != STATUS_OK) {
+        json_decref(selects);
+        return status;
+    }
+    ovn_stored_init(&attempt.stored, selects, results);
+    json_decref(selects);
+    json_decref(results);
+    status = find_difference(&attempt, &operations, err);
+    if (status == STATUS_OK && operations == NULL) {
+        status = error_set(err, STATUS_ABORTED, "The change concerns the whole network");
+    } else if (json_array_size(operations) > 0) {
+        log_debug("ovn.change", "network=%" PRId64 " nics=%zu operations=%zu", scope->network, scope->nic_count,
+                  json_array_size(operations));
+        list_peers(&attempt, peers, arena);
+        crash_point("ovn-before-transaction");
+        status = transact(session, json_incref(operations), NULL, arena, err);
+        crash_point("ovn-after-transaction");
+    }
+    json_decref(operations);
+    ovn_stored_clear(&attempt.stored);
+    if (status != STATUS_OK && !session->unreachable && attempt.network.name != NULL) {
+        error_prefix(err, "Network \"%s\"", attempt.network.name);
+    }
+    return status;
+}
+
+int ovn_reconcile(struct ovn_session *session, struct ovn_scope scope, struct ovn_ids *peers, struct arena *arena,
+                  struct error *err)
+{
+    for (int attempts = 1;; attempts++) {
+        *err = (struct error)ERROR_INIT;
+        const int status = attempt_once(session, &scope, peers, arena, err);
+        /* OVN refuses a port whose name still belongs to a NIC outside the scope. */
+        const bool refused_narrow = status == STATUS_FAILED_PRECONDITION && scope.nic_count > 0;
+        if ((status != STATUS_ABORTED && !refused_narrow) || attempts == ATTEMPTS_MAX) {
+            return status;
+        }
+        scope.nic_count = 0;
+    }
+}
+
+/* ---- the active gateway ---- */
+
+struct gateway_query {
+    int64_t network;
+    struct arena *arena;
+    struct ovn_usage usage;
+    const char *southbound;
+};
+
+static int read_southbound(struct sql *sql, void *ud, struct error *err)
+{
+    struct gateway_query *query = ud;
+    const int status = ovn_usage_load(sql, &query->usage, err);
+    if (status != STATUS_OK || !query->usage.recorded) {
+        return status;
+    }
+    /* This member's own address is the one that it can reach for certain. */
+    struct sql_stmt *row =
+        sql_query(sql, "SELECT southbound FROM nodes_ovn WHERE southbound <> '' ORDER BY node_id = ?1 DESC LIMIT 1",
+                  "i", (int64_t)daemon_id(the_daemon));
+    query->southbound = sql_next(row) ? arena_strdup(query->arena, sql_text(row, 0)) : NULL;
+    return sql_done(row, err);
+}
+
+/* The text in a column of the first matching row; "" if there is none. */
+static int select_text(struct ovsdb *db, const char *table, json_t *where, const char *column, struct arena *arena,
+                       const char **out, struct error *err)
+{
+    json_t *results = NULL;
+    if (ovsdb_transact(db, json_pack("[o]", ovsdb_select(table, where, column)), &results, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *text = ovsdb_row_text(json_array_get(ovsdb_rows(results, 0), 0), column);
+    *out = arena_strdup(arena, text != NULL ? text : "");
+    json_decref(results);
+    return STATUS_OK;
+}
+
+int ovn_active_chassis(int64_t network, struct arena *arena, const char **out, struct error *err)
+{
+    struct gateway_query query = {.network = network, .arena = arena};
+    *out = "";
+    int status = daemon_read(the_daemon, DB_LOCAL, read_southbound, &query, NULL, err);
+    if (status != STATUS_OK || query.southbound == NULL) {
+        return status;
+    }
+    struct ovsdb_target target = ovn_northbound(arena);
+    target.addresses = query.southbound;
+    target.database = "OVN_Southbound";
+    target.request_ms = OVSDB_CONNECT_MS_MAX;
+    char prefix[OVN_NAME_BYTES];
+    ovn_network_prefix(query.usage.cluster, network, prefix);
+    struct ovsdb *db = NULL;
+    const char *chassis = "";
+    status = ovsdb_connect(&target, &db, err);
+    if (status == STATUS_OK) {
+        status = select_text(db, "Port_Binding", ovsdb_where("logical_port", json_sprintf("cr-%s-lr-lrp-ext", prefix)),
+                             "chassis", arena, &chassis, err);
+    }
+    if (status == STATUS_OK && uuid_valid(chassis)) {
+        status = select_text(db, "Chassis", ovsdb_where("_uuid", ovsdb_uuid(chassis)), "hostname", arena, out, err);
+    }
+    ovsdb_close(db);
+    return status;
+}

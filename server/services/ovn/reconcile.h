@@ -1,0 +1,45 @@
+/* The jobs of the reconciler's thread, and those of the thread that connects the members. All of them block. */
+#ifndef COVEY_SERVER_SERVICES_OVN_RECONCILE_H
+#define COVEY_SERVER_SERVICES_OVN_RECONCILE_H
+
+#include "network.h"
+#include "server/lib/ovsdb/ovsdb.h"
+
+/* ---- reconcile.c ---- */
+
+struct ovn_ids {
+    int64_t *items;
+    size_t count;
+};
+void ovn_ids_add(struct ovn_ids *ids, int64_t id, struct arena *arena);
+
+/* A connection to the northbound database that is opened on demand. Zero-initialize it. */
+struct ovn_session {
+    struct ovsdb *db;
+    bool unreachable; /* the last call failed for lack of a connection */
+};
+void ovn_session_close(struct ovn_session *session);
+/* The northbound database, with the server's certificates. */
+struct ovsdb_target ovn_northbound(struct arena *arena);
+
+/* Makes the rows of a scope match the cluster database, in one transaction. Adds the networks that may have to follow
+ * the change to `peers`. */
+int ovn_reconcile(struct ovn_session *session, struct ovn_scope scope, struct ovn_ids *peers, struct arena *arena,
+                  struct error *err);
+/* The networks of which OVN has rows. */
+int ovn_list_stored(struct ovn_session *session, const char *cluster, struct ovn_ids *out, struct arena *arena,
+                    struct error *err);
+
+/* ---- queue.c ---- */
+
+/* The server's keys or the gateways may have changed. Never blocks. */
+void ovn_cluster_changed(void);
+
+/* ---- gateways.c; neither blocks ---- */
+
+/* Has the members connected to the uplinks in use, in the background. */
+void ovn_gateways_check(void);
+/* Repeats that every few seconds while the cluster uses OVN. */
+void ovn_gateways_tick(void);
+
+#endif
