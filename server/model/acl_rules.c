@@ -1,5 +1,6 @@
 /* See acl_rules.h. */
 #include "acl_rules.h"
+#include "ovn_rules.h"
 #include "port_lists.h"
 
 #include <arpa/inet.h>
@@ -37,8 +38,7 @@ static bool next_item(const char **at, char out[ACL_ITEM_BYTES])
     return length > 0;
 }
 
-/* A list without any item stays as it is, to be refused: an empty one would match everything. */
-static char *without_blanks(const char *list, struct arena *arena)
+char *list_without_blanks(const char *list, struct arena *arena)
 {
     struct buf text = {0};
     for (const char *at = list + strspn(list, ", "); *at != '\0'; at += strspn(at, ", ")) {
@@ -128,24 +128,75 @@ int acl_name_check(const char *name, struct error *err)
                            "Invalid name \"%.64s\": it must be a host name of letters, digits and \"-\"", name);
 }
 
-static int check_addresses(char **list, const char *what, struct arena *arena, struct error *err)
+struct acl_subject acl_subject_parse(const char *item)
 {
-    char item[ACL_ITEM_BYTES];
+    struct acl_subject subject = {SUBJECT_INVALID};
     char text[ACL_ITEM_BYTES];
-    *list = without_blanks(*list, arena);
-    for (const char *at = *list; *at != '\0';) {
-        const char *start = at;
-        if (!next_item(&at, item) || acl_subject_text(item, text) == 0) {
-            return error_set(err, STATUS_INVALID_ARGUMENT,
-                             "Invalid %s \"%.64s\": it must be an address, a subnet or a range", what,
-                             *item != '\0' ? item : start);
+    const bool is_selector = item[0] == '@' || item[0] == '#'; /* "#" is LXD's older spelling */
+    const char *slash = strchr(item, '/');
+    if (acl_subject_text(item, text) != 0) {
+        subject.kind = SUBJECT_ADDRESS;
+    } else if (is_selector && str_eq(item + 1, "internal")) {
+        subject.kind = SUBJECT_INTERNAL;
+    } else if (is_selector && str_eq(item + 1, "external")) {
+        subject.kind = SUBJECT_EXTERNAL;
+    } else if (item[0] == '@' && slash != NULL) {
+        snprintf(subject.network, sizeof subject.network, "%.*s", (int)(slash - item - 1), item + 1);
+        snprintf(subject.name, sizeof subject.name, "%s", slash + 1);
+        if (ovn_network_name_check(subject.network, ERROR_IGNORED) == STATUS_OK &&
+            acl_name_check(subject.name, ERROR_IGNORED) == STATUS_OK) {
+            subject.kind = SUBJECT_PEER;
+        }
+    } else if (acl_name_check(item, ERROR_IGNORED) == STATUS_OK) {
+        subject.kind = SUBJECT_ACL;
+        snprintf(subject.name, sizeof subject.name, "%s", item);
+    }
+    return subject;
+}
+
+int acl_each_named_subject(const Covey__V1__NetworkAcl *acl,
+                           int (*visit)(const struct acl_subject *subject, void *ud, struct error *err), void *ud,
+                           struct error *err)
+{
+    for (size_t i = 0; i < acl->n_ingress + acl->n_egress; i++) {
+        const bool ingress = i < acl->n_ingress;
+        const size_t number = ingress ? i : i - acl->n_ingress;
+        char item[ACL_ITEM_BYTES];
+        const char *at = ingress ? acl->ingress[number]->source : acl->egress[number]->destination;
+        while (next_item(&at, item)) {
+            const struct acl_subject subject = acl_subject_parse(item);
+            if (subject.kind != SUBJECT_ADDRESS && visit(&subject, ud, err) != STATUS_OK) {
+                return error_prefix(err, "Invalid %s rule %zu: Invalid %s \"%s\"", ingress ? "ingress" : "egress",
+                                    number, ingress ? "source" : "destination", item);
+            }
         }
     }
     return STATUS_OK;
 }
 
-/* `empty` allows an empty list. */
-static int check_ports(const char *what, const char *list, bool empty, struct error *err)
+/* Only the remote side of a rule can have names: the local side is always the NIC to which the ACL applies. */
+static int check_subjects(char **list, const char *what, bool is_remote, struct arena *arena, struct error *err)
+{
+    char item[ACL_ITEM_BYTES];
+    *list = list_without_blanks(*list, arena);
+    for (const char *at = *list; *at != '\0';) {
+        const char *start = at;
+        const enum acl_subject_kind kind = next_item(&at, item) ? acl_subject_parse(item).kind : SUBJECT_INVALID;
+        if (kind == SUBJECT_ADDRESS || (kind != SUBJECT_INVALID && is_remote)) {
+            continue;
+        }
+        const char *rest = is_remote ? ", the name of an ACL, @internal, @external or @NETWORK/PEER"
+                           : kind != SUBJECT_INVALID
+                               ? ". Named subjects are allowed only as an ingress source or an egress destination"
+                               : "";
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Invalid %s \"%.64s\": it must be an address, a subnet or a range%s", what,
+                         *item != '\0' ? item : start, rest);
+    }
+    return STATUS_OK;
+}
+
+int port_list_check(const char *what, const char *list, bool empty, struct error *err)
 {
     return port_list_count(list) > 0 || (empty && *list == '\0')
                ? STATUS_OK
@@ -163,7 +214,7 @@ static int check_icmp(const char *what, const char *number, struct error *err)
                            number, ICMP_MAX);
 }
 
-static int check_rule(Rule *rule, struct arena *arena, struct error *err)
+static int check_rule(Rule *rule, bool ingress, struct arena *arena, struct error *err)
 {
     static const char *const actions[] = {"allow", "reject", "drop", NULL},
                              *const states[] = {"enabled", "disabled", "logged", NULL},
@@ -180,17 +231,17 @@ static int check_rule(Rule *rule, struct arena *arena, struct error *err)
     if (!is_one_of(rule->protocol, protocols)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Protocol must be one of: icmp4, icmp6, tcp, udp");
     }
-    if (check_addresses(&rule->source, "source", arena, err) != STATUS_OK ||
-        check_addresses(&rule->destination, "destination", arena, err) != STATUS_OK) {
+    if (check_subjects(&rule->source, "source", ingress, arena, err) != STATUS_OK ||
+        check_subjects(&rule->destination, "destination", !ingress, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    rule->source_port = without_blanks(rule->source_port, arena);
-    rule->destination_port = without_blanks(rule->destination_port, arena);
+    rule->source_port = list_without_blanks(rule->source_port, arena);
+    rule->destination_port = list_without_blanks(rule->destination_port, arena);
     if (!ports && (*rule->source_port || *rule->destination_port)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Ports require the protocol tcp or udp");
     }
-    if (check_ports("source_port", rule->source_port, true, err) != STATUS_OK ||
-        check_ports("destination_port", rule->destination_port, true, err) != STATUS_OK) {
+    if (port_list_check("source_port", rule->source_port, true, err) != STATUS_OK ||
+        port_list_check("destination_port", rule->destination_port, true, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!icmp && (*rule->icmp_type || *rule->icmp_code)) {
@@ -206,7 +257,7 @@ static int check_rules(Rule **rules, size_t count, const char *direction, struct
         return error_set(err, STATUS_INVALID_ARGUMENT, "An ACL can have at most %d %s rules", ACL_RULES_MAX, direction);
     }
     for (size_t i = 0; i < count; i++) {
-        if (check_rule(rules[i], arena, err) != STATUS_OK) {
+        if (check_rule(rules[i], str_eq(direction, "ingress"), arena, err) != STATUS_OK) {
             return error_prefix(err, "Invalid %s rule %zu", direction, i);
         }
         for (size_t k = 0; k < i; k++) {
@@ -223,7 +274,7 @@ static int check_rules(Rule **rules, size_t count, const char *direction, struct
     return STATUS_OK;
 }
 
-static int check_user_key(const char *key, struct error *err)
+int user_key_check(const char *key, struct error *err)
 {
     return key_find(&user_only_keys, NULL, key) != NULL
                ? STATUS_OK
@@ -233,7 +284,7 @@ static int check_user_key(const char *key, struct error *err)
 int acl_check(Covey__V1__NetworkAcl *acl, struct arena *arena, struct error *err)
 {
     for (size_t i = 0; i < acl->n_config; i++) {
-        if (check_user_key(acl->config[i]->key, err) != STATUS_OK) {
+        if (user_key_check(acl->config[i]->key, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -254,7 +305,7 @@ const char *forward_default_target(const Forward *forward)
     return NULL;
 }
 
-static int check_target(const char *target, int family, const char *own, struct error *err)
+int forward_target_check(const char *target, int family, const char *own, struct error *err)
 {
     struct subnet address, network;
     if (packet_address_parse(target, &address) != 0 || address.family != family) {
@@ -271,15 +322,15 @@ static int check_target(const char *target, int family, const char *own, struct 
 static int check_port(Covey__V1__NetworkForwardPort *port, const Forward *forward, struct arena *arena,
                       struct error *err)
 {
-    port->listen_port = without_blanks(port->listen_port, arena);
-    port->target_port = without_blanks(port->target_port, arena);
+    port->listen_port = list_without_blanks(port->listen_port, arena);
+    port->target_port = list_without_blanks(port->target_port, arena);
     int64_t listen = port_list_count(port->listen_port), target = port_list_count(port->target_port);
     if (!str_eq(port->protocol, "tcp") && !str_eq(port->protocol, "udp")) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid protocol \"%.16s\": it must be tcp or udp",
                          port->protocol);
     }
-    if (check_ports("listen_port", port->listen_port, false, err) != STATUS_OK ||
-        check_ports("target_port", port->target_port, true, err) != STATUS_OK) {
+    if (port_list_check("listen_port", port->listen_port, false, err) != STATUS_OK ||
+        port_list_check("target_port", port->target_port, true, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (listen > PORT_COUNT_MAX) {
@@ -315,12 +366,12 @@ int forward_check(Forward *forward, const char *ipv4, const char *ipv6, struct a
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid listen address \"%.64s\"", forward->listen_address);
     }
     const char *network = listen.family == AF_INET ? ipv4 : ipv6, *target = forward_default_target(forward);
-    if (target != NULL && check_target(target, listen.family, network, err) != STATUS_OK) {
+    if (target != NULL && forward_target_check(target, listen.family, network, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < forward->n_config; i++) {
         if (!str_eq(forward->config[i]->key, "target_address") &&
-            check_user_key(forward->config[i]->key, err) != STATUS_OK) {
+            user_key_check(forward->config[i]->key, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -333,7 +384,7 @@ int forward_check(Forward *forward, const char *ipv4, const char *ipv6, struct a
         *udp = arena_alloc(arena, (PORT_MAX + 1) * sizeof *udp);
     for (size_t i = 0; i < forward->n_ports; i++) {
         if (check_port(forward->ports[i], forward, arena, err) != STATUS_OK ||
-            check_target(forward->ports[i]->target_address, listen.family, network, err) != STATUS_OK) {
+            forward_target_check(forward->ports[i]->target_address, listen.family, network, err) != STATUS_OK) {
             return error_prefix(err, "Invalid port specification %zu", i);
         }
         if (!claim_ports(str_eq(forward->ports[i]->protocol, "tcp") ? tcp : udp, forward->ports[i],

@@ -2,6 +2,7 @@
 #include "device_options.h"
 
 #include "device_rules.h"
+#include "ovn_rules.h"
 #include <arpa/inet.h>
 #include <ctype.h>
 #include <stdio.h>
@@ -126,6 +127,19 @@ static bool is_ipv6_routes(const char *value)
     return strchr(value, ':') && is_addresses(value, is_route);
 }
 
+bool acl_list_valid(const char *value)
+{
+    const char *at = value;
+    for (size_t count = 0; count < NETWORK_LIST_MAX; count++, at++) {
+        at += strspn(at, " ");
+        const size_t length = strspn(at, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-");
+        at += length + strspn(at + length, " ");
+        if (length == 0 || *at != ',')
+            return length > 0 && !*at;
+    }
+    return false;
+}
+
 static bool is_rate(const char *value)
 {
     int64_t bits;
@@ -216,7 +230,7 @@ static const struct value_type ipv6_address = {VALUE_STRING, "an IPv6 address", 
 static const struct value_type inner_path = {VALUE_STRING, "a path without \"..\"", is_path};
 static const struct value_type nic_type = {VALUE_STRING,
                                            "one of bridged, ipvlan, macvlan, p2p, physical, routed, sriov",
-                                           .choices = NIC_TYPES, .unimplemented = "ovn"};
+                                           .choices = NIC_TYPES, .aliases = "ovn"};
 static const struct value_type infiniband_type = {VALUE_STRING, "physical or sriov", .choices = "physical sriov"};
 static const struct value_type ipv4_addresses = {VALUE_STRING, "comma-separated IPv4 addresses, or none", is_ipv4s};
 static const struct value_type ipv6_addresses = {VALUE_STRING, "comma-separated IPv6 addresses, or none", is_ipv6s};
@@ -241,6 +255,10 @@ static const struct value_type port_vlan = {VALUE_STRING, "none or a number from
 static const struct value_type vlan_list = {VALUE_STRING, "numbers from 1 to 4094, like 5,10-20", is_vlans};
 static const struct value_type routing_table = {VALUE_INTEGER, "a positive integer", .min = 1, .max = UINT32_MAX};
 static const struct value_type ipvlan_mode = {VALUE_STRING, "l2 or l3s", .choices = "l2 l3s"};
+static const struct value_type acl_list = {VALUE_STRING, "comma-separated ACL names", acl_list_valid};
+static const struct value_type acl_action = {VALUE_STRING, "allow, reject or drop", .choices = "allow reject drop"};
+static const struct value_type acceleration = {VALUE_STRING, "none, because hardware acceleration is not implemented",
+                                               .choices = "none"};
 
 #define TYPE_OPTION                                                                                                    \
     {                                                                                                                  \
@@ -296,21 +314,25 @@ static const struct config_key nic_rows[] = {
     {"boot.priority", &number, NULL, KEY_IGNORED, "Accepted but ignored (virtual machines)."},
     {"queue.tx.length", &number, NULL, KEY_LIVE, "Length of the transmit queue.", .only = "bridged p2p routed"},
     {"ipv4.address", &ipv4_addresses, NULL, KEY_LIVE,
-     "Static IPv4 lease (bridged), or comma-separated addresses (routed, ipvlan). With ipvlan mode `l2`, each may have "
+     "Static IPv4 lease (bridged, ovn), or comma-separated addresses (routed, ipvlan). With ipvlan mode `l2`, each may "
+     "have "
      "a prefix length.",
-     .only = "bridged routed ipvlan"},
+     .only = "bridged routed ipvlan ovn"},
     {"ipv6.address", &ipv6_addresses, NULL, KEY_LIVE,
-     "Static IPv6 lease (bridged), or comma-separated addresses (routed, ipvlan). With ipvlan mode `l2`, each may have "
+     "Static IPv6 lease (bridged, ovn), or comma-separated addresses (routed, ipvlan). With ipvlan mode `l2`, each may "
+     "have "
      "a prefix length.",
-     .only = "bridged routed ipvlan"},
+     .only = "bridged routed ipvlan ovn"},
     {"ipv4.gateway", &nic_gateway, NULL, KEY_LIVE,
      "Default IPv4 gateway: `auto`, `none`, or with ipvlan mode `l2` an address.", .only = "routed ipvlan"},
     {"ipv6.gateway", &nic_gateway, NULL, KEY_LIVE,
      "Default IPv6 gateway: `auto`, `none`, or with ipvlan mode `l2` an address.", .only = "routed ipvlan"},
-    {"ipv4.routes", &ipv4_routes, NULL, KEY_LIVE, "Comma-separated IPv4 subnets that the host routes to the NIC.",
-     .only = "bridged p2p routed"},
-    {"ipv6.routes", &ipv6_routes, NULL, KEY_LIVE, "Comma-separated IPv6 subnets that the host routes to the NIC.",
-     .only = "bridged p2p routed"},
+    {"ipv4.routes", &ipv4_routes, NULL, KEY_LIVE,
+     "Comma-separated IPv4 subnets that the host or the OVN router routes to the NIC.",
+     .only = "bridged p2p routed ovn"},
+    {"ipv6.routes", &ipv6_routes, NULL, KEY_LIVE,
+     "Comma-separated IPv6 subnets that the host or the OVN router routes to the NIC.",
+     .only = "bridged p2p routed ovn"},
     {"limits.ingress", &bit_rate, NULL, KEY_LIVE, "Limit on incoming traffic: `100Mbit`.",
      .only = "bridged p2p routed"},
     {"limits.egress", &bit_rate, NULL, KEY_LIVE, "Limit on outgoing traffic.", .only = "bridged p2p routed"},
@@ -334,26 +356,36 @@ static const struct config_key nic_rows[] = {
      "Additional routing table of the host that gets the NIC's IPv4 routes.", .only = "routed ipvlan"},
     {"ipv6.host_table", &routing_table, NULL, KEY_LIVE,
      "Additional routing table of the host that gets the NIC's IPv6 routes.", .only = "routed ipvlan"},
-    {"ipv4.routes.external", &ipv4_routes, NULL, KEY_LIVE, "Further IPv4 subnets that the host routes to the NIC.",
-     .only = "bridged"},
-    {"ipv6.routes.external", &ipv6_routes, NULL, KEY_LIVE, "Further IPv6 subnets that the host routes to the NIC.",
-     .only = "bridged"},
+    {"ipv4.routes.external", &ipv4_routes, NULL, KEY_LIVE,
+     "Further IPv4 subnets that are routed to the NIC and announced on the uplink or by BGP.", .only = "bridged ovn"},
+    {"ipv6.routes.external", &ipv6_routes, NULL, KEY_LIVE,
+     "Further IPv6 subnets that are routed to the NIC and announced on the uplink or by BGP.", .only = "bridged ovn"},
     {"ipv4.neighbor_probe", &boolean, "true", KEY_LIVE,
      "Check that the NIC's IPv4 addresses are unused on the parent's network.", .only = "routed"},
     {"ipv6.neighbor_probe", &boolean, "true", KEY_LIVE,
      "Check that the NIC's IPv6 addresses are unused on the parent's network.", .only = "routed"},
-    {"maas.subnet.ipv4", &any_string, NULL, KEY_REFUSED, "MAAS."},
-    {"maas.subnet.ipv6", &any_string, NULL, KEY_REFUSED, "MAAS."},
-    {"security.acls", &any_string, NULL, KEY_REFUSED, "ACLs of OVN NICs.", .only = "ovn"},
-    {"security.acls.default.ingress.action", &any_string, NULL, KEY_REFUSED, "ACLs of OVN NICs.", .only = "ovn"},
-    {"security.acls.default.egress.action", &any_string, NULL, KEY_REFUSED, "ACLs of OVN NICs.", .only = "ovn"},
-    {"security.acls.default.ingress.logged", &boolean, NULL, KEY_REFUSED, "ACLs of OVN NICs.", .only = "ovn"},
-    {"security.acls.default.egress.logged", &boolean, NULL, KEY_REFUSED, "ACLs of OVN NICs.", .only = "ovn"},
+    {"maas.subnet.ipv4", &any_string, NULL, KEY_LIVE, "MAAS subnet in which the NIC gets its IPv4 address.",
+     .only = "bridged macvlan physical sriov"},
+    {"maas.subnet.ipv6", &any_string, NULL, KEY_LIVE, "MAAS subnet in which the NIC gets its IPv6 address.",
+     .only = "bridged macvlan physical sriov"},
+    {"security.acls", &acl_list, NULL, KEY_LIVE, "Comma-separated ACLs to apply in addition to the network's.",
+     .only = "ovn"},
+    {"security.acls.default.ingress.action", &acl_action, NULL, KEY_LIVE,
+     "Action for incoming traffic that no rule matches: `allow`, `reject` or `drop`. Default: the network's.",
+     .only = "ovn"},
+    {"security.acls.default.egress.action", &acl_action, NULL, KEY_LIVE,
+     "Action for outgoing traffic that no rule matches. Default: the network's.", .only = "ovn"},
+    {"security.acls.default.ingress.logged", &boolean, NULL, KEY_LIVE,
+     "Log incoming traffic that no rule matches. Default: the network's setting.", .only = "ovn"},
+    {"security.acls.default.egress.logged", &boolean, NULL, KEY_LIVE,
+     "Log outgoing traffic that no rule matches. Default: the network's setting.", .only = "ovn"},
+    {"acceleration", &acceleration, "none", KEY_LIVE, "Hardware offloading. Only `none` is implemented.",
+     .only = "ovn"},
     {"security.trusted", &boolean, NULL, KEY_REFUSED, "Trusted SR-IOV functions."},
     TYPE_OPTION,
     USER_KEYS,
 };
-const struct key_table nic_options = {OPTION_ROWS(nic_rows), .variants = NIC_TYPES};
+const struct key_table nic_options = {OPTION_ROWS(nic_rows), .variants = NIC_TYPES " ovn"};
 
 static const struct config_key proxy_rows[] = {
     {"listen", &any_string, NULL, KEY_LIVE,

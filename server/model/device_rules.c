@@ -64,7 +64,7 @@ static int check_nic(const struct device *device, struct error *err)
     return STATUS_OK;
 }
 
-/* Refuses options that the NIC type does not have. The NIC of a managed network counts as bridged here. */
+/* Refuses options that the NIC type does not have. The NIC of a managed network may have those of bridged and OVN NICs here. */
 static int check_nic_options(const struct device *device, struct error *err)
 {
     const char *nictype = device_get(device, "nictype");
@@ -73,6 +73,8 @@ static int check_nic_options(const struct device *device, struct error *err)
         bool off = false;
         const char *value = device_get(device, nic_options.keys[i].name);
         if (!value || key_has_variant(&nic_options.keys[i], nictype ? nictype : "bridged") || (parse_bool(value, &off) == 0 && !off))
+            continue;
+        if (!nictype && key_has_variant(&nic_options.keys[i], "ovn"))
             continue;
         snprintf(text, sizeof(text), "Option \"%s\" cannot be used with nictype \"%s\"", nic_options.keys[i].name, nictype ? nictype : "bridged");
         return device__invalid(device, err, "%s", text);
@@ -215,7 +217,10 @@ int device_supported(const struct device *device, struct error *err)
     if (str_eq(type->name, "disk") && device_get(device, "source") && !device_get(device, "pool") && is_ceph(device_get(device, "source")))
         return device__invalid(device, err, "not implemented: source \"%s\": sources on Ceph", device_get(device, "source"));
     if (str_eq(nictype, "ovn"))
-        return device__invalid(device, err, "not implemented: nictype \"%s\"", nictype);
+        return device__invalid(device, err, "A NIC of type \"%s\" needs the option \"network\" instead of \"nictype\"", nictype);
+    const char *maas = device_get(device, "maas.subnet.ipv4") ? "maas.subnet.ipv4" : "maas.subnet.ipv6";
+    if (device_get(device, maas) && device_get(device, "network")) /* The NIC inherits the network's subnets. */
+        return device__invalid(device, err, "Cannot use \"%s\" property in conjunction with \"network\" property", maas);
     if (gputype && !str_eq(gputype, "physical"))
         return device__invalid(device, err, "not implemented: gputype \"%s\"", gputype);
     for (size_t i = 0; i < device->option_count; i++) {

@@ -1,5 +1,6 @@
 /* The types, names and keys of networks. See network_rules.h. */
 #include "network_rules.h"
+#include "ovn_rules.h"
 
 #include <arpa/inet.h>
 #include <ctype.h>
@@ -16,7 +17,7 @@ static const struct {
     bool implemented;
 } types[] = {
     {NETWORK_BRIDGE, "bridge", true}, {NETWORK_MACVLAN, "macvlan", true},   {NETWORK_SRIOV, "sriov", false},
-    {NETWORK_OVN, "ovn", false},      {NETWORK_PHYSICAL, "physical", true},
+    {NETWORK_OVN, "ovn", true},       {NETWORK_PHYSICAL, "physical", true},
 };
 
 const char *network_type_name(int64_t type)
@@ -63,6 +64,18 @@ int network_name_check(const char *name, struct error *err)
     /* In the kernel's sysctl paths, "all" and "default" stand for every interface. */
     if (!interface_chars(name) || str_eq(name, "all") || str_eq(name, "default"))
         return error_set(err, STATUS_INVALID_ARGUMENT, "Network interface contains invalid characters");
+    return STATUS_OK;
+}
+
+int ovn_network_name_check(const char *name, struct error *err)
+{
+    if (str_empty(name))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "No name provided");
+    if (strlen(name) > OVN_NETWORK_NAME_MAX || !interface_chars(name))
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Invalid network name \"%.64s\": it must be at most %d letters, digits, \"-\", \"_\" and "
+                         "\".\", and cannot start with \"-\" or \".\"",
+                         name, OVN_NETWORK_NAME_MAX);
     return STATUS_OK;
 }
 
@@ -131,12 +144,22 @@ static bool is_cidr6(const char *value)
     return is_own_cidr(value, AF_INET6);
 }
 
+static bool is_gateway4(const char *value)
+{
+    return strchr(value, '/') && is_cidr4(value);
+}
+
+static bool is_gateway6(const char *value)
+{
+    return strchr(value, '/') && is_cidr6(value);
+}
+
 /* Tests every item of a comma-separated list. Spaces around items are allowed. */
 static bool all_items(const char *value, bool (*check)(const char *item))
 {
     size_t count = 0;
     for (const char *at = value;; at++) {
-        char item[128];
+        char item[DOMAIN_BYTES_MAX + 1];
         at += strspn(at, " ");
         size_t len = strcspn(at, ","), bare = len;
         while (bare && at[bare - 1] == ' ')
@@ -242,20 +265,25 @@ static bool are_domains(const char *value)
     return all_items(value, is_domain);
 }
 
-static bool is_acl(const char *value)
-{
-    return value[0] != '\0' &&
-           value[strspn(value, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-")] == '\0';
-}
-
-static bool are_acls(const char *value)
-{
-    return all_items(value, is_acl);
-}
-
 static bool is_any_ip(const char *value)
 {
     return is_ipv4(value) || is_ipv6(value);
+}
+
+static bool are_ips(const char *value)
+{
+    return all_items(value, is_any_ip);
+}
+
+/* Whether the zone exists is checked where the key is stored. */
+static bool is_zone(const char *value)
+{
+    return *value != '\0' && strlen(value) <= DOMAIN_BYTES_MAX && str_plain(value) && !strpbrk(value, ", ");
+}
+
+static bool are_zones(const char *value)
+{
+    return all_items(value, is_zone);
 }
 
 /* ---- keys ---- */
@@ -289,7 +317,7 @@ static const struct value_type lease_time = {VALUE_STRING, "infinite, or seconds
 static const struct value_type dns_mode = {VALUE_STRING, "managed, dynamic or none", .choices = "managed dynamic none"};
 static const struct value_type domain_name = {VALUE_STRING, "a domain name", is_domain};
 static const struct value_type domain_list = {VALUE_STRING, "comma-separated domain names", are_domains};
-static const struct value_type acl_list = {VALUE_STRING, "comma-separated ACL names", are_acls};
+static const struct value_type acl_list = {VALUE_STRING, "comma-separated ACL names", acl_list_valid};
 static const struct value_type acl_action = {VALUE_STRING, "allow, reject or drop", .choices = "allow reject drop"};
 static const struct value_type vlan_id = {VALUE_INTEGER, "a number from 1 to 4094", .min = 1, .max = 4094};
 static const struct value_type ip_address = {VALUE_STRING, "an IP address", is_any_ip};
@@ -299,6 +327,18 @@ static const struct value_type time_to_live = {VALUE_INTEGER, "a number from 0 t
 static const struct value_type vxlan_id = {VALUE_INTEGER, "a number from 0 to 16777215", .max = (1 << 24) - 1};
 static const struct value_type overlay_id = {VALUE_INTEGER, "a number from 1 to 16777215", .min = 1,
                                              .max = (1 << 24) - 1};
+static const struct value_type uplink_name = {VALUE_STRING, "the name of a bridge or physical network", is_interface};
+static const struct value_type ipv4_gateway = {VALUE_STRING, "an address with its prefix length like 192.0.2.1/24",
+                                               is_gateway4};
+static const struct value_type ipv6_gateway = {VALUE_STRING, "an address with its prefix length like 2001:db8::1/64",
+                                               is_gateway6};
+static const struct value_type ip_addresses = {VALUE_STRING, "comma-separated IP addresses", are_ips};
+static const struct value_type ingress_mode = {VALUE_STRING, "l2proxy or routed", .choices = "l2proxy routed"};
+static const struct value_type as_number = {VALUE_INTEGER, "a number from 1 to 4294967294", .min = 1,
+                                            .max = UINT32_MAX - 1};
+static const struct value_type hold_time = {VALUE_INTEGER, "a number from 9 to 65535", .min = 9, .max = UINT16_MAX};
+static const struct value_type zone_name = {VALUE_STRING, "the name of a DNS zone", is_zone};
+static const struct value_type zone_list = {VALUE_STRING, "comma-separated names of DNS zones", are_zones};
 
 static const struct config_key rows[] = {
     {"ipv4.nat.order", &nat_order, "before", KEY_IGNORED,
@@ -312,47 +352,50 @@ static const struct config_key rows[] = {
      .fixed = true},
     {"bridge.external_interfaces", &interface_list, NULL, KEY_LIVE,
      "Comma-separated host interfaces to add to the bridge.", .only = "bridge", .local = true},
-    {"bridge.hwaddr", &mac_address, NULL, KEY_LIVE, "MAC address of the bridge.", .only = "bridge"},
+    {"bridge.hwaddr", &mac_address, NULL, KEY_LIVE, "MAC address of the bridge, or of an OVN network's router.",
+     .only = "bridge ovn"},
     {"bridge.mtu", &mtu, "1500", KEY_LIVE,
-     "MTU of the bridge. On an overlay, the default is the smallest MTU of the members' interfaces minus the tunnel's "
-     "headers.",
-     .only = "bridge"},
+     "MTU of the network. On an overlay or an OVN network, the default follows from the MTU of the members' interfaces "
+     "and the tunnel's headers.",
+     .only = "bridge ovn"},
     {"ipv4.address", &bridge_ipv4, NULL, KEY_LIVE,
-     "Address of the bridge with its prefix length (`10.20.0.1/24`), `auto` for an unused subnet, or `none`.",
-     .only = "bridge"},
+     "Address of the gateway with its prefix length (`10.20.0.1/24`), `auto` for an unused subnet, or `none`.",
+     .only = "bridge ovn"},
     {"ipv4.nat", &boolean, "false", KEY_LIVE,
-     "Apply NAT to outgoing traffic. Enabled when the subnet is chosen automatically.", .only = "bridge"},
-    {"ipv4.nat.address", &ipv4_address, NULL, KEY_LIVE, "Source address for NAT, instead of the host's.",
-     .only = "bridge"},
-    {"ipv4.dhcp", &boolean, "true", KEY_LIVE, "Assign addresses by DHCP.", .only = "bridge"},
+     "Apply NAT to outgoing traffic. Enabled when the subnet is chosen automatically.", .only = "bridge ovn"},
+    {"ipv4.nat.address", &ipv4_address, NULL, KEY_LIVE,
+     "Source address for NAT, instead of the host's or the router's.", .only = "bridge ovn"},
+    {"ipv4.dhcp", &boolean, "true", KEY_LIVE, "Assign addresses by DHCP.", .only = "bridge ovn"},
     {"ipv4.dhcp.ranges", &ipv4_ranges, NULL, KEY_LIVE, "Comma-separated DHCP ranges: `10.20.0.100-10.20.0.200`.",
      .only = "bridge"},
     {"ipv4.dhcp.expiry", &lease_time, "1h", KEY_LIVE, "Lifetime of DHCP leases.", .only = "bridge"},
     {"ipv4.dhcp.gateway", &ipv4_address, NULL, KEY_LIVE, "Default gateway announced by DHCP.", .only = "bridge"},
     {"ipv4.firewall", &boolean, "true", KEY_LIVE, "Create firewall rules for the bridge.", .only = "bridge"},
     {"ipv4.routing", &boolean, "true", KEY_LIVE, "Route traffic into and out of the bridge.", .only = "bridge"},
-    {"ipv4.routes", &ipv4_subnets, NULL, KEY_LIVE, "Further comma-separated subnets to route to the bridge.",
-     .only = "bridge"},
+    {"ipv4.routes", &ipv4_subnets, NULL, KEY_LIVE,
+     "Further comma-separated subnets that are routed to the network. OVN networks with this uplink may use them.",
+     .only = "bridge physical"},
     {"ipv6.address", &bridge_ipv6, NULL, KEY_LIVE,
-     "Address of the bridge with its prefix length, `auto` for an unused subnet, or `none`.", .only = "bridge"},
-    {"ipv6.nat", &boolean, "false", KEY_LIVE, "Apply NAT to outgoing IPv6 traffic.", .only = "bridge"},
-    {"ipv6.nat.address", &ipv6_address, NULL, KEY_LIVE, "Source address for NAT, instead of the host's.",
-     .only = "bridge"},
-    {"ipv6.dhcp", &boolean, "true", KEY_LIVE, "Provide further network settings by DHCPv6.", .only = "bridge"},
+     "Address of the gateway with its prefix length, `auto` for an unused subnet, or `none`.", .only = "bridge ovn"},
+    {"ipv6.nat", &boolean, "false", KEY_LIVE, "Apply NAT to outgoing IPv6 traffic.", .only = "bridge ovn"},
+    {"ipv6.nat.address", &ipv6_address, NULL, KEY_LIVE,
+     "Source address for NAT, instead of the host's or the router's.", .only = "bridge ovn"},
+    {"ipv6.dhcp", &boolean, "true", KEY_LIVE, "Provide further network settings by DHCPv6.", .only = "bridge ovn"},
     {"ipv6.dhcp.stateful", &boolean, "false", KEY_LIVE, "Assign addresses by DHCPv6 instead of SLAAC.",
-     .only = "bridge"},
+     .only = "bridge ovn"},
     {"ipv6.dhcp.ranges", &ipv6_ranges, NULL, KEY_LIVE, "Comma-separated DHCPv6 ranges.", .only = "bridge"},
     {"ipv6.dhcp.expiry", &lease_time, "1h", KEY_LIVE, "Lifetime of DHCPv6 leases.", .only = "bridge"},
     {"ipv6.firewall", &boolean, "true", KEY_LIVE, "Create IPv6 firewall rules for the bridge.", .only = "bridge"},
     {"ipv6.routing", &boolean, "true", KEY_LIVE, "Route IPv6 traffic into and out of the bridge.", .only = "bridge"},
-    {"ipv6.routes", &ipv6_subnets, NULL, KEY_LIVE, "Further comma-separated subnets to route to the bridge.",
-     .only = "bridge"},
+    {"ipv6.routes", &ipv6_subnets, NULL, KEY_LIVE,
+     "Further comma-separated subnets that are routed to the network. OVN networks with this uplink may use them.",
+     .only = "bridge physical"},
     {"dns.mode", &dns_mode, "managed", KEY_LIVE,
      "Source of DNS records: instance names (`managed`), names that clients send (`dynamic`), or `none`.",
      .only = "bridge"},
-    {"dns.domain", &domain_name, "lxd", KEY_LIVE, "DNS domain appended to instance names.", .only = "bridge"},
+    {"dns.domain", &domain_name, "lxd", KEY_LIVE, "DNS domain appended to instance names.", .only = "bridge ovn"},
     {"dns.search", &domain_list, NULL, KEY_LIVE, "Comma-separated search domains announced to clients.",
-     .only = "bridge"},
+     .only = "bridge ovn"},
     {"raw.dnsmasq", &any_lines, NULL, KEY_LIVE, "Additional dnsmasq configuration.", .only = "bridge"},
     {"overlay.id", &overlay_id, NULL, KEY_LIVE,
      "VXLAN network identifier (VNI) of an overlay. A free one is chosen at creation.", .only = "bridge"},
@@ -376,39 +419,76 @@ static const struct config_key rows[] = {
     {"tunnel.*.ttl", &time_to_live, NULL, KEY_LIVE, "TTL of the tunnel's packets. Default for VXLAN: 1.",
      .only = "bridge"},
     {"security.acls", &acl_list, NULL, KEY_LIVE,
-     "Comma-separated ACLs to apply. Traffic that matches no rule gets the default action.", .only = "bridge"},
+     "Comma-separated ACLs to apply. Traffic that matches no rule gets the default action.", .only = "bridge ovn"},
     {"security.acls.default.ingress.action", &acl_action, "reject", KEY_LIVE,
-     "Default action for traffic to instances: `allow`, `reject` or `drop`.", .only = "bridge"},
+     "Default action for traffic to instances: `allow`, `reject` or `drop`.", .only = "bridge ovn"},
     {"security.acls.default.egress.action", &acl_action, "reject", KEY_LIVE,
-     "Default action for traffic from instances.", .only = "bridge"},
+     "Default action for traffic from instances.", .only = "bridge ovn"},
     {"security.acls.default.ingress.logged", &boolean, "false", KEY_LIVE,
-     "Write unmatched traffic to instances to the kernel log.", .only = "bridge"},
+     "Write unmatched traffic to instances to the kernel log, or to OVN's log.", .only = "bridge ovn"},
     {"security.acls.default.egress.logged", &boolean, "false", KEY_LIVE,
-     "Write unmatched traffic from instances to the kernel log.", .only = "bridge"},
+     "Write unmatched traffic from instances to the kernel log, or to OVN's log.", .only = "bridge ovn"},
     {"parent", &interface_name, NULL, KEY_NEXT_START, "Host interface.", .only = "macvlan physical", .local = true,
      .required = true},
     {"mtu", &mtu, NULL, KEY_NEXT_START, "MTU of the instances' interfaces.", .only = "macvlan physical"},
     {"vlan", &vlan_id, NULL, KEY_NEXT_START, "VLAN ID on `parent`.", .only = "macvlan physical"},
     {"gvrp", &boolean, "false", KEY_NEXT_START, "Register the VLAN with GVRP.", .only = "macvlan physical"},
-    {"maas.subnet.*", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (MAAS)."},
+    {"network", &uplink_name, NULL, KEY_LIVE,
+     "Uplink: a bridge or physical network of the project `default`. Default: the only one that the project may use.",
+     .only = "ovn"},
+    {"volatile.network.ipv4.address", &ipv4_address, NULL, KEY_LIVE,
+     "IPv4 address of the router on the uplink. The server chooses it.", .only = "ovn"},
+    {"volatile.network.ipv6.address", &ipv6_address, NULL, KEY_LIVE,
+     "IPv6 address of the router on the uplink. The server chooses it.", .only = "ovn"},
+    {"ipv4.ovn.ranges", &ipv4_ranges, NULL, KEY_LIVE,
+     "Comma-separated ranges of addresses for the routers of OVN networks with this uplink.",
+     .only = "bridge physical"},
+    {"ipv6.ovn.ranges", &ipv6_ranges, NULL, KEY_LIVE,
+     "Comma-separated ranges of IPv6 addresses for OVN routers. Default: each derives one from its MAC address.",
+     .only = "bridge physical"},
+    {"ipv4.gateway", &ipv4_gateway, NULL, KEY_LIVE, "Gateway of OVN routers, with its prefix length: `192.0.2.1/24`.",
+     .only = "physical"},
+    {"ipv6.gateway", &ipv6_gateway, NULL, KEY_LIVE, "IPv6 gateway of OVN routers, with its prefix length.",
+     .only = "physical"},
+    {"ipv4.routes.anycast", &boolean, "false", KEY_LIVE,
+     "Let several OVN networks use the same external IPv4 subnet. Requires `ovn.ingress_mode=routed`.",
+     .only = "physical"},
+    {"ipv6.routes.anycast", &boolean, "false", KEY_LIVE,
+     "Let several OVN networks use the same external IPv6 subnet. Requires `ovn.ingress_mode=routed`.",
+     .only = "physical"},
+    {"dns.nameservers", &ip_addresses, NULL, KEY_LIVE,
+     "Comma-separated DNS servers for the instances in OVN networks. Default: the gateway.", .only = "physical"},
+    {"ovn.ingress_mode", &ingress_mode, "l2proxy", KEY_LIVE,
+     "How traffic reaches the external addresses of OVN networks: their routers answer ARP and NDP (`l2proxy`), or the "
+     "gateway has routes to them (`routed`).",
+     .only = "physical"},
+    {"dns.zone.forward", &zone_list, NULL, KEY_LIVE, "Comma-separated DNS zones that list the names of instances.",
+     .only = "bridge ovn"},
+    {"dns.zone.reverse.ipv4", &zone_name, NULL, KEY_LIVE, "DNS zone that lists the IPv4 addresses of instances.",
+     .only = "bridge ovn"},
+    {"dns.zone.reverse.ipv6", &zone_name, NULL, KEY_LIVE, "DNS zone that lists the IPv6 addresses of instances.",
+     .only = "bridge ovn"},
+    {"maas.subnet.ipv4", &any_string, NULL, KEY_LIVE, "MAAS subnet in which NICs get their IPv4 address.",
+     .only = "bridge macvlan physical"},
+    {"maas.subnet.ipv6", &any_string, NULL, KEY_LIVE, "MAAS subnet in which NICs get their IPv6 address.",
+     .only = "bridge macvlan physical"},
+    {"maas.subnet.*", &any_string, NULL, KEY_IGNORED, "Accepted but ignored.", .only = "bridge macvlan physical"},
+    {"bgp.peers.*.address", &ip_address, NULL, KEY_LIVE, "Address of a BGP peer.", .only = "bridge physical"},
+    {"bgp.peers.*.asn", &as_number, NULL, KEY_LIVE, "AS number of the peer.", .only = "bridge physical"},
+    {"bgp.peers.*.password", &any_string, NULL, KEY_LIVE, "TCP-MD5 password of the session.",
+     .only = "bridge physical"},
+    {"bgp.peers.*.holdtime", &hold_time, "180", KEY_LIVE, "Hold time of the session, in seconds.",
+     .only = "bridge physical"},
+    {"bgp.ipv4.nexthop", &ipv4_address, NULL, KEY_LIVE,
+     "Next hop of the IPv4 prefixes that the member announces. Default: its address towards the peer.",
+     .only = "bridge", .local = true},
+    {"bgp.ipv6.nexthop", &ipv6_address, NULL, KEY_LIVE,
+     "Next hop of the IPv6 prefixes that the member announces. Default: its address towards the peer.",
+     .only = "bridge", .local = true},
     USER_KEYS,
     {"fan.*", &any_string, NULL, KEY_REFUSED, "Fan networking."},
-    {"bgp.ipv4.nexthop", &any_string, NULL, KEY_REFUSED, "BGP.", .local = true},
-    {"bgp.ipv6.nexthop", &any_string, NULL, KEY_REFUSED, "BGP.", .local = true},
-    {"bgp.*", &any_string, NULL, KEY_REFUSED, "BGP."},
-    {"ipv4.gateway", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
-    {"ipv6.gateway", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
-    {"dns.nameservers", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
-    {"ipv4.ovn.ranges", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
-    {"ipv6.ovn.ranges", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
-    {"ovn.*", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
-    {"ipv4.routes", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
-    {"ipv6.routes", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
-    {"ipv4.routes.anycast", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
-    {"ipv6.routes.anycast", &any_string, NULL, KEY_REFUSED, "OVN uplinks."},
-    {"dns.zone.*", &any_string, NULL, KEY_REFUSED, "DNS zones."},
 };
-const struct key_table network_keys = {KEY_ROWS(rows), .variants = "bridge macvlan physical",
+const struct key_table network_keys = {KEY_ROWS(rows), .variants = "bridge macvlan ovn physical",
                                        .name_bytes_max = KEY_NAME_BYTES_MAX,
                                        .value_bytes_max = NETWORK_VALUE_BYTES_MAX};
 
@@ -458,6 +538,9 @@ int network_key_check(int64_t type, const char *network, const char *key, const 
         return error_set(err, STATUS_INVALID_ARGUMENT, "not implemented: %.100s of network \"%s\"", key, network);
     if (verdict == KEY_NOT_IMPLEMENTED)
         return error_set(err, STATUS_INVALID_ARGUMENT, "not implemented: %s=%s of network \"%s\"", key, value, network);
+    if (str_eq(row->name, "bgp.peers.*.password")) /* A secret must not appear in the error. */
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value for network \"%s\" option \"%s\": it is too long",
+                         network, key);
     return error_set(err, STATUS_INVALID_ARGUMENT,
                      "Invalid value for network \"%s\" option \"%s\": Invalid value \"%.64s\": it must be %s", network,
                      key, value, row->type->rule != NULL ? row->type->rule : "at most 4096 bytes long");

@@ -8,16 +8,15 @@ LXD_ONLY, COVEY_ONLY, OTHER_RESULT = "only LXD accepts", "only covey accepts", "
 # Entries without patterns are about behaviour that other tests check.
 DIFFERENCES = {
     "External authentication": (LXD_ONLY, [r"server (candid\.api|rbac\.agent|rbac\.api)\.url=.*"]),
-    "BGP and DNS zones": (LXD_ONLY, [r"server core\.(bgp|dns)_address=.*", r"bridge bgp\..*"]),
+    "BGP and DNS zones": (LXD_ONLY, [r"server core\.(bgp|dns)_address=.*"]),
     "Go profiling": (LXD_ONLY, [r"server core\.debug_address=.*"]),
-    "OVN uplinks": (LXD_ONLY, [r"physical (ipv[46]\.(gateway|ovn\.ranges|routes.*)|dns\.nameservers|ovn\..*)=.*"]),
-    "MAAS": (LXD_ONLY, [r"bridged-nic maas\..*"]),
     "Ceph paths as disks": (LXD_ONLY, [r"disk source=ceph.*"]),
     "Devices of virtual machines": (LXD_ONLY, [
         r"disk (path=|source=cloud-init:config)", r"gpu gputype=sriov", r"tpm path=", r"pci address=.*"]),
     "InfiniBand addresses": (LXD_ONLY, [r"infiniband hwaddr=.*"]),
     "Malformed values": (LXD_ONLY, [
         r"server core\.https_trusted_proxy=proxy",
+        r"server (maas\.(api\.key|api\.url|machine)|network\.ovn\.integration_bridge)=.*",
         r"\w+ backups\.compression_algorithm=gzip --nonesuch",
         r"profile security\.syscalls\.\w+=mount( please|,umount2| notify| log)",
         r"profile security\.syscalls\.intercept\.mount\.fuse=ext4",
@@ -51,7 +50,6 @@ DIFFERENCES = {
         r"(profile |volume |pool volume\.)snapshots\.pattern=\{% if.*"]),
     "Checks against the host": (LXD_ONLY, [r"instance (limits\.cpu=900-901|linux\.kernel_modules=nonesuch)"]),
     "Location of a pool": (LXD_ONLY, [r"pool volatile\.initial_source=.*"]),
-    "Named ACL subjects": (LXD_ONLY, [r"acl-rule destination=(@internal|@external|rules)"]),
     "Additional keys": (COVEY_ONLY, [
         r"server (cluster\.healing_threshold|core\.timezone|instances\.[\w.]+)=(?s:.*)",
         r"profile (backups\.|placement\.|replica\.|boot\.autorestart|boot\.host_shutdown_action).*",
@@ -100,6 +98,9 @@ DIFFERENCES = {
     "Other web origins": (OTHER_RESULT, []),
     "Restricted metrics": (OTHER_RESULT, []),
     "Editing the cluster": (OTHER_RESULT, []),
+    "OVN addresses": (OTHER_RESULT, []),
+    "Networks of projects": (OTHER_RESULT, []),
+    "MAAS and joining": (OTHER_RESULT, []),
     "Project limits": (LXD_ONLY, []),
     "Restricted projects": (LXD_ONLY, []),
     "VXLAN port": (OTHER_RESULT, []),

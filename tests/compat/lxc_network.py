@@ -98,7 +98,7 @@ def lxc_network_cluster():
     fails(first, "Renaming clustered network not supported", "network", "rename", "br0", "br1")
     assert "Name: br0" in lxc("network", "info", "br0", "--target", "node2")
     assert [row[3] for row in table(lxc("network", "list-leases", "br0", "--format", "csv"))] == ["GATEWAY"]
-    fails(first, "not implemented", "network", "create", "ovn0", "--type", "ovn", "--target", "node1")
+    fails(first, "does not support member specific config", "network", "create", "ovn0", "--type", "ovn", "--target", "node1")
     lxc("network", "delete", "br0", member=second)
     for member in cluster:
         assert "br0" not in member.interfaces()

@@ -1,6 +1,7 @@
 /* See restrictions.h. */
 #include "restrictions.h"
 
+#include "project.h"
 #include "server/model/key_table.h"
 #include <string.h>
 
@@ -31,6 +32,15 @@ int restrictions_load(struct sql *sql, int64_t project, struct restrictions *out
         settings_set(&config, sql_text(s, 0), sql_text(s, 1), arena);
     }
     restrictions_from(out, &config, arena);
+    const int status = sql_done(s, err);
+    if (status != STATUS_OK || !out->on) {
+        return status;
+    }
+    s = sql_query(sql,
+                  "SELECT group_concat(n.name) FROM networks AS n JOIN projects AS p ON p.id = n.project_id"
+                  " WHERE p.id = ?1 AND p.name <> ?2",
+                  "is", project, default_project);
+    out->own_networks = sql_next(s) ? arena_strdup(arena, sql_text(s, 0)) : NULL;
     return sql_done(s, err);
 }
 

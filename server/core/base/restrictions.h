@@ -8,6 +8,8 @@
 struct restrictions {
     bool on;              /* if false, everything is allowed */
     struct settings keys; /* the restricted.* keys that are set */
+    /* The names of the project's own networks, separated by commas. Only restrictions_load() sets it; may be NULL. */
+    const char *own_networks;
 };
 
 int restrictions_load(struct sql *sql, int64_t project, struct restrictions *out, struct arena *arena,

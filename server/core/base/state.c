@@ -4,6 +4,7 @@
 
 #include "channels.h"
 #include "keys.h"
+#include "table_watch.h"
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -270,6 +271,7 @@ static void on_applied(void *ud, uint64_t revision, const char *const *tables, s
     if (hit && state.on_change != NULL) {
         state.on_change(true);
     }
+    table_watch_notify(tables, count);
 }
 
 static void on_leads(void *ud, bool leads, uint64_t term, uint64_t index, bool everywhere)

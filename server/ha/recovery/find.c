@@ -288,8 +288,10 @@ static int check_dependencies(struct sql *sql, struct found_list *list, const st
     {
         const char *network = text_of(item, "network");
         int64_t count = 1;
-        if (*network != '\0' &&
-            sql_get_int(sql, &count, err, "SELECT count(*) FROM networks WHERE name = ?1", "s", network) != STATUS_OK) {
+        if (*network != '\0' && sql_get_int(sql, &count, err,
+                                            "SELECT count(*) FROM networks JOIN projects AS p ON p.id = project_id"
+                                            " WHERE networks.name = ?1 AND p.name IN (?2, ?3)",
+                                            "sss", network, one->project, default_project) != STATUS_OK) {
             return (int)err->code;
         }
         if (count == 0) {

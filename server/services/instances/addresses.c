@@ -9,6 +9,7 @@
 
 /* One address of one NIC. */
 struct claim {
+    const struct device_settings *nic;
     const char *device, *network, *vlan;
     const char *key, *value; /* key: hwaddr, ipv4.address or ipv6.address */
     bool cluster_wide;
@@ -39,7 +40,8 @@ static void add_claims(struct claims *out, const struct device_settings *device,
     static const char *const keys[] = {"hwaddr", "ipv4.address", "ipv6.address"};
     const struct settings *options = &device->options;
     for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
-        struct claim claim = {.device = device->name,
+        struct claim claim = {.nic = device,
+                              .device = device->name,
                               .network = networks_of_device(device),
                               .vlan = settings_get(options, "vlan"),
                               .key = keys[i],
@@ -123,6 +125,18 @@ static int find_candidates(const struct search *search, const struct claim *clai
     return sql_done(rows, err);
 }
 
+/* Projects can have different networks of the same name. If that cannot be determined, they count as the same. */
+static bool same_network(const struct search *search, const struct claim *claim, const struct instance *other,
+                         const struct claim *theirs)
+{
+    int64_t our_id = 0;
+    int64_t their_id = 0;
+    return networks_find_for_nic(search->sql, search->who->project_id, claim->nic, &our_id, ERROR_IGNORED) !=
+               STATUS_OK ||
+           networks_find_for_nic(search->sql, other->project_id, theirs->nic, &their_id, ERROR_IGNORED) != STATUS_OK ||
+           our_id == their_id;
+}
+
 static bool conflicts(const struct search *search, const struct claim *claim, const struct instance *other)
 {
     const struct instance *who = search->who;
@@ -136,7 +150,7 @@ static bool conflicts(const struct search *search, const struct claim *claim, co
         const bool in_reach = other->member == who->member || (claim->cluster_wide && theirs->cluster_wide);
         /* A VLAN does not separate projects: naming the bridge's default VLAN would get around the rule. */
         const bool separated = same_project && !str_eq(claim->vlan, theirs->vlan);
-        if (in_reach && !separated && same_address(claim, theirs) &&
+        if (in_reach && !separated && same_address(claim, theirs) && same_network(search, claim, other, theirs) &&
             (search->counts == NULL || search->counts(who, claim, other, theirs))) {
             return true;
         }

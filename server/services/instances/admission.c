@@ -77,6 +77,23 @@ static int check_device_set(const struct check *check, struct error *err)
     return STATUS_OK;
 }
 
+/* The same name can mean another network in another project, so all NICs of an instance that changes project count. */
+static int check_networks(struct sql *sql, const struct check *check, const struct device_set *changed,
+                          struct error *err)
+{
+    const struct admission *admission = check->admission;
+    const struct instance *next = admission->next;
+    const struct device_set *all = &next->expanded.devices;
+    const struct device_set own = devices_changed(check->enters_project ? &no_settings.devices : &check->own->devices,
+                                                  &next->own.devices, check->arena);
+    if (!(admission->admin && admission->from_backup) &&
+        networks_check_foreign(sql, next->project_id, &own, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return networks_check_devices(sql, next->project_id, admission->is_copy ? all : &check->expanded->devices,
+                                  check->enters_project ? all : changed, err);
+}
+
 /* Checks the networks and volumes that devices name. A volume belongs to a project and is stored on a member. */
 static int check_references(struct sql *sql, const struct check *check, struct error *err)
 {
@@ -85,8 +102,7 @@ static int check_references(struct sql *sql, const struct check *check, struct e
     const struct device_set *all = &next->expanded.devices;
     const struct device_set changed = devices_changed(&check->expanded->devices, all, check->arena);
     const bool arrives = admission->now == NULL || check->enters_project || next->member != admission->now->member;
-    if (device_set_implemented(&changed, err) != STATUS_OK ||
-        networks_check_devices(sql, admission->is_copy ? all : &check->expanded->devices, &changed, err) != STATUS_OK) {
+    if (device_set_implemented(&changed, err) != STATUS_OK || check_networks(sql, check, &changed, err) != STATUS_OK) {
         return (int)err->code;
     }
     return volumes_check_devices(sql, next->project_id, next->member, arrives ? all : &changed, err);
@@ -330,10 +346,13 @@ int admission_check_profile(struct sql *sql, const struct profile_admission *pro
     if (check_own_values(now, next, true, arena, err) != STATUS_OK ||
         config_check_new(&now->config, &next->config, err) != STATUS_OK ||
         device_set_supported(&now->devices, &next->devices, err) != STATUS_OK ||
-        networks_check_devices(sql, &now->devices, &changed, err) != STATUS_OK) {
+        project_id(sql, profile->project, &project, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (project_id(sql, profile->project, &project, err) != STATUS_OK ||
+    /* A project without its own profiles changes those of the default project. */
+    const int64_t owner = project_of_feature(sql, project, "features.profiles");
+    if (networks_check_foreign(sql, owner, &changed, err) != STATUS_OK ||
+        networks_check_devices(sql, owner, &now->devices, &changed, err) != STATUS_OK ||
         restrictions_load(sql, project, &rules, arena, err) != STATUS_OK ||
         restricted_check(&subject, now, next, err) != STATUS_OK ||
         restricted_check_new(&subject, &rules, now, next, err) != STATUS_OK ||
@@ -381,14 +400,17 @@ int admission_check_project(struct sql *sql, const char *project, const struct s
     struct restrictions former, rules;
     struct instance *instances = NULL;
     size_t count = 0;
+    int64_t id = 0;
     admission_audit_note(sql, NULL, arena);
     restrictions_from(&former, before, arena);
     restrictions_from(&rules, after, arena);
     if (!rules.on || (former.on && settings_same(&former.keys, &rules.keys))) {
         return STATUS_OK;
     }
-    if (instances_load(sql, &(struct instance_filter){.project = project}, true, arena, &instances, &count, err) !=
-        STATUS_OK) {
+    if (project_id(sql, project, &id, err) != STATUS_OK ||
+        restrictions_load(sql, id, &rules, arena, err) != STATUS_OK ||
+        instances_load(sql, &(struct instance_filter){.project = project}, true, arena, &instances, &count, err) !=
+            STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {

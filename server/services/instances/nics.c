@@ -2,20 +2,11 @@
 #include "nics.h"
 #include "relocate.h"
 #include "server/model/device_options.h"
+#include "server/services/networks/addresses.h"
 #include "server/services/networks/catch_up.h"
 #include "server/services/networks/devices.h"
-#include "server/services/networks/overlay.h"
 
 /* ---- hooks ---- */
-
-static int any_overlay_exists(struct sql *sql, struct arena *arena, bool *used, struct error *err)
-{
-    struct overlay *overlays = NULL;
-    size_t count = 0;
-    const int status = overlays_load(sql, NULL, arena, &overlays, &count, err);
-    *used = count > 0;
-    return status;
-}
 
 int instance_nic_hwaddr(struct sql *sql, const struct instance *instance, struct device_settings *nic,
                         struct settings *generated, const char **out, struct arena *arena, struct error *err)
@@ -52,41 +43,36 @@ static int ensure_hwaddr(struct sql *sql, const struct instance *instance, struc
     return config_put(sql, instance->id, generated.items[0].key, *out, err);
 }
 
-static int store_in_overlays(struct sql *sql, enum nic_event event, const struct instance *instance,
-                             struct arena *arena, struct error *err)
+static int store_addresses(struct sql *sql, enum nic_event event, const struct instance *instance, struct arena *arena,
+                           struct error *err)
 {
     const struct device_set *devices = &instance->expanded.devices;
-    struct overlay_nic *nics = arena_alloc(arena, (devices->count + 1) * sizeof *nics);
-    struct overlay_instance record = {
+    struct nic_request *nics = arena_alloc(arena, (devices->count + 1) * sizeof *nics);
+    struct instance_nics record = {
         .id = instance->id, .member = instance->member, .name = instance->name, .nics = nics};
     for (size_t i = 0; i < devices->count; i++) {
         struct device_settings *device = &devices->items[i];
-        const char *network = networks_of_device(device);
-        struct overlay *overlay = NULL;
-        size_t found = 0;
-        if (network != NULL && overlays_load(sql, network, arena, &overlay, &found, err) != STATUS_OK) {
+        struct nic_request *nic = &nics[record.nic_count];
+        if (networks_load_for_nic(sql, instance->project_id, device, &nic->network, arena, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (found == 0) {
+        if (nic->network.driver == NULL || !nic->network.driver->spans_cluster) {
             continue;
         }
-        struct overlay_nic *nic = &nics[record.nic_count++];
-        *nic = (struct overlay_nic){.overlay = overlay,
-                                    .device = device->name,
-                                    .ipv4 = settings_get(&device->options, "ipv4.address"),
-                                    .ipv6 = settings_get(&device->options, "ipv6.address")};
+        nic->device = device;
+        record.nic_count++;
         if (ensure_hwaddr(sql, instance, device, arena, &nic->hwaddr, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
-    const enum overlay_conflicts conflicts = event == NIC_START                       ? CONFLICTS_REFUSE_ALL
-                                             : event == NIC_COPY || event == NIC_MOVE ? CONFLICTS_ALLOW
-                                                                                      : CONFLICTS_REFUSE_NEW;
-    return overlay_store_nics(sql, &record, conflicts, err);
+    const enum nic_conflicts conflicts = event == NIC_START                       ? CONFLICTS_REFUSE_ALL
+                                         : event == NIC_COPY || event == NIC_MOVE ? CONFLICTS_ALLOW
+                                                                                  : CONFLICTS_REFUSE_NEW;
+    return addresses_store_nics(sql, &record, conflicts, arena, err);
 }
 
 enum { REGISTRIES_MAX = 4 };
-static struct nic_registry registries[REGISTRIES_MAX] = {{any_overlay_exists, store_in_overlays}};
+static struct nic_registry registries[REGISTRIES_MAX] = {{addresses_are_used, store_addresses}};
 static size_t registry_count = 1;
 
 void instance_nics_register(const struct nic_registry *registry)
@@ -229,7 +215,7 @@ int instance_nics_prepare_start(const struct instance *instance, struct error *e
         return (int)err->code;
     }
     instance_nics_publish(instance->id);
-    return networks_catch_up(instance->member, &instance->expanded.devices, err);
+    return networks_catch_up(instance->member, instance->project_id, &instance->expanded.devices, err);
 }
 
 /* ---- DNS names ---- */
@@ -254,7 +240,9 @@ static int check_namesakes(struct sql *sql, const struct instance *who, const st
     for (size_t i = 0; i < count; i++) {
         struct instance *other = NULL;
         if (instance_load_id(sql, ids[i], arena, &other, err) != STATUS_OK ||
-            networks_check_beside(sql, who->name, before, devices, &other->expanded.devices, err) != STATUS_OK) {
+            networks_check_beside(sql, who->name, before, (struct project_devices){who->project_id, devices},
+                                  (struct project_devices){other->project_id, &other->expanded.devices},
+                                  err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -264,8 +252,9 @@ static int check_namesakes(struct sql *sql, const struct instance *who, const st
 int instance_check_nics(struct sql *sql, const struct instance *who, const struct device_set *before,
                         const struct device_set *devices, struct arena *arena, struct error *err)
 {
+    const struct project_devices own = {who->project_id, devices};
     if ((before == NULL || !devices_same(before, devices)) &&
-        (networks_check_beside(sql, who->name, before, devices, devices, err) != STATUS_OK ||
+        (networks_check_beside(sql, who->name, before, own, own, err) != STATUS_OK ||
          check_namesakes(sql, who, before, devices, arena, err) != STATUS_OK)) {
         return (int)err->code;
     }

@@ -261,7 +261,7 @@ static bool same_option(const struct device_settings *a, const struct device_set
     return str_eq(settings_get(&a->options, key), settings_get(&b->options, key));
 }
 
-/* A route on the host takes traffic from every other network there. */
+/* A route on the host takes traffic from every other network there. One in a network of the project does not. */
 static bool adds_routes(const struct device_settings *old, const struct device_settings *device)
 {
     static const char *const keys[] = {"ipv4.routes", "ipv6.routes", "ipv4.routes.external", "ipv6.routes.external"};
@@ -288,7 +288,8 @@ int restricted_check_new(const struct restricted_subject *subject, const struct 
         const struct device_settings *device = &spec->devices.items[i];
         const struct device_settings *old =
             restriction_blocks(former, routes_rule) ? devices_find(&accepted->devices, device->name) : NULL;
-        if (adds_routes(old, device)) {
+        const char *network = settings_get(&device->options, "network");
+        if (adds_routes(old, device) && (network == NULL || !list_names(subject->rules->own_networks, network))) {
             return forbid_device(subject, device->name, "Routes need restricted.devices.nic.routes=allow", err);
         }
     }

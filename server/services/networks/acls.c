@@ -1,10 +1,13 @@
 /* covey.v1.NetworkAcls. All handlers run on the leader. */
+#include "acl_users.h"
 #include "covey/v1/network_acl.rpc.h"
-#include "rules.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
+#include "server/services/chassis/chassis.h"
+#include "server/services/ovn/ovn.h"
+
 #include <string.h>
 
 typedef Covey__V1__NetworkAcl Acl;
@@ -17,34 +20,46 @@ struct acl_work {
     Acl *acl; /* the content to write */
     Acl **acls;
     size_t count;
+    int64_t id; /* for the log */
 };
 
 /* ---- reading ---- */
 
-/* Selects the networks that use the ACL ?1 of the project ?2. */
-#define ACL_USERS                                                                                                      \
-    "FROM networks_config c JOIN networks ON networks.id = c.network_id WHERE c.key = 'security.acls'"                 \
-    " AND project_id = ?2 AND instr(',' || replace(c.value, ' ', '') || ',', ',' || ?1 || ',') > 0"
-
-static int fill_used_by(struct sql *sql, int64_t project, struct arena *arena, Acl *acl, struct error *err)
+/* Finds the project that holds the ACLs which a project uses. Older versions kept the ACLs of a project without the key
+ * features.networks in that project, where they stay until it has none left. */
+static int find_owner(struct sql *sql, const char *project, int64_t *id, struct error *err)
 {
-    struct sql_stmt *s = sql_query(sql, "SELECT networks.name " ACL_USERS " ORDER BY 1", "si", acl->name, project);
-    while (sql_next(s)) {
-        acl->used_by = arena_grow(arena, acl->used_by, acl->n_used_by, sizeof *acl->used_by);
-        acl->used_by[acl->n_used_by++] = arena_printf(arena, "/1.0/networks/%s", sql_text(s, 0));
+    int64_t own = 0;
+    if (project_id(sql, project, id, err) != STATUS_OK ||
+        sql_get_int(sql, &own, err, "SELECT EXISTS (SELECT 1 FROM networks_acls WHERE project_id = ?1)", "i", *id) !=
+            STATUS_OK) {
+        return (int)err->code;
     }
-    return sql_done(s, err);
+    return own != 0 ? STATUS_OK : network_owner(sql, project, id, err);
+}
+
+static void fill_used_by(const struct acl_work *work, struct acl_users users, Acl *acl)
+{
+    acl->used_by = arena_alloc(work->arena, (users.count + 1) * sizeof *acl->used_by);
+    for (size_t i = 0; i < users.count; i++) {
+        if (users.items[i].is_network || rpc_sees(work->caller, users.items[i].project)) {
+            acl->used_by[acl->n_used_by++] = (char *)users.items[i].url;
+        }
+    }
 }
 
 static int read_acls(struct sql *sql, void *ud, struct error *err)
 {
     struct acl_work *work = ud;
     int64_t project = 0;
+    struct acl_users users;
     bool known = false;
+    *err = (struct error)ERROR_INIT;
     work->count = 0;
     work->acls = NULL;
-    if (project_using(sql, work->project, "features.networks", &project, err) != STATUS_OK ||
-        rules_known(sql, &known, err) != STATUS_OK || !known) {
+    if (project_id(sql, work->project, &project, err) != STATUS_OK || rules_known(sql, &known, err) != STATUS_OK ||
+        !known || find_owner(sql, work->project, &project, err) != STATUS_OK ||
+        acl_users_load(sql, work->name, work->arena, &users, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct sql_stmt *s = sql_query(
@@ -57,9 +72,10 @@ static int read_acls(struct sql *sql, void *ud, struct error *err)
             continue;
         }
         Acl *acl = acl_read(sql_text(s, 0), sql_text(s, 1), work->arena, err);
-        if (acl == NULL || fill_used_by(sql, sql_int(s, 3), work->arena, acl, err) != STATUS_OK) {
+        if (acl == NULL) {
             break;
         }
+        fill_used_by(work, acl_users_of(&users, sql_int(s, 3), acl->name), acl);
         acl->project = arena_strdup(work->arena, sql_text(s, 2));
         acl->etag = etag_make(work->arena, &acl->base, "config,description,egress,ingress");
         work->acls = arena_grow(work->arena, work->acls, work->count, sizeof(void *));
@@ -99,8 +115,10 @@ static int list_acls(struct rpc_call *call, const Covey__V1__ListNetworkAclsRequ
 static int get_acl(struct rpc_call *call, const Covey__V1__GetNetworkAclRequest *request,
                    Covey__V1__NetworkAcl **response, struct error *err, void *ud)
 {
-    struct acl_work work = {
-        .arena = rpc_arena(call), .project = project_or_default(request->project), .name = request->name};
+    struct acl_work work = {.arena = rpc_arena(call),
+                            .caller = rpc_caller(call),
+                            .project = project_or_default(request->project),
+                            .name = request->name};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_acls, &work, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -120,10 +138,67 @@ static void emit_event(struct rpc_call *call, const char *action, const struct a
     events_lifecycle(action, source, work->project, rpc_caller(call), NULL, NULL);
 }
 
+static int find_owner_for_write(struct sql *sql, const struct acl_work *work, int64_t *project, struct error *err)
+{
+    if (network_check_writer(sql, work->caller, work->project, err) != STATUS_OK || rules_need(sql, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return find_owner(sql, work->project, project, err);
+}
+
+/* Every write calls this, so that its `then` knows whose ACLs have changed. */
+static void note_change(int64_t project, struct buf *result)
+{
+    ovn_acls_changed(project);
+    network_remember_id(result, project);
+}
+
+/* Only the ACLs of the default project can be used by bridges. */
+static int send_to_members(struct rpc_call *call, void *work, const struct db_written *written,
+                           ProtobufCMessage **response, struct error *err)
+{
+    return network_remembered_id(written->result) > HOST_NETWORKS_PROJECT_ID ? STATUS_OK : rules_send_to_all(err);
+}
+
+struct project_networks {
+    int64_t project;
+    struct arena *arena;
+    int64_t *ids;
+    size_t count;
+};
+
+static int read_ovn_networks(struct sql *sql, void *ud, struct error *err)
+{
+    struct project_networks *in = ud;
+    struct sql_stmt *rows = sql_query(sql, "SELECT id FROM networks WHERE project_id = ?1 AND type = ?2", "ii",
+                                      in->project, (int64_t)NETWORK_OVN);
+    for (in->count = 0; sql_next(rows); in->count++) {
+        in->ids = arena_grow(in->arena, in->ids, in->count, sizeof *in->ids);
+        in->ids[in->count] = sql_int(rows, 0);
+    }
+    return sql_done(rows, err);
+}
+
+/* Other changes concern only unused ACLs, so nobody needs to wait for OVN. */
+static int apply_update(struct rpc_call *call, void *work, const struct db_written *written,
+                        ProtobufCMessage **response, struct error *err)
+{
+    struct project_networks networks = {.project = network_remembered_id(written->result), .arena = rpc_arena(call)};
+    if (send_to_members(call, work, written, response, err) != STATUS_OK ||
+        daemon_read(the_daemon, DB_LOCAL, read_ovn_networks, &networks, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < networks.count; i++) {
+        if (network_wait_for_ovn(networks.ids[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int find_acl(struct sql *sql, const struct acl_work *work, int64_t *id, int64_t *project, struct error *err)
 {
-    if (rules_need(sql, err) != STATUS_OK ||
-        project_using(sql, work->project, "features.networks", project, err) != STATUS_OK) {
+    if (find_owner_for_write(sql, work, project, err) != STATUS_OK) {
         return (int)err->code;
     }
     int status = sql_get_int(sql, id, err, "SELECT id FROM networks_acls WHERE project_id = ?1 AND name = ?2", "is",
@@ -131,13 +206,13 @@ static int find_acl(struct sql *sql, const struct acl_work *work, int64_t *id, i
     return status == STATUS_NOT_FOUND ? error_set(err, STATUS_NOT_FOUND, "Network ACL not found") : status;
 }
 
-static int check_unused(struct sql *sql, const char *name, int64_t project, struct error *err)
+static int check_unused(struct sql *sql, const struct acl_work *work, int64_t project, struct error *err)
 {
-    int64_t users = 0;
-    if (sql_get_int(sql, &users, err, "SELECT count(*) " ACL_USERS, "si", name, project) != STATUS_OK) {
+    struct acl_users users;
+    if (acl_users_load(sql, work->name, work->arena, &users, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (users > 0) {
+    if (acl_users_of(&users, project, work->name).count > 0) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot rename or delete an ACL that is in use");
     }
     return STATUS_OK;
@@ -147,14 +222,15 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
 {
     const struct acl_work *work = ud;
     int64_t project = 0, count = 0;
-    if (rules_need(sql, err) != STATUS_OK ||
-        project_using(sql, work->project, "features.networks", &project, err) != STATUS_OK ||
+    if (find_owner_for_write(sql, work, &project, err) != STATUS_OK ||
+        acl_check_subjects(sql, project, work->name, work->acl, work->arena, err) != STATUS_OK ||
         sql_get_int(sql, &count, err, "SELECT count(*) FROM networks_acls", "") != STATUS_OK) {
         return (int)err->code;
     }
     if (count >= ACLS_MAX) {
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "The cluster already has the maximum of %d ACLs", ACLS_MAX);
     }
+    note_change(project, result);
     int status = sql_exec(sql, err, "INSERT INTO networks_acls (project_id, name, content) VALUES (?1, ?2, ?3)", "iss",
                           project, work->name, acl_content(work->acl, work->arena));
     return status == STATUS_ALREADY_EXISTS ? error_set(err, STATUS_ALREADY_EXISTS, "The network ACL already exists")
@@ -170,9 +246,11 @@ static int create_acl(struct rpc_call *call, const Covey__V1__CreateNetworkAclRe
                       Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind kind = {
-        .step = "create", .write = create_write, .tell = emit_created, .then = rules_after_commit, .then_blocks = true};
-    struct acl_work work = {
-        .arena = rpc_arena(call), .project = project_or_default(request->project), .name = request->name};
+        .step = "create", .write = create_write, .tell = emit_created, .then = send_to_members, .then_blocks = true};
+    struct acl_work work = {.arena = rpc_arena(call),
+                            .caller = rpc_caller(call),
+                            .project = project_or_default(request->project),
+                            .name = request->name};
     work.acl = arena_alloc(work.arena, sizeof *work.acl);
     covey__v1__network_acl__init(work.acl);
     work.acl->description = request->description;
@@ -198,9 +276,11 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (now.count == 0) {
         return error_set(err, STATUS_NOT_FOUND, "Network ACL not found");
     }
-    if (etag_check(work->if_match != NULL ? work->if_match : "", now.acls[0]->etag, err) != STATUS_OK) {
+    if (etag_check(work->if_match != NULL ? work->if_match : "", now.acls[0]->etag, err) != STATUS_OK ||
+        acl_check_subjects(sql, project, work->name, work->acl, work->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
+    note_change(project, result);
     struct settings config = {0};
     if (work->patch) {
         settings_from_map(&config, now.acls[0]->config, now.acls[0]->n_config, work->arena);
@@ -224,8 +304,9 @@ static int update_acl(struct rpc_call *call, const Covey__V1__UpdateNetworkAclRe
                       Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind kind = {
-        .step = "update", .write = update_write, .tell = emit_updated, .then = rules_after_commit, .then_blocks = true};
+        .step = "update", .write = update_write, .tell = emit_updated, .then = apply_update, .then_blocks = true};
     struct acl_work work = {.arena = rpc_arena(call),
+                            .caller = rpc_caller(call),
                             .project = project_or_default(request->project),
                             .name = request->name,
                             .if_match = request->if_match,
@@ -243,14 +324,25 @@ static int update_acl(struct rpc_call *call, const Covey__V1__UpdateNetworkAclRe
                                                              : (int)err->code;
 }
 
+static int refuse_own_name(const struct acl_subject *subject, void *ud, struct error *err)
+{
+    if (subject->kind == SUBJECT_ACL && str_eq(subject->name, ud)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot rename an ACL whose rules refer to its own name");
+    }
+    return STATUS_OK;
+}
+
 static int rename_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct acl_work *work = ud;
+    struct acl_work now = {.arena = work->arena, .project = work->project, .name = work->name};
     int64_t id = 0, project = 0;
-    if (find_acl(sql, work, &id, &project, err) != STATUS_OK ||
-        check_unused(sql, work->name, project, err) != STATUS_OK) {
+    if (find_acl(sql, work, &id, &project, err) != STATUS_OK || check_unused(sql, work, project, err) != STATUS_OK ||
+        read_acls(sql, &now, err) != STATUS_OK ||
+        (now.count > 0 && acl_each_named_subject(now.acls[0], refuse_own_name, (void *)work->name, err) != STATUS_OK)) {
         return (int)err->code;
     }
+    note_change(project, result);
     int status = sql_exec(sql, err, "UPDATE networks_acls SET name = ?2 WHERE id = ?1", "is", id, work->new_name);
     return status == STATUS_ALREADY_EXISTS
                ? error_set(err, STATUS_ALREADY_EXISTS, "Name \"%s\" already in use", work->new_name)
@@ -266,8 +358,9 @@ static int rename_acl(struct rpc_call *call, const Covey__V1__RenameNetworkAclRe
                       Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind kind = {
-        .step = "rename", .write = rename_write, .tell = emit_renamed, .then = rules_after_commit, .then_blocks = true};
+        .step = "rename", .write = rename_write, .tell = emit_renamed, .then = send_to_members, .then_blocks = true};
     struct acl_work work = {.arena = rpc_arena(call),
+                            .caller = rpc_caller(call),
                             .project = project_or_default(request->project),
                             .name = request->old_name,
                             .new_name = request->name};
@@ -279,10 +372,11 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
 {
     const struct acl_work *work = ud;
     int64_t id = 0, project = 0;
-    return find_acl(sql, work, &id, &project, err) == STATUS_OK &&
-                   check_unused(sql, work->name, project, err) == STATUS_OK
-               ? sql_exec(sql, err, "DELETE FROM networks_acls WHERE id = ?1", "i", id)
-               : (int)err->code;
+    if (find_acl(sql, work, &id, &project, err) != STATUS_OK || check_unused(sql, work, project, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    note_change(project, result);
+    return sql_exec(sql, err, "DELETE FROM networks_acls WHERE id = ?1", "i", id);
 }
 
 static void emit_deleted(struct rpc_call *call, const void *work, const struct buf *result)
@@ -294,10 +388,40 @@ static int delete_acl(struct rpc_call *call, const Covey__V1__DeleteNetworkAclRe
                       Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind kind = {
-        .step = "delete", .write = delete_write, .tell = emit_deleted, .then = rules_after_commit, .then_blocks = true};
-    struct acl_work work = {
-        .arena = rpc_arena(call), .project = project_or_default(request->project), .name = request->name};
+        .step = "delete", .write = delete_write, .tell = emit_deleted, .then = send_to_members, .then_blocks = true};
+    struct acl_work work = {.arena = rpc_arena(call),
+                            .caller = rpc_caller(call),
+                            .project = project_or_default(request->project),
+                            .name = request->name};
     return change_start(call, &kind, &work, sizeof work, err);
+}
+
+/* ---- the log ---- */
+
+static int read_id(struct sql *sql, void *ud, struct error *err)
+{
+    struct acl_work *work = ud;
+    int64_t project = 0;
+    return find_acl(sql, work, &work->id, &project, err);
+}
+
+static int get_log(struct rpc_call *call, const Covey__V1__GetNetworkAclRequest *request,
+                   Covey__V1__NetworkAclLog **response, struct error *err, void *ud)
+{
+    struct acl_work work = {.arena = rpc_arena(call),
+                            .caller = rpc_caller(call),
+                            .project = project_or_default(request->project),
+                            .name = request->name};
+    struct buf text = {0};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_id, &work, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = chassis_read_acl_log(work.id, &text, err);
+    *response = arena_alloc(work.arena, sizeof **response);
+    covey__v1__network_acl_log__init(*response);
+    (*response)->text = arena_strdup(work.arena, text.data != NULL ? text.data : "");
+    buf_free(&text);
+    return status;
 }
 
 void acls_bind(void)
@@ -309,6 +433,7 @@ void acls_bind(void)
         RPC_METHOD(Api_NetworkAcls, UpdateNetworkAcl, update_acl),
         RPC_METHOD(Api_NetworkAcls, RenameNetworkAcl, rename_acl),
         RPC_METHOD(Api_NetworkAcls, DeleteNetworkAcl, delete_acl),
+        RPC_METHOD(Api_NetworkAcls, GetNetworkAclLog, get_log),
     };
     rpc_bind("covey.v1.NetworkAcls", bindings, sizeof bindings / sizeof *bindings, NULL);
 }

@@ -1,7 +1,5 @@
 /* GET /1.0/network-allocations: which addresses are in use in managed networks, and by what. Runs on the leader. */
-#include "networks.h"
-#include "overlay.h"
-#include "rules.h"
+#include "addresses.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
 
@@ -49,30 +47,48 @@ static void add_allocation(const struct listing *listing, const struct listed_ne
     one->type = (char *)type;
     one->hwaddr = (char *)hwaddr;
     one->network = (char *)network->stored.row.name;
-    one->nat = !str_eq(type, "network-forward") &&
+    one->nat = !str_prefix(type, "network-") &&
                network_flag(&network->stored.config, strchr(text, ':') != NULL ? "ipv6.nat" : "ipv4.nat");
     Covey__V1__ListNetworkAllocationsResponse *out = listing->out;
     out->allocations = arena_grow(listing->arena, out->allocations, out->n_allocations, sizeof(void *));
     out->allocations[out->n_allocations++] = one;
 }
 
-static int add_forwards(struct sql *sql, const struct listing *listing, const struct listed_network *network,
-                        struct error *err)
+/* `suffix` follows the network's own path. */
+static const char *network_url(const struct listing *listing, const struct listed_network *network, const char *suffix)
 {
-    bool known = false;
-    if (rules_known(sql, &known, err) != STATUS_OK || !known) {
-        return (int)err->code;
+    const char *path = arena_printf(listing->arena, "/1.0/networks/%s%s", network->stored.row.name, suffix);
+    return project_url(listing->arena, path, network->stored.project);
+}
+
+static int add_listen_addresses(struct sql *sql, const struct listing *listing, const struct listed_network *network,
+                                struct error *err)
+{
+    static const struct {
+        const char *table, *type, *collection;
+    } kinds[] = {{"networks_forwards", "network-forward", "forwards"},
+                 {"networks_load_balancers", "network-load-balancer", "load-balancers"}};
+    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+        bool exists = false;
+        if (network_table_exists(sql, kinds[i].table, &exists, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (!exists) {
+            continue;
+        }
+        const char *query = arena_printf(
+            listing->arena, "SELECT listen_address FROM %s WHERE network_id = ?1 ORDER BY 1", kinds[i].table);
+        struct sql_stmt *rows = sql_query(sql, query, "i", network->stored.row.id);
+        while (sql_next(rows)) {
+            const char *suffix = arena_printf(listing->arena, "/%s/%s", kinds[i].collection, sql_text(rows, 0));
+            add_allocation(listing, network, kinds[i].type, sql_text(rows, 0), network_url(listing, network, suffix),
+                           "");
+        }
+        if (sql_done(rows, err) != STATUS_OK) {
+            return (int)err->code;
+        }
     }
-    struct sql_stmt *rows =
-        sql_query(sql, "SELECT DISTINCT listen_address FROM networks_forwards WHERE network_id = ?1 ORDER BY 1", "i",
-                  network->stored.row.id);
-    while (sql_next(rows)) {
-        const char *address = sql_text(rows, 0);
-        add_allocation(listing, network, "network-forward", address,
-                       arena_printf(listing->arena, "/1.0/networks/%s/forwards/%s", network->stored.row.name, address),
-                       "");
-    }
-    return sql_done(rows, err);
+    return STATUS_OK;
 }
 
 static int compare_nics(const void *a, const void *b)
@@ -101,11 +117,13 @@ static const char nics_query[] =
     "  max(iif(key = 'ipv4.address', value, '')), max(iif(key = 'ipv6.address', value, ''))"
     " FROM (SELECT * FROM own UNION ALL SELECT * FROM inherited) AS o JOIN instances AS i ON i.id = o.instance_id"
     " JOIN projects AS p ON p.id = i.project_id WHERE ?2 IS NULL OR p.name = ?2 GROUP BY i.id, o.name"
-    " HAVING max(key IN ('network', 'parent') AND value = ?1) ORDER BY 2, 1";
+    " HAVING max(value = ?1 AND (key = 'parent' OR (key = 'network' AND NOT EXISTS"
+    "  (SELECT 1 FROM networks WHERE project_id = p.id AND name = ?1 AND id <> ?3)))) ORDER BY 2, 1";
 
 static int add_nics(struct sql *sql, const struct listing *listing, struct listed_network *network, struct error *err)
 {
-    struct sql_stmt *rows = sql_query(sql, nics_query, "ss", network->stored.row.name, listing->project);
+    struct sql_stmt *rows =
+        sql_query(sql, nics_query, "ssi", network->stored.row.name, listing->project, network->stored.row.id);
     while (sql_next(rows)) {
         if (!rpc_sees(listing->caller, sql_text(rows, 1))) {
             continue;
@@ -126,20 +144,19 @@ static int add_nics(struct sql *sql, const struct listing *listing, struct liste
     return sql_done(rows, err);
 }
 
-/* The database allocates the addresses of an overlay, so no member is asked. */
+/* The database allocates the addresses of an overlay or an OVN network, so no member is asked. */
 static int add_allocated(struct sql *sql, const struct listing *listing, const struct listed_network *network,
                          bool with_members, struct error *err)
 {
-    struct overlay_lease *leases = NULL;
+    struct allocated_address *leases = NULL;
     size_t count = 0;
-    if (overlay_list_leases(sql, network->stored.row.id, listing->arena, &leases, &count, err) != STATUS_OK) {
+    if (addresses_list(sql, network->stored.row.id, listing->arena, &leases, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
-        const struct overlay_lease *lease = &leases[i];
+        const struct allocated_address *lease = &leases[i];
         if (lease->instance == NULL && with_members) {
-            add_allocation(listing, network, "network", lease->address,
-                           arena_printf(listing->arena, "/1.0/networks/%s", network->stored.row.name), "");
+            add_allocation(listing, network, "network", lease->address, network_url(listing, network, ""), "");
         } else if (lease->instance != NULL && rpc_sees(listing->caller, lease->project) &&
                    (listing->project == NULL || str_eq(listing->project, lease->project))) {
             const char *path = arena_printf(listing->arena, "/1.0/instances/%s", lease->instance);
@@ -153,24 +170,28 @@ static int add_allocated(struct sql *sql, const struct listing *listing, const s
 static int add_network(struct sql *sql, const struct listing *listing, struct listed_network *network,
                        struct error *err)
 {
-    const char *name = network->stored.row.name;
-    bool hidden = listing->project == NULL && !rpc_sees(listing->caller, "default");
-    if (network_load(sql, HOST_NETWORKS_PROJECT, name, &network->stored, listing->arena, err) != STATUS_OK ||
-        phased_tasks_load(sql, &network_kind, &network->stored.row, PHASED_CREATED, &network->members,
-                          &network->member_count, listing->arena, err) != STATUS_OK ||
-        (listing->project != NULL && network_hidden(sql, listing->project, name, &hidden, err) != STATUS_OK)) {
+    const struct stored_network *stored = &network->stored;
+    if (network_load_id(sql, stored->row.id, &network->stored, listing->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    /* As in the list of leases, a restricted client does not learn the network's own addresses. */
-    for (size_t i = 0; !hidden && !listing->caller->restricted && i < sizeof address_keys / sizeof *address_keys; i++) {
-        add_allocation(listing, network, "network", settings_get(&network->stored.config, address_keys[i]),
-                       arena_printf(listing->arena, "/1.0/networks/%s", name), "");
+    bool hidden = listing->project == NULL && !rpc_sees(listing->caller, stored->project);
+    if (phased_tasks_load(sql, &network_kind, &stored->row, PHASED_CREATED, &network->members, &network->member_count,
+                          listing->arena, err) != STATUS_OK ||
+        (listing->project != NULL &&
+         network_hidden(sql, listing->project, stored->row.name, &hidden, err) != STATUS_OK)) {
+        return (int)err->code;
     }
-    if (!hidden && add_forwards(sql, listing, network, err) != STATUS_OK) {
+    /* As in the list of leases, a restricted client does not learn the addresses of another project's network. */
+    const bool shown = !hidden && network_shows_config(listing->caller, stored->project);
+    for (size_t i = 0; shown && i < sizeof address_keys / sizeof *address_keys; i++) {
+        add_allocation(listing, network, "network", settings_get(&stored->config, address_keys[i]),
+                       network_url(listing, network, ""), "");
+    }
+    if (!hidden && add_listen_addresses(sql, listing, network, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (network->stored.driver->spans_cluster) {
-        return add_allocated(sql, listing, network, !hidden && !listing->caller->restricted, err);
+        return add_allocated(sql, listing, network, shown, err);
     }
     return add_nics(sql, listing, network, err);
 }
@@ -178,19 +199,19 @@ static int add_network(struct sql *sql, const struct listing *listing, struct li
 static int read_networks(struct sql *sql, void *ud, struct error *err)
 {
     struct listing *listing = ud;
-    bool own_networks = false;
+    int64_t owner = 0;
     listing->count = 0;
     listing->networks = NULL;
     covey__v1__list_network_allocations_response__init(listing->out);
-    if (listing->project != NULL &&
-        (network_project(sql, listing->project, &own_networks, err) != STATUS_OK || own_networks)) {
+    if (listing->project != NULL && network_owner(sql, listing->project, &owner, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct sql_stmt *rows =
-        sql_query(sql, "SELECT name FROM networks WHERE state = ?1 ORDER BY name", "i", (int64_t)PHASED_CREATED);
+        sql_query(sql, "SELECT id FROM networks WHERE state = ?1 AND ?2 IN (0, project_id) ORDER BY name, project_id",
+                  "ii", (int64_t)PHASED_CREATED, owner);
     while (sql_next(rows)) {
         listing->networks = arena_grow(listing->arena, listing->networks, listing->count, sizeof *listing->networks);
-        listing->networks[listing->count++] = (struct listed_network){.stored.row.name = copy_column(listing, rows, 0)};
+        listing->networks[listing->count++] = (struct listed_network){.stored.row.id = sql_int(rows, 0)};
     }
     int status = sql_done(rows, err);
     for (size_t i = 0; i < listing->count && status == STATUS_OK; i++) {

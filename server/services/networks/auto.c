@@ -8,6 +8,7 @@
 
 struct taken {
     struct arena *arena;
+    const char *project;
     struct subnet *items;
     size_t count, capacity;
 };
@@ -31,7 +32,13 @@ static void add(struct taken *taken, const char *text)
 
 static int read_addresses(struct sql *sql, void *ud, struct error *err)
 {
-    struct sql_stmt *s = sql_query(sql, "SELECT value FROM networks_config WHERE key IN ('ipv4.address', 'ipv6.address')", "");
+    int64_t owner = 0;
+    if (network_owner(sql, ((const struct taken *)ud)->project, &owner, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct sql_stmt *s = sql_query(sql,
+        "SELECT value FROM networks JOIN networks_config ON network_id = networks.id WHERE project_id IN (?1, ?2)"
+        " AND key IN ('ipv4.address', 'ipv6.address', 'ipv4.gateway', 'ipv6.gateway')", "ii", owner, (int64_t)HOST_NETWORKS_PROJECT_ID);
     while (sql_next(s)) {
         add(ud, sql_text(s, 0));
     }
@@ -95,9 +102,20 @@ static bool pick(const struct taken *taken, int family, unsigned prefix, char ou
     return false;
 }
 
-int network_auto_pick(const struct network_driver *driver, struct network_auto *out, struct arena *arena, struct error *err)
+static bool is_auto(const struct settings *config, const char *key, bool creating)
 {
-    struct taken taken = {.arena = arena};
+    const char *value = settings_get(config, key);
+    return str_eq(value, "auto") || (creating && value == NULL);
+}
+
+bool network_auto_needed(const struct settings *config, bool creating)
+{
+    return is_auto(config, "ipv4.address", creating) || is_auto(config, "ipv6.address", creating);
+}
+
+int network_auto_pick(const struct network_driver *driver, const char *project, struct network_auto *out, struct arena *arena, struct error *err)
+{
+    struct taken taken = {.arena = arena, .project = project};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_addresses, &taken, NULL, err);
     if (status != STATUS_OK) {
         return status;
@@ -114,8 +132,7 @@ void network_auto_fill(const struct network_auto *found, const struct network_dr
     static const char *const families[] = {"ipv4", "ipv6"};
     for (size_t i = 0; driver->manages_addresses && i < 2; i++) {
         char *address = arena_printf(arena, "%s.address", families[i]), *nat = arena_printf(arena, "%s.nat", families[i]);
-        const char *value = settings_get(config, address);
-        if (!str_eq(value, "auto") && !(creating && value == NULL)) {
+        if (!is_auto(config, address, creating)) {
             continue;
         }
         settings_set(config, address, i == 0 ? found->ipv4 : found->ipv6, arena);

@@ -6,6 +6,7 @@
 #include "overlay.h"
 #include "rules.h"
 #include "server/cluster/members.h"
+#include "server/services/ovn/ovn.h"
 
 #include <stdlib.h>
 
@@ -120,13 +121,50 @@ static bool is_current(uint64_t member)
 
 /* ---- before a start ---- */
 
-/* Only the instance's own networks are synchronized, so that a broken network stops no unrelated instance. */
-static int catch_up_networks(uint64_t member, const struct device_set *devices, struct arena *arena, struct error *err)
+struct attachments {
+    int64_t project;
+    const struct device_set *devices;
+    struct arena *arena;
+    struct stored_network *networks; /* one for each device */
+};
+
+static int read_attachments(struct sql *sql, void *ud, struct error *err)
 {
+    const struct attachments *in = ud;
+    for (size_t i = 0; i < in->devices->count; i++) {
+        if (networks_load_for_nic(sql, in->project, &in->devices->items[i], &in->networks[i], in->arena, err) !=
+            STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* An outage of OVN does not prevent a start: the NIC gets its connection when OVN is back. */
+static void wait_for_ovn(const struct stored_network *network)
+{
+    struct error err = ERROR_INIT;
+    if (ovn_wait(network->row.id, &err) != STATUS_OK) {
+        log_warn("network.ovn", "network=%s project=%s error=\"%s\"", network->row.name, network->project, err.text);
+    }
+}
+
+/* Only the instance's own networks are synchronized, so that a broken network stops no unrelated instance. */
+static int catch_up_networks(uint64_t member, int64_t project, const struct device_set *devices, struct arena *arena,
+                             struct error *err)
+{
+    struct attachments in = {project, devices, arena, arena_alloc(arena, (devices->count + 1) * sizeof *in.networks)};
+    if (daemon_read(the_daemon, DB_LOCAL, read_attachments, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const bool current = is_current(member);
     bool has_rules = current;
     for (size_t i = 0; i < devices->count; i++) {
         const char *name = networks_of_device(&devices->items[i]);
+        if (in.networks[i].row.type_id == NETWORK_OVN) {
+            wait_for_ovn(&in.networks[i]);
+            continue;
+        }
         if (name == NULL || network_name_check(name, ERROR_IGNORED) != STATUS_OK) {
             continue;
         }
@@ -143,14 +181,14 @@ static int catch_up_networks(uint64_t member, const struct device_set *devices, 
     return STATUS_OK;
 }
 
-int networks_catch_up(uint64_t member, const struct device_set *devices, struct error *err)
+int networks_catch_up(uint64_t member, int64_t project, const struct device_set *devices, struct error *err)
 {
     struct arena arena;
     if (!member_online(the_daemon, member)) {
         return STATUS_OK; /* The start itself reports this. */
     }
     arena_init(&arena);
-    const int status = catch_up_networks(member, devices, &arena, err);
+    const int status = catch_up_networks(member, project, devices, &arena, err);
     arena_clear(&arena);
     return status;
 }

@@ -22,7 +22,8 @@ void networks_member_missed(uint64_t member);
 uint64_t networks_sync_begin(uint64_t member);
 void networks_sync_succeeded(uint64_t member, uint64_t begun);
 
-/* Ensures that the member has the current state of the networks to which these devices attach. Blocks. */
-int networks_catch_up(uint64_t member, const struct device_set *devices, struct error *err);
+/* Ensures that the member, or OVN, has the current state of the networks to which these devices of an instance in the
+ * project attach. Blocks. */
+int networks_catch_up(uint64_t member, int64_t project, const struct device_set *devices, struct error *err);
 
 #endif

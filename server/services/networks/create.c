@@ -1,7 +1,9 @@
-/* Creates and deletes networks through server/services/phased. Runs on the leader, on worker threads. */
+/* Creates and deletes the networks that exist on hosts through server/services/phased, and passes OVN networks to
+ * ovn_service.c. Runs on the leader, on worker threads. */
 #include "catch_up.h"
 #include "networks.h"
 #include "overlay.h"
+#include "ovn_networks.h"
 #include "rules.h"
 
 #include "server/cluster/members.h"
@@ -25,7 +27,8 @@ static int create_on_member(struct phased_task *task, struct settings *found, st
 
 static int check_unused(struct sql *sql, const struct phased_row *row, struct error *err)
 {
-    return network_unused_check(sql, row->name, err);
+    const struct stored_network network = {.row = *row, .project_id = HOST_NETWORKS_PROJECT_ID};
+    return network_unused_check(sql, &network, err);
 }
 
 const struct phased_kind network_kind = {
@@ -51,8 +54,8 @@ const struct phased_kind network_kind = {
 
 struct new_network {
     const char *project;
+    const struct caller *caller;
     const struct network_driver *driver;
-    struct settings shared; /* the requested keys that all members share */
     struct network_auto free_subnets;
 };
 
@@ -60,13 +63,19 @@ static int check_project(struct sql *sql, void *ud, struct error *err)
 {
     const struct new_network *network = ud;
     bool own = false;
-    if (network_project(sql, network->project, &own, err) != STATUS_OK) {
+    if (network_check_writer(sql, network->caller, network->project, err) != STATUS_OK ||
+        network_project(sql, network->project, &own, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (own) {
-        return error_set(err, STATUS_UNIMPLEMENTED, "not implemented: networks of a project");
+    if (own && !network->driver->logical) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Network type does not support non-default projects");
     }
-    return acls_check(sql, network->project, &network->shared, err);
+    return STATUS_OK;
+}
+
+static int settle_new(struct sql *sql, int64_t id, struct arena *arena, struct error *err)
+{
+    return network_settle(sql, id, NULL, arena, err);
 }
 
 static int complete_config(struct sql *sql, struct settings *shared, struct arena *arena, void *ud, struct error *err)
@@ -81,12 +90,41 @@ static int complete_config(struct sql *sql, struct settings *shared, struct aren
 
 static void emit_created(struct rpc_call *call, const char *name)
 {
-    network_lifecycle(call, "network-created", name, NULL);
+    network_lifecycle(call, "network-created", HOST_NETWORKS_PROJECT, name, NULL);
 }
 
 static void emit_deleted(struct rpc_call *call, const char *name)
 {
-    network_lifecycle(call, "network-deleted", name, NULL);
+    network_lifecycle(call, "network-deleted", HOST_NETWORKS_PROJECT, name, NULL);
+}
+
+/* Validates the name, the type and each key, and sorts the keys into `in`. */
+static int parse_request(const Covey__V1__CreateNetworkRequest *request, int64_t *type, struct phased_request *in,
+                         struct arena *arena, struct error *err)
+{
+    const bool is_ovn = str_eq(request->type, network_type_name(NETWORK_OVN));
+    if ((is_ovn ? ovn_network_name_check(request->name, err) : network_name_check(request->name, err)) != STATUS_OK ||
+        network_type_parse(request->type, type, err) != STATUS_OK ||
+        target_resolve(the_daemon, request->target, &in->target, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (is_ovn && in->target != 0) {
+        return network_refuse_target(err);
+    }
+    for (size_t i = 0; i < request->n_config; i++) {
+        const char *key = request->config[i]->key;
+        const char *value = request->config[i]->value;
+        if (network_key_check(*type, request->name, key, value, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        settings_set(network_key_member(key) ? &in->local : &in->shared, key, value, arena);
+    }
+    return STATUS_OK;
+}
+
+int network_refuse_target(struct error *err)
+{
+    return error_set(err, STATUS_INVALID_ARGUMENT, "Network type \"ovn\" does not support member specific config");
 }
 
 int network_create(struct rpc_call *call, const Covey__V1__CreateNetworkRequest *request, Covey__V1__Empty **response,
@@ -102,31 +140,29 @@ int network_create(struct rpc_call *call, const Covey__V1__CreateNetworkRequest 
                                 .target_name = request->target,
                                 .check = check_project,
                                 .complete = complete_config,
-                                .defined = overlay_settle,
+                                .defined = settle_new,
                                 .ud = network,
                                 .tell = emit_created};
-    if (network_name_check(request->name, err) != STATUS_OK ||
-        network_type_parse(request->type, &type, err) != STATUS_OK ||
-        target_resolve(the_daemon, request->target, &in.target, err) != STATUS_OK) {
+    if (parse_request(request, &type, &in, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < request->n_config; i++) {
-        const char *key = request->config[i]->key;
-        const char *value = request->config[i]->value;
-        if (network_key_check(type, request->name, key, value, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        settings_set(network_key_member(key) ? &in.local : &in.shared, key, value, arena);
-    }
     *network = (struct new_network){
-        .project = request->project, .driver = network_driver_for(type, &in.shared), .shared = in.shared};
+        .project = request->project, .caller = rpc_caller(call), .driver = network_driver_for(type, &in.shared)};
+    /* Each transaction checks this too, but members and OVN must not be asked for a client that will be refused. */
+    if (network->caller->restricted &&
+        daemon_read(the_daemon, DB_LINEARIZABLE, check_project, network, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (network->driver->logical) {
+        return ovn_network_create(call, request, &in.shared, err);
+    }
     in.type = arena_printf(arena, "%lld", (long long)type);
     in.members_catch_up = network->driver->spans_cluster;
     if (in.target != 0) {
         return phased_create(call, &in, err);
     }
     if ((network->driver->manages_addresses &&
-         network_auto_pick(network->driver, &network->free_subnets, arena, err) != STATUS_OK) ||
+         network_auto_pick(network->driver, request->project, &network->free_subnets, arena, err) != STATUS_OK) ||
         phased_create(call, &in, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -137,10 +173,39 @@ int network_create(struct rpc_call *call, const Covey__V1__CreateNetworkRequest 
     return STATUS_OK;
 }
 
-static int check_visible(struct sql *sql, void *ud, struct error *err)
+struct old_network {
+    const Covey__V1__DeleteNetworkRequest *request;
+    const struct caller *caller;
+    struct arena *arena;
+    bool is_ovn;
+};
+
+static int find_old(struct sql *sql, void *ud, struct error *err)
 {
-    const Covey__V1__DeleteNetworkRequest *request = ud;
-    return network_check_seen(sql, request->project, request->name, err);
+    struct old_network *old = ud;
+    struct stored_network network;
+    const int status =
+        network_load_for_write(sql, old->caller, old->request->project, old->request->name, &network, old->arena, err);
+    old->is_ovn = status == STATUS_OK && network.driver->logical;
+    return status;
+}
+
+/* A missing network is left to server/services/phased, which recognizes a repeated call. */
+static int check_old(struct sql *sql, void *ud, struct error *err)
+{
+    struct old_network *old = ud;
+    bool hidden = false;
+    if (network_check_writer(sql, old->caller, old->request->project, err) != STATUS_OK ||
+        network_hidden(sql, old->request->project, old->request->name, &hidden, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (hidden) {
+        return error_set(err, STATUS_NOT_FOUND, "Network not found");
+    }
+    if (find_old(sql, old, ERROR_IGNORED) == STATUS_OK && old->is_ovn) {
+        return error_set(err, STATUS_ABORTED, "The network was replaced while it was being deleted");
+    }
+    return STATUS_OK;
 }
 
 static void after_deletion(void)
@@ -152,12 +217,23 @@ static void after_deletion(void)
 int network_delete(struct rpc_call *call, const Covey__V1__DeleteNetworkRequest *request, Covey__V1__Empty **response,
                    struct error *err, void *ud)
 {
+    struct arena *arena = rpc_arena(call);
+    struct old_network *old = arena_alloc(arena, sizeof *old);
+    *old = (struct old_network){.request = request, .caller = rpc_caller(call), .arena = arena};
+    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, find_old, old, NULL, err);
+    if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
+        return status;
+    }
+    *err = (struct error)ERROR_INIT;
+    if (old->is_ovn) {
+        return ovn_network_delete(call, request, err);
+    }
     const struct phased_request in = {.kind = &network_kind,
                                       .name = request->name,
                                       .project = request->project,
                                       .members_catch_up = true,
-                                      .check = check_visible,
-                                      .ud = (void *)request,
+                                      .check = check_old,
+                                      .ud = old,
                                       .tell = emit_deleted,
                                       .gone = after_deletion};
     return phased_delete(call, &in, err);

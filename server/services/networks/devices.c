@@ -1,9 +1,13 @@
 /* NICs of managed networks; see devices.h. */
 #include "devices.h"
 
-#include "networks.h"
+#include "external_subnets.h"
+#include "rules.h"
+#include "server/model/device_options.h"
+
 #include <ctype.h>
 #include <string.h>
+#include <sys/socket.h>
 
 static bool is_on(const struct device_settings *device, const char *key)
 {
@@ -22,6 +26,48 @@ const char *networks_of_device(const struct device_settings *device)
     const char *network = settings_get(&device->options, "network");
     const bool bridged = str_eq(settings_get(&device->options, "nictype"), "bridged");
     return !is_nic(device) ? NULL : network != NULL || !bridged ? network : settings_get(&device->options, "parent");
+}
+
+/* ---- finding the network ---- */
+
+/* A parent is an interface of the host, so it is never an OVN network. */
+static int find_network(struct sql *sql, int64_t project, const char *name, bool as_parent, int64_t *id,
+                        struct error *err)
+{
+    bool own = false;
+    if (!as_parent && network_project_by_id(sql, project, &own, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT id FROM networks WHERE name = ?1 AND project_id IN (?2, ?3)"
+                                     " AND (type <> ?4 OR (project_id = ?2 AND NOT ?5)) ORDER BY project_id DESC",
+                                     "siiii", name, own ? project : (int64_t)HOST_NETWORKS_PROJECT_ID,
+                                     (int64_t)HOST_NETWORKS_PROJECT_ID, (int64_t)NETWORK_OVN, (int64_t)as_parent);
+    *id = sql_next(row) ? sql_int(row, 0) : 0;
+    return sql_done(row, err);
+}
+
+int networks_find_named(struct sql *sql, int64_t project, const char *name, int64_t *id, struct error *err)
+{
+    return find_network(sql, project, name, false, id, err);
+}
+
+int networks_find_for_nic(struct sql *sql, int64_t project, const struct device_settings *device, int64_t *id,
+                          struct error *err)
+{
+    const char *name = networks_of_device(device);
+    *id = 0;
+    return name == NULL ? STATUS_OK
+                        : find_network(sql, project, name, settings_get(&device->options, "network") == NULL, id, err);
+}
+
+int networks_load_for_nic(struct sql *sql, int64_t project, const struct device_settings *device,
+                          struct stored_network *out, struct arena *arena, struct error *err)
+{
+    int64_t id = 0;
+    *out = (struct stored_network){0};
+    const int status = networks_find_for_nic(sql, project, device, &id, err);
+    return status == STATUS_OK && id != 0 ? network_load_id(sql, id, out, arena, err) : status;
 }
 
 /* ---- one NIC by itself ---- */
@@ -43,6 +89,10 @@ static int check_address(const struct device_settings *was, const struct device_
     const bool filtered = is_on(device, filter), v4 = str_eq(family, "ipv4"),
                served = network->driver->manages_addresses && own != NULL && subnet_parse(own, &subnet) == 0 &&
                         network_flag(config, dhcp) && (v4 || network_flag(config, "ipv6.dhcp.stateful"));
+    if (!served && network->driver->logical) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Cannot specify \"%s\" when %s disabled on network \"%s\"", key,
+                         v4 ? "DHCP is" : "DHCP or \"ipv6.dhcp.stateful\" are", row->name);
+    }
     if (!served && !filtered) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "Cannot specify \"%s\" when DHCP%s is disabled (unless using %s) on network \"%s\"", key,
@@ -71,17 +121,6 @@ static int check_address(const struct device_settings *was, const struct device_
             key, address, v4 ? " or last" : "", row->name);
     }
     return STATUS_OK;
-}
-
-/* Sets out->driver to NULL if the name is not that of a managed network, for example for a bridge of the host. */
-static int load_if_managed(struct sql *sql, const char *name, struct stored_network *out, struct arena *arena,
-                           struct error *err)
-{
-    *out = (struct stored_network){0};
-    if (name != NULL && network_load(sql, HOST_NETWORKS_PROJECT, name, out, arena, err) == STATUS_NOT_FOUND) {
-        *err = (struct error)ERROR_INIT;
-    }
-    return (int)err->code;
 }
 
 /* A filtered NIC needs an address, unless its network finds one. */
@@ -113,33 +152,95 @@ static int check_driver_options(const struct device_settings *device, const stru
     return STATUS_OK;
 }
 
-static int check_nic(struct sql *sql, const struct device_settings *was, const struct device_settings *device,
-                     struct arena *arena, struct error *err)
+/* server/model accepts the options of both bridged and OVN NICs together with `network`. */
+static int check_type_options(const struct device_settings *device, const struct network_driver *driver,
+                              struct error *err)
+{
+    const char *nic_type = driver->logical ? driver->nic_type : "bridged";
+    for (size_t i = 0; i < device->options.count; i++) {
+        const struct setting *option = &device->options.items[i];
+        bool on = true;
+        if (key_find(&nic_options, nic_type, option->key) == NULL &&
+            key_find(&nic_options, NULL, option->key) != NULL && (parse_bool(option->value, &on) != 0 || on)) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Option \"%s\" cannot be used with nictype \"%s\"",
+                             option->key, driver->nic_type);
+        }
+    }
+    return STATUS_OK;
+}
+
+/* The router needs the NIC's address as the next hop of its routes. */
+static int check_routes(const struct device_settings *device, const struct stored_network *network, size_t family,
+                        struct error *err)
+{
+    const struct family_keys *keys = &family_keys[family];
+    const char *const options[] = {keys->routes, keys->external_routes};
+    const char *own = settings_get(&network->config, keys->address);
+    const bool has_address =
+        own != NULL && !str_eq(own, "none") && (family == FAMILY_IPV6 || network_flag(&network->config, keys->dhcp));
+    for (size_t i = 0; i < sizeof options / sizeof *options; i++) {
+        const char *routes = settings_get(&device->options, options[i]);
+        if (routes != NULL && !has_address) {
+            return error_set(err, STATUS_INVALID_ARGUMENT,
+                             "Cannot specify \"%s\" when network \"%s\" assigns no address of that family", options[i],
+                             network->row.name);
+        }
+        if (routes != NULL && !subnet_list_valid(routes, family == FAMILY_IPV4 ? AF_INET : AF_INET6)) {
+            return error_set(err, STATUS_INVALID_ARGUMENT,
+                             "Invalid value for device option \"%s\": it must be at most %d subnets without host bits",
+                             options[i], NETWORK_LIST_MAX);
+        }
+    }
+    return STATUS_OK;
+}
+
+static int check_ovn_nic(struct sql *sql, const struct device_settings *device, const struct stored_network *network,
+                         struct arena *arena, struct error *err)
+{
+    if (check_routes(device, network, FAMILY_IPV4, err) != STATUS_OK ||
+        check_routes(device, network, FAMILY_IPV6, err) != STATUS_OK ||
+        acls_check(sql, network, settings_get(&device->options, "security.acls"), arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return external_check_routes(sql, network->row.id, EXTERNAL_ANY_NIC, &device->options, arena, err);
+}
+
+static int refuse_missing(const char *name, struct error *err)
+{
+    return error_set(err, STATUS_INVALID_ARGUMENT, "Error loading network config for \"%.64s\": Network not found",
+                     name);
+}
+
+static int check_nic(struct sql *sql, int64_t project, const struct device_settings *was,
+                     const struct device_settings *device, struct arena *arena, struct error *err)
 {
     const char *named = settings_get(&device->options, "network");
     struct stored_network network;
-    if (load_if_managed(sql, networks_of_device(device), &network, arena, err) != STATUS_OK) {
+    if (networks_load_for_nic(sql, project, device, &network, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (named != NULL && network.driver == NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Error loading network config for \"%.64s\": Network not found",
-                         named);
+        return refuse_missing(named, err);
     }
     if (named != NULL && network.row.state != PHASED_CREATED) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Specified network is not fully created");
     }
-    if (named != NULL && (check_address(was, device, &network, "ipv4", arena, err) != STATUS_OK ||
+    if (named != NULL && (check_type_options(device, network.driver, err) != STATUS_OK ||
+                          check_address(was, device, &network, "ipv4", arena, err) != STATUS_OK ||
                           check_address(was, device, &network, "ipv6", arena, err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (check_driver_options(device, network.driver, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (network.driver != NULL && network.driver->logical) {
+        return check_ovn_nic(sql, device, &network, arena, err);
+    }
     return check_filters(device, network.driver, err);
 }
 
-int networks_check_devices(struct sql *sql, const struct device_set *before, const struct device_set *devices,
-                           struct error *err)
+int networks_check_devices(struct sql *sql, int64_t project, const struct device_set *before,
+                           const struct device_set *devices, struct error *err)
 {
     struct error refusal = ERROR_INIT;
     struct arena arena;
@@ -147,7 +248,7 @@ int networks_check_devices(struct sql *sql, const struct device_set *before, con
     for (size_t i = 0; i < devices->count && refusal.code == STATUS_OK; i++) {
         const struct device_settings *device = &devices->items[i];
         const struct device_settings *was = before != NULL ? devices_find(before, device->name) : NULL;
-        if (is_nic(device) && check_nic(sql, was, device, &arena, &refusal) != STATUS_OK) {
+        if (is_nic(device) && check_nic(sql, project, was, device, &arena, &refusal) != STATUS_OK) {
             *err = refusal;
             error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", device->name);
         }
@@ -155,6 +256,46 @@ int networks_check_devices(struct sql *sql, const struct device_set *before, con
     arena_clear(&arena);
     return (int)refusal.code;
 }
+
+/* Finds out whether the project has a network of this name, or a stored NIC that names it. */
+static int knows_name(struct sql *sql, int64_t project, const char *name, int64_t *known, struct error *err)
+{
+    return sql_get_int(sql, known, err,
+                       "SELECT EXISTS (SELECT 1 FROM networks WHERE project_id = ?1 AND name = ?2)"
+                       " OR EXISTS (SELECT 1 FROM profiles AS p JOIN profiles_devices AS d ON d.profile_id = p.id"
+                       "  JOIN profiles_devices_config ON profile_device_id = d.id"
+                       "  WHERE p.project_id = ?1 AND key = 'network' AND value = ?2)"
+                       " OR EXISTS (SELECT 1 FROM instances AS i JOIN instances_devices AS d ON d.instance_id = i.id"
+                       "  JOIN instances_devices_config ON instance_device_id = d.id"
+                       "  WHERE i.project_id = ?1 AND key = 'network' AND value = ?2)",
+                       "is", project, name);
+}
+
+int networks_check_foreign(struct sql *sql, int64_t project, const struct device_set *devices, struct error *err)
+{
+    bool own = false;
+    if (devices->count > 0 && network_project_by_id(sql, project, &own, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < devices->count && own; i++) {
+        const struct device_settings *device = &devices->items[i];
+        const char *name = is_nic(device) ? settings_get(&device->options, "network") : NULL;
+        int64_t known = 1;
+        if (name != NULL && knows_name(sql, project, name, &known, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (known == 0) {
+            refuse_missing(name, err);
+            return error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", device->name);
+        }
+    }
+    return STATUS_OK;
+}
+
+/* The device of the instance or profile `p` is not in an OVN network of its project that has the same name. */
+#define IS_ON_HOST                                                                                                     \
+    "(n.key = 'parent' OR NOT EXISTS (SELECT 1 FROM networks WHERE project_id = p.project_id AND name = ?1"            \
+    " AND type = ?2))"
 
 int networks_named_addresses(struct sql *sql, const struct device_set *devices, struct arena *arena, char ***out,
                              size_t *count, struct error *err)
@@ -170,11 +311,13 @@ int networks_named_addresses(struct sql *sql, const struct device_set *devices, 
             sql,
             "SELECT a.value FROM instances_devices_config AS a JOIN instances_devices_config AS n"
             " ON n.instance_device_id = a.instance_device_id AND n.key IN ('network', 'parent') AND n.value = ?1"
-            " WHERE a.key = 'ipv4.address'"
+            " JOIN instances_devices AS d ON d.id = a.instance_device_id JOIN instances AS p ON p.id = d.instance_id"
+            " WHERE a.key = 'ipv4.address' AND " IS_ON_HOST
             " UNION SELECT a.value FROM profiles_devices_config AS a JOIN profiles_devices_config AS n"
             " ON n.profile_device_id = a.profile_device_id AND n.key IN ('network', 'parent') AND n.value = ?1"
-            " WHERE a.key = 'ipv4.address'",
-            "s", network);
+            " JOIN profiles_devices AS d ON d.id = a.profile_device_id JOIN profiles AS p ON p.id = d.profile_id"
+            " WHERE a.key = 'ipv4.address' AND " IS_ON_HOST,
+            "si", network, (int64_t)NETWORK_OVN);
         while (sql_next(s)) {
             *out = arena_grow(arena, *out, *count, sizeof **out);
             (*out)[(*count)++] = arena_strdup(arena, sql_text(s, 0));
@@ -195,26 +338,27 @@ static bool share_segment(const struct device_settings *a, const struct device_s
            str_eq(settings_get(&a->options, "vlan"), settings_get(&b->options, "vlan"));
 }
 
-/* Finds out whether the network's DNS server resolves the names of instances. */
-static int serves_dns_names(struct sql *sql, const char *network, bool *out, struct error *err)
+/* Finds out whether two NICs are in one network whose DNS server resolves the names of instances. */
+static int share_dns_server(struct sql *sql, int64_t project, const struct device_settings *device,
+                            int64_t other_project, const struct device_settings *other, bool *out, struct error *err)
 {
     struct arena arena;
     struct stored_network stored;
+    int64_t other_id = 0;
     arena_init(&arena);
-    const int status = load_if_managed(sql, network, &stored, &arena, err);
-    *out = stored.driver != NULL && stored.driver->manages_addresses &&
+    int status = networks_load_for_nic(sql, project, device, &stored, &arena, err);
+    if (status == STATUS_OK) {
+        status = networks_find_for_nic(sql, other_project, other, &other_id, err);
+    }
+    *out = stored.driver != NULL && stored.row.id == other_id && stored.driver->manages_addresses &&
            !str_eq(network_setting(&stored.config, "dns.mode"), "none");
     arena_clear(&arena);
     return status;
 }
 
-static int check_name_free(struct sql *sql, const char *name, const char *network, struct error *err)
+static int refuse_name(const char *name, struct error *err)
 {
-    bool named = false;
     char lower[64];
-    if (serves_dns_names(sql, network, &named, err) != STATUS_OK || !named) {
-        return (int)err->code;
-    }
     snprintf(lower, sizeof lower, "%s", name);
     for (char *c = lower; *c != '\0'; c++) {
         *c = (char)tolower((unsigned char)*c);
@@ -223,18 +367,21 @@ static int check_name_free(struct sql *sql, const char *name, const char *networ
 }
 
 int networks_check_beside(struct sql *sql, const char *name, const struct device_set *before,
-                          const struct device_set *devices, const struct device_set *others, struct error *err)
+                          struct project_devices ours, struct project_devices others, struct error *err)
 {
+    const struct device_set *devices = ours.devices;
     for (size_t i = 0; i < devices->count; i++) {
         const struct device_settings *device = &devices->items[i],
                                      *was = before != NULL ? devices_find(before, device->name) : NULL;
         if (networks_of_device(device) == NULL || (was != NULL && share_segment(was, device))) {
             continue;
         }
-        for (size_t k = 0; k < others->count; k++) {
-            const struct device_settings *other = &others->items[k];
+        for (size_t k = 0; k < others.devices->count; k++) {
+            const struct device_settings *other = &others.devices->items[k];
+            bool shared = false;
             if (other != device && share_segment(device, other) &&
-                check_name_free(sql, name, networks_of_device(device), err) != STATUS_OK) {
+                (share_dns_server(sql, ours.project, device, others.project, other, &shared, err) != STATUS_OK ||
+                 (shared && refuse_name(name, err) != STATUS_OK))) {
                 return error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", device->name);
             }
         }

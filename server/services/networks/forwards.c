@@ -1,5 +1,6 @@
 /* covey.v1.NetworkForwards. All handlers run on the leader. */
 #include "covey/v1/network_forward.rpc.h"
+#include "external_subnets.h"
 #include "rules.h"
 #include "server/cluster/members.h"
 #include "server/core/base/change.h"
@@ -7,24 +8,26 @@
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
+#include "server/model/port_lists.h"
+#include "server/services/ovn/ovn.h"
+
 #include <string.h>
 
 typedef Covey__V1__NetworkForward Forward;
 
 struct forward_work {
     struct arena *arena;
+    const struct caller *writer; /* NULL for a read */
     const char *project, *network, *address, *if_match;
     const Google__Protobuf__FieldMask *mask;
     uint64_t target;
     Forward *forward; /* the content to write */
     Forward **forwards;
     size_t count;
-    int64_t id; /* the network's ID */
-    struct settings config;
+    struct stored_network stored;
 };
 
-/* Returns the canonical spelling, so that an address cannot have two forwards. */
-static const char *canonical_address(const char *text, struct arena *arena)
+const char *listen_address_canonical(const char *text, struct arena *arena)
 {
     struct subnet address;
     char out[SUBNET_TEXT_MAX];
@@ -39,17 +42,16 @@ static const char *canonical_address(const char *text, struct arena *arena)
 
 static int find_network(struct sql *sql, struct forward_work *work, struct error *err)
 {
-    struct stored_network network;
-    if (network_check_seen(sql, work->project, work->network, err) != STATUS_OK ||
-        network_load(sql, work->project, work->network, &network, work->arena, err) != STATUS_OK) {
+    struct stored_network *network = &work->stored;
+    if ((work->writer != NULL
+             ? network_load_for_write(sql, work->writer, work->project, work->network, network, work->arena, err)
+             : network_load_visible(sql, work->project, work->network, network, work->arena, err)) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!network.driver->manages_addresses) {
+    if (!network->driver->manages_addresses) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Network driver \"%s\" does not support forwards",
-                         network_type_name(network.row.type_id));
+                         network_type_name(network->row.type_id));
     }
-    work->id = network.row.id;
-    work->config = network.config;
     return STATUS_OK;
 }
 
@@ -57,6 +59,7 @@ static int read_forwards(struct sql *sql, void *ud, struct error *err)
 {
     struct forward_work *work = ud;
     bool known = false;
+    *err = (struct error)ERROR_INIT;
     work->count = 0;
     work->forwards = NULL;
     if (find_network(sql, work, err) != STATUS_OK || rules_known(sql, &known, err) != STATUS_OK || !known) {
@@ -66,7 +69,7 @@ static int read_forwards(struct sql *sql, void *ud, struct error *err)
                                    "SELECT listen_address, content, coalesce(nodes.name, '') FROM networks_forwards f "
                                    "LEFT JOIN nodes ON nodes.id = f.node_id"
                                    " WHERE network_id = ?1 AND (?2 IS NULL OR listen_address = ?2) ORDER BY 1",
-                                   "is", work->id, work->address);
+                                   "is", work->stored.row.id, work->address);
     while (err->code == STATUS_OK && sql_next(s)) {
         Forward *forward = forward_read(sql_text(s, 0), sql_text(s, 1), work->arena, err);
         if (forward != NULL) {
@@ -78,6 +81,12 @@ static int read_forwards(struct sql *sql, void *ud, struct error *err)
     }
     sql_done(s, err->code == STATUS_OK ? err : ERROR_IGNORED);
     return (int)err->code;
+}
+
+static char *forward_url(const struct forward_work *work, const char *address)
+{
+    const char *path = arena_printf(work->arena, "/1.0/networks/%s/forwards/%s", work->network, address);
+    return project_url(work->arena, path, work->stored.project);
 }
 
 static int list_forwards(struct rpc_call *call, const Covey__V1__ListNetworkForwardsRequest *request,
@@ -98,8 +107,7 @@ static int list_forwards(struct rpc_call *call, const Covey__V1__ListNetworkForw
     }
     out->urls = arena_alloc(work.arena, (work.count + 1) * sizeof *out->urls);
     for (size_t i = 0; i < work.count; i++) {
-        out->urls[out->n_urls++] =
-            arena_printf(work.arena, "/1.0/networks/%s/forwards/%s", work.network, work.forwards[i]->listen_address);
+        out->urls[out->n_urls++] = forward_url(&work, work.forwards[i]->listen_address);
     }
     return STATUS_OK;
 }
@@ -115,7 +123,7 @@ static int get_forward(struct rpc_call *call, const Covey__V1__GetNetworkForward
     struct forward_work work = {.arena = rpc_arena(call),
                                 .project = project_or_default(request->project),
                                 .network = request->network,
-                                .address = canonical_address(request->listen_address, rpc_arena(call))};
+                                .address = listen_address_canonical(request->listen_address, rpc_arena(call))};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_forwards, &work, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -130,23 +138,100 @@ static int get_forward(struct rpc_call *call, const Covey__V1__GetNetworkForward
 
 static void emit_event(struct rpc_call *call, const char *action, const struct forward_work *work)
 {
-    const char *source = arena_printf(work->arena, "/1.0/networks/%s/forwards/%s", work->network, work->address);
-    events_lifecycle(action, source, "default", rpc_caller(call), NULL, NULL);
+    events_lifecycle(action, forward_url(work, work->address), work->stored.project, rpc_caller(call), NULL, NULL);
 }
 
 /* Validates a forward against the network's current subnets. */
-static int check_forward(const struct forward_work *work, Forward *forward, struct error *err)
+static int check_forward(const struct settings *config, bool is_ovn, Forward *forward, struct arena *arena,
+                         struct error *err)
 {
-    return forward_check(forward, settings_get(&work->config, "ipv4.address"),
-                         settings_get(&work->config, "ipv6.address"), work->arena, err);
+    const char *ipv4 = settings_get(config, "ipv4.address");
+    const char *ipv6 = settings_get(config, "ipv6.address");
+    int64_t ports = 0;
+    if (!is_ovn) {
+        return forward_check(forward, ipv4, ipv6, arena, err);
+    }
+    if (forward_check(forward, ipv4 != NULL ? ipv4 : "none", ipv6 != NULL ? ipv6 : "none", arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < forward->n_ports; i++) {
+        ports += port_list_count(forward->ports[i]->listen_port);
+    }
+    if (ports > OVN_LISTEN_PORTS_MAX) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Invalid listen_port: a forward of an OVN network can have at most %d listen ports",
+                         OVN_LISTEN_PORTS_MAX);
+    }
+    return STATUS_OK;
+}
+
+int forwards_check_network(struct sql *sql, int64_t network, const struct settings *config, struct error *err)
+{
+    struct sql_stmt *rows =
+        sql_query(sql, "SELECT listen_address, content FROM networks_forwards WHERE network_id = ?1", "i", network);
+    while (sql_next(rows)) {
+        struct arena scratch; /* forward_check() allocates a table of all ports */
+        arena_init(&scratch);
+        Forward *forward = forward_read(sql_text(rows, 0), sql_text(rows, 1), &scratch, err);
+        const bool valid = forward != NULL && check_forward(config, true, forward, &scratch, err) == STATUS_OK;
+        arena_clear(&scratch);
+        if (!valid) {
+            error_prefix(err, "Network forward for \"%s\"", sql_text(rows, 0));
+            sql_done(rows, ERROR_IGNORED);
+            return (int)err->code;
+        }
+    }
+    return sql_done(rows, err);
+}
+
+/* Every write calls this, so that its `then` knows where the change has to go. */
+static void note_change(const struct forward_work *work, struct buf *result)
+{
+    if (work->stored.driver->logical) {
+        ovn_network_changed(work->stored.row.id);
+        network_remember_id(result, work->stored.row.id);
+    }
+}
+
+static int apply_change(struct rpc_call *call, void *work, const struct db_written *written,
+                        ProtobufCMessage **response, struct error *err)
+{
+    const int64_t ovn_network = network_remembered_id(written->result);
+    return ovn_network != 0 ? network_wait_for_ovn(ovn_network, err) : rules_send_to_all(err);
+}
+
+static int apply_deletion(struct rpc_call *call, void *work, const struct db_written *written,
+                          ProtobufCMessage **response, struct error *err)
+{
+    return network_remembered_id(written->result) != 0
+               ? network_settle_after_deletion(call, work, written, response, err)
+               : rules_send_to_all(err);
+}
+
+static int check_listen_address(struct sql *sql, const struct forward_work *work, struct error *err)
+{
+    struct subnet address;
+    int64_t taken = 0;
+    if (sql_get_int(sql, &taken, err,
+                    "SELECT count(*) FROM networks_forwards WHERE network_id = ?1 AND listen_address = ?2", "is",
+                    work->stored.row.id, work->address) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (taken > 0) {
+        return error_set(err, STATUS_ALREADY_EXISTS, "A forward for that listen address already exists");
+    }
+    address_parse(work->address, &address); /* forward_check() has accepted it */
+    return external_check_forward(sql, &work->stored, &address, work->arena, err);
 }
 
 static int create_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct forward_work *work = ud;
+    const struct stored_network *network = &work->stored;
     int64_t count = 0;
     if (rules_need(sql, err) != STATUS_OK || find_network(sql, work, err) != STATUS_OK ||
-        check_forward(work, work->forward, err) != STATUS_OK ||
+        check_forward(&network->config, network->driver->logical, work->forward, work->arena, err) != STATUS_OK ||
+        check_listen_address(sql, work, err) != STATUS_OK ||
         sql_get_int(sql, &count, err, "SELECT count(*) FROM networks_forwards", "") != STATUS_OK) {
         return (int)err->code;
     }
@@ -154,14 +239,12 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "The cluster already has the maximum of %d forwards",
                          FORWARDS_MAX);
     }
-    int status =
-        sql_exec(sql, err,
-                 "INSERT INTO networks_forwards (network_id, node_id, listen_address, content) VALUES (?1, nullif(?2, "
-                 "0), ?3, ?4)",
-                 "iiss", work->id, (int64_t)work->target, work->address, forward_content(work->forward, work->arena));
-    return status == STATUS_ALREADY_EXISTS
-               ? error_set(err, STATUS_ALREADY_EXISTS, "A forward for that listen address already exists")
-               : status;
+    note_change(work, result);
+    return sql_exec(sql, err,
+                    "INSERT INTO networks_forwards (network_id, node_id, listen_address, content)"
+                    " VALUES (?1, nullif(?2, 0), ?3, ?4)",
+                    "iiss", network->row.id, network->driver->logical ? (int64_t)0 : (int64_t)work->target,
+                    work->address, forward_content(work->forward, work->arena));
 }
 
 static void emit_created(struct rpc_call *call, const void *work, const struct buf *result)
@@ -173,10 +256,12 @@ static int create_forward(struct rpc_call *call, const Covey__V1__CreateNetworkF
                           Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind kind = {
-        .step = "create", .write = create_write, .tell = emit_created, .then = rules_after_commit, .then_blocks = true};
-    struct forward_work work = {
-        .arena = rpc_arena(call), .project = project_or_default(request->project), .network = request->network};
-    work.address = canonical_address(request->listen_address, work.arena);
+        .step = "create", .write = create_write, .tell = emit_created, .then = apply_change, .then_blocks = true};
+    struct forward_work work = {.arena = rpc_arena(call),
+                                .writer = rpc_caller(call),
+                                .project = project_or_default(request->project),
+                                .network = request->network};
+    work.address = listen_address_canonical(request->listen_address, work.arena);
     work.forward = arena_alloc(work.arena, sizeof *work.forward);
     covey__v1__network_forward__init(work.forward);
     work.forward->listen_address = (char *)work.address;
@@ -219,10 +304,11 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
         now->ports = given->ports;
         now->n_ports = given->n_ports;
     }
-    return check_forward(work, now, err) == STATUS_OK
+    note_change(work, result);
+    return check_forward(&work->stored.config, work->stored.driver->logical, now, work->arena, err) == STATUS_OK
                ? sql_exec(sql, err,
                           "UPDATE networks_forwards SET content = ?3 WHERE network_id = ?1 AND listen_address = ?2",
-                          "iss", work->id, work->address, forward_content(now, work->arena))
+                          "iss", work->stored.row.id, work->address, forward_content(now, work->arena))
                : (int)err->code;
 }
 
@@ -235,13 +321,14 @@ static int update_forward(struct rpc_call *call, const Covey__V1__UpdateNetworkF
                           Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind kind = {
-        .step = "update", .write = update_write, .tell = emit_updated, .then = rules_after_commit, .then_blocks = true};
+        .step = "update", .write = update_write, .tell = emit_updated, .then = apply_change, .then_blocks = true};
     struct forward_work work = {.arena = rpc_arena(call),
+                                .writer = rpc_caller(call),
                                 .project = project_or_default(request->project),
                                 .network = request->network,
                                 .if_match = request->if_match,
                                 .mask = request->update_mask};
-    work.address = canonical_address(request->listen_address, work.arena);
+    work.address = listen_address_canonical(request->listen_address, work.arena);
     work.forward = arena_alloc(work.arena, sizeof *work.forward);
     covey__v1__network_forward__init(work.forward);
     work.forward->description = request->description;
@@ -258,10 +345,11 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (rules_need(sql, err) != STATUS_OK || read_forwards(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
+    note_change(work, result);
     return work->count == 0
                ? not_found(err)
                : sql_exec(sql, err, "DELETE FROM networks_forwards WHERE network_id = ?1 AND listen_address = ?2", "is",
-                          work->id, work->address);
+                          work->stored.row.id, work->address);
 }
 
 static void emit_deleted(struct rpc_call *call, const void *work, const struct buf *result)
@@ -273,10 +361,12 @@ static int delete_forward(struct rpc_call *call, const Covey__V1__DeleteNetworkF
                           Covey__V1__Empty **response, struct error *err, void *ud)
 {
     static const struct change_kind kind = {
-        .step = "delete", .write = delete_write, .tell = emit_deleted, .then = rules_after_commit, .then_blocks = true};
-    struct forward_work work = {
-        .arena = rpc_arena(call), .project = project_or_default(request->project), .network = request->network};
-    work.address = canonical_address(request->listen_address, work.arena);
+        .step = "delete", .write = delete_write, .tell = emit_deleted, .then = apply_deletion, .then_blocks = true};
+    struct forward_work work = {.arena = rpc_arena(call),
+                                .writer = rpc_caller(call),
+                                .project = project_or_default(request->project),
+                                .network = request->network};
+    work.address = listen_address_canonical(request->listen_address, work.arena);
     return change_start(call, &kind, &work, sizeof work, err);
 }
 

@@ -34,7 +34,7 @@ int network_interfaces(struct rpc_call *call, const char *project, struct host_i
     if (strcmp(project, "default") != 0 && project_config(call, project, &config, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (str_eq(settings_get(&config, "features.networks"), "true")) {
+    if (key_bool(&project_keys, "features.networks", settings_get(&config, "features.networks"))) {
         return STATUS_OK;
     }
     size_t all = 0;

@@ -22,7 +22,7 @@ int networks_read_specs(struct sql *sql, int64_t member, NetworkSpec ***out, siz
     int64_t project = 0;
     int status = network_owner(sql, HOST_NETWORKS_PROJECT, &project, err);
     *count = 0;
-    struct sql_stmt *s = sql_query(sql, "SELECT id, name, type FROM networks WHERE state = 1 AND project_id = ?1 ORDER BY name", "i", project);
+    struct sql_stmt *s = sql_query(sql, "SELECT id, name, type FROM networks WHERE state = 1 AND project_id = ?1 AND type <> ?2 ORDER BY name", "ii", project, (int64_t)NETWORK_OVN);
     while (status == STATUS_OK && sql_next(s)) {
         if (*count == NETWORKS_MAX) {
             status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The cluster has more than %d networks", NETWORKS_MAX);
@@ -106,7 +106,8 @@ int networks_complete_join(struct sql *sql, int64_t member, NetworkSpec *const *
     int status = network_owner(sql, HOST_NETWORKS_PROJECT, &project, err);
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
         int64_t network = 0;
-        status = sql_get_int(sql, &network, err, "SELECT id FROM networks WHERE project_id = ?2 AND name = ?1", "si", specs[i]->name, project);
+        status = sql_get_int(sql, &network, err, "SELECT id FROM networks WHERE project_id = ?2 AND name = ?1 AND type <> ?3", "sii", specs[i]->name, project,
+                             (int64_t)NETWORK_OVN);
         if (status == STATUS_NOT_FOUND) { /* deleted while the join was under way: the joiner's sync removes it there */
             *err = (struct error)ERROR_INIT;
             status = STATUS_OK;
@@ -126,7 +127,8 @@ int networks_complete_join(struct sql *sql, int64_t member, NetworkSpec *const *
     }
     char *missing = NULL;
     if (status == STATUS_OK && sql_get_text(sql, &missing, ERROR_IGNORED,
-                                   "SELECT name FROM networks WHERE state = 1 AND id NOT IN (SELECT network_id FROM networks_nodes WHERE node_id = ?1)", "i", member) == STATUS_OK) {
+                                   "SELECT name FROM networks WHERE state = 1 AND type <> ?2 AND id NOT IN (SELECT network_id FROM networks_nodes WHERE node_id = ?1)", "ii", member,
+                                   (int64_t)NETWORK_OVN) == STATUS_OK) {
         status = error_set(err, STATUS_FAILED_PRECONDITION, "Joining member has no config for network %s", missing); /* made while the join was under way */
     }
     free(missing);
@@ -178,7 +180,7 @@ static int read_one(struct sql *sql, void *ud, struct error *err)
     in->known = 0;
     in->state = -1;
     int status = phased_load_in(sql, &network_kind, HOST_NETWORKS_PROJECT, in->name, &in->row, in->arena, err);
-    if (status == STATUS_NOT_FOUND) {
+    if (status == STATUS_NOT_FOUND || (status == STATUS_OK && in->row.type_id == NETWORK_OVN)) { /* A host has nothing of an OVN network. */
         *err = (struct error)ERROR_INIT;
         return STATUS_OK;
     }

@@ -7,10 +7,7 @@
 #include "networks.h"
 #include "server/agent/network/ip_addresses.h"
 
-enum {
-    OVERLAY_NICS_MAX = 16384,   /* of one overlay; a complete update must fit into one message */
-    OVERLAY_CHANGES_MAX = 4096, /* kept for each overlay; a member that has missed more gets a complete update */
-};
+enum { OVERLAY_CHANGES_MAX = 4096 }; /* kept for each overlay; a member that has missed more gets a complete update */
 
 struct overlay {
     int64_t id, state;
@@ -18,7 +15,6 @@ struct overlay {
     struct settings config; /* without the members' own keys */
     bool has_ipv4, has_ipv6;
     struct subnet ipv4, ipv6; /* the gateway's addresses */
-    struct dhcp_pool pool;    /* empty without DHCP */
 };
 
 /* ---- overlay_config.c ---- */
@@ -38,38 +34,6 @@ int overlay_settle(struct sql *sql, const char *name, struct error *err);
 int overlay_tunnel_address(const char *configured, const char *cluster_address, struct subnet *out, struct error *err);
 int overlay_load_topology(struct sql *sql, const struct overlay *overlay, struct arena *arena,
                           Covey__Internal__V1__OverlayTopology *out, struct error *err);
-
-/* ---- overlay_addresses.c ---- */
-
-/* What a NIC requests in an overlay. */
-struct overlay_nic {
-    const struct overlay *overlay;
-    const char *device, *hwaddr;
-    const char *ipv4, *ipv6; /* the NIC's options; may be NULL */
-};
-struct overlay_instance {
-    int64_t id;
-    uint64_t member;
-    const char *name;
-    const struct overlay_nic *nics;
-    size_t nic_count;
-};
-/* How to treat a NIC whose name, MAC or address another NIC holds. A NIC that is not refused is stored without them. */
-enum overlay_conflicts { CONFLICTS_ALLOW, CONFLICTS_REFUSE_NEW, CONFLICTS_REFUSE_ALL };
-
-/* Makes the instance's rows match its NICs. A NIC keeps the address that it has. */
-int overlay_store_nics(struct sql *sql, const struct overlay_instance *instance, enum overlay_conflicts conflicts,
-                       struct error *err);
-/* Gives members and NICs an address where they have none, or one that the configuration no longer allows. */
-int overlay_renumber(struct sql *sql, const struct overlay *overlay, struct error *err);
-
-struct overlay_lease {
-    const char *instance, *project; /* NULL for a member's own address */
-    const char *hwaddr, *address, *location;
-    bool fixed;
-};
-int overlay_list_leases(struct sql *sql, int64_t network, struct arena *arena, struct overlay_lease **out,
-                        size_t *count, struct error *err);
 
 /* ---- overlay_delivery.c ---- */
 

@@ -1,6 +1,8 @@
 /* The configuration and the members of overlays, validated against the database; see overlay.h. */
 #include "overlay.h"
 
+#include "addresses.h"
+
 #include <string.h>
 #include <sys/socket.h>
 
@@ -48,9 +50,6 @@ int overlays_load(struct sql *sql, const char *name, struct arena *arena, struct
         }
         overlay->has_ipv4 = parse_gateway(overlay, "ipv4.address", &overlay->ipv4);
         overlay->has_ipv6 = parse_gateway(overlay, "ipv6.address", &overlay->ipv6);
-        if (overlay->has_ipv4 && network_flag(&overlay->config, "ipv4.dhcp")) {
-            dhcp_pool_init(&overlay->pool, &overlay->ipv4, overlay_get(overlay, "ipv4.dhcp.ranges"));
-        }
     }
     return STATUS_OK;
 }
@@ -255,7 +254,7 @@ static int settle(struct sql *sql, const char *name, struct arena *arena, struct
         all.own_id = overlay->id;
         if (str_eq(overlay->name, name) && (check_tunnel_keys(&all, overlay, err) != STATUS_OK ||
                                             check_members(sql, overlay, arena, err) != STATUS_OK ||
-                                            overlay_renumber(sql, overlay, err) != STATUS_OK)) {
+                                            addresses_renumber(sql, overlay->id, arena, err) != STATUS_OK)) {
             return (int)err->code;
         }
     }

@@ -24,7 +24,7 @@ int rules_need(struct sql *sql, struct error *err)
 
 /* ---- content ---- */
 
-static char *content_of(const ProtobufCMessage *message, const char *const *fields, struct arena *arena)
+char *rules_content(const ProtobufCMessage *message, const char *const *fields, struct arena *arena)
 {
     struct buf text = {0};
     buf_puts(&text, "{");
@@ -38,8 +38,8 @@ static char *content_of(const ProtobufCMessage *message, const char *const *fiel
     return copy;
 }
 
-static ProtobufCMessage *read_content(const ProtobufCMessageDescriptor *descriptor, const char *content,
-                                      struct arena *arena, struct error *err)
+ProtobufCMessage *rules_read_content(const ProtobufCMessageDescriptor *descriptor, const char *content,
+                                     struct arena *arena, struct error *err)
 {
     json_t *json = json_loads(content, 0, NULL);
     ProtobufCMessage *message = json != NULL ? codec_from_json(descriptor, json, arena, err) : NULL;
@@ -52,13 +52,13 @@ static ProtobufCMessage *read_content(const ProtobufCMessageDescriptor *descript
 
 char *acl_content(const Covey__V1__NetworkAcl *acl, struct arena *arena)
 {
-    return content_of(&acl->base, (const char *const[]){"description", "egress", "ingress", "config", NULL}, arena);
+    return rules_content(&acl->base, (const char *const[]){"description", "egress", "ingress", "config", NULL}, arena);
 }
 
 Covey__V1__NetworkAcl *acl_read(const char *name, const char *content, struct arena *arena, struct error *err)
 {
     Covey__V1__NetworkAcl *acl =
-        (Covey__V1__NetworkAcl *)read_content(&covey__v1__network_acl__descriptor, content, arena, err);
+        (Covey__V1__NetworkAcl *)rules_read_content(&covey__v1__network_acl__descriptor, content, arena, err);
     if (acl != NULL) {
         acl->name = arena_strdup(arena, name);
     }
@@ -67,36 +67,18 @@ Covey__V1__NetworkAcl *acl_read(const char *name, const char *content, struct ar
 
 char *forward_content(const Covey__V1__NetworkForward *forward, struct arena *arena)
 {
-    return content_of(&forward->base, (const char *const[]){"description", "config", "ports", NULL}, arena);
+    return rules_content(&forward->base, (const char *const[]){"description", "config", "ports", NULL}, arena);
 }
 
 Covey__V1__NetworkForward *forward_read(const char *address, const char *content, struct arena *arena,
                                         struct error *err)
 {
     Covey__V1__NetworkForward *forward =
-        (Covey__V1__NetworkForward *)read_content(&covey__v1__network_forward__descriptor, content, arena, err);
+        (Covey__V1__NetworkForward *)rules_read_content(&covey__v1__network_forward__descriptor, content, arena, err);
     if (forward != NULL) {
         forward->listen_address = arena_strdup(arena, address);
     }
     return forward;
-}
-
-int acls_check(struct sql *sql, const char *project, const struct settings *config, struct error *err)
-{
-    char name[NETWORK_VALUE_BYTES_MAX + 1];
-    for (const char *at = settings_get(config, "security.acls"); config__next_item(&at, name, sizeof name);) {
-        int64_t owner = 0;
-        int64_t found = 0;
-        if (rules_need(sql, err) != STATUS_OK || network_owner(sql, project, &owner, err) != STATUS_OK ||
-            sql_get_int(sql, &found, err, "SELECT count(*) FROM networks_acls WHERE project_id = ?1 AND name = ?2",
-                        "is", owner, name) != STATUS_OK) {
-            return (int)err->code;
-        }
-        if (found == 0) {
-            return error_set(err, STATUS_NOT_FOUND, "Network ACL \"%s\" does not exist", name);
-        }
-    }
-    return STATUS_OK;
 }
 
 /* ---- members ---- */
@@ -138,8 +120,8 @@ static int read_forwards(struct sql *sql, struct rule_set *in, struct error *err
     struct sql_stmt *s = sql_query(
         sql,
         "SELECT networks.name, listen_address, content FROM networks_forwards JOIN networks ON networks.id = network_id"
-        " WHERE node_id IS NULL OR node_id = ?1 ORDER BY 1, 2",
-        "i", in->member);
+        " WHERE type <> ?2 AND (node_id IS NULL OR node_id = ?1) ORDER BY 1, 2",
+        "ii", in->member, (int64_t)NETWORK_OVN);
     while (err->code == STATUS_OK && sql_next(s)) {
         Covey__Internal__V1__ForwardSpec *spec = arena_alloc(in->arena, sizeof *spec);
         covey__internal__v1__forward_spec__init(spec);
@@ -155,6 +137,7 @@ static int read_forwards(struct sql *sql, struct rule_set *in, struct error *err
 static int read_rules(struct sql *sql, void *ud, struct error *err)
 {
     struct rule_set *in = ud;
+    *err = (struct error)ERROR_INIT;
     covey__internal__v1__network_rules__init(&in->rules);
     if (rules_known(sql, &in->known, err) != STATUS_OK || !in->known) {
         return (int)err->code;
@@ -167,8 +150,9 @@ static atomic_uint_fast64_t changes; /* counts the calls of rules_send_to_all() 
 static int send_rules(uint64_t member, struct arena *arena, struct error *err)
 {
     struct rule_set in = {.arena = arena, .member = (int64_t)member};
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_rules, &in, NULL, err) != STATUS_OK || !in.known) {
-        return (int)err->code;
+    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_rules, &in, NULL, err);
+    if (status != STATUS_OK || !in.known) {
+        return status;
     }
     return network_call_agent(member, "SetNetworkRules", &in.rules.base, arena, err);
 }
@@ -179,8 +163,9 @@ int rules_send_to_member(uint64_t member, struct arena *arena, struct error *err
     for (int i = 0; i < TRIES_MAX; i++) {
         /* Rules that were read before a change may arrive after that change's own, and replace them. */
         const uint64_t before = atomic_load(&changes);
-        if (send_rules(member, arena, err) != STATUS_OK || atomic_load(&changes) == before) {
-            return (int)err->code;
+        const int status = send_rules(member, arena, err);
+        if (status != STATUS_OK || atomic_load(&changes) == before) {
+            return status;
         }
     }
     return error_set(err, STATUS_ABORTED, "The network rules kept changing while they were sent");
@@ -212,6 +197,7 @@ static void send_to_recipient(void *ud, size_t index, struct arena *arena)
 static void send_round(struct error *err)
 {
     struct arena arena;
+    *err = (struct error)ERROR_INIT;
     arena_init(&arena);
     struct rule_set in = {.arena = &arena};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_members, &in, NULL, err) == STATUS_OK) {
@@ -257,10 +243,4 @@ int rules_send_to_all(struct error *err)
     *err = outcome;
     pthread_mutex_unlock(&lock);
     return (int)err->code;
-}
-
-int rules_after_commit(struct rpc_call *call, void *work, const struct db_written *written, ProtobufCMessage **response,
-                       struct error *err)
-{
-    return rules_send_to_all(err);
 }

@@ -1,12 +1,16 @@
 /* covey.v1.Networks: reading. Lists and objects are made on the member that was asked: the managed part comes from the leader (by an internal call that is
  * routed there), the interfaces from its own host. create.c and update.c change networks. Handlers run on worker threads. */
+#include "addresses.h"
 #include "networks.h"
 #include "overlay.h"
+#include "ovn_networks.h"
 #include "rules.h"
 
 #include "server/agent/network/networks.h"
+#include "server/core/base/ask.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/project.h"
+#include "server/core/base/restrictions.h"
 #include "server/core/events/events.h"
 #include "server/cluster/members.h"
 #include "networks_member.h"
@@ -20,23 +24,22 @@ struct lookup {
     const char *name; /* NULL = all */
     const char *project;
     uint64_t target; /* 0 = the cluster's view of it */
-    bool full;
+    bool full, all_projects;
     Covey__V1__Network **networks;
     size_t count;
 };
 
-void network_lifecycle(struct rpc_call *call, const char *action, const char *name, const char *old_name)
+void network_lifecycle(struct rpc_call *call, const char *action, const char *project, const char *name, const char *old_name)
 {
-    char *source = xasprintf("/1.0/networks/%s", name);
+    const char *source = project_url(rpc_arena(call), arena_printf(rpc_arena(call), "/1.0/networks/%s", name), project);
     struct buf context = {0};
     if (old_name != NULL) {
         buf_puts(&context, "{\"old_name\":");
         buf_json_string(&context, old_name);
         buf_puts(&context, "}");
     }
-    events_lifecycle(action, source, "default", rpc_caller(call), old_name != NULL ? context.data : NULL, NULL);
+    events_lifecycle(action, source, project, rpc_caller(call), old_name != NULL ? context.data : NULL, NULL);
     buf_free(&context);
-    free(source);
 }
 
 /* ---- the managed part, on the leader ---- */
@@ -46,14 +49,16 @@ static int fill_locations(struct sql *sql, const struct lookup *in, const struct
     int64_t state = row->state;
     int status = STATUS_OK;
     bool here = in->target == 0;
-    network->locations = arena_alloc(in->arena, NETWORK_MEMBERS_MAX * sizeof *network->locations);
-    struct sql_stmt *s = sql_query(sql,
+    struct sql_stmt *s = row->type_id == NETWORK_OVN
+        ? sql_query(sql, "SELECT name, id, ?1 FROM nodes WHERE state <> ?2 ORDER BY name", "ii", row->state, (int64_t)MEMBER_PENDING)
+        : sql_query(sql,
         "SELECT nodes.name, nodes.id, networks_nodes.state FROM networks_nodes JOIN nodes ON nodes.id = node_id WHERE network_id = ?1 ORDER BY nodes.name", "i", row->id);
     while (status == STATUS_OK && sql_next(s)) {
         if (network->n_locations == NETWORK_MEMBERS_MAX) {
             status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The network has more than %d members", NETWORK_MEMBERS_MAX);
             break;
         }
+        network->locations = arena_grow(in->arena, network->locations, network->n_locations, sizeof *network->locations);
         network->locations[network->n_locations++] = arena_strdup(in->arena, sql_text(s, 0));
         if ((uint64_t)sql_int(s, 1) == in->target) {
             here = true;
@@ -65,43 +70,36 @@ static int fill_locations(struct sql *sql, const struct lookup *in, const struct
     return status == STATUS_OK ? done : status;
 }
 
-static int fill_network(struct sql *sql, struct lookup *in, const struct phased_row *row, Covey__V1__Network *network, struct error *err)
+static int fill_network(struct sql *sql, struct lookup *in, int64_t id, Covey__V1__Network *network, struct error *err)
 {
-    struct settings config = {0};
-    int status = fill_locations(sql, in, row, network, err);
-    bool secret = in->caller->restricted; /* addresses of the infrastructure are not a project's business */
+    struct stored_network stored;
     uint64_t member = in->target != 0 ? in->target : daemon_clustered(the_daemon) ? 0 : daemon_id(the_daemon);
-    if (status == STATUS_OK && !secret) {
-        status = phased_load_config(sql, &network_kind, row->id, 0, &config, in->arena, err);
+    if (network_load_id(sql, id, &stored, in->arena, err) != STATUS_OK || fill_locations(sql, in, &stored.row, network, err) != STATUS_OK ||
+        (member != 0 && phased_load_config(sql, &network_kind, id, (int64_t)member, &stored.config, in->arena, err) != STATUS_OK)) {
+        return err->code;
     }
-    if (status == STATUS_OK && !secret && member != 0) {
-        status = phased_load_config(sql, &network_kind, row->id, (int64_t)member, &config, in->arena, err);
+    if (!network_shows_config(in->caller, stored.project)) { /* addresses of the infrastructure are not a project's business */
+        stored.config = (struct settings){0};
     }
-    network->config = settings_to_map(&config, &covey__v1__network__config_entry__descriptor, &network->n_config, in->arena);
+    network->config = settings_to_map(&stored.config, &covey__v1__network__config_entry__descriptor, &network->n_config, in->arena);
     network->etag = etag_make(in->arena, &network->base, "config,description");
-    return status == STATUS_OK ? network_used_by(sql, row->name, in->caller, in->arena, &network->used_by, &network->n_used_by, err) : status;
+    return network_used_by(sql, &stored, in->caller, in->arena, &network->used_by, &network->n_used_by, err);
 }
 
-static int read_networks(struct sql *sql, void *ud, struct error *err)
+/* Adds the networks that one project uses. */
+static int add_networks(struct sql *sql, struct lookup *in, const char *project, struct error *err)
 {
-    struct lookup *in = ud;
-    int64_t owner = 0;
-    int status = network_owner(sql, in->project, &owner, err);
-    in->count = 0;
-    in->networks = arena_alloc(in->arena, (in->name != NULL ? 1 : NETWORKS_MAX) * sizeof *in->networks);
-    if (status != STATUS_OK) {
-        return status;
+    struct restrictions restrictions;
+    int64_t id = 0, owner = 0;
+    int status = STATUS_OK;
+    if (project_id(sql, project, &id, err) != STATUS_OK || network_owner(sql, project, &owner, err) != STATUS_OK ||
+        restrictions_load(sql, id, &restrictions, in->arena, err) != STATUS_OK) {
+        return err->code;
     }
     struct sql_stmt *s =
-        sql_query(sql, "SELECT id, name, type, description, state FROM networks WHERE project_id = ?2 AND (?1 IS NULL OR name = ?1) ORDER BY name", "si", in->name, owner);
+        sql_query(sql, "SELECT id, name, type, description FROM networks WHERE project_id = ?2 AND (?1 IS NULL OR name = ?1) ORDER BY name", "si", in->name, owner);
     while (status == STATUS_OK && sql_next(s)) {
-        if (in->count == NETWORKS_MAX) {
-            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The cluster has more than %d networks", NETWORKS_MAX);
-            break;
-        }
-        bool hidden = false;
-        status = network_hidden(sql, in->project, sql_text(s, 1), &hidden, err);
-        if (status != STATUS_OK || hidden) {
+        if (!restriction_network(&restrictions, sql_text(s, 1), true)) {
             continue;
         }
         Covey__V1__Network *network = arena_alloc(in->arena, sizeof *network);
@@ -109,10 +107,27 @@ static int read_networks(struct sql *sql, void *ud, struct error *err)
         network->name = arena_strdup(in->arena, sql_text(s, 1));
         network->type = arena_strdup(in->arena, network_type_name(sql_int(s, 2)));
         network->description = arena_strdup(in->arena, sql_text(s, 3));
+        network->project = in->all_projects ? arena_strdup(in->arena, project) : network->project;
         network->managed = true;
-        struct phased_row row = {.id = sql_int(s, 0), .name = network->name, .type_id = sql_int(s, 2), .description = network->description, .state = sql_int(s, 4)};
-        status = in->full ? fill_network(sql, in, &row, network, err) : STATUS_OK;
+        status = in->full ? fill_network(sql, in, sql_int(s, 0), network, err) : STATUS_OK;
+        in->networks = arena_grow(in->arena, in->networks, in->count, sizeof(void *));
         in->networks[in->count++] = network;
+    }
+    int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
+    return status == STATUS_OK ? done : status;
+}
+
+static int read_networks(struct sql *sql, void *ud, struct error *err)
+{
+    struct lookup *in = ud;
+    int status = STATUS_OK;
+    in->count = 0;
+    if (!in->all_projects) {
+        return add_networks(sql, in, in->project, err);
+    }
+    struct sql_stmt *s = sql_query(sql, "SELECT name FROM projects WHERE id IN (SELECT project_id FROM networks) ORDER BY name", "");
+    while (status == STATUS_OK && sql_next(s)) {
+        status = rpc_sees(in->caller, sql_text(s, 0)) ? add_networks(sql, in, sql_text(s, 0), err) : STATUS_OK;
     }
     int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
     return status == STATUS_OK ? done : status;
@@ -123,7 +138,7 @@ static int read_managed(struct rpc_call *call, const Covey__V1__ReadNetworksRequ
         Covey__V1__ListNetworksResponse **response, struct error *err, void *ud)
 {
     struct lookup in = {.arena = rpc_arena(call), .caller = rpc_caller(call), .name = str_empty(request->name) ? NULL : request->name, .project = request->project,
-        .full = request->recursion != 0};
+        .full = request->recursion != 0, .all_projects = request->all_projects};
     Covey__V1__ListNetworksResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__v1__list_networks_response__init(out);
     int status = target_resolve(the_daemon, request->target, &in.target, err);
@@ -134,6 +149,7 @@ static int read_managed(struct rpc_call *call, const Covey__V1__ReadNetworksRequ
     return status;
 }
 
+/* A `project` of NULL stands for all that the caller may see. */
 static int ask_leader(struct rpc_call *call, const char *name, const char *project, const char *target, int64_t recursion, Covey__V1__ListNetworksResponse **out,
                       struct error *err)
 {
@@ -141,7 +157,8 @@ static int ask_leader(struct rpc_call *call, const char *name, const char *proje
     struct rpc_options options = {.on_behalf_of = call};
     ProtobufCMessage *response = NULL;
     request.name = (char *)name;
-    request.project = (char *)project;
+    request.project = project != NULL ? (char *)project : request.project;
+    request.all_projects = project == NULL;
     request.target = (char *)target;
     request.recursion = recursion;
     struct rpc_channel *self = member_channel(the_daemon, daemon_id(the_daemon), err); /* goes on to whoever leads */
@@ -168,7 +185,9 @@ static Covey__V1__Network *unmanaged(struct arena *arena, const struct host_inte
 
 static int by_name(const void *a, const void *b)
 {
-    return strcmp((*(Covey__V1__Network *const *)a)->name, (*(Covey__V1__Network *const *)b)->name);
+    const Covey__V1__Network *left = *(Covey__V1__Network *const *)a, *right = *(Covey__V1__Network *const *)b;
+    const int order = strcmp(left->name, right->name);
+    return order != 0 ? order : strcmp(left->project, right->project);
 }
 
 static int list_networks(struct rpc_call *call, const Covey__V1__ListNetworksRequest *request,
@@ -179,11 +198,7 @@ static int list_networks(struct rpc_call *call, const Covey__V1__ListNetworksReq
     struct host_interface *interfaces = NULL;
     size_t count = 0;
     const char *project = project_or_default(request->project);
-    bool other = strcmp(project, "default") != 0;
-    if (request->all_projects && !rpc_sees(rpc_caller(call), default_project)) { /* all of them lie there */
-        return STATUS_OK;
-    }
-    int status = ask_leader(call, "", project, "", request->recursion, &managed, err);
+    int status = ask_leader(call, "", request->all_projects ? NULL : project, "", request->recursion, &managed, err);
     status = status == STATUS_OK ? network_interfaces(call, project, &interfaces, &count, err) : status;
     if (status != STATUS_OK) {
         return status;
@@ -196,16 +211,17 @@ static int list_networks(struct rpc_call *call, const Covey__V1__ListNetworksReq
     for (size_t i = 0; i < count; i++) {
         bool known = false;
         for (size_t k = 0; k < managed->n_networks && !known; k++) {
-            known = strcmp(managed->networks[k]->name, interfaces[i].name) == 0;
+            const Covey__V1__Network *network = managed->networks[k];
+            known = str_eq(network->name, interfaces[i].name) && str_eq(project_or_default(network->project), default_project);
         }
         if (!known) {
             all[total++] = unmanaged(arena, &interfaces[i]);
         }
     }
-    qsort(all, total, sizeof *all, by_name);
     for (size_t i = 0; i < total && request->all_projects; i++) {
-        all[i]->project = (char *)default_project;
+        all[i]->project = (char *)project_or_default(all[i]->project);
     }
+    qsort(all, total, sizeof *all, by_name);
     Covey__V1__ListNetworksResponse *out = arena_alloc(arena, sizeof *out);
     covey__v1__list_networks_response__init(out);
     if (request->recursion != 0) {
@@ -214,7 +230,7 @@ static int list_networks(struct rpc_call *call, const Covey__V1__ListNetworksReq
     } else {
         out->urls = arena_alloc(arena, (total + 1) * sizeof *out->urls);
         for (size_t i = 0; i < total; i++) {
-            out->urls[out->n_urls++] = arena_printf(arena, "/1.0/networks/%s%s%s", all[i]->name, other ? "?project=" : "", other ? project : "");
+            out->urls[out->n_urls++] = project_url(arena, arena_printf(arena, "/1.0/networks/%s", all[i]->name), request->all_projects ? all[i]->project : project);
         }
     }
     *response = out;
@@ -247,13 +263,14 @@ static int get_network(struct rpc_call *call, const Covey__V1__GetNetworkRequest
 }
 
 /* NOT_FOUND unless it is a network that the project may use, managed or not. */
-static int check_seen(struct rpc_call *call, const char *name, const char *project, struct error *err)
+static int check_seen(struct rpc_call *call, const char *name, const char *project, bool *is_ovn, struct error *err)
 {
     Covey__V1__ListNetworksResponse *managed = NULL;
     struct host_interface *interfaces = NULL;
     size_t count = 0;
     int status = ask_leader(call, name, project, "", 0, &managed, err);
     if (status != STATUS_OK || managed->n_networks > 0) {
+        *is_ovn = status == STATUS_OK && str_eq(managed->networks[0]->type, network_type_name(NETWORK_OVN));
         return status;
     }
     status = network_interfaces(call, project, &interfaces, &count, err);
@@ -269,14 +286,21 @@ static int get_state(struct rpc_call *call, const Covey__V1__GetNetworkStateRequ
         Covey__V1__NetworkInterfaceState **response, struct error *err, void *ud)
 {
     struct arena *arena = rpc_arena(call);
-    Covey__V1__NetworkInterfaceState *state = NULL;
     const char *project = project_or_default(request->project);
-    if ((rpc_caller(call)->restricted || strcmp(project, "default") != 0) && check_seen(call, request->name, project, err) != STATUS_OK) {
+    const char *interface = host_network_interface(the_daemon->host, request->name, arena);
+    bool is_ovn = false;
+    /* An administrator needs no leader to see an interface of this host. */
+    if (!rpc_caller(call)->restricted && str_eq(project, default_project) &&
+        host_interface_state(interface, arena, response, ERROR_IGNORED) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    if (check_seen(call, request->name, project, &is_ovn, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = host_interface_state(host_network_interface(the_daemon->host, request->name, arena), arena, &state, err);
-    *response = state;
-    return status;
+    if (is_ovn) {
+        return ask_cluster(call, "covey.v1.Networks", "ReadOvnNetworkState", &request->base, (ProtobufCMessage **)response, arena, err);
+    }
+    return host_interface_state(interface, arena, response, err);
 }
 
 /* ---- leases ---- */
@@ -354,14 +378,14 @@ static int add_static(struct sql *sql, struct leases *in, struct error *err)
     return status == STATUS_OK ? done : status;
 }
 
-/* The database allocates the addresses of an overlay, so no member is asked. */
+/* The database allocates the addresses of an overlay or an OVN network, so no member is asked. */
 static int add_allocated(struct sql *sql, struct leases *in, struct error *err)
 {
-    struct overlay_lease *leases = NULL;
+    struct allocated_address *leases = NULL;
     size_t count = 0;
-    int status = overlay_list_leases(sql, in->network.row.id, in->arena, &leases, &count, err);
+    int status = addresses_list(sql, in->network.row.id, in->arena, &leases, &count, err);
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        const struct overlay_lease *lease = &leases[i];
+        const struct allocated_address *lease = &leases[i];
         const char *location = daemon_clustered(the_daemon) ? lease->location : "none";
         if (lease->instance == NULL && !in->caller->restricted) {
             status = lease_add(in, arena_printf(in->arena, "%s.gw", in->name), "", lease->address, "gateway", location, err);
@@ -372,13 +396,29 @@ static int add_allocated(struct sql *sql, struct leases *in, struct error *err)
     return status;
 }
 
+/* The routers of the OVN networks that have this network as their uplink. */
+static int add_routers(struct sql *sql, struct leases *in, struct error *err)
+{
+    struct ovn_network *networks = NULL;
+    size_t count = 0;
+    int status = ovn_networks_on_uplink(sql, in->name, in->arena, &networks, &count, err);
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        const char *hostname = arena_printf(in->arena, "%s-%s.uplink", networks[i].project, networks[i].name);
+        for (size_t family = 0; family < FAMILY_COUNT && status == STATUS_OK; family++) {
+            const char *address = settings_get(&networks[i].config, family_keys[family].router_address);
+            status = address != NULL ? lease_add(in, hostname, "", address, "uplink", "", err) : STATUS_OK;
+        }
+    }
+    return status;
+}
+
 static int read_leases(struct sql *sql, void *ud, struct error *err)
 {
     struct leases *in = ud;
     in->out->n_leases = 0;
-    if (network_check_seen(sql, in->project, in->name, err) != STATUS_OK ||
-        network_load(sql, in->project, in->name, &in->network, in->arena, err) != STATUS_OK ||
-        (!in->caller->restricted && add_gateways(in, err) != STATUS_OK)) {
+    if (network_load_visible(sql, in->project, in->name, &in->network, in->arena, err) != STATUS_OK ||
+        (network_shows_config(in->caller, in->network.project) && add_gateways(in, err) != STATUS_OK) ||
+        (!in->caller->restricted && !in->network.driver->logical && add_routers(sql, in, err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (in->network.driver->spans_cluster) {
@@ -441,6 +481,7 @@ static const struct rpc_binding bindings[] = {
     RPC_METHOD(Api_Networks, GetNetworkState, get_state),
     RPC_METHOD(Api_Networks, ListNetworkLeases, list_leases),
     RPC_METHOD(Api_Networks, ReadNetworks, read_managed),
+    RPC_METHOD(Api_Networks, ReadOvnNetworkState, ovn_network_read_state),
     RPC_METHOD(Api_Networks, ListNetworkAllocations, network_list_allocations),
 };
 

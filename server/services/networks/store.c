@@ -4,27 +4,28 @@
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
 #include "server/cluster/members.h"
+#include "server/model/ovn_rules.h"
 
 #include <stdlib.h>
 #include <string.h>
 
+int network_project_by_id(struct sql *sql, int64_t project, bool *own, struct error *err)
+{
+    struct sql_stmt *row =
+        sql_query(sql, "SELECT value FROM projects_config WHERE project_id = ?1 AND key = 'features.networks'", "i", project);
+    *own = sql_next(row) && project != HOST_NETWORKS_PROJECT_ID &&
+           key_bool(&project_keys, "features.networks", sql_text(row, 0));
+    return sql_done(row, err);
+}
+
 int network_project(struct sql *sql, const char *project, bool *own, struct error *err)
 {
     int64_t id = 0;
-    char *feature = NULL;
     *own = false;
-    int status = project_id(sql, project, &id, err);
-    if (status != STATUS_OK || str_eq(project_or_default(project), default_project)) {
-        return status;
+    if (project_id(sql, project, &id, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    status = sql_get_text(sql, &feature, err, "SELECT value FROM projects_config WHERE project_id = ?1 AND key = 'features.networks'", "i", id);
-    *own = status == STATUS_OK && str_eq(feature, "true");
-    free(feature);
-    if (status == STATUS_NOT_FOUND) {
-        *err = (struct error)ERROR_INIT;
-        return STATUS_OK;
-    }
-    return status;
+    return network_project_by_id(sql, id, own, err);
 }
 
 int network_owner(struct sql *sql, const char *project, int64_t *id, struct error *err)
@@ -36,16 +37,93 @@ int network_owner(struct sql *sql, const char *project, int64_t *id, struct erro
     return project_id(sql, own ? project : default_project, id, err);
 }
 
+int network_load_id(struct sql *sql, int64_t id, struct stored_network *out, struct arena *arena, struct error *err)
+{
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT n.name, n.type, n.description, n.state, p.id, p.name FROM networks AS n"
+                                     " JOIN projects AS p ON p.id = n.project_id WHERE n.id = ?1",
+                                     "i", id);
+    const bool found = sql_next(row);
+    *out = (struct stored_network){0};
+    if (found) {
+        out->row = (struct phased_row){.id = id,
+                                       .name = arena_strdup(arena, sql_text(row, 0)),
+                                       .type_id = sql_int(row, 1),
+                                       .type = arena_strdup(arena, sql_text(row, 1)),
+                                       .description = arena_strdup(arena, sql_text(row, 2)),
+                                       .state = sql_int(row, 3)};
+        out->project_id = sql_int(row, 4);
+        out->project = arena_strdup(arena, sql_text(row, 5));
+    }
+    if (sql_done(row, err) != STATUS_OK || phased_load_config(sql, &network_kind, id, 0, &out->config, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!found) {
+        return error_set(err, STATUS_NOT_FOUND, "Network not found");
+    }
+    out->driver = network_driver_for(out->row.type_id, &out->config);
+    return STATUS_OK;
+}
+
 int network_load(struct sql *sql, const char *project, const char *name, struct stored_network *out,
                  struct arena *arena, struct error *err)
 {
     *out = (struct stored_network){0};
-    if (phased_load_in(sql, &network_kind, project, name, &out->row, arena, err) != STATUS_OK ||
-        phased_load_config(sql, &network_kind, out->row.id, 0, &out->config, arena, err) != STATUS_OK) {
+    if (phased_load_in(sql, &network_kind, project, name, &out->row, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    out->driver = network_driver_for(out->row.type_id, &out->config);
-    return STATUS_OK;
+    return network_load_id(sql, out->row.id, out, arena, err);
+}
+
+int network_load_visible(struct sql *sql, const char *project, const char *name, struct stored_network *out,
+                         struct arena *arena, struct error *err)
+{
+    bool hidden = false;
+    *out = (struct stored_network){0};
+    if (network_hidden(sql, project, name, &hidden, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return hidden ? error_set(err, STATUS_NOT_FOUND, "Network not found") : network_load(sql, project, name, out, arena, err);
+}
+
+int network_check_writer(struct sql *sql, const struct caller *caller, const char *project, struct error *err)
+{
+    bool own = false;
+    if (network_project(sql, project, &own, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return caller->restricted && !own ? error_set(err, STATUS_PERMISSION_DENIED, "not authorized") : STATUS_OK;
+}
+
+int network_load_for_write(struct sql *sql, const struct caller *caller, const char *project, const char *name,
+                           struct stored_network *out, struct arena *arena, struct error *err)
+{
+    bool own = false;
+    *out = (struct stored_network){0};
+    if (network_check_writer(sql, caller, project, err) != STATUS_OK || network_project(sql, project, &own, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return own && !caller->restricted ? network_load(sql, project, name, out, arena, err)
+                                      : network_load_visible(sql, project, name, out, arena, err);
+}
+
+bool network_shows_config(const struct caller *caller, const char *owner)
+{
+    return !caller->restricted || (!str_eq(owner, HOST_NETWORKS_PROJECT) && rpc_sees(caller, owner));
+}
+
+int network_table_exists(struct sql *sql, const char *table, bool *exists, struct error *err)
+{
+    int64_t count = 0;
+    const int status = sql_get_int(sql, &count, err, "SELECT count(*) FROM sqlite_master WHERE type = 'table' AND name = ?1", "s", table);
+    *exists = count > 0;
+    return status;
+}
+
+const struct device_option *network_options(const struct settings *config)
+{
+    _Static_assert(sizeof(struct setting) == sizeof(struct device_option), "settings are passed as device options");
+    return (const struct device_option *)config->items;
 }
 
 const struct network_driver *network_driver_for(int64_t type, const struct settings *config)
@@ -55,12 +133,12 @@ const struct network_driver *network_driver_for(int64_t type, const struct setti
 
 const char *network_setting(const struct settings *config, const char *key)
 {
-    return network_get((const struct device_option *)config->items, config->count, key);
+    return network_get(network_options(config), config->count, key);
 }
 
 bool network_flag(const struct settings *config, const char *key)
 {
-    return network_get_bool((const struct device_option *)config->items, config->count, key);
+    return network_get_bool(network_options(config), config->count, key);
 }
 
 int network_hidden(struct sql *sql, const char *project, const char *name, bool *hidden, struct error *err)
@@ -76,65 +154,6 @@ int network_hidden(struct sql *sql, const char *project, const char *name, bool 
     return status;
 }
 
-int network_check_seen(struct sql *sql, const char *project, const char *name, struct error *err)
-{
-    bool own = false, hidden = false;
-    int status = network_project(sql, project, &own, err);
-    status = status == STATUS_OK && !own ? network_hidden(sql, project, name, &hidden, err) : status;
-    return status == STATUS_OK && (own || hidden) ? error_set(err, STATUS_NOT_FOUND, "Network not found") : status;
-}
-
-/* Devices that name the network ?1, by themselves or as the parent interface. */
-#define NAMES_IT " c.key IN ('network', 'parent') AND c.value = ?1"
-#define USERS                                                                                                                                              \
-    "SELECT '/1.0/profiles/' || profiles.name AS url, projects.name AS project, 0 AS kind FROM profiles_devices_config AS c"                              \
-    " JOIN profiles_devices ON profiles_devices.id = c.profile_device_id JOIN profiles ON profiles.id = profile_id"                                       \
-    " JOIN projects ON projects.id = profiles.project_id WHERE" NAMES_IT                                                                                  \
-    " UNION SELECT '/1.0/instances/' || instances.name, projects.name, 1 FROM instances_devices_config AS c"                                              \
-    " JOIN instances_devices ON instances_devices.id = c.instance_device_id JOIN instances ON instances.id = instance_id"                                 \
-    " JOIN projects ON projects.id = instances.project_id WHERE" NAMES_IT                                                                                 \
-    " UNION SELECT '/1.0/instances/' || instances.name, projects.name, 1 FROM profiles_devices_config AS c"                                               \
-    " JOIN profiles_devices ON profiles_devices.id = c.profile_device_id JOIN instances_profiles ON instances_profiles.profile_id = profiles_devices.profile_id" \
-    " JOIN instances ON instances.id = instances_profiles.instance_id JOIN projects ON projects.id = instances.project_id"                                \
-    " WHERE" NAMES_IT " AND NOT EXISTS (SELECT 1 FROM instances_devices WHERE instance_id = instances.id AND name = profiles_devices.name)"
-
-int network_unused_check(struct sql *sql, const char *name, struct error *err)
-{
-    int64_t users = 0;
-    int status = sql_get_int(sql, &users, err, "SELECT count(*) FROM (" USERS ")", "s", name);
-    return status == STATUS_OK && users > 0 ? error_set(err, STATUS_FAILED_PRECONDITION, "The network is currently in use") : status;
-}
-
-int network_used_by(struct sql *sql, const char *name, const struct caller *caller, struct arena *arena, char ***urls, size_t *count, struct error *err)
-{
-    size_t capacity = 0;
-    int status = STATUS_OK;
-    *urls = NULL;
-    *count = 0;
-    struct sql_stmt *s = sql_query(sql, "SELECT url, project FROM (" USERS ") ORDER BY kind, project, url", "s", name);
-    while (status == STATUS_OK && sql_next(s)) {
-        if (!rpc_sees(caller, sql_text(s, 1))) {
-            continue;
-        }
-        if (*count == NETWORK_USERS_MAX) {
-            status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The network has more than %d users", NETWORK_USERS_MAX);
-            break;
-        }
-        if (*count == capacity) {
-            capacity = capacity > 0 ? capacity * 2 : 16;
-            char **grown = arena_alloc(arena, capacity * sizeof *grown);
-            if (*count > 0) {
-                memcpy(grown, *urls, *count * sizeof *grown);
-            }
-            *urls = grown;
-        }
-        bool other = strcmp(sql_text(s, 1), "default") != 0;
-        (*urls)[(*count)++] = arena_printf(arena, "%s%s%s", sql_text(s, 0), other ? "?project=" : "", other ? sql_text(s, 1) : "");
-    }
-    int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
-    return status == STATUS_OK ? done : status;
-}
-
 Covey__Internal__V1__NetworkSpec *network_spec(const struct phased_row *row, const struct settings *config, struct arena *arena)
 {
     Covey__Internal__V1__NetworkSpec *spec = arena_alloc(arena, sizeof *spec);
@@ -147,8 +166,11 @@ Covey__Internal__V1__NetworkSpec *network_spec(const struct phased_row *row, con
 
 int network_settings_check(int64_t type, const struct settings *config, bool complete, struct error *err)
 {
-    _Static_assert(sizeof(struct setting) == sizeof(struct device_option), "settings are passed as device options");
-    return network_driver_check(type, (const struct device_option *)config->items, config->count, complete, err);
+    const struct device_option *options = network_options(config);
+    if (network_driver_check(type, options, config->count, complete, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return type == NETWORK_OVN ? ovn_config_check(options, config->count, err) : uplink_config_check(type, options, config->count, err);
 }
 
 /* ---- members ---- */

@@ -3,12 +3,13 @@
 #include "networks.h"
 #include "catch_up.h"
 #include "overlay.h"
-#include "rules.h"
+#include "ovn_networks.h"
 
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
 #include "server/cluster/members.h"
+#include "server/services/ovn/ovn.h"
 #include <string.h>
 
 struct update {
@@ -18,6 +19,8 @@ struct update {
     uint64_t target, member; /* member: whose own keys are changed, 0 = nobody's */
     bool patch, has_config, has_description;
     struct phased_row row;
+    int64_t project_id; /* of its owner */
+    const char *project;
     int64_t local_state;
     struct settings shared, local;           /* as they are */
     struct settings next_shared, next_local; /* as they will be */
@@ -91,13 +94,23 @@ static char *etag_now(const struct update *in)
 static int load(struct sql *sql, void *ud, struct error *err)
 {
     struct update *in = ud;
-    int status = network_check_seen(sql, in->request->project, in->request->name, err);
-    status = status == STATUS_OK ? phased_load_in(sql, &network_kind, in->request->project, in->request->name, &in->row, in->arena, err) : status;
-    if (status == STATUS_OK && in->target == 0 && in->row.state != PHASED_CREATED) {
+    struct stored_network network;
+    int status = network_load_for_write(sql, in->caller, in->request->project, in->request->name, &network, in->arena, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    in->row = network.row;
+    in->project_id = network.project_id;
+    in->project = network.project;
+    in->shared = network.config;
+    if (in->target == 0 && in->row.state != PHASED_CREATED) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot update network global config when not in created state");
     }
-    status = status == STATUS_OK ? phased_load_config(sql, &network_kind, in->row.id, 0, &in->shared, in->arena, err) : status;
-    if (status == STATUS_OK && in->member != 0) {
+    if (network.driver->logical) {
+        in->member = 0;
+        return in->target != 0 ? network_refuse_target(err) : STATUS_OK;
+    }
+    if (in->member != 0) {
         status = sql_get_int(sql, &in->local_state, err, "SELECT state FROM networks_nodes WHERE network_id = ?1 AND node_id = ?2", "ii", in->row.id, (int64_t)in->member);
         if (status == STATUS_NOT_FOUND) {
             return error_set(err, STATUS_NOT_FOUND, "Network is not defined on this member");
@@ -142,11 +155,17 @@ static int store_description(struct sql *sql, const struct update *in, struct er
 
 static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct update *in = ud;
-    int status = in->target == 0 ? acls_check(sql, in->request->project, &in->next_shared, err) : STATUS_OK; /* one may have gone meanwhile */
-    status = status == STATUS_OK && in->target == 0 ? store_level(sql, in, 0, err) : status;
-    status = status == STATUS_OK && in->member != 0 ? store_level(sql, in, in->member, err) : status;
-    if (status != STATUS_OK || overlay_settle(sql, in->row.name, err) != STATUS_OK) {
+    struct update attempt = *(const struct update *)ud, *in = &attempt; /* a transaction may run twice */
+    if (in->row.type_id == NETWORK_OVN) {
+        in->next_shared = (struct settings){0};
+        copy(&in->next_shared, &((const struct update *)ud)->next_shared, in->arena);
+        if (ovn_complete_config(sql, in->caller, in->project_id, &in->shared, &in->next_shared, in->arena, err) != STATUS_OK) {
+            return err->code;
+        }
+    }
+    if ((in->target == 0 && store_level(sql, in, 0, err) != STATUS_OK) ||
+        (in->member != 0 && store_level(sql, in, in->member, err) != STATUS_OK) ||
+        network_settle(sql, in->row.id, &in->shared, in->arena, err) != STATUS_OK) {
         return err->code;
     }
     return in->target == 0 ? store_description(sql, in, err) : STATUS_OK;
@@ -209,37 +228,45 @@ static void take_back(const struct update *in, struct phased_task *before)
 
 static void updated(struct rpc_call *call, const void *work, const struct buf *result)
 {
-    network_lifecycle(call, "network-updated", ((const struct update *)work)->request->name, NULL);
+    const struct update *in = work;
+    network_lifecycle(call, "network-updated", in->project, in->request->name, NULL);
 }
 
-static int check_acls(struct sql *sql, void *ud, struct error *err)
-{
-    const struct update *in = ud;
-    return acls_check(sql, in->request->project, &in->next_shared, err);
-}
-
-static int update_locked(struct rpc_call *call, struct update *in, struct error *err)
+/* Finds the keys that the network will have. */
+static int prepare(struct rpc_call *call, struct update *in, struct error *err)
 {
     struct network_auto pick;
-    struct phased_task *before = NULL;
-    int status = !str_empty(in->request->if_match) ? daemon_write_call(call, "match", match_write, in, NULL, NULL, err) : STATUS_OK;
-    status = status == STATUS_OK ? daemon_read(the_daemon, DB_LINEARIZABLE, load, in, NULL, err) : status;
-    if (status == STATUS_OK && in->has_config) {
-        status = compose(in, err);
-    } else if (status == STATUS_OK) {
+    if ((!str_empty(in->request->if_match) && daemon_write_call(call, "match", match_write, in, NULL, NULL, err) != STATUS_OK) ||
+        daemon_read(the_daemon, DB_LINEARIZABLE, load, in, NULL, err) != STATUS_OK || (in->has_config && compose(in, err) != STATUS_OK)) {
+        return err->code;
+    }
+    if (!in->has_config) {
         copy(&in->next_shared, &in->shared, in->arena);
         copy(&in->next_local, &in->local, in->arena);
     }
     const struct network_driver *driver = network_driver_for(in->row.type_id, &in->shared);
-    if (status == STATUS_OK && (str_eq(settings_get(&in->next_shared, "ipv4.address"), "auto") || str_eq(settings_get(&in->next_shared, "ipv6.address"), "auto"))) {
-        status = network_auto_pick(driver, &pick, in->arena, err);
+    if (network_auto_needed(&in->next_shared, false)) {
+        if (network_auto_pick(driver, in->project, &pick, in->arena, err) != STATUS_OK) {
+            return err->code;
+        }
         network_auto_fill(&pick, driver, false, &in->next_shared, in->arena);
     }
-    if (status == STATUS_OK && settings_get(&in->next_shared, "security.acls") != NULL) {
-        status = daemon_read(the_daemon, DB_LINEARIZABLE, check_acls, in, NULL, err);
+    return driver->logical ? ovn_complete_mtu(&in->next_shared, in->arena, err) : STATUS_OK;
+}
+
+static int update_locked(struct rpc_call *call, struct update *in, struct error *err)
+{
+    static const struct change_kind change = {.step = "update", .write = update_write, .tell = updated};
+    struct phased_task *before = NULL;
+    if (prepare(call, in, err) != STATUS_OK) {
+        return err->code;
     }
-    status = status == STATUS_OK ? plan(in, &before, err) : status;
-    status = status == STATUS_OK && driver->spans_cluster ? try_update(in, err) : status;
+    const struct network_driver *driver = network_driver_for(in->row.type_id, &in->shared);
+    if (driver->logical) {
+        return change_write(call, &change, in, NULL, NULL, err);
+    }
+    int status = plan(in, &before, err);
+    status = status == STATUS_OK ? try_update(in, err) : status;
     bool changed = !same(&in->shared, &in->next_shared) || !same(&in->local, &in->next_local);
     if (status != STATUS_OK) {
         return status;
@@ -248,7 +275,6 @@ static int update_locked(struct rpc_call *call, struct update *in, struct error 
     const bool applied = status == STATUS_OK;
     if (applied) {
         crash_point("network:changed");
-        static const struct change_kind change = {.step = "update", .write = update_write, .tell = updated};
         status = change_write(call, &change, in, NULL, NULL, err);
     }
     if (status == STATUS_OK && changed && driver->spans_cluster) {
@@ -267,7 +293,16 @@ static int update_locked(struct rpc_call *call, struct update *in, struct error 
     return status;
 }
 
-/* Hosts have a part in it. */
+static int apply_to_ovn(const struct update *in, struct error *err)
+{
+    const char *uplink = settings_get(&in->next_shared, "network");
+    if (uplink != NULL && !str_eq(uplink, settings_get(&in->shared, "network")) && ovn_connect_uplinks(err) != STATUS_OK) {
+        return error_prefix(err, "The change was stored, but the uplink is not connected yet");
+    }
+    return network_wait_for_ovn(in->row.id, err);
+}
+
+/* Hosts or OVN have a part in it. */
 static int update_with_hosts(struct rpc_call *call, void *ud, ProtobufCMessage **response, struct error *err)
 {
     struct update *in = ud;
@@ -276,6 +311,9 @@ static int update_with_hosts(struct rpc_call *call, void *ud, ProtobufCMessage *
     }
     int status = update_locked(call, in, err);
     phased_unlock(&network_kind, in->request->name);
+    if (status == STATUS_OK && in->row.type_id == NETWORK_OVN) {
+        return apply_to_ovn(in, err);
+    }
     if (status == STATUS_OK) {
         view_propagate(the_daemon);
     }
@@ -297,6 +335,7 @@ static int describe_write(struct sql *sql, void *ud, struct buf *result, struct 
     if (in.has_config && (!same(&in.shared, &in.next_shared) || !same(&in.local, &in.next_local))) {
         return CHANGE_BLOCKS;
     }
+    ((struct update *)ud)->project = in.project; /* for the event */
     return store_description(sql, &in, err);
 }
 
@@ -319,7 +358,8 @@ int network_update(struct rpc_call *call, const Covey__V1__UpdateNetworkRequest 
 struct renaming {
     struct arena *arena;
     const Covey__V1__RenameNetworkRequest *request;
-    struct phased_row row;
+    const struct caller *caller;
+    struct stored_network network;
     struct phased_task *tasks;
     size_t count;
 };
@@ -327,31 +367,48 @@ struct renaming {
 static int rename_load(struct sql *sql, void *ud, struct error *err)
 {
     struct renaming *in = ud;
+    const char *name = in->request->name;
+    const struct phased_row *row = &in->network.row;
     int64_t taken = 0;
-    int status = network_check_seen(sql, in->request->project, in->request->old_name, err);
-    status = status == STATUS_OK ? phased_load_in(sql, &network_kind, in->request->project, in->request->old_name, &in->row, in->arena, err) : status;
-    if (status == STATUS_OK && in->row.state != PHASED_CREATED) {
+    bool hidden = false;
+    if (network_load_for_write(sql, in->caller, in->request->project, in->request->old_name, &in->network, in->arena, err) != STATUS_OK ||
+        (in->network.driver->logical ? ovn_network_name_check(name, err) : network_name_check(name, err)) != STATUS_OK) {
+        return err->code;
+    }
+    if (row->state != PHASED_CREATED) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot rename network when not in created state");
     }
-    status = status == STATUS_OK ? network_unused_check(sql, in->row.name, err) : status;
-    status = status == STATUS_OK ? sql_get_int(sql, &taken, err, "SELECT count(*) FROM networks WHERE name = ?1", "s", in->request->name) : status;
-    if (status == STATUS_OK && taken > 0) {
-        return error_set(err, STATUS_ALREADY_EXISTS, "Network \"%s\" already exists", in->request->name);
+    if (network_unused_check(sql, &in->network, err) != STATUS_OK || network_hidden(sql, in->request->project, name, &hidden, err) != STATUS_OK ||
+        sql_get_int(sql, &taken, err, "SELECT count(*) FROM networks WHERE project_id = ?1 AND name = ?2", "is", in->network.project_id, name) != STATUS_OK) {
+        return err->code;
     }
-    return status == STATUS_OK ? phased_tasks_load(sql, &network_kind, &in->row, PHASED_CREATED, &in->tasks, &in->count, in->arena, err) : status;
+    if (hidden && in->caller->restricted) {
+        return error_set(err, STATUS_PERMISSION_DENIED, "Network not allowed in project");
+    }
+    if (taken > 0) {
+        return error_set(err, STATUS_ALREADY_EXISTS, "Network \"%s\" already exists", name);
+    }
+    return phased_tasks_load(sql, &network_kind, row, PHASED_CREATED, &in->tasks, &in->count, in->arena, err);
 }
 
 static int rename_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct renaming *in = ud;
-    int status = network_unused_check(sql, in->row.name, err);
-    return status == STATUS_OK ? sql_exec(sql, err, "UPDATE networks SET name = ?2 WHERE id = ?1", "is", in->row.id, in->request->name) : status;
+    const int64_t id = in->network.row.id;
+    if (network_unused_check(sql, &in->network, err) != STATUS_OK ||
+        sql_exec(sql, err, "UPDATE networks SET name = ?2 WHERE id = ?1", "is", id, in->request->name) != STATUS_OK) {
+        return err->code;
+    }
+    if (in->network.driver->logical) {
+        ovn_network_changed(id);
+    }
+    return network_check_name_unused(sql, id, in->arena, err);
 }
 
 static void renamed_event(struct rpc_call *call, const void *work, const struct buf *result)
 {
     const struct renaming *in = work;
-    network_lifecycle(call, "network-renamed", in->request->name, in->request->old_name);
+    network_lifecycle(call, "network-renamed", in->network.project, in->request->name, in->request->old_name);
 }
 
 /* The host's network `from` becomes `to`. */
@@ -380,7 +437,7 @@ static int rename_locked(struct rpc_call *call, struct renaming *in, struct erro
     status = status == STATUS_OK ? change_write(call, &change, in, NULL, NULL, err) : status;
     struct error back = ERROR_INIT;
     if (status != STATUS_OK && status != STATUS_UNKNOWN && rename_on_members(in, to, from, &back) != STATUS_OK) {
-        log_warn("network.rename", "network=%s error=\"%s\"", in->row.name, back.text);
+        log_warn("network.rename", "network=%s error=\"%s\"", from, back.text);
     }
     return status;
 }
@@ -388,11 +445,11 @@ static int rename_locked(struct rpc_call *call, struct renaming *in, struct erro
 int network_rename(struct rpc_call *call, const Covey__V1__RenameNetworkRequest *request,
         Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    struct renaming in = {.arena = rpc_arena(call), .request = request};
+    struct renaming in = {.arena = rpc_arena(call), .request = request, .caller = rpc_caller(call)};
     if (daemon_clustered(the_daemon)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Renaming clustered network not supported");
     }
-    if (network_name_check(in.request->name, err) != STATUS_OK || phased_lock(&network_kind, in.request->old_name, err) != STATUS_OK) {
+    if (phased_lock(&network_kind, in.request->old_name, err) != STATUS_OK) {
         return err->code;
     }
     int status = rename_locked(call, &in, err);

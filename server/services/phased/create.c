@@ -37,17 +37,20 @@ static int insert_object(struct sql *sql, struct creation *in, enum phased_state
     const struct phased_request *request = in->request;
     const struct phased_kind *kind = request->kind;
     int64_t count = 0;
-    if (sql_get_int(sql, &count, err, PHASED_SQL(kind, "SELECT count(*) FROM $T"), "") != STATUS_OK) {
+    const bool in_project = kind->find_project != NULL;
+    int64_t owner = 0;
+    if (in_project && kind->find_project(sql, request->project, &owner, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (sql_get_int(sql, &count, err,
+                    in_project ? PHASED_SQL(kind, "SELECT count(*) FROM $T WHERE project_id = ?1")
+                               : PHASED_SQL(kind, "SELECT count(*) FROM $T WHERE 0 = ?1"),
+                    "i", owner) != STATUS_OK) {
         return err->code;
     }
     if (count >= kind->max) {
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "The cluster already has the maximum of %d %ss", kind->max,
                          kind->what);
-    }
-    const bool in_project = kind->find_project != NULL;
-    int64_t owner = 0;
-    if (in_project && kind->find_project(sql, request->project, &owner, err) != STATUS_OK) {
-        return (int)err->code;
     }
     const char *text =
         arena_printf(in->arena, "INSERT INTO %s (%sname, %s, description, state) VALUES (%s?2, ?3, ?4, ?5)",
@@ -256,7 +259,7 @@ static int begin_write(struct sql *sql, void *ud, struct buf *result, struct err
     if (!exists) {
         buf_puts(result, "1");
     }
-    return request->defined != NULL ? request->defined(sql, request->name, err) : STATUS_OK;
+    return request->defined != NULL ? request->defined(sql, in->row.id, in->arena, err) : STATUS_OK;
 }
 
 static int read_missing(struct sql *sql, void *ud, struct error *err)

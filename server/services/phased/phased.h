@@ -46,7 +46,7 @@ struct phased_kind {
     /* Finds the project that holds the objects which a project uses. NULL if the table has no project_id. */
     int (*find_project)(struct sql *sql, const char *project, int64_t *id, struct error *err);
     const char *crash;                         /* prefix of its crash points */
-    int max, keys_max;                         /* objects in the cluster; keys of one member, or shared keys */
+    int max, keys_max;                         /* objects (of a project); keys of one member, or shared keys */
     const char *(*type_name)(int64_t type_id); /* NULL if types are stored by name */
     bool (*key_member)(const char *key);
     ProtobufCMessage *(*spec)(const struct phased_row *row, const struct settings *config, struct arena *arena);
@@ -101,7 +101,7 @@ struct phased_request {
      */
     int (*complete)(struct sql *sql, struct settings *shared, struct arena *arena, void *ud, struct error *err);
     /* Runs in the transaction that starts the second phase, when all rows are stored. May be NULL. */
-    int (*defined)(struct sql *sql, const char *name, struct error *err);
+    int (*defined)(struct sql *sql, int64_t id, struct arena *arena, struct error *err);
 };
 /* These return like a handler. Whatever the request points to must live as long as the call, because the first phase
  * and the deletion of a pending object continue without this thread. */

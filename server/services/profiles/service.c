@@ -320,6 +320,10 @@ static int ask_hosts(struct planning *in, bool *asked, struct error *err)
     if (!*asked) {
         return STATUS_OK;
     }
+    const struct device_set changed = devices_changed(&in->now.devices, &in->next.devices, in->work->arena);
+    if (instance_nics_check(&changed, err) != STATUS_OK) {
+        return err->code;
+    }
     const char *raw = settings_get(&in->next.config, "raw.lxc");
     if (!str_eq(raw, settings_get(&in->now.config, "raw.lxc")) && host_check_raw_lxc(the_daemon->host, raw, err) != STATUS_OK) {
         return err->code;

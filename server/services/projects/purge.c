@@ -53,6 +53,20 @@ static const struct object_kind kinds[] = {
      "SELECT v.name, p.name, 'custom', CASE WHEN (SELECT count(*) FROM nodes) > 1 THEN coalesce(n.name, '') ELSE '' END"
      " FROM storage_volumes v JOIN storage_pools p ON p.id = v.storage_pool_id LEFT JOIN nodes n ON n.id = v.node_id"
      " WHERE v.project_id = ?1 AND v.type = 2"},
+    {"network",
+     "covey.v1.Networks",
+     "DeleteNetwork",
+     false,
+     {"name"},
+     "SELECT name FROM networks WHERE project_id = ?1"},
+    /* Empty the ACLs first, because their rules may refer to each other. */
+    {"network ACL",
+     "covey.v1.NetworkAcls",
+     "UpdateNetworkAcl",
+     false,
+     {"name"},
+     "SELECT name FROM networks_acls WHERE project_id = ?1",
+     rules_known},
     {"network ACL",
      "covey.v1.NetworkAcls",
      "DeleteNetworkAcl",

@@ -9,6 +9,7 @@
 #include "server/core/operations/operations.h"
 #include "server/model/key_table.h"
 #include "server/services/instances/admission.h"
+#include "server/services/networks/ovn_networks.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -199,7 +200,9 @@ static int check_features(const Covey__V1__Project *project, const struct settin
             if (is_default) {
                 return error_set(err, STATUS_INVALID_ARGUMENT, "You can't change the features of the default project");
             }
-            if (!is_empty(project)) {
+            /* Giving a project its own zones hides nothing that it has. */
+            if (!is_empty(project) &&
+                !(str_eq(key, "features.networks.zones") && projects__feature(after, key, false))) {
                 return error_set(err, STATUS_FAILED_PRECONDITION, "Features can only be changed on empty projects");
             }
         }
@@ -214,6 +217,17 @@ static int switch_profiles(struct sql *sql, int64_t id, const char *name, bool h
     }
     return has ? add_default_profile(sql, id, name, err)
                : sql_exec(sql, err, "DELETE FROM profiles WHERE project_id = ?1", "i", id);
+}
+
+static bool changes_network_rules(const struct settings *before, const struct settings *after)
+{
+    static const char *const keys[] = {"restricted", "restricted.networks.uplinks", "restricted.networks.subnets"};
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        if (!str_eq(settings_get(before, keys[i]), settings_get(after, keys[i]))) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -243,7 +257,8 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
         switch_profiles(sql, id, in->name, projects__feature(&before, "features.profiles", false),
                         projects__feature(&after, "features.profiles", false), err) != STATUS_OK ||
         store_config(sql, id, &before, &after, err) != STATUS_OK ||
-        admission_check_project(sql, in->name, &before, &after, in->arena, err) != STATUS_OK) {
+        admission_check_project(sql, in->name, &before, &after, in->arena, err) != STATUS_OK ||
+        (changes_network_rules(&before, &after) && ovn_check_project(sql, id, in->arena, err) != STATUS_OK)) {
         return (int)err->code;
     }
     return in->description == NULL

@@ -151,7 +151,7 @@ def network_keys_and_names():
     for name, text in (("sixteencharacter", "Network interface is too long (maximum 15 characters)"), ("x", "too short"),
                        ("a b", "invalid characters"), ("", "No name provided"), ("eth0", "already exists")):
         refused((400, 409), text, create, member, name)
-    for kind, code, text in (("ovn", 501, "not implemented"), ("sriov", 501, "not implemented"), ("wire", 400, "Unrecognised network type")):
+    for kind, code, text in (("ovn", 400, "No allowed uplink networks"), ("sriov", 501, "not implemented"), ("wire", 400, "Unrecognised network type")):
         refused(code, text, create, member, "n1", type=kind)
     for config, text in (({"nope": "1"}, 'Invalid option for network "n1" option "nope"'),
                          ({"fan.type": "vxlan"}, 'not implemented: fan.type of network "n1"'),

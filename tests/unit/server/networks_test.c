@@ -34,7 +34,7 @@ static void types(void **state)
     assert_int_equal(type, NETWORK_BRIDGE);
     assert_int_equal(network_type_parse("macvlan", &type, &err), STATUS_OK);
     assert_int_equal(type, NETWORK_MACVLAN);
-    assert_int_equal(network_type_parse("ovn", &type, &err), STATUS_UNIMPLEMENTED);
+    assert_int_equal(network_type_parse("ovn", &type, &err), STATUS_OK);
     assert_int_equal(network_type_parse("sriov", &type, &err), STATUS_UNIMPLEMENTED);
     assert_int_equal(network_type_parse("wire", &type, &err), STATUS_INVALID_ARGUMENT);
 }
@@ -58,7 +58,7 @@ static void keys(void **state)
         {NETWORK_BRIDGE, "bridge.external_interfaces", "eth1, eth2", true}, {NETWORK_BRIDGE, "bridge.external_interfaces", "eth1,,eth2", false},
         {NETWORK_BRIDGE, "bridge.driver", "openvswitch", false}, {NETWORK_BRIDGE, "bridge.mode", "fan", false}, {NETWORK_BRIDGE, "bridge.hwaddr", "00:16:3e:aa:bb:cc", true},
         {NETWORK_BRIDGE, "bridge.hwaddr", "01:16:3e:aa:bb:cc", false}, {NETWORK_BRIDGE, "bridge.hwaddr", "00:00:00:00:00:00", false}, {NETWORK_BRIDGE, "user.note", "any\ntext", true}, {NETWORK_BRIDGE, "user.", "x", false},
-        {NETWORK_BRIDGE, "parent", "eth0", false}, {NETWORK_BRIDGE, "bgp.peers.a.asn", "1", false}, {NETWORK_BRIDGE, "security.acls", "web, b", true}, {NETWORK_BRIDGE, "security.acls", "a b", false},
+        {NETWORK_BRIDGE, "parent", "eth0", false}, {NETWORK_BRIDGE, "bgp.peers.a.asn", "0", false}, {NETWORK_BRIDGE, "security.acls", "web, b", true}, {NETWORK_BRIDGE, "security.acls", "a b", false},
         {NETWORK_BRIDGE, "tunnel.a.protocol", "gre", true}, {NETWORK_BRIDGE, "tunnel.a.protocol", "x", false}, {NETWORK_BRIDGE, "tunnel.a.b", "1", false},
         {NETWORK_BRIDGE, "tunnel.name-that-is-long.id", "1", false},
         {NETWORK_MACVLAN, "parent", "eth0", true}, {NETWORK_MACVLAN, "vlan", "5", true}, {NETWORK_MACVLAN, "vlan", "4095", false}, {NETWORK_MACVLAN, "ipv4.address", "auto", false},

@@ -1,0 +1,313 @@
+/* The configuration of OVN networks, validated against their uplinks, their projects and each other. See
+ * ovn_networks.h. */
+#include "ovn_networks.h"
+
+#include "addresses.h"
+#include "external_subnets.h"
+#include "rules.h"
+#include "server/agent/network/ip_addresses.h"
+#include "server/core/base/restrictions.h"
+#include "server/services/chassis/chassis.h"
+#include "server/services/ovn/ovn.h"
+
+#include <string.h>
+
+/* ---- the uplink ---- */
+
+/* Finds the uplink of a network in this project: `wanted` if it is allowed, or with NULL the only allowed one. */
+static int choose_uplink(struct sql *sql, int64_t project, const char *wanted, struct arena *arena, const char **out,
+                         struct error *err)
+{
+    struct restrictions restrictions;
+    size_t count = 0;
+    if (restrictions_load(sql, project, &restrictions, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct sql_stmt *rows =
+        sql_query(sql,
+                  "SELECT name FROM networks WHERE project_id = ?1 AND state = ?2 AND type IN (?3, ?4)"
+                  " AND (?5 IS NULL OR name = ?5) AND NOT EXISTS (SELECT 1 FROM networks_config"
+                  " WHERE network_id = networks.id AND key = 'bridge.mode' AND value = ?6)",
+                  "iiiiss", (int64_t)HOST_NETWORKS_PROJECT_ID, (int64_t)PHASED_CREATED, (int64_t)NETWORK_BRIDGE,
+                  (int64_t)NETWORK_PHYSICAL, wanted, overlay_driver.mode);
+    while (sql_next(rows)) {
+        if (!restrictions.on ||
+            list_names(restriction_value(&restrictions, "restricted.networks.uplinks"), sql_text(rows, 0))) {
+            *out = arena_strdup(arena, sql_text(rows, 0));
+            count++;
+        }
+    }
+    const int status = sql_done(rows, err);
+    if (status != STATUS_OK || count == 1) {
+        return status;
+    }
+    if (wanted != NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Option \"network\" value \"%s\" is not one of the allowed uplink networks in project",
+                         wanted);
+    }
+    return error_set(err, STATUS_INVALID_ARGUMENT, "%s",
+                     count == 0 ? "No allowed uplink networks in project" : "Option \"network\" is required");
+}
+
+/* With these keys, a router could take the place of another host on the uplink. */
+static int check_admin_keys(const struct settings *before, const struct settings *config, struct error *err)
+{
+    const char *const keys[] = {"bridge.hwaddr", family_keys[FAMILY_IPV4].router_address,
+                                family_keys[FAMILY_IPV6].router_address};
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        const char *value = settings_get(config, keys[i]);
+        if (value != NULL && !str_eq(value, settings_get(before, keys[i]))) {
+            return error_set(err, STATUS_PERMISSION_DENIED, "Only an administrator can set \"%s\"", keys[i]);
+        }
+    }
+    return STATUS_OK;
+}
+
+int ovn_complete_config(struct sql *sql, const struct caller *caller, int64_t project, const struct settings *before,
+                        struct settings *config, struct arena *arena, struct error *err)
+{
+    static const struct settings none;
+    const char *const kept[] = {"network", family_keys[FAMILY_IPV4].router_address,
+                                family_keys[FAMILY_IPV6].router_address};
+    const char *uplink = NULL;
+    before = before != NULL ? before : &none;
+    if (caller->restricted && check_admin_keys(before, config, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < sizeof kept / sizeof *kept; i++) {
+        if (settings_get(config, kept[i]) == NULL) {
+            settings_set(config, kept[i], settings_get(before, kept[i]), arena);
+        }
+    }
+    if (choose_uplink(sql, project, settings_get(config, "network"), arena, &uplink, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    settings_set(config, "network", uplink, arena);
+    return STATUS_OK;
+}
+
+int ovn_complete_mtu(struct settings *config, struct arena *arena, struct error *err)
+{
+    int64_t mtu = 0;
+    if (settings_get(config, "bridge.mtu") != NULL) {
+        return STATUS_OK;
+    }
+    if (chassis_network_mtu(&mtu, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    settings_set(config, "bridge.mtu", arena_printf(arena, "%lld", (long long)mtu), arena);
+    return STATUS_OK;
+}
+
+/* ---- routers ---- */
+
+/* The networks of one uplink. */
+struct routers {
+    struct ovn_network *networks;
+    size_t count;
+    struct ovn_network *changed; /* NULL if the uplink has changed, which concerns all */
+};
+
+static int name_network(const struct routers *routers, const struct ovn_network *network, struct error *err)
+{
+    if (routers->changed != NULL) {
+        return (int)err->code;
+    }
+    return error_prefix(err, "Network \"%s\" in project \"%s\"", network->name, network->project);
+}
+
+static bool has_valid_address(const struct ovn_network *network, size_t family)
+{
+    const struct ovn_uplink *uplink = &network->uplink;
+    return uplink_address_usable(uplink->type, network_options(&uplink->config), uplink->config.count, family,
+                                 &network->external[family]);
+}
+
+static int allocate_address(struct external_subnets *all, struct ovn_network *network, size_t family, struct error *err)
+{
+    const struct subnet *gateway = &network->uplink.gateway[family];
+    const char *key = family_keys[family].ovn_ranges;
+    const char *ranges = settings_get(&network->uplink.config, key);
+    struct subnet *address = &network->external[family];
+    if (ranges != NULL && !external_subnets_find_free(all, ranges, address)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Failed to allocate uplink %s address: No free IPs available",
+                         family == FAMILY_IPV4 ? "IPv4" : "IPv6");
+    }
+    if (ranges == NULL && (family == FAMILY_IPV4 || gateway->prefix > EUI64_PREFIX_MAX)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Missing required \"%s\" config key on uplink network", key);
+    }
+    if (ranges == NULL) {
+        char text[SUBNET_TEXT_MAX];
+        ipv6_from_hwaddr(gateway, network->hwaddr, text);
+        address_parse(text, address);
+    }
+    external_subnets_add_router(all, network, address);
+    return STATUS_OK;
+}
+
+/* Gives the router an address in each family that the uplink has, and stores what differs. */
+static int settle_router(struct sql *sql, struct external_subnets *all, struct ovn_network *network, struct error *err)
+{
+    for (size_t family = 0; family < FAMILY_COUNT; family++) {
+        const struct family_keys *keys = &family_keys[family];
+        const struct subnet *gateway = &network->uplink.gateway[family];
+        char text[SUBNET_TEXT_MAX] = "";
+        if (gateway->family != 0 && subnet_overlaps(gateway, &network->internal[family])) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "The subnet of \"%s\" overlaps with that of uplink \"%s\"",
+                             keys->address, network->uplink.name);
+        }
+        if (gateway->family != 0 && network->external[family].family == 0 &&
+            allocate_address(all, network, family, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (gateway->family != 0) {
+            subnet_text(&network->external[family], false, text);
+        }
+        const char *stored = settings_get(&network->config, keys->router_address);
+        if (!str_eq(stored != NULL ? stored : "", text) &&
+            phased_store_key(sql, &network_kind, network->id, 0, keys->router_address, text, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int settle_routers(struct sql *sql, const struct routers *routers, struct arena *arena, struct error *err)
+{
+    struct external_subnets all;
+    for (size_t i = 0; i < routers->count; i++) {
+        for (size_t family = 0; family < FAMILY_COUNT; family++) {
+            if (!has_valid_address(&routers->networks[i], family)) {
+                routers->networks[i].external[family] = (struct subnet){0};
+            }
+        }
+    }
+    if (external_subnets_load(sql, routers->networks, routers->count, arena, &all, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < routers->count; i++) {
+        struct ovn_network *network = &routers->networks[i];
+        if ((routers->changed == NULL || routers->changed == network) &&
+            settle_router(sql, &all, network, err) != STATUS_OK) {
+            return name_network(routers, network, err);
+        }
+    }
+    return external_subnets_check(sql, &all, routers->changed, err);
+}
+
+/* ---- a changed network ---- */
+
+/* An address that the request names must be usable. One from an earlier uplink is replaced. */
+static int check_router_addresses(struct ovn_network *network, const struct settings *before, struct error *err)
+{
+    for (size_t family = 0; family < FAMILY_COUNT; family++) {
+        const char *key = family_keys[family].router_address;
+        const char *value = settings_get(&network->config, key);
+        const bool is_old = before != NULL && str_eq(value, settings_get(before, key));
+        if (is_old && !str_eq(settings_get(before, "network"), network->uplink.name)) {
+            network->external[family] = (struct subnet){0};
+        }
+        if (value != NULL && !is_old && !has_valid_address(network, family)) {
+            return error_set(err, STATUS_INVALID_ARGUMENT,
+                             "\"%s\" must be in the subnet of uplink \"%s\" and outside its DHCP ranges", key,
+                             network->uplink.name);
+        }
+    }
+    return STATUS_OK;
+}
+
+static int check_hwaddr(struct sql *sql, const struct routers *routers, struct error *err)
+{
+    const struct ovn_network *network = routers->changed;
+    int64_t users = 0;
+    if (sql_get_int(sql, &users, err,
+                    "SELECT count(*) FROM networks_addresses WHERE network_id = ?1 AND hwaddr = lower(?2) AND granted",
+                    "is", network->id, network->hwaddr) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < routers->count; i++) {
+        const struct ovn_network *other = &routers->networks[i];
+        users += other != network && strcasecmp(other->hwaddr, network->hwaddr) == 0;
+    }
+    if (users > 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "bridge.hwaddr \"%s\" is already used by a NIC or by another router on the uplink",
+                         network->hwaddr);
+    }
+    return STATUS_OK;
+}
+
+int ovn_settle(struct sql *sql, const struct network_change *change, struct arena *arena, struct error *err)
+{
+    const struct settings *config = change->after;
+    struct routers routers = {0};
+    if (network_settings_check(NETWORK_OVN, config, true, err) != STATUS_OK ||
+        ovn_networks_on_uplink(sql, settings_get(config, "network"), arena, &routers.networks, &routers.count, err) !=
+            STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < routers.count; i++) {
+        if (routers.networks[i].id == change->id) {
+            routers.changed = &routers.networks[i];
+        }
+    }
+    if (routers.changed == NULL) {
+        return error_set(err, STATUS_NOT_FOUND, "Network not found");
+    }
+    if (check_router_addresses(routers.changed, change->before, err) != STATUS_OK ||
+        check_hwaddr(sql, &routers, err) != STATUS_OK || settle_routers(sql, &routers, arena, err) != STATUS_OK ||
+        forwards_check_network(sql, change->id, config, err) != STATUS_OK ||
+        addresses_renumber(sql, change->id, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    ovn_network_changed(change->id);
+    return STATUS_OK;
+}
+
+int ovn_settle_uplink(struct sql *sql, const struct network_change *change, struct arena *arena, struct error *err)
+{
+    struct routers routers = {0};
+    if (ovn_networks_on_uplink(sql, change->name, arena, &routers.networks, &routers.count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (routers.count == 0) {
+        return STATUS_OK;
+    }
+    ovn_uplink_changed(change->id);
+    return settle_routers(sql, &routers, arena, err);
+}
+
+/* ---- a changed project ---- */
+
+static int check_project_uplink(struct sql *sql, int64_t project, const char *uplink, struct arena *arena,
+                                struct error *err)
+{
+    struct ovn_network *networks = NULL;
+    struct external_subnets all;
+    size_t count = 0;
+    if (choose_uplink(sql, project, uplink, arena, &uplink, err) != STATUS_OK) {
+        return error_prefix(err, "An OVN network of the project does not conform to restricted.networks.uplinks");
+    }
+    if (ovn_networks_on_uplink(sql, uplink, arena, &networks, &count, err) != STATUS_OK ||
+        external_subnets_load(sql, networks, count, arena, &all, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return external_subnets_check(sql, &all, NULL, err);
+}
+
+int ovn_check_project(struct sql *sql, int64_t project, struct arena *arena, struct error *err)
+{
+    struct sql_stmt *rows = sql_query(sql,
+                                      "SELECT DISTINCT value FROM networks CROSS JOIN networks_config"
+                                      " ON network_id = networks.id AND key = 'network'"
+                                      " WHERE project_id = ?1 AND type = ?2 ORDER BY 1",
+                                      "ii", project, (int64_t)NETWORK_OVN);
+    while (sql_next(rows)) {
+        if (check_project_uplink(sql, project, sql_text(rows, 0), arena, err) != STATUS_OK) {
+            sql_done(rows, ERROR_IGNORED);
+            return (int)err->code;
+        }
+    }
+    return sql_done(rows, err);
+}

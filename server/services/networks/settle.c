@@ -1,0 +1,68 @@
+/* The checks and allocations that follow every creation and update of a network, in its transaction. */
+#include "networks.h"
+#include "overlay.h"
+#include "ovn_networks.h"
+#include "rules.h"
+
+enum { CHECKS_MAX = 8 };
+
+static network_check_fn checks[CHECKS_MAX]; /* written only at startup */
+static size_t check_count;
+
+void network_check_register(network_check_fn check)
+{
+    covey_assert(check_count < CHECKS_MAX);
+    checks[check_count++] = check;
+}
+
+/* Older versions stored these keys without effect, so only new values are refused. */
+static int check_overlay_without_maas(const struct network_change *change, struct error *err)
+{
+    static const char *const keys[] = {"maas.subnet.ipv4", "maas.subnet.ipv6"};
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        const char *value = settings_get(change->after, keys[i]);
+        if (value != NULL && network_driver_for(change->type, change->after) == &overlay_driver &&
+            (change->before == NULL || !str_eq(value, settings_get(change->before, keys[i])))) {
+            return error_set(
+                err, STATUS_INVALID_ARGUMENT,
+                "Config key \"%s\" cannot be used with bridge.mode=overlay: the cluster assigns its addresses",
+                keys[i]);
+        }
+    }
+    return STATUS_OK;
+}
+
+static int settle_by_type(struct sql *sql, const struct network_change *change, struct arena *arena, struct error *err)
+{
+    if (change->type == NETWORK_OVN) {
+        return ovn_settle(sql, change, arena, err);
+    }
+    if (check_overlay_without_maas(change, err) != STATUS_OK || overlay_settle(sql, change->name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return ovn_settle_uplink(sql, change, arena, err);
+}
+
+int network_settle(struct sql *sql, int64_t id, const struct settings *before, struct arena *arena, struct error *err)
+{
+    struct stored_network network;
+    if (network_load_id(sql, id, &network, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct network_change change = {.id = id,
+                                          .project_id = network.project_id,
+                                          .type = network.row.type_id,
+                                          .name = network.row.name,
+                                          .before = before,
+                                          .after = &network.config};
+    if (acls_check(sql, &network, settings_get(&network.config, "security.acls"), arena, err) != STATUS_OK ||
+        settle_by_type(sql, &change, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < check_count; i++) {
+        if (checks[i](sql, &change, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
