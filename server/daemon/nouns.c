@@ -14,6 +14,7 @@
     X(pools)                                                                                                           \
     X(volumes)                                                                                                         \
     X(networks)                                                                                                        \
+    X(ovn)                                                                                                             \
     X(images)                                                                                                          \
     X(instances)                                                                                                       \
     X(backups)                                                                                                         \
