@@ -54,7 +54,7 @@ static int describe_chassis(const struct local_switch *sw, struct arena *arena, 
 {
     char first[SUBNET_TEXT_MAX] = "";
     const char *addresses = ovsdb_map_get(sw->external_ids, "ovn-encap-ip");
-    struct subnet address;
+    struct subnet address = {0};
     if (config__next_item(&addresses, first, sizeof first) && address_parse(first, &address) == 0) {
         out->tunnel_mtu = ovn__mtu_of_address(&address);
     }

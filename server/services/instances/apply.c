@@ -1,6 +1,7 @@
 /* See apply.h. */
 #include "apply.h"
 
+#include "ovn_nics.h"
 #include "rules.h"
 #include "server/cluster/members.h"
 #include "server/model/device_rules.h"
@@ -84,7 +85,8 @@ static Covey__Internal__V1__InstanceSpec *host_spec(const struct instance *insta
     return spec;
 }
 
-/* A host needs the pools to resize a root disk and to validate volumes and TPMs. */
+/* A host needs the pools to resize a root disk and to validate volumes and TPMs, and the OVN networks to validate
+ * NICs. */
 struct pool_user {
     const struct instance *instance;
     const struct device_set *devices;
@@ -103,6 +105,7 @@ static void note_pool_user(struct pool_user_list *list, const struct instance *i
     for (size_t i = 0; i < spec->n_devices; i++) {
         const struct device_settings *device = devices_find(&expanded->devices, spec->devices[i]->key);
         wanted = wanted || settings_get(&device->options, "pool") != NULL ||
+                 settings_get(&device->options, "network") != NULL ||
                  str_eq(settings_get(&device->options, "type"), "tpm"); /* it keeps its state beside the root */
     }
     if (wanted) {
@@ -117,6 +120,8 @@ static int read_pools(struct sql *sql, void *ud, struct error *err)
     for (size_t i = 0; i < list->count; i++) {
         const struct pool_user *one = &list->items[i];
         if (instance_pool(sql, one->instance, list->arena, &one->spec->pool, err) != STATUS_OK ||
+            instance_describe_ovn_nics(sql, one->instance->project_id, one->devices, one->spec, list->arena, err) !=
+                STATUS_OK ||
             volumes_of_devices(sql, one->instance->project_id, one->instance->member, one->devices, list->arena,
                                &one->spec->volumes, &one->spec->n_volumes, err) != STATUS_OK) {
             return (int)err->code;

@@ -1,6 +1,7 @@
 /* Instances from the database: one ordered query per table, merged by id, so that a list costs the same number of queries as one instance.
  * Thread: any, inside a transaction. */
 #include "instance.h"
+#include "ovn_nics.h"
 #include "server/core/base/restrictions.h"
 #include "server/core/base/project.h"
 #include "server/cluster/cluster.h"
@@ -296,6 +297,9 @@ int instance_agent_spec(struct sql *sql, const struct instance *instance, struct
     spec->disk_paths = restrictions.on ? arena_strdup(arena, restriction_value(&restrictions, "restricted.devices.disk.paths")) : spec->disk_paths;
     if (networks_named_addresses(sql, &instance->expanded.devices, arena, &spec->named_addresses,
                                  &spec->n_named_addresses, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (instance_describe_ovn_nics(sql, instance->project_id, &instance->expanded.devices, spec, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     int status = volumes_of_devices(sql, instance->project_id, instance->member, &instance->expanded.devices, arena, &spec->volumes, &spec->n_volumes, err);
