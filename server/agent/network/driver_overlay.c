@@ -524,6 +524,7 @@ static bool has_its_links(const struct network *network)
 
 int overlay__set_topology(struct network *network, const OverlayTopology *topology, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     struct overlay_state *state = network->driver_state;
     if (check_topology(topology, err) != STATUS_OK) {
         return (int)err->code;

@@ -258,6 +258,7 @@ static int reconcile_entries(struct nic_changes *changes, struct error *err)
 
 int overlay__reconcile_nics(const struct network *network, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     struct nic_changes changes = begin_changes(network);
     for (size_t i = 0; i < sizeof directories / sizeof *directories && err->code == STATUS_OK; i++) {
         reconcile_directory(&changes, &directories[i], err);
@@ -370,6 +371,7 @@ static int change_nic(struct nic_changes *changes, int64_t id, const Covey__Inte
 
 int overlay__change_nics(const struct network *network, const OverlayUpdate *update, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     struct nic_changes changes = begin_changes(network);
     if (check_nics(update, err) != STATUS_OK) {
         return (int)err->code;

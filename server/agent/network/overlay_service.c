@@ -101,6 +101,7 @@ static const OverlayMember *find_encrypted_peer(const struct network *network, u
 static int create_overlay_key(struct rpc_call *call, const Covey__Internal__V1__CreateOverlayKeyRequest *request,
                               Covey__Internal__V1__OverlayKey **response, struct error *err, void *ud)
 {
+    *err = (struct error)ERROR_INIT;
     const struct network *network = lock_overlay(ud, request->network, err);
     if (network == NULL) {
         return (int)err->code;
@@ -118,6 +119,7 @@ static int create_overlay_key(struct rpc_call *call, const Covey__Internal__V1__
 static int use_overlay_key(struct rpc_call *call, const Covey__Internal__V1__OverlayKey *request,
                            Covey__V1__Empty **response, struct error *err, void *ud)
 {
+    *err = (struct error)ERROR_INIT;
     const struct network *network = lock_overlay(ud, request->network, err);
     if (network == NULL) {
         return (int)err->code;

@@ -343,6 +343,7 @@ static void update_warning(const struct sending *in, const struct error *failure
 
 static int send_all(struct sending *in, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     struct error first = ERROR_INIT;
     if (in->target_count > 0 && (require_lease(in, err) != STATUS_OK || snapshot_source(in, err) != STATUS_OK)) {
         first = *err;
@@ -371,6 +372,7 @@ static const char lock_kind[] = "Replication of";
 
 static int replicate_run(struct op *op, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     struct sending in = {.op = op};
     in.request = (const Covey__V1__InstanceReplicasRequest *)op_request(
         op, &covey__v1__instance_replicas_request__descriptor, err);

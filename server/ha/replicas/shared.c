@@ -109,6 +109,7 @@ static int write_adopted(struct sql *sql, void *ud, struct buf *result, struct e
 
 static int fence_pools(struct taking *in, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_shared, in, NULL, err) != STATUS_OK || in->pool_count == 0 ||
         close_pools(in, err) != STATUS_OK) {
         return (int)err->code;
@@ -185,6 +186,7 @@ static int take_one(const struct taking *in, const struct instance_name *name, s
 
 int shared_take(struct transfer *transfer, bool gone, bool instances, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     struct taking in = {
         .transfer = transfer, .arena = op_arena(transfer->op), .member = transfer->member, .gone = gone};
     struct error first = ERROR_INIT;

@@ -346,6 +346,7 @@ static int select_overlays(const char *name, struct selection *selection, struct
 
 int overlay_deliver(uint64_t member, const char *name, bool complete, struct error *err)
 {
+    *err = (struct error)ERROR_INIT;
     struct selection selection;
     if (select_overlays(name, &selection, err) == STATUS_OK && selection.count > 0) {
         deliver_overlay(get_recipient(member), selection.overlays, complete ? SEND_COMPLETE : SEND_ALWAYS,
