@@ -118,16 +118,22 @@ static int insert_instance(struct sql *sql, const struct found *one, int64_t poo
     return instance_nics_hook(sql, NIC_COPY, *id, err);
 }
 
+/* The instance has a row, but its volume was found elsewhere. */
+static int relocate_instance(struct sql *sql, const struct found *one, int64_t pool, struct error *err)
+{
+    if (sql_exec(sql, err, "UPDATE instances SET node_id = ?2, storage_pool_id = ?3, volume = ?4 WHERE id = ?1", "iiis",
+                 one->row, (int64_t)one->member, pool, one->id) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return instance_nics_hook(sql, NIC_MOVE, one->row, err);
+}
+
 static int import_instance(struct sql *sql, const struct found *one, int64_t pool, struct arena *arena,
                            struct error *err)
 {
     int64_t id = one->row;
     struct instance *instance = NULL;
-    int status =
-        id == 0
-            ? insert_instance(sql, one, pool, arena, &id, err)
-            : sql_exec(sql, err, "UPDATE instances SET node_id = ?2, storage_pool_id = ?3, volume = ?4 WHERE id = ?1",
-                       "iiis", id, (int64_t)one->member, pool, one->id);
+    int status = id == 0 ? insert_instance(sql, one, pool, arena, &id, err) : relocate_instance(sql, one, pool, err);
     if (status != STATUS_OK || import_snapshots(sql, one, id, arena, err) != STATUS_OK ||
         instance_load_id(sql, id, arena, &instance, err) != STATUS_OK) {
         return (int)err->code;

@@ -122,11 +122,40 @@ int shared_fence(uint64_t member, struct arena *arena, struct error *err)
     return fence_pools(&(struct taking){.arena = arena, .member = member}, err);
 }
 
+static int reassign_instance(struct sql *sql, int64_t instance, uint64_t heir, struct error *err)
+{
+    if (sql_exec(sql, err, "UPDATE instances SET node_id = ?2 WHERE id = ?1", "ii", instance, (int64_t)heir) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    return instance_nics_hook(sql, NIC_MOVE, instance, err);
+}
+
+int shared_reassign(struct sql *sql, uint64_t member, uint64_t heir, struct arena *arena, struct error *err)
+{
+    int64_t *ids = NULL;
+    size_t count = 0;
+    struct sql_stmt *rows =
+        sql_query(sql, "SELECT i.id FROM instances i WHERE" SHARED, "ii", (int64_t)member, INT64_C(1));
+    while (sql_next(rows)) {
+        ids = arena_grow(arena, ids, count, sizeof *ids);
+        ids[count++] = sql_int(rows, 0);
+    }
+    if (sql_done(rows, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (reassign_instance(sql, ids[i], heir, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int write_all_kept(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    return sql_exec(sql, err,
-                    "UPDATE instances SET node_id = ?3 WHERE id IN (SELECT i.id FROM instances i WHERE" SHARED ")",
-                    "iii", (int64_t)((const struct taking *)ud)->member, INT64_C(1), (int64_t)daemon_id(the_daemon));
+    const struct taking *in = ud;
+    return shared_reassign(sql, in->member, daemon_id(the_daemon), in->arena, err);
 }
 
 int shared_take_blocked(uint64_t member, struct arena *arena, struct error *err)
@@ -142,11 +171,7 @@ int shared_take_blocked(uint64_t member, struct arena *arena, struct error *err)
 /* No member is suitable, but the instance must not be deleted with its member. */
 static int write_kept(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    if (sql_exec(sql, err, "UPDATE instances SET node_id = ?2 WHERE id = ?1", "ii", *(const int64_t *)ud,
-                 (int64_t)daemon_id(the_daemon)) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return instance_nics_hook(sql, NIC_MOVE, *(const int64_t *)ud, err);
+    return reassign_instance(sql, *(const int64_t *)ud, daemon_id(the_daemon), err);
 }
 
 static int take_locked(const struct taking *in, struct held *held, struct error *err)

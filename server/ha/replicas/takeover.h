@@ -36,6 +36,8 @@ int shared_take(struct transfer *transfer, bool gone, bool instances, struct err
 int shared_fence(uint64_t member, struct arena *arena, struct error *err);
 /* The same for a removal while no operation can run. Only rows change; members start the instances once they serve. */
 int shared_take_blocked(uint64_t member, struct arena *arena, struct error *err);
+/* The transaction of shared_take_blocked(): gives the member's instances in shared pools to `heir`. */
+int shared_reassign(struct sql *sql, uint64_t member, uint64_t heir, struct arena *arena, struct error *err);
 
 /* ---- blocked.c ---- */
 /* A takeover while an upgrade blocks the cluster. The instances are switched, and start once their members serve. */
