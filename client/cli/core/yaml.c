@@ -174,6 +174,23 @@ static bool is_too_deep(const char *text, size_t len)
     return depth > YAML_DEPTH_MAX;
 }
 
+/* libyaml gives an offset instead of a line for invalid bytes, and does not say that a character is a tab. */
+static void refuse_syntax(const yaml_parser_t *parser, const char *text, size_t len, struct error *err)
+{
+    const bool by_offset = parser->error == YAML_READER_ERROR;
+    size_t line = 0, at = 0;
+    for (; at < len && (by_offset ? at < parser->problem_offset : line < parser->problem_mark.line); at++)
+        line += text[at] == '\n';
+    while (at < len && text[at] == ' ')
+        at++;
+    const bool tab = !by_offset && at < len && text[at] == '\t';
+    error_set(err, STATUS_INVALID_ARGUMENT, "yaml: line %zu: %s%s", (by_offset ? line : parser->problem_mark.line) + 1,
+              parser->problem ? parser->problem : "invalid text",
+              tab         ? " (indent with spaces, not tabs)"
+              : by_offset ? " (the text must be UTF-8)"
+                          : "");
+}
+
 json_t *yaml_parse(const char *text, size_t len, bool strict, struct error *err)
 {
     if (is_too_deep(text, len)) {
@@ -187,8 +204,7 @@ json_t *yaml_parse(const char *text, size_t len, bool strict, struct error *err)
     struct reader reader = {.strict = strict, .err = err};
     json_t *value = NULL;
     if (!yaml_parser_load(&parser, &reader.document)) {
-        error_set(err, STATUS_INVALID_ARGUMENT, "yaml: line %zu: %s", parser.problem_mark.line + 1,
-                  parser.problem ? parser.problem : "invalid text");
+        refuse_syntax(&parser, text, len, err);
     } else {
         value = yaml_document_get_root_node(&reader.document) ? read_node(&reader, 1, 0)
                                                               : json_null(); /* the root is node 1 */
