@@ -18,22 +18,23 @@ LISTS = ("projects", "profiles", "networks", "network-acls", "images", "certific
          "storage-pools/default/volumes")
 
 
-def start_servers(kind, members):
-    """Returns the source, which has a host of its own, and the destination's members."""
+def start_servers(kind, members, driver="dir"):
+    """Returns the source, which has a host of its own, the destination's members, and all hosts. `driver` is that of
+    the source and of a standalone destination."""
     needs_covey("the other server is the source")
     cluster = HostCluster(members, formed=False)
     source = PeerDaemon(kind, beside=cluster.add(start=False)).start(wait=False)
     destination = cluster.members[:members]
     if members == 1:
-        cluster[1].preseed({"config": {"core.https_address": cluster[1].address},
-                            "storage_pools": [{"name": "default", "driver": "dir"}],
+        pool = {"name": "default", "driver": driver, "config": {} if driver == "dir" else {"size": "1GiB"}}
+        cluster[1].preseed({"config": {"core.https_address": cluster[1].address}, "storage_pools": [pool],
                             "profiles": [{"name": "default", "devices": ROOT_DISK}]})
     else:
         cluster[1].bootstrap()
         for member in destination[1:]:
             member.join(cluster[1])
-    source.wait_ready().listen().import_image()
-    return source, destination
+    source.wait_ready(driver).listen().import_image()
+    return source, destination, cluster
 
 
 def add_remote(source, member):
@@ -79,7 +80,7 @@ def launch_writer(source, name, volume, *flags):
 
 def check_writer(source, member, name, volume):
     """The copy has everything that the original wrote up to its end."""
-    pool = f"{source.dir}/storage-pools/default"
+    pool = f"/proc/{source.process.pid}/root{source.dir}/storage-pools/default"
     for original, copy in ((f"{pool}/containers/{name}/rootfs/root/log", "/root/log"),
                            (f"{pool}/custom/default_{volume}/log", "/data/log")):
         assert int(shell(member.covey, name, f"wc -c <{copy}")) == os.path.getsize(original), copy
@@ -167,8 +168,8 @@ def run_guide(source, member, check_migrated):
 
 @test(400)
 def migrate_from_lxd():
-    """The guide's steps, with a standalone destination."""
-    source, (member,) = start_servers("lxd", 1)
+    """The guide's steps, with a standalone destination and btrfs on both sides."""
+    source, (member,), _ = start_servers("lxd", 1, "btrfs")
     populate(source)
     before = contents(source)
 
@@ -190,8 +191,8 @@ def migrate_from_lxd():
 
 @test(400)
 def migrate_from_incus():
-    """A clustered destination, and runs that are killed while they create ACLs and networks."""
-    source, (member, _) = start_servers("incus", 2)
+    """From btrfs to a clustered destination with dir, and runs that are killed while they create ACLs and networks."""
+    source, (member, _), _ = start_servers("incus", 2, "btrfs")
     populate(source)
     add_remote(source, member)
     for point in ("object-written", "network-defined"):
@@ -264,12 +265,15 @@ def check_rollbacks(source, member, flags):
     assert "did not shut down" in result.stderr, result
     check_original_runs(source, "stuck")
 
-    command = [*member.launcher, program("covey"), "admin", "migrate-from", "old", "--yes", *flags, "--timeout", "5",
-               "--force"]
+    command = [*member.launcher, program("covey"), "admin", "migrate-from", "old", "--yes", *flags]
     with subprocess.Popen(command, env=member.environment(), text=True, stdout=subprocess.PIPE,
                           stderr=subprocess.STDOUT) as process:
         assert any("stuck: stopping" in line for line in process.stdout)
+        wait_until(lambda: [one for one in source.rest.get("/1.0/operations?recursion=1").get("running", [])
+                            if one["description"] == "Stopping instance"], 60, "the request to stop")
         process.send_signal(signal.SIGINT)
+        assert any("Stopping after the current step" in line for line in process.stdout)
+        os.kill(source.rest.get("/1.0/instances/stuck/state")["pid"], signal.SIGUSR2)  # now it does shut down
         assert "Interrupted" in process.stdout.read()
     check_original_runs(source, "stuck")
 
@@ -288,7 +292,7 @@ def check_rollbacks(source, member, flags):
 @test(500)
 def migrate_from_resumes():
     """Refusals, a kill at every step of a cutover, and failures that return the original to service."""
-    source, (member,) = start_servers("lxd", 1)
+    source, (member,), _ = start_servers("lxd", 1)
     add_remote(source, member)
     launch_writer(source, "web", "data")
     flags = check_refusals(source, member)
@@ -316,27 +320,38 @@ def migrate_from_resumes():
 
 @test(300)
 def migrate_from_cluster():
-    """A clustered LXD, whose volumes, forwards and network settings belong to a member."""
-    source, (member, _) = start_servers("lxd", 2)
+    """An LXD cluster, whose volumes, forwards and network settings belong to a member. The remote is the other one."""
+    source, (member, _), hosts = start_servers("lxd", 2)
+    second = PeerDaemon("lxd", beside=hosts.add(start=False), name="second").start(wait=False)
     source.client("cluster", "enable", "old1")
     source.client("cluster", "group", "create", "fast")
     source.client("cluster", "group", "assign", "old1", "default,fast")
-    source.client("network", "create", "lan", "--type", "macvlan", "parent=eth0")
     source.client("network", "create", "br0", "ipv4.address=10.66.0.1/24", "ipv6.address=none")
     source.client("network", "forward", "create", "br0", "192.0.2.1")
     launch_writer(source, "web", "data")
     launch(source, "reader")
     source.client("storage", "volume", "attach", "default", "data", "reader", "/data")
-    add_remote(source, member)
-    output = migrate(member, "--member", "old1=node2").stdout
-    assert output.rindex("stopping at the source") < output.index("copying the last changes"), output
-    for name in ("web", "reader"):
-        assert check_moved(source, member, name, "Running")["location"] == "node2"
+    second.wait_ready(driver=None).join(source, "old2")
+    for name in ("old1", "old2"):
+        source.client("network", "create", "lan", "--type", "macvlan", "--target", name, "parent=eth0")
+    source.client("network", "create", "lan", "--type", "macvlan")
+    launch(source, "near", "--target", "old2", "--network", "br0")
+    source.client("storage", "volume", "create", "default", "data", "--target", "old2", "user.place=old2")
+    add_remote(second, member)
+    assert "different members" in refusals(member)["volume/default/data@old2"]
+    flags = ("--member", "old1=node2", "--member", "old2=node1")
+    output = migrate(member, *flags).stdout
+    assert output.index("instance/web: stopping") < output.index("instance/reader: copying the last changes"), output
+    assert output.index("instance/reader: stopping") < output.index("instance/web: copying the last changes"), output
+    for name, location in (("web", "node2"), ("reader", "node2"), ("near", "node1")):
+        assert check_moved(source, member, name, "Running")["location"] == location
     check_writer(source, member, "web", "data")
+    namesake = member.rest.get("/1.0/storage-pools/default/volumes/custom/data?target=node1")
+    assert namesake["config"]["user.place"] == "old2", namesake
     assert member.rest.get("/1.0/cluster/groups/fast")["members"] == ["node2"]
     assert member.rest.get("/1.0/networks/lan?target=node1")["config"]["parent"] == "eth0"
     assert [one["location"] for one in member.rest.get("/1.0/networks/br0/forwards?recursion=1")] == ["node2"]
-    assert "nothing left to migrate" in migrate(member, "--member", "old1=node2").stdout
+    assert "nothing left to migrate" in migrate(member, *flags).stdout
 
 
 main()

@@ -27,16 +27,17 @@ KINDS = {  # daemon, client, prefix of the environment variables, port
 class PeerDaemon:
     """One daemon. `address` is where it listens after listen()."""
 
-    def __init__(self, kind, beside=None):
+    def __init__(self, kind, beside=None, name=None):
+        """Several daemons of one kind need different names."""
         self.kind = kind
         self.daemon, self.client_program, prefix, port = KINDS[kind]
         if not shutil.which(self.daemon) or not shutil.which(self.client_program):
             raise Skip(f"Debian's package {kind} is not installed")
         test = harness.CURRENT
-        self.dir = os.path.join(test.dir, f"peer-{kind}")
+        self.dir = os.path.join(test.dir, f"peer-{name or kind}")
         self.logfile = self.dir + ".log"
         os.makedirs(self.dir, mode=0o711)
-        self.namespace = beside.namespace if beside else self._create_namespace(f"{test.id}-{kind}")
+        self.namespace = beside.namespace if beside else self._create_namespace(f"{test.id}-{name or kind}")
         self.address = f"{beside.host if beside else '127.0.0.1'}:{port}"
         self.launcher = ("nsenter", f"--net=/run/netns/{self.namespace}", "--")
         self.environment = dict(os.environ, COVEY_TEST_ID=test.id)
@@ -66,21 +67,31 @@ class PeerDaemon:
                                             stderr=log, start_new_session=True)
         return self.wait_ready() if wait else self
 
-    def wait_ready(self):
-        """Also creates the pool `default` (driver dir) and the root disk of the default profile."""
+    def wait_ready(self, driver="dir"):
+        """Also creates the pool `default` and the root disk of the default profile, unless `driver` is None."""
         def ready():
             if self.process.poll() is not None:
                 with open(self.logfile, encoding="utf-8", errors="replace") as log:
                     raise AssertionError(f"{self.kind} ended with {self.process.returncode}\n{log.read()}")
             return self.rest.get("/internal/ready") or True
         wait_until(ready, READY_SECONDS, f"{self.kind} to be ready")
-        self.rest.post("/1.0/storage-pools", {"name": "default", "driver": "dir"})
+        if driver is None:
+            return self
+        config = {} if driver == "dir" else {"size": "1GiB"}
+        self.rest.post("/1.0/storage-pools", {"name": "default", "driver": driver, "config": config})
         root = {"path": "/", "pool": "default", "type": "disk"}
         self.rest.put("/1.0/profiles/default", {"config": {}, "devices": {"root": root}})
         return self
 
     def listen(self):
         self.rest.patch("/1.0", {"config": {"core.https_address": self.address}})
+        return self
+
+    def join(self, member, name):
+        """Joins the cluster of another daemon. Start this one with wait_ready(driver=None)."""
+        token = member.client("cluster", "add", name, "--quiet").stdout.split()[-1]
+        cluster = {"enabled": True, "server_address": self.address, "cluster_token": token}
+        self.run([self.daemon, "init", "--preseed"], stdin=harness.to_yaml({"cluster": cluster}), seconds=READY_SECONDS)
         return self
 
     def import_image(self, alias="busybox"):
