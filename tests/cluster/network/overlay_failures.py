@@ -3,6 +3,7 @@ import os
 
 import harness
 from harness import ROOT, Cluster, main, refused, test, wait_until
+from host_cluster import run_inside
 from leftovers import power_off
 from overlay_cluster import NAME, OUTSIDE, SECONDS, OverlayCluster, destinations, host, tunnel
 
@@ -100,6 +101,36 @@ def check_partition(cluster, instances):
     leader.lxc("delete", "-f", "waiting", "new")
 
 
+def check_stopped_daemon(cluster):
+    """Changes succeed from the moment that a daemon has stopped. Its first start, an autostart, has them all."""
+    leader = cluster.leader()
+    away, near = (member for member in cluster if member is not leader)
+    rest, listen = leader.rest, "198.51.100.2"
+    rest.post("/1.0/profiles", {"name": "early"})
+    cluster.create("early", away, profiles=["default", "early"], config={"boot.autostart": "true"})
+    rest.patch(PATH, {"config": {"security.acls": "a", "security.acls.default.ingress.action": "reject"}})
+    away.stop()
+    rest.patch(PATH, {"config": {"dns.domain": "later", "overlay.port": "4800"}})
+    rest.put("/1.0/network-acls/a", {"ingress": [{"action": "allow", "source": OUTSIDE}]})
+    rest.delete(f"{PATH}/forwards/{LISTEN}")
+    rest.post(f"{PATH}/forwards", {"listen_address": listen, "config": {"target_address": cluster.leases("early")[0]}})
+    rest.patch("/1.0/profiles/early", {"config": {"environment.LATE": "yes"},
+                                       "devices": {"eth1": {"type": "nic", "network": "reborn", "name": "eth1"}}})
+    new = cluster.launch("new", near)
+    away.start()
+    wait_until(lambda: rest.get("/1.0/instances/early")["status"] == "Running", SECONDS, "the autostart", every=0.02)
+    rules = away.shell("nft", "list", "table", "inet", f"covey_{NAME}")
+    assert listen in rules and LISTEN not in rules and f"saddr {OUTSIDE}" in rules and tunnel(away).port == 4800, rules
+    early = cluster.instance("early")
+    assert early.resolve("new.later") == [new.ipv4] and early.reach(new) == early.ipv4
+    assert run_inside(leader, "early", "echo $LATE") == "yes\n"
+    assert early.lease("eth1") in [one["address"] for one in rest.get("/1.0/networks/reborn/leases")]
+    cluster.outside.run("ip", "route", "add", listen, "via", away.host)
+    assert cluster.outside.reach(early, listen) == OUTSIDE
+    rest.patch(PATH, {"config": {"security.acls": "", "dns.domain": ""}})
+    leader.lxc("delete", "-f", "early", "new")
+
+
 def check_failover(cluster, instances):
     """An instance keeps its address and name on its replica's member. Its former host returns from a power loss."""
     leader = cluster.leader()
@@ -137,6 +168,7 @@ def overlay_survives_failures():
     check_without_daemons(cluster, instances)
     check_killed_leader(cluster, instances)
     check_partition(cluster, instances)
+    check_stopped_daemon(cluster)
     check_failover(cluster, instances)
 
 
