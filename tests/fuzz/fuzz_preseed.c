@@ -1,4 +1,5 @@
 /* Preseed YAML; what is read can be written and gives the same when read again. */
+#include "client/cli/admin/form/preseed_file.h"
 #include "client/cli/admin/preseed.h"
 #include "client/cli/core/yaml_json.h"
 #include "fuzz.h"
@@ -9,6 +10,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     json_t *preseed = preseed_parse((const char *)data, len, &err);
     if (preseed == NULL) {
         must_tell(err);
+    }
+    json_decref(preseed);
+    struct error invalid = ERROR_INIT;
+    preseed = form_preseed_parse((const char *)data, len, &invalid);
+    if (preseed == NULL) {
+        must_tell(invalid);
     }
     json_decref(preseed);
     struct error refused = ERROR_INIT, lost = ERROR_INIT;

@@ -159,7 +159,7 @@ static void free_overlay_state(void *driver_state)
 
 /* ---- MTU ---- */
 
-static socklen_t to_socket_address(const char *text, int port, struct sockaddr_storage *out)
+socklen_t overlay__socket_address(const char *text, int port, struct sockaddr_storage *out)
 {
     *out = (struct sockaddr_storage){.ss_family = is_ipv6(text) ? AF_INET6 : AF_INET};
     if (is_ipv6(text)) {
@@ -174,7 +174,7 @@ static socklen_t to_socket_address(const char *text, int port, struct sockaddr_s
     return sizeof *address;
 }
 
-static bool is_same_address(const struct sockaddr *address, const struct subnet *wanted)
+bool overlay__is_same_address(const struct sockaddr *address, const struct subnet *wanted)
 {
     if (address == NULL || address->sa_family != wanted->family) {
         return false;
@@ -195,7 +195,7 @@ static int find_interface_mtu(const char *address)
         return 0;
     }
     for (const struct ifaddrs *one = all; one != NULL; one = one->ifa_next) {
-        if (is_same_address(one->ifa_addr, &wanted)) {
+        if (overlay__is_same_address(one->ifa_addr, &wanted)) {
             snprintf(request.ifr_name, sizeof request.ifr_name, "%s", one->ifa_name);
         }
     }
@@ -214,8 +214,8 @@ static int find_route_mtu(const char *local, const char *remote)
     enum { DISCARD_PORT = 9 };
     struct sockaddr_storage from;
     struct sockaddr_storage to;
-    const socklen_t length = to_socket_address(local, 0, &from);
-    to_socket_address(remote, DISCARD_PORT, &to);
+    const socklen_t length = overlay__socket_address(local, 0, &from);
+    overlay__socket_address(remote, DISCARD_PORT, &to);
     const int fd = socket(from.ss_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     int mtu = 0;
     socklen_t size = sizeof mtu;
@@ -332,7 +332,11 @@ static int apply_tunnel(const struct network *network, struct error *err)
                network->name);
     const int status = link__run_batch(NULL, lines.data, err);
     buf_free(&lines);
-    return status != STATUS_OK ? error_prefix(err, "Failed to create the VXLAN tunnel") : STATUS_OK;
+    if (status != STATUS_OK) {
+        return error_prefix(err, "Failed to create the VXLAN tunnel with overlay.port %s and overlay.id %s",
+                            network__get(network, "overlay.port"), network__get(network, "overlay.id"));
+    }
+    return STATUS_OK;
 }
 
 /* Sets own_ipv4 and own_ipv6. After a change of the subnet, the IPv4 address is missing until the next topology. */

@@ -1,13 +1,14 @@
 /* An overlay on this host; see docs/design/overlay.md. Only the files of the overlay driver include this header. All
- * functions run with the lock of the host's networks. */
+ * functions that take a network or its state run with the lock of the host's networks. */
 #ifndef COVEY_SERVER_AGENT_NETWORK_OVERLAY_H
 #define COVEY_SERVER_AGENT_NETWORK_OVERLAY_H
 
-#include "covey/internal/v1/overlay.pb-c.h"
+#include "covey/internal/v1/overlay.rpc.h"
 #include "network_private.h"
 #include "server/model/device_options.h"
 
 #include <net/if.h>
+#include <sys/socket.h>
 
 typedef Covey__Internal__V1__OverlayMember OverlayMember;
 typedef Covey__Internal__V1__OverlayTopology OverlayTopology;
@@ -55,8 +56,14 @@ int64_t overlay__number(const struct network *network, const char *key);
 bool overlay__is_peer(const struct overlay_state *state, const OverlayMember *member);
 /* NULL unless this host has a tunnel to the member with this ID. */
 const OverlayMember *overlay__find_peer(const struct overlay_state *state, uint64_t id);
+/* Converts a valid IP address, and returns the size of the result. */
+socklen_t overlay__socket_address(const char *text, int port, struct sockaddr_storage *out);
+bool overlay__is_same_address(const struct sockaddr *address, const struct subnet *wanted);
 /* Stores a topology from the leader and makes the host match it. */
 int overlay__set_topology(struct network *network, const OverlayTopology *topology, struct error *err);
+
+/* ---- overlay_probe.c ---- */
+Internal_OverlayAgent_ProbeTunnel overlay__probe_tunnel;
 
 /* ---- overlay_firewall.c ---- */
 int overlay__apply_firewall(const struct network *network, struct error *err);

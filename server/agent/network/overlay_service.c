@@ -138,6 +138,7 @@ void overlay__bind(struct host *host)
         RPC_METHOD(Internal_OverlayAgent, UpdateOverlay, update_overlay),
         RPC_METHOD(Internal_OverlayAgent, CreateOverlayKey, create_overlay_key),
         RPC_METHOD(Internal_OverlayAgent, UseOverlayKey, use_overlay_key),
+        RPC_METHOD(Internal_OverlayAgent, ProbeTunnel, overlay__probe_tunnel),
     };
     rpc_bind("covey.internal.v1.OverlayAgent", bindings, sizeof bindings / sizeof *bindings, host);
 }

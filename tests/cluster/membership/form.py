@@ -27,6 +27,34 @@ def assert_reaches_by_name(member, source, target):
                f"{source} reaches {target}")
 
 
+def check_members_do_not_join(cluster):
+    """--join succeeds on a member, unless the first host belongs to another cluster."""
+    member, outsider = cluster[3], cluster[4]
+    Form(member, "--join").ends(0, "no first host is waiting; there is nothing to do")
+    Form(member, "--join", "--address", outsider.host).ends(1, "already the member node3 of another cluster")
+    for host, code, text in ((outsider, 1, "already the member node3 of another cluster"),
+                             (cluster[1], 0, "already in the first host's cluster")):
+        first = Form(host, name="node1")
+        first.passphrase()
+        Form(member, "--join").ends(code, text)
+        first.kill()
+
+
+def check_tunnel_to_every_member(cluster):
+    """The members that run no command take part in the test of the tunnel, in both directions."""
+    new = cluster[4]
+    for receiver, sender in ((cluster[3], new), (new, cluster[1])):  # like a switch with a smaller MTU
+        receiver.shell("nft", "add table ip path; add chain ip path input { type filter hook input priority 0; }; "
+                              f"add rule ip path input ip saddr {sender.host} udp dport 4789 ip length > 1400 drop")
+    first = unattended(cluster[2], "--expect", "4", "--yes")
+    unattended(new, "--join").ends(1)
+    first.ends(1, "nothing was changed",
+               f"node3: packets of 1500 bytes do not reach its UDP port 4789 from {new.host};",
+               f"node4: packets of 1500 bytes do not reach its UDP port 4789 from {cluster[1].host};")
+    assert first.text.count("do not reach") == 2, first.text
+    cluster[1].covey("network", "set", "coveynet0", "bridge.mtu=1350")  # the path suffices for this
+
+
 @test(300)
 def form_by_dialogue():
     cluster = HostCluster(4, formed=False)
@@ -54,9 +82,9 @@ def form_by_dialogue():
         cluster[3].covey("launch", "busybox", f"c{number}", "--target", f"node{number}")
     assert_reaches_by_name(cluster[3], "c1", "c2")
 
-    # Any member can add hosts, also while instances run. Repeating the command on a member does nothing.
-    Form(cluster[3], "--join").ends(0, "there is nothing to do")
-    Form(cluster[3], "--join", "--address", cluster[4].host).ends(1, "already the member node3 of another cluster")
+    # Any member can add hosts, also while instances run.
+    check_members_do_not_join(cluster)
+    check_tunnel_to_every_member(cluster)
     first = unattended(cluster[2], "--expect", "4", "--yes")
     unattended(cluster[4], "--join", name="node1").ends(1, "node1: the cluster already has a member with this name")
     first.ends(1)
@@ -97,26 +125,48 @@ def form_by_preseed():
 
 
 class Disk:
-    """A loop device with an ext4 file system. The kernel detaches it once it is closed here and unused."""
+    """A loop device, linked in the directory `disks`. The kernel detaches it once it is closed here and unused."""
 
-    def __init__(self, name):
+    def __init__(self, name, mebibytes=512, formatted=True):
         image = os.path.join(harness.CURRENT.dir, name)
         with open(image, "wb") as file:
-            file.truncate(512 << 20)
-        subprocess.run(["mkfs.ext4", "-q", image], check=True)
+            file.truncate(mebibytes << 20)
+        if formatted:
+            subprocess.run(["mkfs.ext4", "-q", image], check=True)
         self.path = subprocess.run(["losetup", "--find", "--show", image], check=True, capture_output=True,
                                    text=True).stdout.strip()
         self.file = open(self.path, "rb")
         subprocess.run(["losetup", "--detach", self.path], check=True)
+        os.makedirs(os.path.join(harness.CURRENT.dir, "disks"), exist_ok=True)
+        os.symlink(self.path, os.path.join(harness.CURRENT.dir, "disks", name))
 
     def content(self):
         return subprocess.run(["blkid", "-p", "-o", "value", "-s", "TYPE", self.path], check=False, capture_output=True,
                               text=True).stdout.strip()
 
 
+def check_disk_filter(cluster, hosts):
+    """A filter selects the only empty disk that fits, and only on a host that lacks the pool."""
+    new, directory = cluster.add(), os.path.join(harness.CURRENT.dir, "disks")
+    small, large = Disk("small", 256, formatted=False), Disk("large", formatted=False)
+    os.symlink(large.path, f"{directory}/second-name")
+
+    def add_host(code, texts, **limits):
+        path = write_preseed([{"name": "node1"}, *hosts[1:], {"name": "node4"}], network={"name": "net0"},
+                             storage={"name": "fast", "disks": {"path": f"{directory}/*"} | limits})
+        for command in [Form(member, "--preseed", path) for member in (new, cluster[1])]:
+            command.ends(code, *texts)
+    add_host(1, [f"node4: storage.disks matches both {directory}/large and {directory}/small"])
+    add_host(1, ["node4: storage.disks matches no empty disk", "large is too large", "small is too small",
+                 "one is in use"], min_size="300MiB", max_size="400MiB")
+    add_host(0, [], min_size="300MiB")
+    assert_formed(cluster.members, "btrfs", "fast", "net0")
+    assert (small.content(), large.content()) == ("", "btrfs")
+
+
 @test(300)
 def form_with_disks():
-    """A disk is used only where it is named, and wiped only if its own host asks and the whole plan is accepted."""
+    """A disk is used only if it is named or matched, and wiped only if its own host asks and the plan is accepted."""
     cluster = HostCluster(3, formed=False)
     one, two, spare = Disk("one"), Disk("two"), Disk("spare")
     wiping = ("--disk", one.path, "--wipe", "--expect", "2")
@@ -136,7 +186,7 @@ def form_with_disks():
 
     hosts = [{"name": "node1", "disk": one.path, "wipe": True}, {"name": "node2", "disk": two.path, "wipe": True},
              {"name": "node3", "storage_config": {"size": "1GiB"}}]
-    path = write_preseed(hosts)
+    path = write_preseed([*hosts[:2], {"name": "node3"}])
     for command in [Form(member, "--preseed", path) for member in cluster]:
         command.ends(1, "the dir driver takes no disk")
     assert [disk.content() for disk in (one, two, spare)] == ["ext4"] * 3
@@ -152,6 +202,8 @@ def form_with_disks():
     assert [disk.content() for disk in (one, two, spare)] == ["btrfs", "btrfs", "ext4"]
     assert cluster[1].rest.get("/1.0/storage-pools/fast?target=node3")["config"]["size"] == "1GiB"
     cluster[1].covey("storage", "volume", "delete", "fast", "kept")
+    check_disk_filter(cluster, hosts)
+    assert spare.content() == "ext4"
 
 
 main()

@@ -49,10 +49,10 @@ def form_first_host_crashes():
         interrupt_command(point)
         assert state(one) == untouched, point
     interrupt_command("form:configured")
-    interrupt_daemon("pool:begun", "Failed to create the storage pool on node1")
-    interrupt_command("form:pool")
     interrupt_daemon("network:begun", "Failed to create the network on node1")
-    for point in ("form:network", "form:profile", "form:enabled", "form:token"):
+    interrupt_command("form:network")
+    interrupt_daemon("pool:begun", "Failed to create the storage pool on node1")
+    for point in ("form:pool", "form:profile", "form:enabled", "form:token"):
         interrupt_command(point)
 
     # A host that has its token no longer needs the first host's command.

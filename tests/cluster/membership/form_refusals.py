@@ -44,6 +44,10 @@ def check_settings(member):
         ([own | {"address": "node1.example"}], {}, "hosts[0].address:"),
         ([{"name": "other"}], {}, "no entry is named \"node1\""),
         ([own | {"address": "127.0.0.1"}], {}, "the overlay network cannot use the loopback address"),
+        ([own | {"address": member.host}], {"network": {"config": {"ipv4.address": "10.77.1.1/16"}}},
+         "its address is in the overlay's subnet"),
+        ([own], {"network": {"config": {"bridge.mtu": 1451}}}, "its MTU is 1500, but the overlay's bridge.mtu=1451"),
+        ([own], {"network": {"config": {"ipv4.adress": "auto"}}}, "network.config: Invalid option"),
         ([own], {"storage": {"driver": "tape"}}, "the tape storage driver is not available"),
         ([own, {"name": "absent"}], {"timeout": 1}, "Timed out after 1 s waiting for absent"),
         ([{"name": "absent"}, own], {"timeout": 1}, "No first host answered"),
@@ -74,12 +78,20 @@ def form_checks_hosts():
             prefix=("unshare", "-m", "--propagation", "private", "sh", "-c", hide, "sh"))
     with inside(two), socket.create_server((two.host, 9443)):
         refused(f"node2: cannot listen on {two.host}:9443", arguments=("--member-address", f"{two.host}:9443"))
-    # The path drops only large datagrams, like a switch with a smaller MTU.
+    # This firewall passes only replies on the tunnel port, and the tunnel's packets never are replies.
     two.shell("nft", "add table ip path; add chain ip path input { type filter hook input priority 0; }; "
-                     "add rule ip path input udp dport 4789 ip length > 1400 drop")
+                     "add rule ip path input udp dport 4789 ct state new drop")
     refused(f"node2: packets of 1500 bytes do not reach its UDP port 4789 from {one.host}")
     two.shell("nft", "delete table ip path")
     assert [state(member) for member in cluster] == before
+
+    for member in cluster:  # each chooses its own subnets
+        member.covey("network", "create", "lxdbr0")
+    two.shell("ip", "link", "add", "coveynet0", "type", "bridge")
+    refused('node2: its network "lxdbr0" differs', "node2: its interface coveynet0 has the name of a bridge")
+    two.shell("ip", "link", "delete", "coveynet0")
+    for member in cluster:
+        member.covey("network", "delete", "lxdbr0")
 
     two.covey("storage", "create", "data", "dir")
     two.covey("storage", "volume", "create", "data", "v1")

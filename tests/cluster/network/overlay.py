@@ -52,6 +52,8 @@ def check_refusals(cluster):
     refused(400, f'already used by network "{NAME}"', create, member, "bad", {"overlay.id": before["overlay.id"]})
     refused(400, "a port of its own", create, member, "bad", {"overlay.encryption": "true", "overlay.port": "4789"})
     assert_gone(cluster, "bad")
+    with listening(host(member), 4900):
+        refused(400, "overlay.port 4900", member.rest.patch, PATH, {"config": {"overlay.port": "4900"}})
     refused(400, "bridge.mode cannot be changed", member.rest.patch, PATH, {"config": {"bridge.mode": "standard"}})
     for config, text in (({"overlay.address": "127.0.0.1"}, "must be a unicast address"),
                          ({"overlay.address": "fd77::2"}, "different families"),

@@ -1,7 +1,8 @@
-/* The pure parts of `covey cluster form`: words, proofs, addresses and the plan's checks. */
+/* The pure parts of `covey cluster form`: words, proofs, addresses, the preseed and the plan's checks. */
 #include "client/cli/admin/form/addresses.h"
 #include "client/cli/admin/form/passphrase.h"
 #include "client/cli/admin/form/plan.h"
+#include "client/cli/admin/form/preseed_file.h"
 
 #include <setjmp.h>
 #include <stdlib.h>
@@ -63,6 +64,74 @@ static void addresses_are_parsed(void **state)
     arena_clear(&arena);
 }
 
+static void passphrase_ignores_how_it_was_saved(void **state)
+{
+    struct arena arena;
+    arena_init(&arena);
+    assert_string_equal(passphrase_normalize("\xef\xbb\xbf one  two\tthree four five\r\n", &arena, ERROR_IGNORED),
+                        "one two three four five");
+    arena_clear(&arena);
+}
+
+static json_t *parse_preseed(const char *text, struct error *err)
+{
+    return form_preseed_parse(text, strlen(text), err);
+}
+
+static void preseed_ignores_how_it_was_typed(void **state)
+{
+    static const char *const spellings[] = {
+        "timeout: 5\nhosts:\n- {name: '101', disk: /dev/sdb, wipe: true}\n",
+        "\xef\xbb\xbftimeout: 5\r\nhosts:\r\n- name: '101'\r\n  disk: /dev/sdb\r\n  wipe: true\r\n",
+        "---\ntimeout: '5'\nnetwork:\n  # name: net0\nconfig:\nhosts:\n- {name: 101, address: '', disk: /dev/sdb, "
+        "wipe: Yes}",
+        "{\"timeout\": 5, \"hosts\": [{\"name\": \"101\", \"disk\": \"/dev/sdb\", \"wipe\": \"True\"}]}",
+    };
+    json_t *expected =
+        json_pack("{s:i,s:[{s:s,s:s,s:b}]}", "timeout", 5, "hosts", "name", "101", "disk", "/dev/sdb", "wipe", 1);
+    for (size_t i = 0; i < sizeof spellings / sizeof *spellings; i++) {
+        struct error err = ERROR_INIT;
+        json_t *preseed = parse_preseed(spellings[i], &err);
+        if (!json_equal(preseed, expected))
+            fail_msg("spelling %zu: %s", i, err.text);
+        json_decref(preseed);
+    }
+    json_decref(expected);
+}
+
+static void preseed_names_its_mistakes(void **state)
+{
+    static const char *const cases[][2] = {
+        {"- {name: b, wipe: maybe}", "hosts[1].wipe: must be true or false"},
+        {"- b", "hosts[1]: must be a map"},
+        {"- {name: b, adress: x}", "hosts[1].adress: unknown field; the fields here are name, address, "},
+        {"- {name: b, disk: /dev/sdb, storage_config: {source: /srv}}", "hosts[1].disk: cannot be combined"},
+        {"- {name: b, storage_config: {size: big}}", "hosts[1].storage_config: Invalid value"},
+        {"- {name: b, storage_config: {rsync.bwlimit: 1MB}}", "put it into storage.config"},
+        {"storage: {config: {size: 10GiB}}", "put it into the storage_config of the hosts"},
+        {"storage: {driver: dir, config: {btrfs.mount_options: x}}", "storage.config: Invalid option"},
+        {"storage: {disks: {min_size: 1GiB}}", "storage.disks.path: must be an absolute pattern"},
+        {"storage: {disks: {path: /dev/sd*, max_size: large}}", "storage.disks.max_size: must be a size"},
+        {"storage: {disks: {path: /dev/sd*, min_size: 2GB, max_size: 1GB}}", "must not exceed max_size"},
+        {"storage: {disks: {path: /dev/sd*, wipe: true}}", "storage.disks.wipe: unknown field"},
+        {"config: {core.colour: red}", "config: core.colour: unknown key"},
+        {"network: {name: a b}", "network.name: "},
+        {"network: {config: {overlay.port: 70000}}", "option \"overlay.port\": Invalid value"},
+        {"network: {config: {overlay.address: 192.0.2.1}}", "is set for each member"},
+        {"network: {config: {bridge.mode: standard}}", "bridge.mode must be overlay"},
+        {"network:\n\tname: net0",
+         "line 4: found character that cannot start any token (indent with spaces, not tabs)"},
+        {"# caf\xe9 au lait", "line 3: invalid trailing UTF-8 octet (the text must be UTF-8)"},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct error err = ERROR_INIT;
+        char *text = xasprintf("hosts:\n- name: a\n%s\n", cases[i][0]);
+        if (parse_preseed(text, &err) || !strstr(err.text, cases[i][1]))
+            fail_msg("expected \"%s\", got \"%s\"", cases[i][1], err.text);
+        free(text);
+    }
+}
+
 static FormFacts healthy_host(char *name, char *address)
 {
     static char *drivers[] = {"dir", "btrfs"};
@@ -116,6 +185,9 @@ int main(void)
         cmocka_unit_test(words_are_distinct),
         cmocka_unit_test(proof_covers_every_field),
         cmocka_unit_test(addresses_are_parsed),
+        cmocka_unit_test(passphrase_ignores_how_it_was_saved),
+        cmocka_unit_test(preseed_ignores_how_it_was_typed),
+        cmocka_unit_test(preseed_names_its_mistakes),
         cmocka_unit_test(plan_suits_every_host),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

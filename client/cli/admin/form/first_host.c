@@ -19,7 +19,6 @@ struct formation {
     struct form *form;
     struct lobby lobby;
     struct plan plan; /* hosts[i + 1] is lobby.guests[i] */
-    struct probe probe;
 };
 
 static bool is_standalone(const struct formation *run)
@@ -128,7 +127,7 @@ static int collect_facts(struct formation *run, struct error *err)
 {
     struct plan *plan = &run->plan;
     Covey__Internal__V1__FormationCheck check = COVEY__INTERNAL__V1__FORMATION_CHECK__INIT;
-    check.tunnel_port = plan->tunnel_port;
+    check.pool = (char *)plan->pool;
     const int64_t asked_ns = time_unix_ns(), end = time_mono_ms() + FORM_ANSWER_MS;
     send_to_all(run, &check.base);
     FormFacts *own;
@@ -160,22 +159,11 @@ static const char *receive_result(struct formation *run, struct guest *guest, in
 static void probe_tunnel(struct formation *run)
 {
     struct plan *plan = &run->plan;
-    char nonce[FORM_NONCE_SIZE], *addresses[FORM_HOSTS_MAX];
-    random_hex(nonce, FORM_NONCE_SIZE / 2);
-    Covey__Internal__V1__FormationProbe request = COVEY__INTERNAL__V1__FORMATION_PROBE__INIT;
-    request.addresses = addresses;
-    request.mtu = plan_mtu(plan);
-    request.nonce = nonce;
-    for (size_t i = 0; i < plan->host_count && plan->overlay; i++) {
-        union ip_address ip;
-        if (ip_parse(plan->hosts[i].facts->address, 0, &ip))
-            addresses[request.n_addresses++] = ip_text(&ip, 0, &run->form->arena);
-    }
-    const int64_t end = time_mono_ms() + FORM_ANSWER_MS;
-    struct error why = ERROR_INIT;
+    FormProbe request;
+    probe_prepare(plan, &run->form->arena, &request);
+    const int64_t end = time_mono_ms() + FORM_PROBE_MS + FORM_ANSWER_MS;
     send_to_all(run, &request.base);
-    if (probe_run(&run->probe, &request, &why))
-        plan_add_problem(plan, run->form->name, "%s", why.text);
+    probe_members(run->form, &request, plan);
     for (size_t i = 0; i < run->lobby.count; i++) {
         const char *problem = receive_result(run, &run->lobby.guests[i], end);
         if (problem)
@@ -186,10 +174,7 @@ static void probe_tunnel(struct formation *run)
 static int check_hosts(struct formation *run, struct error *err)
 {
     struct plan *plan = &run->plan;
-    if (setup_survey(run->form, plan, err))
-        return (int)err->code;
-    probe_open(&run->probe, run->form->member_address, plan->tunnel_port);
-    if (collect_facts(run, err))
+    if (setup_survey(run->form, plan, err) || collect_facts(run, err))
         return (int)err->code;
     plan_check(plan);
     if (plan->problems.len == 0)
@@ -246,7 +231,6 @@ static const char *send_order(struct formation *run, struct guest *guest, struct
     if (status)
         return NULL;
     crash_point("form:token");
-    order.pool = (char *)run->plan.pool;
     session_send(guest->session, &order.base);
     free(order.token);
     return id;
@@ -306,12 +290,11 @@ int form_run_first_host(struct form *form, struct error *err)
     struct formation *run = xcalloc(1, sizeof *run);
     size_t failures = 0;
     run->form = form;
-    run->probe.fd = -1;
     int status = form_cluster(run, &failures, err);
     const size_t joining = run->lobby.count;
-    probe_close(&run->probe);
     lobby_close(&run->lobby, status ? err : ERROR_IGNORED);
     json_decref(run->plan.members);
+    json_decref(run->plan.tunnel_ends);
     buf_free(&run->plan.problems);
     free(run);
     if (status || failures == 0)

@@ -3,8 +3,12 @@
 #ifndef COVEY_CLI_FORM_H
 #define COVEY_CLI_FORM_H
 
+#include "addresses.h"
 #include "client/cli/core/cli.h"
 #include "covey/internal/v1/formation.pb-c.h"
+
+#define FORM_DEFAULT_POOL "local"
+#define FORM_DEFAULT_NETWORK "coveynet0"
 
 enum {
     FORM_PROTOCOL = 1,
@@ -15,6 +19,7 @@ enum {
     FORM_WAIT_S = 600, /* for the other hosts; a generated passphrase is valid for this long */
     FORM_WAIT_S_MAX = 3600,
     FORM_ANSWER_MS = 30 * 1000,                        /* for a message that needs no work and no user */
+    FORM_PROBE_MS = 60 * 1000,                         /* for a daemon's test of the tunnel port */
     FORM_JOIN_MS = 15 * 60 * 1000,                     /* for a join, which may format a disk */
     FORM_DECISION_MS = (FORM_WAIT_S_MAX + 600) * 1000, /* for the first host, which waits for hosts and for its user */
     FORM_NAME_MAX = 63,
@@ -25,6 +30,12 @@ enum {
 typedef Covey__Internal__V1__FormationMessage FormMessage;
 typedef Covey__Internal__V1__FormationFacts FormFacts;
 
+/* Selects a host's disk if the preseed names none. */
+struct disk_filter {
+    const char *path; /* a glob pattern; NULL if there is no filter */
+    int64_t min_bytes, max_bytes;
+};
+
 /* One run of the command. Strings live in `arena` or in `preseed`. Only the main thread changes it. */
 struct form {
     struct cli *cli;
@@ -34,12 +45,15 @@ struct form {
     bool joining;
     bool confirmed;             /* ask no question */
     const char *name;           /* this host's member name */
+    const char *fingerprint;    /* of the daemon's certificate, which all members of a cluster share */
     const char *member_address; /* canonical; NULL until it is known */
     const char *first_address;  /* "host:port" of the first host's session service; NULL to use discovery */
     const char *first_name;     /* the first host's name if the preseed gives it, or NULL */
     const char *passphrase;     /* NULL until it is generated or typed */
-    const char *disk;           /* NULL if none was named */
+    const char *pool;           /* NULL until the first host has chosen it */
+    const char *disk;           /* NULL if none was named or selected */
     bool wipe;
+    struct disk_filter disk_filter;
     const json_t *storage_config; /* this host's member-specific pool keys, or NULL */
     size_t expected;              /* the number of members to wait for; 0 waits for Enter */
     int64_t wait_s;
@@ -47,9 +61,8 @@ struct form {
 
 /* Fills `form` from the flags and the preseed file. */
 int form_read_settings(struct form *form, struct error *err);
-/* Returns the preseed's entry for a host, or NULL. */
-const json_t *form_preseed_host(const struct form *form, const char *name);
 int form_check_name(const char *name, struct error *err);
+int form_parse_member_address(const char *text, union ip_address *ip, struct error *err);
 
 int form_run_first_host(struct form *form, struct error *err);
 int form_run_joining_host(struct form *form, struct error *err);

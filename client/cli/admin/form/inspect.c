@@ -1,15 +1,13 @@
 /* Inspects this host, its daemon and its disk; see inspect.h. */
 #include "inspect.h"
 
+#include "disks.h"
+#include "programs.h"
+#include "server/model/network_rules.h"
 #include <errno.h>
-#include <fcntl.h>
-#include <glob.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
-
-enum { TOOL_OUTPUT_MAX = 64 << 10, TOOL_MS = 60 * 1000 };
 
 static void append_string(struct arena *arena, char ***list, size_t *count, const char *text)
 {
@@ -30,42 +28,11 @@ add_problem(struct arena *arena, FormFacts *facts, const char *format, ...)
 
 /* ---- programs ---- */
 
-/* Searches PATH and the administrator's directories, which the daemon has on its path. The caller frees the result. */
-static char *find_program(const char *name)
-{
-    char *directories = xasprintf("%s:/usr/sbin:/sbin", getenv("PATH") ? getenv("PATH") : ""), *rest, *found = NULL;
-    for (const char *at = strtok_r(directories, ":", &rest); at && !found; at = strtok_r(NULL, ":", &rest)) {
-        char *path = xasprintf("%s/%s", at, name);
-        if (access(path, X_OK) == 0)
-            found = path;
-        else
-            free(path);
-    }
-    free(directories);
-    return found;
-}
-
-/* Runs a program, whose name in argv[0] is replaced. The caller frees `result`, also after an error. */
-static int run_program(const char *argv[], struct process_result *result, struct error *err)
-{
-    const char *name = argv[0];
-    char *path = find_program(name);
-    if (!path)
-        return error_set(err, STATUS_NOT_FOUND, "the program %s is not installed", name);
-    argv[0] = path;
-    int status = process_run(argv, NULL, NULL, TOOL_OUTPUT_MAX, TOOL_MS, result, err);
-    free(path);
-    if (status || result->exit_code == 0)
-        return status;
-    const char *reason = result->err.data ? result->err.data : "";
-    return error_set(err, STATUS_FAILED_PRECONDITION, "%s failed: %.*s", name, (int)strcspn(reason, "\n"), reason);
-}
-
 static void inspect_programs(struct arena *arena, FormFacts *facts)
 {
     static const char *const needed[] = {"ip", "bridge", "nft", "dnsmasq"};
     for (size_t i = 0; i < sizeof needed / sizeof *needed; i++) {
-        char *path = find_program(needed[i]);
+        char *path = form_find_program(needed[i]);
         if (!path)
             append_string(arena, &facts->missing_programs, &facts->n_missing_programs, needed[i]);
         free(path);
@@ -80,64 +47,21 @@ static bool can_mount_loop_btrfs(void)
     if (access("/sys/fs/btrfs", F_OK) == 0)
         return true;
     struct process_result result = {0};
-    int status = run_program((const char *[]){"modprobe", "--dry-run", "btrfs", NULL}, &result, ERROR_IGNORED);
+    int status = form_run_program((const char *[]){"modprobe", "--dry-run", "btrfs", NULL}, &result, ERROR_IGNORED);
     process_result_free(&result);
     return status == STATUS_OK;
 }
 
 /* ---- the disk ---- */
 
-/* Prefers the name in /dev/disk/by-id, which survives a change in the order of the devices. */
-static char *stable_disk_name(struct arena *arena, const char *path, dev_t device)
-{
-    glob_t links;
-    struct stat info;
-    const char *found = path;
-    if (str_prefix(path, "/dev/disk/") || glob("/dev/disk/by-id/*", 0, NULL, &links) != 0)
-        return arena_strdup(arena, path);
-    for (size_t i = 0; i < links.gl_pathc && found == path; i++) {
-        if (stat(links.gl_pathv[i], &info) == 0 && S_ISBLK(info.st_mode) && info.st_rdev == device)
-            found = links.gl_pathv[i];
-    }
-    char *name = arena_strdup(arena, found);
-    globfree(&links);
-    return name;
-}
-
+/* The filter applies once the pool's name is known, and only if this host lacks that pool. The disk that it selects
+ * then counts as named, so that the host uses the one that the plan shows. */
 static void inspect_disk(struct form *form, FormFacts *facts)
 {
-    struct arena *arena = &form->arena;
-    struct stat info;
-    if (form->disk[0] != '/' || stat(form->disk, &info) != 0 || !S_ISBLK(info.st_mode)) {
-        add_problem(arena, facts, "%s is not the absolute path of a block device", form->disk);
-        return;
-    }
-    facts->disk = stable_disk_name(arena, form->disk, info.st_rdev);
-    facts->wipe = form->wipe;
-    int fd = open(form->disk, O_RDONLY | O_EXCL | O_CLOEXEC); /* fails if the disk or one of its partitions is in use */
-    facts->disk_busy = fd < 0 && errno == EBUSY;
-    if (fd >= 0)
-        close(fd);
-
-    struct process_result result = {0};
     struct error why = ERROR_INIT;
-    if (run_program((const char *[]){"wipefs", "--no-act", "--noheadings", "--output", "TYPE", form->disk, NULL},
-                    &result, &why))
-        add_problem(arena, facts, "cannot inspect %s: %s", form->disk, why.text);
-    else if (result.out.data)
-        facts->disk_content = arena_strndup(arena, result.out.data, strcspn(result.out.data, " \n"));
-    process_result_free(&result);
-}
-
-int wipe_named_disk(const struct form *form, struct error *err)
-{
-    if (!form->disk || !form->wipe)
-        return STATUS_OK;
-    /* Without --force, wipefs refuses a disk that is in use. */
-    struct process_result result = {0};
-    int status = run_program((const char *[]){"wipefs", "--all", form->disk, NULL}, &result, err);
-    process_result_free(&result);
-    return status ? error_prefix(err, "Cannot wipe %s", form->disk) : STATUS_OK;
+    const bool selects = !form->disk && form->disk_filter.path && form->pool && !facts_pool_driver(facts, form->pool);
+    if ((selects && disk_select(form, &why)) || (form->disk && disk_inspect(form, facts, &why)))
+        add_problem(&form->arena, facts, "%s", why.text);
 }
 
 json_t *own_pool_config(const struct form *form, const FormFacts *facts)
@@ -167,10 +91,21 @@ static json_t *list_members(struct form *form, struct error *err)
     return members;
 }
 
+static int read_fingerprint(struct form *form, struct error *err)
+{
+    json_t *server;
+    if (client_call(form->daemon, "Server/GetServer", NULL, &server, err))
+        return (int)err->code;
+    form->fingerprint =
+        arena_strdup(&form->arena, json_text(json_object_get(server, "environment"), "certificate_fingerprint"));
+    json_decref(server);
+    return STATUS_OK;
+}
+
 json_t *inspect_members(struct form *form, struct error *err)
 {
     json_t *cluster;
-    if (client_call(form->daemon, "Cluster/GetCluster", NULL, &cluster, err))
+    if (read_fingerprint(form, err) || client_call(form->daemon, "Cluster/GetCluster", NULL, &cluster, err))
         return NULL;
     const bool clustered = json_is_true(json_object_get(cluster, "enabled"));
     if (clustered)
@@ -282,6 +217,48 @@ static int inspect_pools(struct form *form, FormFacts *facts, struct error *err)
     return STATUS_OK;
 }
 
+/* Removes the member-specific keys from the network. */
+static char *describe_network(struct arena *arena, json_t *network)
+{
+    json_t *config = json_object_get(network, "config"), *value;
+    const char *key;
+    void *next;
+    char digest[65];
+    json_object_foreach_safe(config, next, key, value)
+    {
+        if (network_key_member(key))
+            json_object_del(config, key);
+    }
+    char *text = json_object_size(config) > 0 ? json_dumps(config, JSON_SORT_KEYS) : xstrdup("");
+    sha256_hex(text, strlen(text), digest);
+    free(text);
+    return arena_printf(arena, "%s %s", json_text(network, "type"), digest);
+}
+
+static int inspect_networks(struct form *form, FormFacts *facts, struct error *err)
+{
+    json_t *reply, *network;
+    size_t index;
+    if (client_call(form->daemon, "Networks/ListNetworks", json_pack("{s:i}", "recursion", 1), &reply, err))
+        return (int)err->code;
+    const json_t *networks = json_object_get(reply, "networks");
+    facts->networks = arena_alloc(&form->arena, (json_array_size(networks) + 1) * sizeof(void *));
+    json_array_foreach(networks, index, network)
+    {
+        const bool managed = json_is_true(json_object_get(network, "managed"));
+        if (managed && !str_eq(json_text(network, "status"), "Created"))
+            continue;
+        Covey__Internal__V1__FormationFacts__NetworksEntry *entry = arena_alloc(&form->arena, sizeof *entry);
+        covey__internal__v1__formation_facts__networks_entry__init(entry);
+        entry->key = arena_strdup(&form->arena, json_text(network, "name"));
+        if (managed)
+            entry->value = describe_network(&form->arena, network);
+        facts->networks[facts->n_networks++] = entry;
+    }
+    json_decref(reply);
+    return STATUS_OK;
+}
+
 /* A join discards the server's database, so its instances and custom volumes would be lost. */
 static int inspect_data(struct form *form, FormFacts *facts, struct error *err)
 {
@@ -292,7 +269,8 @@ static int inspect_data(struct form *form, FormFacts *facts, struct error *err)
         add_problem(&form->arena, facts, "it already has instances (%zu); %s", instances,
                     form->joining
                         ? "move or delete them first, because joining discards them"
-                        : "to keep them, run \"covey cluster enable NAME\" first and then add the other hosts");
+                        : "to keep them, set core.https_address, run \"covey cluster enable NAME\", and then add the "
+                          "other hosts");
     for (size_t i = 0; i < facts->n_pools && form->joining; i++) {
         if (count_objects(form, "StorageVolumes/ListStorageVolumes",
                           json_pack("{s:s,s:s}", "pool", facts->pools[i]->key, "type", "custom"), &volumes, err))
@@ -311,12 +289,12 @@ int inspect_host(struct form *form, bool standalone, FormFacts **facts, struct e
     covey__internal__v1__formation_facts__init(own);
     own->name = arena_strdup(&form->arena, form->name);
     own->address = arena_strdup(&form->arena, form->member_address ? form->member_address : "");
-    if (inspect_server(form, own, err) || inspect_pools(form, own, err) || (standalone && inspect_data(form, own, err)))
+    if (inspect_server(form, own, err) || inspect_pools(form, own, err) || inspect_networks(form, own, err) ||
+        (standalone && inspect_data(form, own, err)))
         return (int)err->code;
     inspect_programs(&form->arena, own);
     own->loop_btrfs = can_mount_loop_btrfs();
-    if (form->disk)
-        inspect_disk(form, own);
+    inspect_disk(form, own);
     own->clock_ns = time_unix_ns();
     *facts = own;
     return STATUS_OK;

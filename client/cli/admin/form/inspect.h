@@ -1,4 +1,4 @@
-/* Gathers the facts about this host that the plan needs, and erases its disk. Main thread. */
+/* Gathers the facts about this host that the plan needs. Main thread. */
 #ifndef COVEY_CLI_FORM_INSPECT_H
 #define COVEY_CLI_FORM_INSPECT_H
 
@@ -6,7 +6,8 @@
 #include "form.h"
 
 /* Returns the cluster's members with their addresses, by name; the object is empty on a standalone server. The caller
- * owns it. On a member, form->name and form->member_address become the member's. Returns NULL on error. */
+ * owns it. Sets form->fingerprint. On a member, form->name and form->member_address become the member's. Returns NULL
+ * on error. */
 json_t *inspect_members(struct form *form, struct error *err);
 /* Sets form->member_address unless it is set: to the daemon's configured address, or else to `detected`, which may be
  * NULL. */
@@ -16,8 +17,6 @@ int inspect_choose_address(struct form *form, const union ip_address *detected, 
 int inspect_host(struct form *form, bool standalone, FormFacts **facts, struct error *err);
 /* Returns the driver of the host's existing pool with this name, or NULL. */
 const char *facts_pool_driver(const FormFacts *facts, const char *pool);
-/* Erases the signatures on the disk if this host's own settings name it and ask for that. */
-int wipe_named_disk(const struct form *form, struct error *err);
 /* Returns this host's member-specific keys for a new pool. The caller owns the object. */
 json_t *own_pool_config(const struct form *form, const FormFacts *facts);
 

@@ -6,6 +6,7 @@
 #include "client/cli/admin/preseed.h"
 #include "client/cli/core/questions.h"
 #include "discovery.h"
+#include "disks.h"
 #include "inspect.h"
 #include "passphrase.h"
 #include "probe.h"
@@ -14,11 +15,16 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { RETRY_MS_MIN = 125, RETRY_MS_MAX = 1000 };
+enum {
+    RETRY_MS_MIN = 125,
+    RETRY_MS_MAX = 1000,
+    MEMBER_QUERIES = 3 /* by a member, for which no first host need be waiting */
+};
 
 struct joiner {
     struct form *form;
     struct identity identity;
+    bool is_member; /* it only asks which cluster the first host is in */
     /* These belong to the current attempt. */
     struct rpc_channel *channel;
     struct session *session;
@@ -119,6 +125,10 @@ static int open_session(struct joiner *joiner, const char *address, struct error
     if (session_check_hello(theirs, err))
         return (int)err->code;
     joiner->first_name = theirs->name;
+    if (joiner->is_member)
+        return str_eq(theirs->server_fingerprint, joiner->form->fingerprint)
+                   ? STATUS_OK
+                   : error_set(err, STATUS_ALREADY_EXISTS, "it is not in this host's cluster");
     pthread_mutex_lock(&pin.lock);
     memcpy(fingerprint, pin.fingerprint, sizeof fingerprint);
     pthread_mutex_unlock(&pin.lock);
@@ -228,17 +238,13 @@ static int answer_checks(struct joiner *joiner, struct error *err)
     if (!check)
         return explain_end(joiner, err);
     crash_point("form:asked");
-    struct probe probe;
-    probe_open(&probe, joiner->form->member_address, check->tunnel_port);
+    joiner->form->pool = arena_strdup(&joiner->form->arena, check->pool);
     session_send(joiner->session, &inspect_self(joiner)->base);
-    const Covey__Internal__V1__FormationProbe *request =
-        SESSION_RECEIVE(joiner->session, probe, (int64_t)2 * FORM_ANSWER_MS, err);
-    if (!request) {
-        probe_close(&probe);
+    const FormProbe *request = SESSION_RECEIVE(joiner->session, probe, (int64_t)2 * FORM_ANSWER_MS, err);
+    if (!request)
         return explain_end(joiner, err);
-    }
     struct error why = ERROR_INIT;
-    send_result(joiner, probe_run(&probe, request, &why), &why);
+    send_result(joiner, probe_joining_host(joiner->form, request, &why), &why);
     return STATUS_OK;
 }
 
@@ -261,12 +267,15 @@ static int join_cluster(struct joiner *joiner, const Covey__Internal__V1__Format
     const FormFacts *facts = inspect_self(joiner); /* an instance may have been created since the checks */
     if (facts->n_problems > 0)
         return error_set(err, STATUS_FAILED_PRECONDITION, "This host cannot join: %s", facts->problems[0]);
-    const bool new_pool = !facts_pool_driver(facts, order->pool);
-    if (new_pool && wipe_named_disk(form, err))
+    const bool new_pool = !facts_pool_driver(facts, form->pool);
+    if (new_pool && *facts->disk_content && !form->wipe)
+        return error_set(err, STATUS_FAILED_PRECONDITION, "This host cannot join: %s now contains data (%s)",
+                         facts->disk, facts->disk_content);
+    if (new_pool && disk_wipe_if_asked(form, err))
         return (int)err->code;
     json_t *preseed = json_pack("{s:{s:b,s:s,s:s,s:o}}", "cluster", "enabled", 1, "server_address",
                                 form->member_address, "cluster_token", order->token, "member_config",
-                                new_pool ? member_config(form, facts, order->pool) : json_array());
+                                new_pool ? member_config(form, facts, form->pool) : json_array());
     int status = preseed_apply(form->cli, form->daemon, preseed, err);
     json_decref(preseed);
     return status;
@@ -299,22 +308,39 @@ static int take_part(struct joiner *joiner, struct error *err)
 
 /* ---- the run ---- */
 
-/* Repeating the command on a host that has joined succeeds, unless its cluster is evidently another one. */
-static int check_membership(struct form *form, json_t *members, struct error *err)
+/* Whether the members include another host that fits what the settings say about the first host. */
+static bool may_include_first_host(const struct form *form, json_t *members)
 {
     const char *name;
     json_t *address;
     union ip_address first, member;
-    const bool by_address = !form->first_name && form->first_address && ip_parse(form->first_address, 0, &first);
+    const bool by_address = form->first_address && ip_parse(form->first_address, 0, &first);
     json_object_foreach(members, name, address)
     {
-        const bool may_be_first = by_address
-                                      ? ip_parse(json_string_value(address), 0, &member) && ip_equal(&member, &first)
-                                      : !form->first_name || str_eq(name, form->first_name);
-        if (may_be_first && !str_eq(name, form->name)) {
-            cli_say(form->cli, "%s is already in a cluster with %s; there is nothing to do.\n", form->name, name);
-            return STATUS_OK;
-        }
+        if (!str_eq(name, form->name) && (!form->first_name || str_eq(name, form->first_name)) &&
+            (!by_address || (ip_parse(json_string_value(address), 0, &member) && ip_equal(&member, &first))))
+            return true;
+    }
+    return false;
+}
+
+/* Repeating the command on a host that has joined succeeds, unless the first host is in another cluster. A first host
+ * that has nothing left to do exits at once, so this does not wait for one. */
+static int check_membership(struct joiner *joiner, json_t *members, struct error *err)
+{
+    const struct form *form = joiner->form;
+    int status = STATUS_NOT_FOUND;
+    joiner->is_member = true;
+    for (int query = 0; query < MEMBER_QUERIES && status == STATUS_NOT_FOUND; query++)
+        status = try_candidates(joiner, RETRY_MS_MAX, ERROR_IGNORED);
+    if (status == STATUS_OK) {
+        cli_say(form->cli, "%s is already in the first host's cluster; there is nothing to do.\n", form->name);
+        return STATUS_OK;
+    }
+    if (status != STATUS_ALREADY_EXISTS && may_include_first_host(form, members)) {
+        cli_say(form->cli, "%s is already in a cluster of %zu, and no first host is waiting; there is nothing to do.\n",
+                form->name, json_object_size(members));
+        return STATUS_OK;
     }
     return error_set(err, STATUS_FAILED_PRECONDITION,
                      "This host is already the member %s of another cluster, and must leave that cluster first",
@@ -331,24 +357,26 @@ static int ask_passphrase(struct form *form, struct error *err)
     return form->passphrase ? STATUS_OK : (int)err->code;
 }
 
+static int join_first_host(struct joiner *joiner, struct error *err)
+{
+    if ((!joiner->form->passphrase && ask_passphrase(joiner->form, err)) || connect_to_first_host(joiner, err))
+        return (int)err->code;
+    *err = (struct error)ERROR_INIT; /* it may hold the reason why an earlier attempt failed */
+    return take_part(joiner, err);
+}
+
 int form_run_joining_host(struct form *form, struct error *err)
 {
-    json_t *members = inspect_members(form, err);
-    if (!members)
-        return (int)err->code;
-    const bool clustered = json_object_size(members) > 0;
-    int status = clustered ? check_membership(form, members, err) : STATUS_OK;
-    json_decref(members);
-    if (clustered)
-        return status;
-
     struct joiner joiner = {.form = form};
-    if ((!form->passphrase && ask_passphrase(form, err)) || identity_create(form->name, &joiner.identity, err))
+    json_t *members = inspect_members(form, err);
+    if (!members || identity_create(form->name, &joiner.identity, err)) {
+        json_decref(members);
         return (int)err->code;
-    status = connect_to_first_host(&joiner, err);
-    if (status == STATUS_OK)
-        status = take_part(&joiner, err);
+    }
+    const int status =
+        json_object_size(members) > 0 ? check_membership(&joiner, members, err) : join_first_host(&joiner, err);
     disconnect(&joiner);
     identity_free(&joiner.identity);
+    json_decref(members);
     return status;
 }

@@ -5,6 +5,7 @@
 #include "covey/internal/v1/formation.rpc.h"
 #include "discovery.h"
 #include "passphrase.h"
+#include "preseed_file.h"
 #include <errno.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -64,6 +65,7 @@ static int authenticate(struct session *session, const struct caller *caller, st
     hello.name = (char *)service.form->name;
     hello.nonce = nonce;
     hello.run_id = service.run_id;
+    hello.server_fingerprint = (char *)service.form->fingerprint;
     session_send(session, &hello.base); /* before the check, so that both sides see a version mismatch */
     if (session_check_hello(theirs, err))
         return (int)err->code;
@@ -142,7 +144,7 @@ static void admit(const struct form *form, struct lobby *lobby, struct guest *gu
 {
     const FormFacts *facts = guest->facts;
     struct error refusal = ERROR_INIT;
-    if (form->preseed && !form_preseed_host(form, facts->name))
+    if (form->preseed && !form_preseed_host(form->preseed, facts->name))
         error_set(&refusal, STATUS_FAILED_PRECONDITION, "its preseed does not list %s", facts->name);
     else if (lobby->count == FORM_HOSTS_MAX - 1)
         error_set(&refusal, STATUS_RESOURCE_EXHAUSTED, "one run takes at most %d hosts; add this one in another run",

@@ -4,10 +4,18 @@
 #include "addresses.h"
 #include "client/cli/core/output.h"
 #include "inspect.h"
+#include "server/model/network_rules.h"
 #include <stdlib.h>
 #include <string.h>
 
-enum { NS_PER_S = 1000000000, MTU_DEFAULT = 1500, MTU_MAX = 65535 };
+enum {
+    NS_PER_S = 1000000000,
+    MTU_DEFAULT = 1500,
+    MTU_MAX = 65535,
+    VXLAN_OVERHEAD_IPV4 = 50,
+    VXLAN_OVERHEAD_IPV6 = 70,
+    ESP_OVERHEAD = 50
+};
 
 void plan_add_problem(struct plan *plan, const char *host, const char *format, ...)
 {
@@ -104,6 +112,66 @@ static void check_identity(struct plan *plan, size_t index)
     }
 }
 
+/* Returns the description of the cluster's network with this name, or "" if it will have none. */
+static const char *cluster_network(const struct plan *plan, const char *name)
+{
+    const FormFacts *first = plan->hosts[0].facts;
+    if (plan->create_network && str_eq(name, plan->network))
+        return "bridge new";
+    for (size_t i = 0; i < first->n_networks; i++) {
+        if (str_eq(first->networks[i]->key, name))
+            return first->networks[i]->value;
+    }
+    return "";
+}
+
+/* A joining host keeps a pool or network that has the name of one of the cluster's, so the two must agree. */
+static void check_namesakes(struct plan *plan, const FormFacts *facts)
+{
+    for (size_t i = 0; i < facts->n_pools; i++) {
+        const char *name = facts->pools[i]->key, *driver = facts_pool_driver(plan->hosts[0].facts, name);
+        if (driver && !str_eq(name, plan->pool) && !str_eq(driver, facts->pools[i]->value))
+            plan_add_problem(plan, facts->name, "its pool \"%s\" uses the %s driver instead of %s", name,
+                             facts->pools[i]->value, driver);
+    }
+    for (size_t i = 0; i < facts->n_networks; i++) {
+        const char *name = facts->networks[i]->key, *own = facts->networks[i]->value;
+        const char *wanted = cluster_network(plan, name);
+        if (*own && *wanted && !str_eq(own, wanted))
+            plan_add_problem(plan, facts->name, "its network \"%s\" differs from the cluster's; detach and delete it",
+                             name);
+        else if (!*own && str_prefix(wanted, "bridge "))
+            plan_add_problem(plan, facts->name, "its interface %s has the name of a bridge of the cluster", name);
+    }
+}
+
+static unsigned tunnel_overhead(const struct plan *plan)
+{
+    const bool ipv6 = plan->hosts[plan->host_count - 1].facts->address[0] == '[';
+    return (ipv6 ? VXLAN_OVERHEAD_IPV6 : VXLAN_OVERHEAD_IPV4) + (plan->encrypted ? ESP_OVERHEAD : 0);
+}
+
+/* An automatic MTU adapts to a new host, but a fixed one would keep the overlay from starting there. */
+static void check_fixed_mtu(struct plan *plan, const FormFacts *facts)
+{
+    const bool has_overlay = !plan->create_network && json_object_get(plan->members, facts->name);
+    if (!has_overlay && plan->fixed_mtu > 0 && facts->mtu > 0 && plan->fixed_mtu + tunnel_overhead(plan) > facts->mtu)
+        plan_add_problem(plan, facts->name, "its MTU is %u, but the overlay's bridge.mtu=%u needs %u", facts->mtu,
+                         plan->fixed_mtu, plan->fixed_mtu + tunnel_overhead(plan));
+}
+
+/* The route to such a subnet would cut the host off from the others. */
+static void check_subnet(struct plan *plan, const FormFacts *facts, const union ip_address *own)
+{
+    const bool ipv6 = own->any.sa_family == AF_INET6;
+    const char *key = ipv6 ? "ipv6.address" : "ipv4.address";
+    struct subnet subnet, address = {.family = own->any.sa_family, .prefix = ipv6 ? 128 : 32};
+    memcpy(address.address, ipv6 ? (const void *)&own->v6.sin6_addr : &own->v4.sin_addr, address.prefix / 8);
+    if (subnet_parse(json_text(plan->network_config, key), &subnet) == 0 && subnet_contains(&subnet, &address))
+        plan_add_problem(plan, facts->name, "its address is in the overlay's subnet %s; choose another %s",
+                         json_text(plan->network_config, key), key);
+}
+
 static void check_overlay(struct plan *plan, const FormFacts *facts)
 {
     union ip_address own, first;
@@ -112,6 +180,8 @@ static void check_overlay(struct plan *plan, const FormFacts *facts)
                          facts->missing_programs[i]);
     if (!ip_parse(facts->address, 0, &own))
         return; /* a member with a host name has its own overlay.address */
+    check_subnet(plan, facts, &own);
+    check_fixed_mtu(plan, facts);
     if (ip_is_loopback(&own))
         plan_add_problem(plan, facts->name, "the overlay network cannot use the loopback address %s", facts->address);
     else if (ip_parse(plan->hosts[0].facts->address, 0, &first) && first.any.sa_family != own.any.sa_family)
@@ -138,8 +208,10 @@ void plan_check(struct plan *plan)
         if (llabs(skew_ns) > (int64_t)PLAN_CLOCK_SKEW_MAX_S * NS_PER_S)
             plan_add_problem(plan, facts->name, "its clock is %lld s %s that of %s; synchronize the clocks",
                              llabs(skew_ns) / NS_PER_S, skew_ns > 0 ? "ahead of" : "behind", first->name);
-        if (i > 0)
+        if (i > 0) {
             check_identity(plan, i);
+            check_namesakes(plan, facts);
+        }
         check_storage(plan, facts);
         if (plan->overlay)
             check_overlay(plan, facts);
@@ -148,7 +220,7 @@ void plan_check(struct plan *plan)
 
 unsigned plan_mtu(const struct plan *plan)
 {
-    unsigned smallest = 0;
+    unsigned smallest = plan->overlay_mtu ? plan->overlay_mtu + tunnel_overhead(plan) : 0;
     for (size_t i = 0; i < plan->host_count; i++) {
         const unsigned mtu = plan->hosts[i].facts->mtu;
         if (mtu > 0 && (smallest == 0 || mtu < smallest))

@@ -24,7 +24,13 @@ struct plan {
     const char *network; /* NULL if the default profile gets no NIC */
     bool overlay;        /* the network is an overlay, or will be one */
     bool create_network, add_nic;
-    unsigned tunnel_port; /* 0 without an overlay */
+    const json_t *network_config; /* the preseed's keys for a new overlay, or NULL */
+
+    unsigned tunnel_port; /* 0 if there is no tunnel to test */
+    unsigned fixed_mtu;   /* the overlay's bridge.mtu, or 0 */
+    bool encrypted;
+    unsigned overlay_mtu; /* that of the cluster's existing overlay, or else fixed_mtu */
+    json_t *tunnel_ends;  /* the tunnel addresses of the first host and of the online members, by name */
 
     struct buf problems; /* one line for each */
 };
@@ -33,7 +39,7 @@ void plan_add_problem(struct plan *plan, const char *host, const char *format, .
     __attribute__((format(printf, 3, 4)));
 /* Chooses the driver if necessary, and adds every problem that the hosts' facts show. */
 void plan_check(struct plan *plan);
-/* Returns the smallest MTU of the hosts. */
+/* Returns the size of the largest packets that the tunnel will send. */
 unsigned plan_mtu(const struct plan *plan);
 /* Appends the table of hosts and a summary of the changes. */
 void plan_describe(const struct plan *plan, struct buf *out);

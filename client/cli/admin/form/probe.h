@@ -1,21 +1,17 @@
-/* Checks that full-sized datagrams pass between the hosts' tunnel ports, before an overlay depends on that. All hosts
- * open their socket first and then run the probe at the same time. Main thread. */
+/* Checks that full-sized datagrams pass between the hosts' tunnel ports, before an overlay depends on that. The daemons
+ * exchange the datagrams, so that existing members take part without a command of their own. Main thread. */
 #ifndef COVEY_CLI_FORM_PROBE_H
 #define COVEY_CLI_FORM_PROBE_H
 
-#include "addresses.h"
-#include "form.h"
+#include "plan.h"
 
-struct probe {
-    int fd; /* -1 if it is closed */
-    union ip_address own;
-    bool listening; /* false if the port is in use, as on a member with an overlay; the host then only sends */
-};
+typedef Covey__Internal__V1__FormationProbe FormProbe;
 
-/* Opens the socket. A port of 0 leaves it closed, and the probe then does nothing. */
-void probe_open(struct probe *probe, const char *member_address, unsigned port);
-/* Sends to all other hosts and fails unless a datagram of each arrives. Closes the socket. */
-int probe_run(struct probe *probe, const Covey__Internal__V1__FormationProbe *request, struct error *err);
-void probe_close(struct probe *probe);
+/* Builds the request that all hosts get. It has no addresses if there is nothing to check. */
+void probe_prepare(const struct plan *plan, struct arena *arena, FormProbe *request);
+/* A joining host's part. Fails unless a datagram of each other host arrives. */
+int probe_joining_host(struct form *form, const FormProbe *request, struct error *err);
+/* The part of the first host and of the other existing members. Adds their failures to the plan's problems. */
+void probe_members(struct form *form, const FormProbe *request, struct plan *plan);
 
 #endif

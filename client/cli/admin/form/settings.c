@@ -2,9 +2,9 @@
 #include "addresses.h"
 #include "form.h"
 #include "passphrase.h"
+#include "preseed_file.h"
 
 #include "client/cli/core/command.h"
-#include "client/cli/core/yaml_json.h"
 #include <limits.h>
 #include <string.h>
 #include <unistd.h>
@@ -24,7 +24,7 @@ int form_check_name(const char *name, struct error *err)
     return STATUS_OK;
 }
 
-static int parse_member_address(const char *text, union ip_address *ip, struct error *err)
+int form_parse_member_address(const char *text, union ip_address *ip, struct error *err)
 {
     if (!ip_parse(text, FORM_MEMBER_PORT, ip) || ip_is_wildcard(ip))
         return error_set(err, STATUS_INVALID_ARGUMENT, "\"%s\" is not a specific IP address with an optional port",
@@ -35,7 +35,7 @@ static int parse_member_address(const char *text, union ip_address *ip, struct e
 static int set_member_address(struct form *form, const char *text, struct error *err)
 {
     union ip_address ip;
-    if (parse_member_address(text, &ip, err))
+    if (form_parse_member_address(text, &ip, err))
         return (int)err->code;
     if (!own_address_find(&ip, NULL))
         return error_set(err, STATUS_INVALID_ARGUMENT, "%s is not an address of this host", text);
@@ -60,145 +60,12 @@ static int read_passphrase_file(struct form *form, const char *path, struct erro
     return form->passphrase ? STATUS_OK : error_prefix(err, "--passphrase-file");
 }
 
-/* ---- the preseed's format ---- */
-
-enum field_type { FIELD_STRING, FIELD_BOOLEAN, FIELD_INTEGER, FIELD_STRING_MAP, FIELD_LIST, FIELD_MAP };
-
-struct field {
-    const char *name;
-    enum field_type type;
-};
-
-static const struct field top_fields[] = {
-    {"passphrase", FIELD_STRING}, {"timeout", FIELD_INTEGER}, {"hosts", FIELD_LIST}, {"config", FIELD_STRING_MAP},
-    {"storage", FIELD_MAP},       {"network", FIELD_MAP},     {NULL, FIELD_STRING},
-};
-static const struct field host_fields[] = {
-    {"name", FIELD_STRING},
-    {"address", FIELD_STRING},
-    {"disk", FIELD_STRING},
-    {"wipe", FIELD_BOOLEAN},
-    {"storage_config", FIELD_STRING_MAP},
-    {NULL, FIELD_STRING},
-};
-static const struct field storage_fields[] = {
-    {"name", FIELD_STRING}, {"driver", FIELD_STRING}, {"config", FIELD_STRING_MAP}, {NULL, FIELD_STRING}};
-static const struct field network_fields[] = {
-    {"enabled", FIELD_BOOLEAN}, {"name", FIELD_STRING}, {"config", FIELD_STRING_MAP}, {NULL, FIELD_STRING}};
-
-/* Converts the map's numbers and booleans to strings. Returns false if it has other values or is not a map. */
-static bool convert_to_strings(json_t *map)
-{
-    for (void *at = json_object_iter(map); at; at = json_object_iter_next(map, at)) {
-        const json_t *value = json_object_iter_value(at);
-        if (json_is_integer(value))
-            json_object_iter_set_new(map, at, json_sprintf("%lld", (long long)json_integer_value(value)));
-        else if (json_is_boolean(value))
-            json_object_iter_set_new(map, at, json_string(json_is_true(value) ? "true" : "false"));
-        else if (!json_is_string(value))
-            return false;
-    }
-    return json_is_object(map);
-}
-
-/* Returns what the value should have been, or NULL if it has the type. */
-static const char *type_mismatch(json_t *value, enum field_type type)
-{
-    switch (type) {
-    case FIELD_STRING:
-        return json_is_string(value) ? NULL : "a string";
-    case FIELD_BOOLEAN:
-        return json_is_boolean(value) ? NULL : "true or false";
-    case FIELD_INTEGER:
-        return json_is_integer(value) ? NULL : "a whole number";
-    case FIELD_STRING_MAP:
-        return convert_to_strings(value) ? NULL : "a map of strings";
-    case FIELD_LIST:
-        return json_is_array(value) ? NULL : "a list";
-    default:
-        return json_is_object(value) ? NULL : "a map";
-    }
-}
-
-/* `prefix` is the path of the object, such as "storage.". */
-static int check_fields(json_t *object, const struct field *fields, const char *prefix, struct error *err)
-{
-    const char *name;
-    json_t *value;
-    json_object_foreach(object, name, value)
-    {
-        const struct field *field = fields;
-        while (field->name && !str_eq(field->name, name))
-            field++;
-        if (!field->name)
-            return error_set(err, STATUS_INVALID_ARGUMENT, "%s%s: unknown field", prefix, name);
-        const char *expected = type_mismatch(value, field->type);
-        if (expected)
-            return error_set(err, STATUS_INVALID_ARGUMENT, "%s%s: must be %s", prefix, name, expected);
-    }
-    return STATUS_OK;
-}
-
-static int check_host(struct form *form, size_t index, json_t *host, struct error *err)
-{
-    union ip_address ip;
-    const char *prefix = arena_printf(&form->arena, "hosts[%zu].", index), *name = json_text(host, "name");
-    if (!json_is_object(host))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "hosts[%zu]: must be a map", index);
-    if (check_fields(host, host_fields, prefix, err))
-        return (int)err->code;
-    if (form_check_name(name, err))
-        return error_prefix(err, "%sname", prefix);
-    if (form_preseed_host(form, name) != host)
-        return error_set(err, STATUS_INVALID_ARGUMENT, "%sname: \"%s\" is listed twice", prefix, name);
-    if (json_object_get(host, "address") && parse_member_address(json_text(host, "address"), &ip, err))
-        return error_prefix(err, "%saddress", prefix);
-    if (json_is_true(json_object_get(host, "wipe")) && !*json_text(host, "disk"))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "%swipe: requires a disk", prefix);
-    return STATUS_OK;
-}
-
-static int check_preseed(struct form *form, struct error *err)
-{
-    json_t *preseed = form->preseed, *hosts = json_object_get(preseed, "hosts"), *host;
-    const json_t *timeout = json_object_get(preseed, "timeout");
-    size_t index;
-    if (!json_is_object(preseed))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "the document must be a map");
-    if (check_fields(preseed, top_fields, "", err) ||
-        check_fields(json_object_get(preseed, "storage"), storage_fields, "storage.", err) ||
-        check_fields(json_object_get(preseed, "network"), network_fields, "network.", err))
-        return (int)err->code;
-    if (timeout && (json_integer_value(timeout) < 1 || json_integer_value(timeout) > FORM_WAIT_S_MAX))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "timeout: must be 1 to %d seconds", FORM_WAIT_S_MAX);
-    if (json_array_size(hosts) == 0)
-        return error_set(err, STATUS_INVALID_ARGUMENT, "hosts: must list at least one host");
-    json_array_foreach(hosts, index, host)
-    {
-        if (check_host(form, index, host, err))
-            return (int)err->code;
-    }
-    return STATUS_OK;
-}
-
 /* ---- this host's part of the preseed ---- */
-
-const json_t *form_preseed_host(const struct form *form, const char *name)
-{
-    const json_t *host;
-    size_t index;
-    json_array_foreach(json_object_get(form->preseed, "hosts"), index, host)
-    {
-        if (str_eq(json_text(host, "name"), name))
-            return host;
-    }
-    return NULL;
-}
 
 /* Selects by --name, else by host name, else by the only listed address that this host has. */
 static const json_t *find_own_entry(struct form *form, struct error *err)
 {
-    const json_t *found = form_preseed_host(form, form->name), *host;
+    const json_t *found = form_preseed_host(form->preseed, form->name), *host;
     size_t index, matches = 0;
     if (found)
         return found;
@@ -232,6 +99,9 @@ static int adopt_own_entry(struct form *form, struct error *err)
     form->disk = *json_text(own, "disk") ? json_text(own, "disk") : NULL;
     form->wipe = json_is_true(json_object_get(own, "wipe"));
     form->storage_config = json_object_get(own, "storage_config");
+    if (!json_object_get(form->storage_config, "source") &&
+        form_preseed_disk_filter(form->preseed, &form->disk_filter, err))
+        return (int)err->code;
     form->expected = json_array_size(hosts);
     form->confirmed = true;
     if (json_object_get(own, "address") && set_member_address(form, json_text(own, "address"), err))
@@ -243,9 +113,9 @@ static int read_preseed(struct form *form, const char *path, struct error *err)
 {
     struct buf text = {0};
     if (file_read(path, CLI_INPUT_BYTES_MAX, &text, err) == STATUS_OK)
-        form->preseed = yaml_parse(text.data ? text.data : "", text.len, true, err);
+        form->preseed = form_preseed_parse(text.data ? text.data : "", text.len, err);
     buf_free(&text);
-    if (!form->preseed || check_preseed(form, err))
+    if (!form->preseed)
         return (int)err->code;
     if (json_object_get(form->preseed, "timeout"))
         form->wait_s = json_integer_value(json_object_get(form->preseed, "timeout"));

@@ -2,11 +2,9 @@
 #include "setup.h"
 
 #include "client/cli/core/call.h"
+#include "disks.h"
 #include "inspect.h"
 #include <string.h>
-
-#define DEFAULT_POOL "local"
-#define DEFAULT_NETWORK "coveynet0"
 
 enum { TUNNEL_PORT_DEFAULT = 4789 };
 
@@ -27,7 +25,10 @@ static int get_optional(struct form *form, const char *method, const char *name,
     int status = client_call(form->daemon, method, json_pack("{s:s}", "name", name), object, err);
     if (status)
         *object = NULL;
-    return status == STATUS_NOT_FOUND ? STATUS_OK : status;
+    if (status != STATUS_NOT_FOUND)
+        return status;
+    *err = (struct error)ERROR_INIT;
+    return STATUS_OK;
 }
 
 /* An interrupted creation leaves a pool or network pending or errored, and creating it again completes it. */
@@ -65,7 +66,7 @@ static int survey_pool(struct form *form, const json_t *profile, struct plan *pl
     const char *wanted = json_string_value(preseed_field(form, "storage", "name"));
     const char *current = device_option(form, profile, "disk", "pool");
     json_t *pool;
-    plan->pool = wanted ? wanted : current ? current : DEFAULT_POOL;
+    form->pool = plan->pool = wanted ? wanted : current ? current : FORM_DEFAULT_POOL;
     plan->driver = json_string_value(preseed_field(form, "storage", "driver"));
     plan->add_root_disk = !current || (!is_clustered(plan) && !str_eq(current, plan->pool));
     if (get_optional(form, "StoragePools/GetStoragePool", plan->pool, &pool, err))
@@ -77,13 +78,72 @@ static int survey_pool(struct form *form, const json_t *profile, struct plan *pl
     return STATUS_OK;
 }
 
-static int read_tunnel_port(const json_t *config, struct plan *plan, struct error *err)
+static unsigned read_number(const json_t *config, const char *key, unsigned otherwise)
 {
-    int64_t port = TUNNEL_PORT_DEFAULT;
-    if (*json_text(config, "overlay.port") && parse_i64(json_text(config, "overlay.port"), 1, UINT16_MAX, &port))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "overlay.port must be a port number");
-    plan->tunnel_port = plan->overlay ? (unsigned)port : 0;
+    int64_t number;
+    return parse_i64(json_text(config, key), 1, UINT16_MAX, &number) == 0 ? (unsigned)number : otherwise;
+}
+
+/* An existing overlay may have a smaller MTU than this host, because of another member. */
+static int read_overlay_mtu(struct form *form, struct plan *plan, struct error *err)
+{
+    json_t *state;
+    if (get_optional(form, "Networks/GetNetworkState", plan->network, &state, err))
+        return (int)err->code;
+    plan->overlay_mtu = (unsigned)json_integer_value(json_object_get(state, "mtu"));
+    json_decref(state);
     return STATUS_OK;
+}
+
+/* `address` is the member's cluster address. One that an overlay cannot use is reported when the network is created. */
+static int add_tunnel_end(struct form *form, struct plan *plan, const char *member, const char *address,
+                          struct error *err)
+{
+    json_t *network = NULL;
+    union ip_address ip;
+    json_t *request = json_pack("{s:s,s:s}", "name", plan->network, "target", is_clustered(plan) ? member : "");
+    const int status = client_call(form->daemon, "Networks/GetNetwork", request, &network, err);
+    if (status && status != STATUS_NOT_FOUND)
+        return error_prefix(err, "Cannot read the network of %s", member);
+    *err = (struct error)ERROR_INIT;
+    const char *configured = json_text(json_object_get(network, "config"), "overlay.address");
+    if (ip_parse(*configured ? configured : address, 0, &ip))
+        json_object_set_new(plan->tunnel_ends, member, json_string(ip_text(&ip, 0, &form->arena)));
+    json_decref(network);
+    return STATUS_OK;
+}
+
+static int list_tunnel_ends(struct form *form, struct plan *plan, struct error *err)
+{
+    json_t *reply, *member;
+    size_t index;
+    int status = STATUS_OK;
+    plan->tunnel_ends = json_object();
+    if (!is_clustered(plan))
+        return add_tunnel_end(form, plan, form->name, form->member_address, err);
+    if (client_call(form->daemon, "Cluster/ListMembers", json_pack("{s:i}", "recursion", 1), &reply, err))
+        return (int)err->code;
+    json_array_foreach(json_object_get(reply, "members"), index, member)
+    {
+        const char *name = json_text(member, "server_name");
+        if (status == STATUS_OK && !str_eq(json_text(member, "status"), "Offline"))
+            status = add_tunnel_end(form, plan, name, json_text(plan->members, name), err);
+    }
+    json_decref(reply);
+    return status;
+}
+
+/* Members accept nothing in clear on the port of an encrypted overlay, so it cannot be tested from outside. */
+static int survey_tunnel(struct form *form, const json_t *config, struct plan *plan, struct error *err)
+{
+    (void)parse_bool(json_text(config, "overlay.encryption"), &plan->encrypted); /* an unset key leaves it false */
+    plan->overlay_mtu = plan->fixed_mtu = read_number(config, "bridge.mtu", 0);
+    if (!plan->overlay || (plan->encrypted && !plan->create_network))
+        return STATUS_OK;
+    plan->tunnel_port = read_number(config, "overlay.port", TUNNEL_PORT_DEFAULT);
+    if (!plan->create_network && is_clustered(plan) && read_overlay_mtu(form, plan, err))
+        return (int)err->code;
+    return list_tunnel_ends(form, plan, err);
 }
 
 /* An existing cluster keeps the NIC of its default profile, because instances depend on it. */
@@ -95,7 +155,7 @@ static int survey_network(struct form *form, const json_t *profile, struct plan 
     json_t *network;
     if (json_is_false(preseed_field(form, "network", "enabled")) || (keep_nic && !wanted && !*current))
         return STATUS_OK;
-    plan->network = wanted ? wanted : keep_nic ? current : DEFAULT_NETWORK;
+    plan->network = wanted ? wanted : keep_nic ? current : FORM_DEFAULT_NETWORK;
     plan->add_nic = !keep_nic && !str_eq(current, plan->network);
     if (get_optional(form, "Networks/GetNetwork", plan->network, &network, err))
         return (int)err->code;
@@ -103,7 +163,8 @@ static int survey_network(struct form *form, const json_t *profile, struct plan 
     const json_t *config = exists ? json_object_get(network, "config") : preseed_field(form, "network", "config");
     plan->create_network = !exists || needs_creation(network);
     plan->overlay = plan->create_network || str_eq(json_text(config, "bridge.mode"), "overlay");
-    int status = read_tunnel_port(config, plan, err);
+    plan->network_config = exists ? NULL : config;
+    int status = survey_tunnel(form, config, plan, err);
     json_decref(network);
     return status;
 }
@@ -173,7 +234,7 @@ static int create_pool(struct form *form, const struct plan *plan, struct error 
 {
     if (!plan->create_pool)
         return STATUS_OK;
-    if (wipe_named_disk(form, err))
+    if (disk_wipe_if_asked(form, err))
         return (int)err->code;
     json_t *config = own_pool_config(form, plan->hosts[0].facts);
     if (define_pool_on_members(form, plan, config, err)) {
@@ -234,8 +295,9 @@ int setup_apply(struct form *form, const struct plan *plan, struct error *err)
         const char *what, *crash_point;
     } steps[] = {
         {configure_server, "configure the server", "form:configured"},
-        {create_pool, "create the storage pool", "form:pool"},
+        /* The network comes first, so that no disk is wiped if the daemon refuses the network's keys. */
         {create_network, "create the network", "form:network"},
+        {create_pool, "create the storage pool", "form:pool"},
         {update_profile, "update the default profile", "form:profile"},
         {enable_clustering, "enable clustering", "form:enabled"},
     };
