@@ -28,6 +28,12 @@ static int add_user(struct users *users, const char *path, const char *project, 
     return STATUS_OK;
 }
 
+static int abandon(struct sql_stmt *rows, const struct error *err)
+{
+    sql_done(rows, ERROR_IGNORED);
+    return (int)err->code;
+}
+
 /* Selects the devices that have the name ?1 as their network or their parent interface, in the project ?2 or, if that
  * is the default project ?3, in any. */
 #define NAMES_IT " c.key IN ('network', 'parent') AND c.value = ?1 AND ?2 IN (?3, projects.id)"
@@ -51,22 +57,21 @@ static int add_devices(struct sql *sql, struct users *users, struct error *err)
     const struct stored_network *network = users->network;
     int64_t project = 0;
     int64_t named = 0; /* the network that has this name for `project` */
-    int status = STATUS_OK;
     struct sql_stmt *rows =
         sql_query(sql, devices_query, "sii", network->row.name, network->project_id, (int64_t)HOST_NETWORKS_PROJECT_ID);
-    while (status == STATUS_OK && sql_next(rows)) {
-        if (sql_int(rows, 2) != project) {
-            project = sql_int(rows, 2);
-            status = networks_find_named(sql, project, network->row.name, &named, err);
+    while (sql_next(rows)) {
+        if (sql_int(rows, 2) != project &&
+            networks_find_named(sql, sql_int(rows, 2), network->row.name, &named, err) != STATUS_OK) {
+            return abandon(rows, err);
         }
+        project = sql_int(rows, 2);
         const bool by_name = sql_int(rows, 3) != 0 && named == network->row.id;
         const bool as_parent = sql_int(rows, 4) != 0 && network->row.type_id != NETWORK_OVN;
-        if (status == STATUS_OK && (by_name || as_parent)) {
-            status = add_user(users, sql_text(rows, 0), sql_text(rows, 1), err);
+        if ((by_name || as_parent) && add_user(users, sql_text(rows, 0), sql_text(rows, 1), err) != STATUS_OK) {
+            return abandon(rows, err);
         }
     }
-    const int done = sql_done(rows, status == STATUS_OK ? err : ERROR_IGNORED);
-    return status == STATUS_OK ? done : status;
+    return sql_done(rows, err);
 }
 
 #define SELECT_NETWORKS                                                                                                \
@@ -77,7 +82,6 @@ static int add_networks(struct sql *sql, struct users *users, struct error *err)
     const struct phased_row *row = &users->network->row;
     bool has_peers = false;
     struct sql_stmt *rows = NULL;
-    int status = STATUS_OK;
     if (row->type_id != NETWORK_OVN) {
         rows = sql_query(sql,
                          SELECT_NETWORKS " WHERE n.type = ?2 AND EXISTS (SELECT 1 FROM networks_config"
@@ -85,7 +89,7 @@ static int add_networks(struct sql *sql, struct users *users, struct error *err)
                                          " AND value = ?1) ORDER BY 2, 1",
                          "si", row->name, (int64_t)NETWORK_OVN);
     } else {
-        status = network_table_exists(sql, "networks_peers", &has_peers, err);
+        const int status = network_table_exists(sql, "networks_peers", &has_peers, err);
         if (status != STATUS_OK || !has_peers) {
             return status;
         }
@@ -94,11 +98,12 @@ static int add_networks(struct sql *sql, struct users *users, struct error *err)
                                          " WHERE network_id = ?1) ORDER BY 2, 1",
                          "i", row->id);
     }
-    while (status == STATUS_OK && sql_next(rows)) {
-        status = add_user(users, sql_text(rows, 0), sql_text(rows, 1), err);
+    while (sql_next(rows)) {
+        if (add_user(users, sql_text(rows, 0), sql_text(rows, 1), err) != STATUS_OK) {
+            return abandon(rows, err);
+        }
     }
-    const int done = sql_done(rows, status == STATUS_OK ? err : ERROR_IGNORED);
-    return status == STATUS_OK ? done : status;
+    return sql_done(rows, err);
 }
 
 static int find_users(struct sql *sql, struct users *users, struct error *err)
