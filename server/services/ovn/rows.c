@@ -394,6 +394,19 @@ static void update_row(struct comparison *comparison, enum ovn_table table, cons
     }
 }
 
+static void delete_row(struct comparison *comparison, enum ovn_table table, const char *uuid)
+{
+    if (tables[table].root) {
+        json_t *where = ovsdb_where("_uuid", ovsdb_uuid(uuid));
+        json_array_append_new(comparison->operations, ovsdb_delete(tables[table].name, where));
+        return;
+    }
+    /* OVSDB checks the references to deleted rows before it removes this one. */
+    for (const struct link *link = tables[table].links; link->column != NULL; link++) {
+        update_link(comparison, table, uuid, link, NULL);
+    }
+}
+
 static void compare_table(struct comparison *comparison, enum ovn_table table)
 {
     const char *name = NULL;
@@ -402,9 +415,8 @@ static void compare_table(struct comparison *comparison, enum ovn_table table)
     {
         if (is_kept(comparison, table, name)) {
             update_row(comparison, table, name, row);
-        } else if (tables[table].root && !is_shared(comparison, table)) {
-            json_t *where = ovsdb_where("_uuid", ovsdb_uuid(name));
-            json_array_append_new(comparison->operations, ovsdb_delete(tables[table].name, where));
+        } else if (!is_shared(comparison, table)) {
+            delete_row(comparison, table, name);
         }
     }
     json_object_foreach(comparison->wanted->tables[table], name, row)
