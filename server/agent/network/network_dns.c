@@ -1,9 +1,8 @@
 /* The DHCP and DNS server of a bridge: one dnsmasq per network. It makes itself a daemon, so it outlives ours and is taken over at the next start: known
  * by its pid file, its command line and, from then on, a pidfd. A server with other arguments than wanted is replaced. Under networks->lock. */
 #include "network_private.h"
-#include <dirent.h>
+#include "server/agent/system/detached.h"
 #include <errno.h>
-#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,7 +10,7 @@
 #include <sys/pidfd.h>
 #include <unistd.h>
 
-enum { ARGUMENTS_MAX = 160, COMMAND_LINE_BYTES_MAX = 64 << 10 };
+enum { ARGUMENTS_MAX = 160 };
 
 /* Arguments, owned; ends with NULL. */
 struct arguments {
@@ -184,31 +183,6 @@ static void make_arguments(const struct network *network, struct arguments *list
 
 /* ---- the process ---- */
 
-/* Whether `pid` is the server with exactly these arguments (`list`), or any of this network (NULL). */
-static bool is_server(const struct network *network, int pid, const struct arguments *list)
-{
-    char *path = xasprintf("/proc/%d/cmdline", pid), *mark = xasprintf("--pid-file=%s/dnsmasq.pid", network->dir);
-    struct buf text = {0}, wanted = {0};
-    bool same = file_read(path, COMMAND_LINE_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK && text.len > 0;
-    size_t program = same ? strlen(text.data) + 1 : 0;
-    same = same && program < text.len && str_eq(text.data + program, mark);
-    for (size_t i = 1; same && list && i < list->count; i++)
-        buf_add(&wanted, list->items[i], strlen(list->items[i]) + 1);
-    if (same && list)
-        same = text.len - program == wanted.len && memcmp(text.data + program, wanted.data, wanted.len) == 0;
-    buf_free(&wanted);
-    buf_free(&text);
-    free(mark);
-    free(path);
-    return same;
-}
-
-static bool alive(const struct network *network)
-{
-    struct pollfd fd = {network->dns_fd, POLLIN, 0};
-    return network->dns_fd >= 0 && poll(&fd, 1, 0) == 0;
-}
-
 void dns__forget(struct network *network)
 {
     if (network->dns_fd >= 0)
@@ -217,60 +191,26 @@ void dns__forget(struct network *network)
     network->dns_pid = 0;
 }
 
-/* The pidfd comes before the look at the command line: the number cannot go to another process in between. */
-static bool take_over(struct network *network, const char *number)
-{
-    int64_t pid = 0;
-    int fd = parse_i64(number, 2, INT32_MAX, &pid) == 0 ? pidfd_open((pid_t)pid, 0) : -1;
-    if (fd >= 0 && is_server(network, (int)pid, NULL)) {
-        network->dns_fd = fd;
-        network->dns_pid = (int)pid;
-        return true;
-    }
-    if (fd >= 0)
-        close(fd);
-    return false;
-}
-
-/* Finds the server that the pid file names; without the file, because the state folder was emptied, any that would write it. */
 static void find(struct network *network)
 {
-    if (alive(network))
+    if (detached_alive(network->dns_fd))
         return;
     dns__forget(network);
     char *path = xasprintf("%s/dnsmasq.pid", network->dir);
-    struct buf text = {0};
-    int rc = file_read(path, 32, &text, ERROR_IGNORED);
-    if (rc == STATUS_OK && text.len > 0) {
-        text.data[strcspn(text.data, "\n")] = 0;
-        take_over(network, text.data);
-    }
-    DIR *processes = rc == STATUS_NOT_FOUND ? opendir("/proc") : NULL;
-    for (struct dirent *entry; processes && (entry = readdir(processes)) && !take_over(network, entry->d_name);) {
-    }
-    if (processes)
-        closedir(processes);
-    buf_free(&text);
+    network->dns_fd = detached_find("--pid-file=", path, &network->dns_pid);
     free(path);
 }
 
 void dns__stop(struct network *network)
 {
     find(network);
-    if (alive(network)) {
-        struct pollfd fd = {network->dns_fd, POLLIN, 0};
-        pidfd_send_signal(network->dns_fd, SIGTERM, NULL, 0);
-        if (poll(&fd, 1, NETWORK_DNS_STOP_MS_MAX) <= 0) {
-            pidfd_send_signal(network->dns_fd, SIGKILL, NULL, 0);
-            poll(&fd, 1, NETWORK_DNS_STOP_MS_MAX);
-        }
-    }
+    detached_stop(network->dns_fd, NETWORK_DNS_STOP_MS_MAX);
     dns__forget(network);
 }
 
 void dns__reload(const struct network *network)
 {
-    if (alive(network))
+    if (detached_alive(network->dns_fd))
         pidfd_send_signal(network->dns_fd, SIGHUP, NULL, 0);
 }
 
@@ -289,7 +229,7 @@ static int start(struct network *network, const struct arguments *list, struct e
     process_result_free(&result);
     if (!rc) {
         find(network);
-        if (!alive(network))
+        if (!detached_alive(network->dns_fd))
             rc = error_set(err, STATUS_INTERNAL, "dnsmasq of network \"%s\" exited immediately", network->name);
     }
     if (!rc)
@@ -310,7 +250,7 @@ int dns__apply(struct network *network, struct error *err)
     rc = rc ? rc : write_raw(network, err);
     make_arguments(network, &list);
     find(network);
-    if (!rc && (!alive(network) || !is_server(network, network->dns_pid, &list) || access(leases, F_OK) < 0)) { /* without its files nobody sees the leases */
+    if (!rc && (!detached_alive(network->dns_fd) || !detached_has_arguments(network->dns_pid, (const char *const *)list.items + 1) || access(leases, F_OK) < 0)) { /* without its files nobody sees the leases */
         dns__stop(network);
         rc = start(network, &list, err);
     }
