@@ -1,6 +1,7 @@
 /* See key_catalog.h. */
 #include "key_catalog.h"
 
+#include "balancer_rules.h"
 #include "device_options.h"
 
 const struct key_section key_sections[] = {
@@ -20,6 +21,9 @@ const struct key_section key_sections[] = {
     {&network_keys, "network", "common", "Networks", "covey network set NETWORK", "type", true},
     {&user_only_keys, "network_acl", "common", "Network ACLs", "covey network acl set ACL"},
     {&user_only_keys, "network_forward", "common", "Network forwards", "covey network forward set NETWORK ADDRESS"},
+    {&balancer_keys, "network_load_balancer", "common", "Network load balancers",
+     "covey network load-balancer set NETWORK ADDRESS"},
+    {&user_only_keys, "network_peer", "common", "Network peers", "covey network peer set NETWORK PEER"},
     {&pool_keys, "storage", "common", "Storage pools", "covey storage set POOL", "driver", true},
     {&volume_keys, "storage_volume", "common", "Custom volumes", "covey storage volume set POOL VOLUME", "driver",
      true},
