@@ -77,6 +77,10 @@ static void print_state(const char *name, const json_t *state)
         printf("\nIP addresses:\n");
     json_array_foreach(json_object_get(state, "addresses"), index, address)
         printf("  %s\t%s/%s (%s)\n", json_text(address, "family"), json_text(address, "address"), json_text(address, "netmask"), json_text(address, "scope"));
+    if (json_is_object(json_object_get(state, "ovn"))) { /* OVN keeps no counters for a network */
+        printf("\nOVN:\n  Chassis: %s\n", json_text(json_object_get(state, "ovn"), "chassis"));
+        return;
+    }
     char received[CLI_DECIMAL_SIZE], sent[CLI_DECIMAL_SIZE];
     printf("\nNetwork usage:\n  Bytes received: %s\n  Bytes sent: %s\n  Packets received: %lld\n  Packets sent: %lld\n",
            cli_decimal_size(number(counters, "bytes_received"), received), cli_decimal_size(number(counters, "bytes_sent"), sent), number(counters, "packets_received"),

@@ -1,4 +1,4 @@
-/* network acl and network forward, including adding and removing single rules and ports. */
+/* network acl, forward, load-balancer and peer, including adding and removing single rules, backends and ports. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
@@ -117,6 +117,114 @@ int run_acl_rule_remove(struct cli *cli, struct error *err)
     return noun_change_first(cli, remove_rule, err);
 }
 
+int run_acl_show_log(struct cli *cli, struct error *err)
+{
+    struct covey_client *client = NULL;
+    char *name = NULL;
+    json_t *reply = NULL;
+    int status = noun_resolve(cli, &noun_network_acls, &client, &name, err);
+    if (status == STATUS_OK) {
+        status = cli_call(cli, client, "NetworkAcls/GetNetworkAclLog", json_pack("{s:s}", "name", name), &reply, err);
+    }
+    if (status == STATUS_OK) {
+        fputs(json_text(reply, "text"), stdout);
+    }
+    json_decref(reply);
+    free(name);
+    return status;
+}
+
+/* ---- objects inside a network ---- */
+
+/* Calls a list method for the network that the first argument names. */
+static int list_in_network(struct cli *cli, const char *method, struct covey_client **client, json_t **reply,
+                           struct error *err)
+{
+    char *network = NULL;
+    if (cli_check_format(cli, err) != STATUS_OK ||
+        noun_resolve(cli, &noun_networks, client, &network, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status =
+        cli_call(cli, *client, method, json_pack("{s:s, s:i}", "network", network, "recursion", 1), reply, err);
+    free(network);
+    return status;
+}
+
+static int run_in_network(struct cli *cli, command_run run, struct error *err)
+{
+    return noun_run_below(cli, &noun_networks, "network", run, err);
+}
+
+int run_in_network_create(struct cli *cli, struct error *err)
+{
+    return run_in_network(cli, run_given_create, err);
+}
+
+int run_in_network_show(struct cli *cli, struct error *err)
+{
+    return run_in_network(cli, run_noun_show, err);
+}
+
+int run_in_network_get(struct cli *cli, struct error *err)
+{
+    return run_in_network(cli, run_noun_get, err);
+}
+
+int run_in_network_set(struct cli *cli, struct error *err)
+{
+    return run_in_network(cli, run_noun_set, err);
+}
+
+int run_in_network_unset(struct cli *cli, struct error *err)
+{
+    return run_in_network(cli, run_noun_unset, err);
+}
+
+int run_in_network_edit(struct cli *cli, struct error *err)
+{
+    return run_in_network(cli, run_noun_edit, err);
+}
+
+int run_in_network_delete(struct cli *cli, struct error *err)
+{
+    return run_in_network(cli, run_noun_delete, err);
+}
+
+static int remove_port(struct cli *cli, json_t *record, void *ud, struct error *err)
+{
+    json_t *filter = json_object();
+    if (cli->argc > 1) {
+        json_object_set_new(filter, "protocol", json_string(cli->argv[1]));
+    }
+    if (cli->argc > 2) {
+        json_object_set_new(filter, "listen_port", json_string(cli->argv[2]));
+    }
+    int status = remove_matching(cli, json_object_get(record, "ports"), filter, "port", err);
+    json_decref(filter);
+    return status;
+}
+
+static int port_remove(struct cli *cli, struct error *err)
+{
+    return noun_change_first(cli, remove_port, err);
+}
+
+int run_listen_port_remove(struct cli *cli, struct error *err)
+{
+    return run_in_network(cli, port_remove, err);
+}
+
+/* Appends an entry to a list of the record, with the description that the flag gives. Takes `entry`. */
+static void append_entry(const struct cli *cli, json_t *record, const char *list, json_t *entry)
+{
+    const char *description = cli_flag(cli, "description");
+    if (description != NULL) {
+        json_object_set_new(entry, "description", json_string(description));
+    }
+    json_array_append_new(json_object_get(record, list), entry);
+}
+
 /* ---- forwards ---- */
 
 int run_forward_list(struct cli *cli, struct error *err)
@@ -124,20 +232,13 @@ int run_forward_list(struct cli *cli, struct error *err)
     static const char *const headers[] = {"LISTEN ADDRESS", "DESCRIPTION", "DEFAULT TARGET ADDRESS", "PORTS",
                                           "LOCATION"};
     struct covey_client *client = NULL;
-    char *network = NULL;
     json_t *reply = NULL, *forward = NULL;
     bool clustered = false;
     struct table table;
     size_t i = 0;
-    if (cli_check_format(cli, err) != STATUS_OK ||
-        noun_resolve(cli, &noun_networks, &client, &network, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const bool listed = cli_clustered(cli, client, &clustered, err) == STATUS_OK &&
-                        cli_call(cli, client, "NetworkForwards/ListNetworkForwards",
-                                 json_pack("{s:s, s:i}", "network", network, "recursion", 1), &reply, err) == STATUS_OK;
-    free(network);
-    if (!listed) {
+    if (list_in_network(cli, "NetworkForwards/ListNetworkForwards", &client, &reply, err) != STATUS_OK ||
+        cli_clustered(cli, client, &clustered, err) != STATUS_OK) {
+        json_decref(reply);
         return (int)err->code;
     }
     table_init(&table, headers, clustered ? 5 : 4);
@@ -155,97 +256,169 @@ int run_forward_list(struct cli *cli, struct error *err)
     return status;
 }
 
-/* Runs a generic command with "<remote>:<network> <address>" rewritten to "<remote>:<address>". call.c adds the network
- * to every request. The remote is always named, because IPv6 addresses contain colons. */
-static int run_in_network(struct cli *cli, command_run run, struct error *err)
+static int add_forward_port(struct cli *cli, json_t *forward, void *ud, struct error *err)
 {
-    struct covey_client *client = NULL;
-    char *network = NULL, *address = cli->argv[1];
-    int status = noun_resolve(cli, &noun_networks, &client, &network, err);
-    if (status != STATUS_OK) {
-        return status;
-    }
-    cli->network = network;
-    cli->argv[1] = xasprintf("%s:%s", cli_remote_name(cli, cli->argv[0]), address);
-    cli->argv++;
-    cli->argc--;
-    status = run(cli, err);
-    cli->argv--;
-    cli->argc++;
-    free(cli->argv[1]);
-    cli->argv[1] = address;
-    cli->network = NULL;
-    free(network);
-    return status;
-}
-
-static int add_port(struct cli *cli, json_t *forward, void *ud, struct error *err)
-{
-    json_t *port = json_pack("{s:s, s:s, s:s}", "protocol", cli->argv[1], "listen_port", cli->argv[2], "target_address",
-                             cli->argv[3]);
-    if (cli->argc > 4) {
-        json_object_set_new(port, "target_port", json_string(cli->argv[4]));
-    }
-    json_array_append_new(json_object_get(forward, "ports"), port);
+    append_entry(cli, forward, "ports",
+                 json_pack("{s:s, s:s, s:s, s:s}", "protocol", cli->argv[1], "listen_port", cli->argv[2],
+                           "target_address", cli->argv[3], "target_port", cli->argc > 4 ? cli->argv[4] : ""));
     return STATUS_OK;
 }
 
-static int remove_port(struct cli *cli, json_t *forward, void *ud, struct error *err)
+static int forward_port_add(struct cli *cli, struct error *err)
 {
-    json_t *filter = json_object();
-    if (cli->argc > 1) {
-        json_object_set_new(filter, "protocol", json_string(cli->argv[1]));
+    return noun_change_first(cli, add_forward_port, err);
+}
+
+int run_forward_port_add(struct cli *cli, struct error *err)
+{
+    return run_in_network(cli, forward_port_add, err);
+}
+
+/* ---- load balancers ---- */
+
+int run_balancer_list(struct cli *cli, struct error *err)
+{
+    static const char *const headers[] = {"LISTEN ADDRESS", "DESCRIPTION", "BACKENDS", "PORTS"};
+    struct covey_client *client = NULL;
+    json_t *reply = NULL, *balancer = NULL;
+    struct table table;
+    size_t i = 0;
+    if (list_in_network(cli, "NetworkLoadBalancers/ListNetworkLoadBalancers", &client, &reply, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    if (cli->argc > 2) {
-        json_object_set_new(filter, "listen_port", json_string(cli->argv[2]));
+    table_init(&table, headers, sizeof headers / sizeof *headers);
+    const json_t *balancers = json_object_get(reply, "load_balancers");
+    json_array_foreach(balancers, i, balancer)
+    {
+        char *backends = xasprintf("%zu", json_array_size(json_object_get(balancer, "backends")));
+        char *ports = xasprintf("%zu", json_array_size(json_object_get(balancer, "ports")));
+        table_add(&table, json_text(balancer, "listen_address"), json_text(balancer, "description"), backends, ports);
+        free(ports);
+        free(backends);
     }
-    int status = remove_matching(cli, json_object_get(forward, "ports"), filter, "port", err);
+    const int status = cli_list_end(cli, &table, balancers, err);
+    json_decref(reply);
+    return status;
+}
+
+static int add_backend(struct cli *cli, json_t *balancer, void *ud, struct error *err)
+{
+    append_entry(cli, balancer, "backends",
+                 json_pack("{s:s, s:s, s:s}", "name", cli->argv[1], "target_address", cli->argv[2], "target_port",
+                           cli->argc > 3 ? cli->argv[3] : ""));
+    return STATUS_OK;
+}
+
+static int remove_backend(struct cli *cli, json_t *balancer, void *ud, struct error *err)
+{
+    json_t *filter = json_pack("{s:s}", "name", cli->argv[1]);
+    const int status = remove_matching(cli, json_object_get(balancer, "backends"), filter, "backend", err);
     json_decref(filter);
     return status;
 }
 
-static int port_add(struct cli *cli, struct error *err)
+static int add_balancer_port(struct cli *cli, json_t *balancer, void *ud, struct error *err)
 {
-    return noun_change_first(cli, add_port, err);
-}
-static int port_remove(struct cli *cli, struct error *err)
-{
-    return noun_change_first(cli, remove_port, err);
+    json_t *names = json_array();
+    for (const char *at = cli->argv[3]; *(at += strspn(at, ", ")) != '\0';) {
+        const size_t length = strcspn(at, ", ");
+        json_array_append_new(names, json_stringn(at, length));
+        at += length;
+    }
+    append_entry(
+        cli, balancer, "ports",
+        json_pack("{s:s, s:s, s:o}", "protocol", cli->argv[1], "listen_port", cli->argv[2], "target_backend", names));
+    return STATUS_OK;
 }
 
-int run_forward_create(struct cli *cli, struct error *err)
+static int balancer_backend_add(struct cli *cli, struct error *err)
 {
-    return run_in_network(cli, run_given_create, err);
+    return noun_change_first(cli, add_backend, err);
 }
-int run_forward_show(struct cli *cli, struct error *err)
+
+int run_balancer_backend_add(struct cli *cli, struct error *err)
 {
-    return run_in_network(cli, run_noun_show, err);
+    return run_in_network(cli, balancer_backend_add, err);
 }
-int run_forward_get(struct cli *cli, struct error *err)
+
+static int balancer_backend_remove(struct cli *cli, struct error *err)
 {
-    return run_in_network(cli, run_noun_get, err);
+    return noun_change_first(cli, remove_backend, err);
 }
-int run_forward_set(struct cli *cli, struct error *err)
+
+int run_balancer_backend_remove(struct cli *cli, struct error *err)
 {
-    return run_in_network(cli, run_noun_set, err);
+    return run_in_network(cli, balancer_backend_remove, err);
 }
-int run_forward_unset(struct cli *cli, struct error *err)
+
+static int balancer_port_add(struct cli *cli, struct error *err)
 {
-    return run_in_network(cli, run_noun_unset, err);
+    return noun_change_first(cli, add_balancer_port, err);
 }
-int run_forward_edit(struct cli *cli, struct error *err)
+
+int run_balancer_port_add(struct cli *cli, struct error *err)
 {
-    return run_in_network(cli, run_noun_edit, err);
+    return run_in_network(cli, balancer_port_add, err);
 }
-int run_forward_delete(struct cli *cli, struct error *err)
+
+/* ---- peers ---- */
+
+int run_peer_list(struct cli *cli, struct error *err)
 {
-    return run_in_network(cli, run_noun_delete, err);
+    static const char *const headers[] = {"NAME", "DESCRIPTION", "PEER", "STATE"};
+    struct covey_client *client = NULL;
+    json_t *reply = NULL, *peer = NULL;
+    struct table table;
+    size_t i = 0;
+    if (list_in_network(cli, "NetworkPeers/ListNetworkPeers", &client, &reply, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    table_init(&table, headers, sizeof headers / sizeof *headers);
+    const json_t *peers = json_object_get(reply, "peers");
+    json_array_foreach(peers, i, peer)
+    {
+        const char *network = json_text(peer, "target_network");
+        char *target = *network != '\0' ? xasprintf("%s/%s", json_text(peer, "target_project"), network) : NULL;
+        char *state = text_upper(json_text(peer, "status"));
+        table_add(&table, json_text(peer, "name"), json_text(peer, "description"), target != NULL ? target : "Unknown",
+                  state);
+        free(state);
+        free(target);
+    }
+    const int status = cli_list_end(cli, &table, peers, err);
+    json_decref(reply);
+    return status;
 }
-int run_forward_port_add(struct cli *cli, struct error *err)
+
+/* The arguments are "<remote>:<name> [<project>/]<network> <key>=<value>...". */
+static int peer_create(struct cli *cli, struct error *err)
 {
-    return run_in_network(cli, port_add, err);
+    struct covey_client *client = NULL;
+    char *name = NULL;
+    json_t *peer = NULL;
+    if (noun_resolve(cli, &noun_network_peers, &client, &name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *target = cli->argv[1], *slash = strchr(target, '/');
+    json_t *request =
+        json_pack("{s:s, s:s%, s:s}", "name", name, "target_project", target,
+                  slash != NULL ? (size_t)(slash - target) : 0, "target_network", slash != NULL ? slash + 1 : target);
+    int status = noun_create_given(cli, client, request, cli->argv + 2, cli->argc - 2, err);
+    if (status == STATUS_OK) {
+        status = noun_get_named(cli, &noun_network_peers, client, name, &peer, NULL, err);
+    }
+    if (status == STATUS_OK) {
+        cli_say(cli, "Network peer %s %s\n", name,
+                str_eq(json_text(peer, "status"), "Created")
+                    ? "created"
+                    : "pending (please complete mutual peering on peer network)");
+    }
+    json_decref(peer);
+    free(name);
+    return status;
 }
-int run_forward_port_remove(struct cli *cli, struct error *err)
+
+int run_peer_create(struct cli *cli, struct error *err)
 {
-    return run_in_network(cli, port_remove, err);
+    return run_in_network(cli, peer_create, err);
 }

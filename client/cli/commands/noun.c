@@ -22,6 +22,8 @@ static const char *const group_fields[] = {"description", "members", NULL};
 static const char *const image_fields[] = {"auto_update", "properties", "public", "expires_at", "profiles", NULL};
 static const char *const acl_fields[] = {"description", "egress", "ingress", "config", NULL};
 static const char *const forward_fields[] = {"description", "config", "ports", NULL};
+static const char *const balancer_fields[] = {"description", "config", "backends", "ports", NULL};
+static const char *const peer_fields[] = {"description", "config", NULL};
 static const char *const volume_fields[] = {"config", "description", NULL};
 static const char *const volume_snapshot_fields[] = {"description", "expires_at", NULL};
 static const char *const instance_fields[] = {"architecture", "config", "devices", "ephemeral", "profiles", "stateful", "description", NULL};
@@ -34,6 +36,9 @@ const struct noun noun_networks = {"Networks", "Network", "name", "Network", "ne
 const struct noun noun_network_acls = {"NetworkAcls", "NetworkAcl", "name", "Network ACL", "network ACL name", "config", .named_first = true, .writable = acl_fields};
 const struct noun noun_network_forwards = {"NetworkForwards", "NetworkForward", "listen_address", "Network forward", "listen address", "config",
                                            .writable = forward_fields};
+const struct noun noun_network_balancers = {"NetworkLoadBalancers", "NetworkLoadBalancer", "listen_address", "Network load balancer",
+                                            "listen address", "config", .writable = balancer_fields};
+const struct noun noun_network_peers = {"NetworkPeers", "NetworkPeer", "name", "Network peer", "peer name", "config", .writable = peer_fields};
 const struct noun noun_pools = {"StoragePools", "StoragePool", "name", "Storage pool", "pool name", "config"};
 const struct noun noun_profiles = {"Profiles", "Profile", "name", "Profile", "profile name", "config"};
 const struct noun noun_projects = {"Projects", "Project", "name", "Project", "project name", "config", .renames_slowly = true};
@@ -125,6 +130,29 @@ int noun_change_first(struct cli *cli, record_change change, struct error *err)
     if (!status)
         status = noun_change(cli, cli->command->noun, client, name, change, NULL, err);
     free(name);
+    return status;
+}
+
+/* The arguments become "<remote>:<name> …". The remote is always named, because an IPv6 address contains colons. */
+int noun_run_below(struct cli *cli, const struct noun *parent, const char *field, command_run run, struct error *err)
+{
+    struct covey_client *client = NULL;
+    char *parent_name = NULL, *name = cli->argv[1];
+    int status = noun_resolve(cli, parent, &client, &parent_name, err);
+    if (status != STATUS_OK)
+        return status;
+    cli->parent = parent_name;
+    cli->parent_field = field;
+    cli->argv[1] = xasprintf("%s:%s", cli_remote_name(cli, cli->argv[0]), name);
+    cli->argv++;
+    cli->argc--;
+    status = run(cli, err);
+    cli->argv--;
+    cli->argc++;
+    free(cli->argv[1]);
+    cli->argv[1] = name;
+    cli->parent = cli->parent_field = NULL;
+    free(parent_name);
     return status;
 }
 
@@ -229,27 +257,27 @@ int run_noun_create(struct cli *cli, struct error *err)
     return status;
 }
 
-/* Of key=value words for its configuration, and of the writable fields that standard input has as YAML. */
-static int create_given(struct cli *cli, const struct noun *noun, struct covey_client *client, const char *name, char **pairs, int count, struct error *err)
+int noun_create_given(struct cli *cli, struct covey_client *client, json_t *request, char **pairs, int count, struct error *err)
 {
+    const struct noun *noun = cli->command->noun;
+    const char *description = cli_flag(cli, "description");
     char create[METHOD_BYTES], get[METHOD_BYTES];
     json_t *given = NULL, *config = cli_pairs(pairs, count, err);
-    if (!config)
-        return (int)err->code;
-    int status = cli_read_given(cli, &given, err);
+    int status = config ? cli_read_given(cli, &given, err) : (int)err->code;
     if (!status && given)
         status = check_keys(method(noun, "Get", get), given, err);
     if (!status) {
-        json_t *request = given ? record_only(given, noun->writable) : json_object(), *keys = json_object_get(request, noun->keys);
+        json_object_update_new(request, record_only(given, noun->writable));
+        json_t *keys = json_object_get(request, noun->keys);
         if (!json_is_object(keys))
             json_object_set(request, noun->keys, config);
         else
             json_object_update(keys, config);
-        json_object_set_new(request, noun->key, json_string(name));
-        status = cli_call(cli, client, method(noun, "Create", create), request, NULL, err);
+        if (description)
+            json_object_set_new(request, "description", json_string(description));
+        status = cli_call(cli, client, method(noun, "Create", create), json_incref(request), NULL, err);
     }
-    if (!status)
-        cli_say(cli, "%s %s created\n", noun->label, name);
+    json_decref(request);
     json_decref(given);
     json_decref(config);
     return status;
@@ -257,11 +285,14 @@ static int create_given(struct cli *cli, const struct noun *noun, struct covey_c
 
 int run_given_create(struct cli *cli, struct error *err)
 {
+    const struct noun *noun = cli->command->noun;
     struct covey_client *client;
     char *name;
-    int status = noun_resolve(cli, cli->command->noun, &client, &name, err);
+    int status = noun_resolve(cli, noun, &client, &name, err);
     if (!status)
-        status = create_given(cli, cli->command->noun, client, name, cli->argv + 1, cli->argc - 1, err);
+        status = noun_create_given(cli, client, json_pack("{s:s}", noun->key, name), cli->argv + 1, cli->argc - 1, err);
+    if (!status)
+        cli_say(cli, "%s %s created\n", noun->label, name);
     free(name);
     return status;
 }

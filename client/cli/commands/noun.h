@@ -21,7 +21,8 @@ struct noun {
     int (*find)(struct cli *cli, struct covey_client *client, char **name, struct error *err); /* what was typed -> the key; NULL = the same */
 };
 
-extern const struct noun noun_certificates, noun_cluster_groups, noun_images, noun_instances, noun_networks, noun_network_acls, noun_network_forwards, noun_pools, noun_profiles, noun_projects, noun_volumes,
+extern const struct noun noun_certificates, noun_cluster_groups, noun_images, noun_instances, noun_networks, noun_network_acls, noun_network_balancers, noun_network_forwards,
+    noun_network_peers, noun_pools, noun_profiles, noun_projects, noun_volumes,
     noun_volume_snapshots,
     noun_warnings;
 
@@ -39,6 +40,11 @@ typedef int (*record_change)(struct cli *cli, json_t *record, void *ud, struct e
 int noun_change(struct cli *cli, const struct noun *noun, struct covey_client *client, const char *name, record_change change, void *ud, struct error *err);
 /* The same for the object that the first word names and the noun of the command. */
 int noun_change_first(struct cli *cli, record_change change, struct error *err);
+/* Runs a generic command on "<remote>:<parent> <name> …". Every request gets the parent's name in `field`. */
+int noun_run_below(struct cli *cli, const struct noun *parent, const char *field, command_run run, struct error *err);
+/* Creates the command's noun from key=value words for its configuration and from the writable fields that standard input has as YAML.
+ * `request` is taken, and holds at least the object's name. */
+int noun_create_given(struct cli *cli, struct covey_client *client, json_t *request, char **pairs, int count, struct error *err);
 /* The edited form of `record`, or what stands on standard input: an object, the caller's. The ETag is dropped then: what comes by pipe replaces.
  * Keys that the method `get` does not know are refused; NULL: any key may come. */
 int record_edit(struct cli *cli, const char *get, const json_t *record, char **etag, json_t **changed, struct error *err);

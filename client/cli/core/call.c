@@ -33,8 +33,8 @@ static void add_common(const struct cli *cli, const struct covey_client *client,
     if (cli->pool != NULL && codec_has_field(method->input, "pool") && !codec_has_field(method->input, "from_pool")) {
         json_object_set_new(request, "pool", json_string(cli->pool));
     }
-    if (cli->network != NULL && codec_has_field(method->input, "network"))
-        json_object_set_new(request, "network", json_string(cli->network));
+    if (cli->parent != NULL && codec_has_field(method->input, cli->parent_field))
+        json_object_set_new(request, cli->parent_field, json_string(cli->parent));
     if (cli->volume != NULL && codec_has_field(method->input, "volume"))
         json_object_set_new(request, "volume", json_string(cli->volume));
     if (cli->pool != NULL && codec_has_field(method->input, "from_pool"))

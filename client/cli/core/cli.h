@@ -60,11 +60,13 @@ struct cli {
     size_t flag_count;
     struct cli_connection connections[CLI_REMOTES_MAX];
     size_t connection_count;
-    json_t *remotes;     /* the client's configuration, loaded on demand */
-    const char *pool;    /* the pool of the volume that the command names, or NULL */
-    const char *volume;  /* the volume of the snapshot that the command names, or NULL */
-    const char *type;    /* the type of the volume; NULL means custom */
-    const char *network; /* the network of the forward that the command names, or NULL */
+    json_t *remotes;    /* the client's configuration, loaded on demand */
+    const char *pool;   /* the pool of the volume that the command names, or NULL */
+    const char *volume; /* the volume of the snapshot that the command names, or NULL */
+    const char *type;   /* the type of the volume; NULL means custom */
+    /* The object that contains the one which the command names, such as a forward's network, and the field of requests
+     * that names it. Otherwise NULL. */
+    const char *parent, *parent_field;
     /* Overrides the project for calls to one server, unless `client` is NULL. */
     struct {
         const struct covey_client *client;

@@ -1,7 +1,7 @@
 /* See complete_keys.h. */
 #include "complete_keys.h"
 
-#include "server/model/key_table.h"
+#include "server/model/balancer_rules.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -11,8 +11,14 @@ static const struct key_table *table_of_command(const char *command)
         const char *prefix;
         const struct key_table *table;
     } tables[] = {
-        {"cluster ", &member_keys},  {"network acl ", &user_only_keys}, {"network forward ", &user_only_keys},
-        {"network ", &network_keys}, {"project ", &project_keys},       {"storage volume ", &volume_keys},
+        {"cluster ", &member_keys},
+        {"network acl ", &user_only_keys},
+        {"network forward ", &user_only_keys},
+        {"network load-balancer ", &balancer_keys},
+        {"network peer ", &user_only_keys},
+        {"network ", &network_keys},
+        {"project ", &project_keys},
+        {"storage volume ", &volume_keys},
         {"storage ", &pool_keys},
     };
     if (strstr(command, " device ") != NULL || str_prefix(command, "image ") || str_prefix(command, "cluster group ")) {

@@ -8,8 +8,6 @@ enum { WORD_MAX = 32, DISTANCE_MAX = 2, CHOICES_MAX = 3 };
 
 /* Commands of the stock clients that covey does not implement. */
 static const char *const not_built[] = {
-    "network acl show-log",
-    "network peer",
     "network zone",
 };
 
