@@ -10,6 +10,7 @@
 #include "server/core/listener/listener.h"
 #include "server/cluster/upgrade.h"
 #include "server/core/events/events.h"
+#include "server/services/bgp/speaker.h"
 #include "server/services/instances/instance.h"
 #include "server/services/networks/networks_member.h"
 #include "server/core/operations/operations.h"
@@ -306,6 +307,7 @@ static void stop(struct daemon *daemon, int signal)
     }
     background_end();
     if (how.instances) {
+        bgp_speaker_down();
         instances_stop_all(daemon);
         host_networks_down(daemon->host);
         host_pools_down(daemon->host);

@@ -18,6 +18,7 @@
     X(images)                                                                                                          \
     X(instances)                                                                                                       \
     X(backups)                                                                                                         \
+    X(bgp)                                                                                                             \
     X(placement)                                                                                                       \
     X(guest)                                                                                                           \
     X(evacuation)                                                                                                      \

@@ -16,14 +16,14 @@ NOT_ANNOUNCED = {
     "OVN networks": """
         network_type_ovn projects_networks projects_networks_restricted_uplinks network_ovn_external_subnets
         network_ovn_nat network_ovn_external_routes_remove network_physical_ovn_ingress_mode network_ovn_dhcp
-        network_physical_routes_anycast network_ovn_acl network_ovn_acl_defaults network_ovn_nat_address network_peer
-        ovn_nic_acceleration network_state_ovn network_acl_log network_load_balancer ovn_nic_nesting network_ovn_l3only
+        network_physical_routes_anycast network_ovn_acl network_ovn_acl_defaults network_ovn_nat_address
+        ovn_nic_acceleration network_state_ovn network_acl_log ovn_nic_nesting network_ovn_l3only
         ovn_nic_acceleration_vdpa ovn_ssl_config network_state_ovn_lr network_integrations network_acl_stateless
-        network_ovn_isolated network_load_balancer_health_check network_integrations_peer_name ovn_nic_promiscuous
+        network_ovn_isolated network_integrations_peer_name ovn_nic_promiscuous
         ovn_nic_ip_address_none network_load_balancer_state network_ovn_external_interfaces network_ovn_state_addresses
         network_state_ovn_ls network_ovn_ipv4_dhcp_expiry""",
-    "BGP, DNS zones, SR-IOV networks and MAAS": """
-        network_bgp network_bgp_holdtime network_dns network_dns_nat network_dns_records projects_networks_zones
+    "DNS zones, SR-IOV networks and MAAS": """
+        network_dns network_dns_nat network_dns_records projects_networks_zones
         network_zones_all_projects network_type_sriov maas_network""",
     "other network options": """
         network_nat_order instances_nic_host_name instances_nic_limits_priority network_bridge_external_create

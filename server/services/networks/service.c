@@ -4,6 +4,8 @@
 #include "networks.h"
 #include "overlay.h"
 #include "ovn_networks.h"
+#include "balancers.h"
+#include "peers.h"
 #include "rules.h"
 
 #include "server/agent/network/networks.h"
@@ -493,6 +495,8 @@ static void bind(struct daemon *daemon)
     rpc_bind("covey.internal.v1.Membership", sync_bindings, sizeof sync_bindings / sizeof *sync_bindings, NULL);
     acls_bind();
     forwards_bind();
+    balancers_bind();
+    peers_bind();
 }
 
 const struct noun networks_noun = {.bind = bind, .ready = networks_sync, .tick = overlays_tick, .led = networks_sync_within,
