@@ -138,6 +138,11 @@ static void write_survey(struct buf *out, struct arena *arena)
             cluster_sample(&samples, METRIC_SNAPSHOT_AGE, ages->project, ages->name, (uint64_t)ages->snapshot_s);
         }
     }
+    for (size_t i = 0; i < survey.volume_count; i++) {
+        const struct volume_age *age = &survey.volumes[i];
+        const char *const labels[CLUSTER_LABELS_MAX] = {age->project, age->pool, age->name, age->member};
+        cluster_labeled_sample(&samples, METRIC_VOLUME_SNAPSHOT_AGE, labels, (uint64_t)age->snapshot_s);
+    }
     cluster_samples_flush(&samples, out);
 }
 

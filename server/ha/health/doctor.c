@@ -8,7 +8,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-enum { EXAMINE_MS = 10000, NS_PER_S = 1000000000 };
+enum { EXAMINE_MS = 15000, NS_PER_S = 1000000000 };
 
 struct visit {
     const Covey__Internal__V1__ViewMember *member;
@@ -123,6 +123,7 @@ int list_problems(struct rpc_call *call, const Covey__V1__DiagnosisRequest *requ
 {
     struct problems problems = {.arena = rpc_arena(call)};
     Covey__V1__MemberExamination *own = NULL;
+    *err = (struct error)ERROR_INIT;
     const struct view *view = view_get();
     const Covey__Internal__V1__ViewMember *self = view_member_by_id(view, daemon_id(the_daemon));
     if (self != NULL && daemon_clustered(the_daemon)) {

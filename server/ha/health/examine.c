@@ -1,19 +1,13 @@
 /* The doctor's checks that run on each member. */
 #include "health.h"
 
-#include "server/agent/system/subids.h"
-#include "server/agent/system/tools.h"
-
 #include <inttypes.h>
-#include <stdlib.h>
-#include <unistd.h>
 
 enum {
     POOL_FULL_PERCENT = 90,
     CERTIFICATE_NOTICE_DAYS = 14,
     SECONDS_PER_DAY = 24 * 3600,
     NS_PER_S = 1000000000,
-    SETTING_BYTES_MAX = 64,
     NAME_BYTES_MAX = 256,
 };
 
@@ -30,50 +24,6 @@ void problems_add(struct problems *problems, const char *check, const char *loca
     problems->list[problems->count++] = problem;
 }
 
-static void check_programs(struct problems *problems, const char *member)
-{
-    static const struct {
-        const char *name, *package;
-    } programs[] = {{"ip", "iproute2"}, {"nft", "nftables"},     {"dnsmasq", "dnsmasq-base"},
-                    {"rsync", "rsync"}, {"newuidmap", "uidmap"}, {"btrfs", "btrfs-progs"}};
-    for (size_t i = 0; i < sizeof programs / sizeof *programs; i++) {
-        if (!host__has_tool(programs[i].name)) {
-            problems_add(problems, "program", member,
-                         arena_printf(problems->arena, "The program %s is not installed.", programs[i].name),
-                         arena_printf(problems->arena, "Install the package %s.", programs[i].package));
-        }
-    }
-}
-
-static void check_kernel(struct problems *problems, const char *member)
-{
-    static const char *const kinds[] = {"user", "mnt", "pid", "net", "ipc", "uts"};
-    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
-        struct arena *arena = problems->arena;
-        struct buf text = {0};
-        const char *path = arena_printf(arena, "/proc/sys/user/max_%s_namespaces", kinds[i]);
-        if (file_read(path, SETTING_BYTES_MAX, &text, ERROR_IGNORED) != STATUS_OK || text.len == 0 ||
-            strtol(text.data, NULL, 10) == 0) {
-            problems_add(problems, "kernel", member,
-                         arena_printf(arena, "The kernel allows no %s namespaces, which containers need.", kinds[i]),
-                         arena_printf(arena, "Set the sysctl user.max_%s_namespaces to 65536 or more.", kinds[i]));
-        }
-        buf_free(&text);
-    }
-}
-
-static void check_id_range(struct problems *problems, const char *member)
-{
-    struct idmap map;
-    if (host__find_idmap("/etc/subuid", "/etc/subgid", &map) < 0) {
-        problems_add(problems, "id-range", member,
-                     "/etc/subuid and /etc/subgid give root no range of at least 65536 IDs, so the default range is "
-                     "used without being reserved.",
-                     arena_printf(problems->arena, "Add the line root:%" PRId64 ":%" PRId64 " to both files.", map.uid,
-                                  map.size));
-    }
-}
-
 static void check_certificates(struct problems *problems, const char *member, bool leads)
 {
     struct arena *arena = problems->arena;
@@ -82,7 +32,7 @@ static void check_certificates(struct problems *problems, const char *member, bo
     for (size_t i = 0; i < count; i++) {
         const struct certificate_expiry *one = &certificates[i];
         char date[40];
-        if (one->unix_s - time_unix_ns() / NS_PER_S >= CERTIFICATE_NOTICE_DAYS * SECONDS_PER_DAY) {
+        if (one->unix_s - time_unix_ns() / NS_PER_S >= (int64_t)CERTIFICATE_NOTICE_DAYS * SECONDS_PER_DAY) {
             continue;
         }
         const bool trusted = str_eq(one->kind, "trusted");
@@ -142,9 +92,7 @@ int examine_member(struct rpc_call *call, const Covey__V1__DiagnosisRequest *req
     answer->version = (char *)COVEY_VERSION;
     answer->clock_ns = time_unix_ns();
     answer->leader = daemon_leads(the_daemon);
-    check_programs(&problems, member);
-    check_kernel(&problems, member);
-    check_id_range(&problems, member);
+    check_host(&problems, member);
     check_certificates(&problems, member, answer->leader);
     if (answer->leader && check_pools_and_replicas(&problems, err) != STATUS_OK) {
         return (int)err->code;

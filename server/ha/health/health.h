@@ -1,4 +1,4 @@
-/* What the files of this directory share. */
+/* Declarations that the files of this directory share. */
 #ifndef COVEY_SERVER_HEALTH_H
 #define COVEY_SERVER_HEALTH_H
 
@@ -18,6 +18,9 @@ struct problems {
 void problems_add(struct problems *problems, const char *check, const char *location, const char *description,
                   const char *fix);
 Api_Diagnosis_ExamineMember examine_member;
+
+/* host_checks.c: blocks while it runs a few short programs. */
+void check_host(struct problems *problems, const char *member);
 
 /* doctor.c */
 Api_Diagnosis_ListProblems list_problems;

@@ -6,7 +6,9 @@
 #include "server/core/scheduler/timetable.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/model/key_table.h"
+#include "server/model/storage_keys.h"
 #include "server/services/pools/pools.h"
+#include "server/services/volumes/volumes.h"
 
 #include <stdlib.h>
 
@@ -94,13 +96,41 @@ static int read_ages(struct sql *sql, struct survey *survey, const struct instan
     return STATUS_OK;
 }
 
+static int read_volume_ages(struct sql *sql, struct survey *survey, struct error *err)
+{
+    struct arena *arena = survey->arena;
+    if (volume_snapshots_ready(sql, ERROR_IGNORED) != STATUS_OK) {
+        return STATUS_OK; /* older members keep the schema at a version without such snapshots */
+    }
+    struct sql_stmt *s =
+        sql_query(sql,
+                  "SELECT p.name, o.name, v.name, CASE WHEN o." POOL_REMOTE " THEN '' ELSE n.name END,"
+                  " coalesce((SELECT max(s.creation_date) FROM storage_volumes_snapshots s"
+                  " WHERE s.storage_volume_id = v.id AND s.operation = ''), v.creation_date)"
+                  " FROM storage_volumes_config c JOIN storage_volumes v ON v.id = c.storage_volume_id"
+                  " JOIN projects p ON p.id = v.project_id JOIN storage_pools o ON o.id = v.storage_pool_id"
+                  " JOIN nodes n ON n.id = v.node_id WHERE c.key = 'snapshots.schedule' AND v.type = 2 AND v.term = 0",
+                  "");
+    while (sql_next(s)) {
+        survey->volumes = arena_grow(arena, survey->volumes, survey->volume_count, sizeof *survey->volumes);
+        survey->volumes[survey->volume_count++] = (struct volume_age){.project = arena_strdup(arena, sql_text(s, 0)),
+                                                                      .pool = arena_strdup(arena, sql_text(s, 1)),
+                                                                      .name = arena_strdup(arena, sql_text(s, 2)),
+                                                                      .member = arena_strdup(arena, sql_text(s, 3)),
+                                                                      .snapshot_s = age_s(sql_int(s, 4))};
+    }
+    return sql_done(s, err);
+}
+
 static int read_survey(struct sql *sql, void *ud, struct error *err)
 {
     struct reading *reading = ud;
     struct instance *instances = NULL;
     size_t count = 0;
     bool known = false;
-    if (read_pools(sql, reading, err) != STATUS_OK || replicas_known(sql, &known, err) != STATUS_OK || !known ||
+    *err = (struct error)ERROR_INIT;
+    if (read_pools(sql, reading, err) != STATUS_OK || read_volume_ages(sql, reading->survey, err) != STATUS_OK ||
+        replicas_known(sql, &known, err) != STATUS_OK || !known ||
         instances_load(sql, &(struct instance_filter){0}, true, reading->survey->arena, &instances, &count, err) !=
             STATUS_OK) {
         return (int)err->code;

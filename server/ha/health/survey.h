@@ -17,6 +17,10 @@ struct instance_ages {
     int64_t replica_s, snapshot_s; /* since the newest one, or else since the creation; -1 if none are wanted */
     bool replica_stale;
 };
+struct volume_age {
+    const char *project, *pool, *name, *member; /* member is "" in a shared pool */
+    int64_t snapshot_s;                         /* since the newest one, or else since the creation */
+};
 struct certificate_expiry {
     const char *kind, *name; /* kind: server, cluster or trusted */
     int64_t unix_s;
@@ -28,6 +32,8 @@ struct survey {
     size_t pool_count;
     struct instance_ages *instances; /* only those with replicas or scheduled snapshots */
     size_t instance_count;
+    struct volume_age *volumes; /* only custom volumes with scheduled snapshots */
+    size_t volume_count;
 };
 
 /* On the leader: reads its own copy of the database and asks the members for their pools. Blocks for a few seconds at

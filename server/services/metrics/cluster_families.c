@@ -7,7 +7,7 @@
 #include <stdio.h>
 
 static const struct {
-    const char *name, *type, *labels[2], *help;
+    const char *name, *type, *labels[CLUSTER_LABELS_MAX], *help;
 } families[CLUSTER_FAMILIES] = {
     [METRIC_HAS_LEADER] = {"has_leader", "gauge", {0}, "1 if this member knows a leader."},
     [METRIC_IS_LEADER] = {"is_leader", "gauge", {0}, "1 if this member is the leader."},
@@ -18,11 +18,11 @@ static const struct {
     [METRIC_REQUEST_DURATION] = {"api_request_seconds",
                                  "histogram",
                                  {"method"},
-                                 "Time to answer, without streams and waits."},
+                                 "Duration of API requests, excluding streams and waits."},
     [METRIC_CERTIFICATE_EXPIRY] = {"certificate_expiry_seconds",
                                    "gauge",
                                    {"kind", "name"},
-                                   "When it expires, as Unix time."},
+                                   "Expiry date of a certificate, as Unix time."},
     [METRIC_VOTERS] = {"voters", "gauge", {0}, "Voters. Leader only."},
     [METRIC_VOTERS_ONLINE] = {"voters_online", "gauge", {0}, "Voters that are online. Leader only."},
     [METRIC_MEMBERS] = {"members", "gauge", {"state"}, "Members: online, offline, evacuated or blocked. Leader only."},
@@ -46,21 +46,26 @@ static const struct {
     [METRIC_SNAPSHOT_AGE] = {"snapshot_age_seconds",
                              "gauge",
                              {"project", "name"},
-                             "Age of the newest snapshot, with snapshots.schedule. Leader only."},
+                             "Age of the newest snapshot of an instance with snapshots.schedule. Leader only."},
+    [METRIC_VOLUME_SNAPSHOT_AGE] =
+        {"volume_snapshot_age_seconds",
+         "gauge",
+         {"project", "pool", "name", "member"},
+         "Age of the newest snapshot of a custom volume with snapshots.schedule. Leader only."},
 };
 
-/* Writes a line up to its value. `values` has the family's two label values and a bucket's bound; each may be NULL. */
+/* Writes a line up to its value. `bound` is that of a histogram's bucket, or NULL. */
 static struct buf *begin_line(struct cluster_samples *samples, enum cluster_family family, const char *suffix,
-                              const char *const values[3])
+                              const char *const labels[CLUSTER_LABELS_MAX], const char *bound)
 {
-    const char *const names[] = {families[family].labels[0], families[family].labels[1], "le"};
     struct buf *out = &samples->lines[family];
     bool any = false;
     buf_printf(out, "covey_%s%s", families[family].name, suffix);
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
-        if (values[i] != NULL) {
+    for (size_t i = 0; i <= CLUSTER_LABELS_MAX; i++) {
+        const char *value = i < CLUSTER_LABELS_MAX ? labels[i] : bound;
+        if (value != NULL) {
             buf_puts(out, any ? "," : "{");
-            metrics_add_label(out, names[i], values[i], "");
+            metrics_add_label(out, i < CLUSTER_LABELS_MAX ? families[family].labels[i] : "le", value, "");
             any = true;
         }
     }
@@ -68,17 +73,24 @@ static struct buf *begin_line(struct cluster_samples *samples, enum cluster_fami
     return out;
 }
 
+void cluster_labeled_sample(struct cluster_samples *samples, enum cluster_family family,
+                            const char *const labels[CLUSTER_LABELS_MAX], uint64_t value)
+{
+    buf_printf(begin_line(samples, family, "", labels, NULL), "%" PRIu64 "\n", value);
+}
+
 void cluster_sample(struct cluster_samples *samples, enum cluster_family family, const char *first, const char *second,
                     uint64_t value)
 {
-    buf_printf(begin_line(samples, family, "", (const char *[]){first, second, NULL}), "%" PRIu64 "\n", value);
+    const char *const labels[CLUSTER_LABELS_MAX] = {first, second};
+    cluster_labeled_sample(samples, family, labels, value);
 }
 
 void cluster_histogram(struct cluster_samples *samples, enum cluster_family family, const char *label,
                        const struct histogram *histogram)
 {
     const double us_per_s = 1e6;
-    const char *values[] = {label, NULL, NULL};
+    const char *const labels[CLUSTER_LABELS_MAX] = {label};
     uint64_t count = 0;
     for (size_t i = 0; i <= HISTOGRAM_BOUNDS; i++) {
         char bound[32] = "+Inf";
@@ -86,11 +98,10 @@ void cluster_histogram(struct cluster_samples *samples, enum cluster_family fami
             snprintf(bound, sizeof bound, "%g", (double)histogram_bounds_us[i] / us_per_s);
         }
         count += histogram->buckets[i];
-        buf_printf(begin_line(samples, family, "_bucket", (const char *[]){label, NULL, bound}), "%" PRIu64 "\n",
-                   count);
+        buf_printf(begin_line(samples, family, "_bucket", labels, bound), "%" PRIu64 "\n", count);
     }
-    buf_printf(begin_line(samples, family, "_sum", values), "%.6f\n", (double)histogram->sum_us / us_per_s);
-    buf_printf(begin_line(samples, family, "_count", values), "%" PRIu64 "\n", count);
+    buf_printf(begin_line(samples, family, "_sum", labels, NULL), "%.6f\n", (double)histogram->sum_us / us_per_s);
+    buf_printf(begin_line(samples, family, "_count", labels, NULL), "%" PRIu64 "\n", count);
 }
 
 void cluster_samples_flush(struct cluster_samples *samples, struct buf *out)
@@ -108,9 +119,10 @@ void cluster_samples_flush(struct cluster_samples *samples, struct buf *out)
 void cluster_families_describe(struct buf *out)
 {
     for (size_t i = 0; i < CLUSTER_FAMILIES; i++) {
-        const char *const *labels = families[i].labels;
-        buf_printf(out, "| `covey_%s` | %s | %s%s%s | %s |\n", families[i].name, families[i].type,
-                   labels[0] != NULL ? labels[0] : "", labels[1] != NULL ? ", " : "",
-                   labels[1] != NULL ? labels[1] : "", families[i].help);
+        buf_printf(out, "| `covey_%s` | %s | ", families[i].name, families[i].type);
+        for (size_t j = 0; j < CLUSTER_LABELS_MAX && families[i].labels[j] != NULL; j++) {
+            buf_printf(out, "%s%s", j > 0 ? ", " : "", families[i].labels[j]);
+        }
+        buf_printf(out, " | %s |\n", families[i].help);
     }
 }

@@ -26,14 +26,20 @@ enum cluster_family {
     METRIC_REPLICA_AGE,
     METRIC_REPLICA_STALE,
     METRIC_SNAPSHOT_AGE,
+    METRIC_VOLUME_SNAPSHOT_AGE,
     CLUSTER_FAMILIES
 };
+
+enum { CLUSTER_LABELS_MAX = 4 };
 
 struct cluster_samples { /* zero-initialize */
     struct buf lines[CLUSTER_FAMILIES];
 };
 
-/* `first` and `second` are the values of the family's labels, or NULL where it has fewer. */
+/* `labels` has the values of the family's labels, and NULL where it has fewer. */
+void cluster_labeled_sample(struct cluster_samples *samples, enum cluster_family family,
+                            const char *const labels[CLUSTER_LABELS_MAX], uint64_t value);
+/* The same for a family with at most two labels. */
 void cluster_sample(struct cluster_samples *samples, enum cluster_family family, const char *first, const char *second,
                     uint64_t value);
 void cluster_histogram(struct cluster_samples *samples, enum cluster_family family, const char *label,

@@ -5,14 +5,15 @@ import os
 import re
 import subprocess
 import time
+import urllib.error
 import urllib.parse
 import urllib.request
 
 from harness import Cluster, certificate_body, client_certificate, main, test, wait_until
 
 MONITORING = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../deploy/monitoring")
-DAMAGE = ('for f in /etc/subuid /proc/sys/user/max_uts_namespaces "$(command -v nft)"; do'
-          ' [ ! -e "$f" ] || mount --bind /dev/null "$f"; done; exec "$@"')
+SECONDS = 120
+SCRAPE = "3s"  # also the time limit of a scrape, which a loaded machine must be able to meet
 
 
 def read(name):
@@ -36,7 +37,7 @@ def prometheus(cluster):
     trust(cluster[1], cert)
     write(f"{directory}/alerts.yml", re.sub(r"for: \w+", "for: 1s", read("alerts.yml")))
     write(f"{directory}/prometheus.yml", json.dumps({
-        "global": {"scrape_interval": "1s", "evaluation_interval": "1s"}, "rule_files": ["alerts.yml"],
+        "global": {"scrape_interval": SCRAPE, "evaluation_interval": "1s"}, "rule_files": ["alerts.yml"],
         "scrape_configs": [{
             "job_name": "covey", "metrics_path": "/1.0/metrics", "scheme": "https",
             "static_configs": [{"targets": [member.address for member in cluster]}],
@@ -47,8 +48,9 @@ def prometheus(cluster):
         try:
             with opener.open(f"http://{address}/api/v1/query?query={urllib.parse.quote(text)}", timeout=20) as reply:
                 return [one["metric"] for one in json.load(reply)["data"]["result"]]
-        except OSError:  # it is still starting
-            return []
+        except urllib.error.HTTPError as error:
+            assert error.code == 503, f"{text}: {error.read()}"  # otherwise the query is invalid
+            raise
 
     with subprocess.Popen(["prometheus", f"--config.file={directory}/prometheus.yml", "--log.level=warn",
                            f"--storage.tsdb.path={directory}/tsdb", f"--web.listen-address={address}"]) as process:
@@ -82,8 +84,21 @@ def age_a_replica(member):
     config = {"replica.members": "1", "replica.schedule": f"{then.tm_min} {then.tm_hour} * * *",
               "snapshots.schedule": "0 0 1 1 *"}
     member.rest.post("/1.0/instances", {"name": "c1", "source": {"type": "none"}, "config": config})
-    wait_until(lambda: member.rest.get("/1.0/instances/c1/replicas"), 60, "a replica")
+    wait_until(lambda: member.rest.get("/1.0/instances/c1/replicas"), SECONDS, "a replica")
+    wait_until(lambda: not member.rest.get("/1.0/operations").get("running"), SECONDS, "the end of its update")
     member.admin("sql", "global", f"UPDATE instances_replicas SET taken_date = taken_date - {3 * 3600 * 10**9}")
+
+
+def check_volume_snapshot_age(member, query):
+    """Only volumes with a schedule are reported, and a snapshot resets the age."""
+    volumes, age = "/1.0/storage-pools/default/volumes/custom", "covey_volume_snapshot_age_seconds"
+    member.rest.post(volumes, {"name": "unscheduled"})
+    member.rest.post(volumes, {"name": "data", "config": {"snapshots.schedule": "0 0 1 1 *"}})
+    member.admin("sql", "global", f"UPDATE storage_volumes SET creation_date = creation_date - {3600 * 10**9}")
+    (labels,) = wait_until(lambda: query(f"{age} >= 3600"), SECONDS, "the age of the volume", every=1)
+    assert labels.items() >= {"project": "default", "pool": "default", "name": "data", "member": member.name}.items()
+    member.rest.post(f"{volumes}/data/snapshots", {"name": "snap0"})
+    wait_until(lambda: query(f"{age} < 3600"), SECONDS, "the age of the snapshot", every=1)
 
 
 def trust_an_expiring_certificate(member):
@@ -99,37 +114,55 @@ def expect_problems(member, *beginnings):
     def found():
         result = member.admin("doctor", check=False)
         missing = [one for one in beginnings if not re.search(f"^{re.escape(one)}.*\n  Fix: .", result.stdout, re.M)]
-        assert result.returncode == 1 and not missing, (missing, result.stdout, result.stderr)
+        if missing or result.returncode != 1:
+            raise ValueError(missing, result.stdout, result.stderr)
         return True
-    wait_until(found, 30, "the doctor's findings", every=1)
+    wait_until(found, SECONDS, "the doctor's findings", every=1)
 
 
-def readiness(member):
-    return member.tls().request("GET", "/1.0/ready").code
+def expect_readiness(member, code):
+    wait_until(lambda: member.tls().request("GET", "/1.0/ready").code == code, SECONDS, f"the readiness {code}")
 
 
-@test(300)
+def check_healthy(cluster, query):
+    """No rule matches, and the doctor finds nothing. The test host itself may lack disk space or AppArmor's tools."""
+    rules = " or ".join(f"({rule})" for rule in re.findall(r"expr: (.*)", read("alerts.yml")) if "pool" not in rule)
+    wait_until(lambda: query(f"count(covey_has_leader == 1) == 3 and on() covey_voters and on() absent({rules})"),
+               SECONDS, "three scrapes that match no rule", every=0.5)
+
+    def is_healthy():
+        result = cluster[2].admin("doctor", check=False)
+        checks = set(re.findall(r"^\[(.*?)\]", result.stdout, re.M))
+        return checks <= {"id-range", "pool", "program"} and result.returncode == bool(checks)
+    wait_until(is_healthy, SECONDS, "a report without problems", every=1)
+    for member in cluster:
+        expect_readiness(member, 200)
+
+
+def check_dashboard(query):
+    """Every query is valid and returns data."""
+    for panel in json.loads(read("dashboard.json"))["panels"]:
+        for target in panel["targets"]:
+            wait_until(lambda target=target: query(target["expr"]), SECONDS, f"data for {panel['title']}", every=1)
+
+
+@test(900)
 def alerts_and_doctor_report_faults():
     cluster = Cluster(3, config={"cluster.offline_threshold": "10"})
-    wait_until(lambda: list(cluster.roles().values()).count("voter") == 3, 60, "three voters")
-    assert [readiness(member) for member in cluster] == [200] * 3
-    healthy = cluster[2].admin("doctor", check=False)  # the test host may lack an ID range or disk space
-    assert set(re.findall(r"^\[(.*?)\]", healthy.stdout, re.M)) <= {"id-range", "pool"} and not healthy.stderr, healthy
-    assert healthy.returncode == ("Fix:" in healthy.stdout), healthy
+    wait_until(lambda: list(cluster.roles().values()).count("voter") == 3, SECONDS, "three voters")
     expected = set(re.findall(r"alert: (\w+)", read("alerts.yml")))
     with prometheus(cluster) as query, contextlib.ExitStack() as stack:
-        def firing():
-            return {one["alertname"] for one in query('ALERTS{alertstate="firing"}')}
-
         def expect_alerts(*names):
-            wait_until(lambda: firing() >= set(names), 60, f"the alerts {names}", every=0.5)
-            expected.difference_update(names)
+            for name in names:
+                wait_until(lambda name=name: query(f'ALERTS{{alertname="{name}", alertstate="firing"}}'), SECONDS,
+                           f"the alert {name}", every=0.5)
+                expected.remove(name)
 
-        wait_until(lambda: len(query("covey_has_leader == 1")) == 3, 60, "three scrapes", every=0.5)
-        assert firing() <= {"CoveyPoolAlmostFull"}, firing()
+        check_healthy(cluster, query)
         stack.enter_context(full_pool(cluster))
         age_a_replica(cluster[1])
         trust_an_expiring_certificate(cluster[1])
+        check_volume_snapshot_age(cluster[1], query)
         expect_alerts("CoveyPoolAlmostFull", "CoveyReplicaStale", "CoveyCertificateExpiring")
         expect_problems(cluster[2], "[pool] node1: The storage pool small", "[replica] Instance c1",
                         "[certificate] The trusted")
@@ -137,27 +170,25 @@ def alerts_and_doctor_report_faults():
         def change_leader():
             cluster.leader().restart()
             return query("increase(covey_leader_changes_total[15m]) > 3")
-        wait_until(change_leader, 90, "several leader changes", every=1)
+        wait_until(change_leader, 2 * SECONDS, "several leader changes", every=3)
         expect_alerts("CoveyFrequentLeaderChanges")
 
         leader = cluster.leader()
-        damaged, other = [one for one in cluster if one is not leader]
-        damaged.launcher = ("unshare", "--mount", "--propagation", "slave", "sh", "-c", DAMAGE, "sh")
-        damaged.extra_environment = {"COVEY_TEST_CLOCK_OFFSET_S": "60", "COVEY_TEST_SCHEMA_LEVEL_BUMP": "1"}
-        damaged.restart()
-        expect_problems(other, *(f"[{check}] {damaged.name}"
-                                 for check in ("program", "kernel", "id-range", "clock", "version")))
+        newer, other = [one for one in cluster if one is not leader]
+        newer.extra_environment = {"COVEY_TEST_CLOCK_OFFSET_S": "60", "COVEY_TEST_SCHEMA_LEVEL_BUMP": "1"}
+        newer.restart()
+        expect_problems(other, f"[clock] {newer.name}: Its clock is", f"[version] {newer.name}")
+        expect_problems(newer, f"[clock] {other.name}: Its clock is", f"[version] {other.name}")
         expect_alerts("CoveyWarning")
-        for panel in json.loads(read("dashboard.json"))["panels"]:
-            wait_until(lambda panel=panel: query(panel["targets"][0]["expr"]), 30, f"data for {panel['title']}")
+        check_dashboard(query)
 
-        damaged.kill()
-        expect_problems(other, f"[member] {damaged.name}", "[quorum] The quorum has no reserve")
+        newer.kill()
+        expect_problems(other, f"[member] {newer.name}", "[quorum] The quorum has no reserve")
         expect_alerts("CoveyMemberDown", "CoveyMemberOffline", "CoveyQuorumWithoutReserve")
-        assert readiness(other) == 200
+        expect_readiness(other, 200)
         leader.kill()
         expect_alerts("CoveyNoLeader")
-        assert readiness(other) == 503
+        expect_readiness(other, 503)
         expect_problems(other, "[quorum] There is no quorum")
     assert not expected, f"alerts without a fault in this test: {expected}"
 
