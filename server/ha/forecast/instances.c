@@ -7,6 +7,7 @@
 #include "server/ha/replicas/choice.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/model/storage_keys.h"
+#include "server/services/placement/scriptlet.h"
 #include "server/services/pools/remote.h"
 
 #include <stdlib.h>
@@ -110,6 +111,10 @@ static const char *predict_shared(struct forecast *forecast, const struct subjec
         return "No surviving member may run it.";
     }
     set_target(forecast, subject, query->member);
+    if (scriptlet_configured()) {
+        return "It is on shared storage, so it would move without losing data, but the placement scriptlet, which this "
+               "forecast does not run, may choose another member or refuse the move.";
+    }
     return "It is on shared storage, so it would move without losing data.";
 }
 
@@ -216,6 +221,7 @@ int forecast_instances(struct sql *sql, struct forecast *forecast, struct error 
     struct instance *instances = NULL;
     const char *remote_pools = NULL;
     size_t count = 0, lost_count = 0;
+    *err = (struct error)ERROR_INIT;
     if (instances_load(sql, &(struct instance_filter){0}, true, arena, &instances, &count, err) != STATUS_OK ||
         pools_remote(sql, arena, &remote_pools, err) != STATUS_OK || count == 0) {
         return (int)err->code;

@@ -3,7 +3,7 @@ import json
 import time
 
 import leftovers
-from harness import certificate_body, client_certificate, main, refused, test, wait_until
+from harness import Cluster, certificate_body, client_certificate, main, refused, test, wait_until
 from namespaces import NetworkCluster
 
 PATH = "/1.0/cluster/what-if"
@@ -85,6 +85,36 @@ def what_if_agrees_with_a_failure():
     answer, fates = forecast(leader, f"members={other.name}")
     assert [answer["voters_left"], answer["quorum"]] == [1, False], answer
     assert not any(one["fails_over"] for one in fates.values()), fates
+
+
+@test(180)
+def what_if_on_shared_storage():
+    """The forecast reads only the database, so a pool is relabeled as Ceph. storage/ceph.py uses a real one."""
+    cluster = Cluster(3, config={"cluster.healing_threshold": "600"})
+    first = cluster[1]
+    wait_until(lambda: list(cluster.roles().values()).count("voter") == 3, 60, "three voters")
+    proxy = {"type": "proxy", "listen": "tcp:127.0.0.1:8080", "connect": "tcp:127.0.0.1:80"}
+    instances = {"a": {}, "b": {}, "pinned": {"config": {"cluster.evacuate": "stop"}},
+                 "proxied": {"devices": {"http": proxy}}}
+    for name, fields in instances.items():
+        first.rest.post("/1.0/instances?target=node3", {"name": name, "source": {"type": "none"}, **fields})
+    first.admin("sql", "global", "UPDATE storage_pools SET driver = 'ceph'")
+
+    wait_until(lambda: forecast(first, "members=node3")[1]["a"]["fails_over"], 90, "a failover in the forecast")
+    fates = forecast(first, "members=node3")[1]
+    assert {fates["a"]["target"], fates["b"]["target"]} == {"node1", "node2"}, fates
+    assert fates["a"]["data_loss_seconds"] == 0 and "scriptlet" not in fates["a"]["reason"], fates
+    assert not fates["pinned"]["fails_over"] and "cluster.evacuate" in fates["pinned"]["reason"], fates
+    assert not fates["proxied"]["fails_over"] and '"http"' in fates["proxied"]["reason"], fates
+
+    scriptlet = "def instance_placement(request, candidate_members):\n    pass\n"
+    first.rest.patch("/1.0", {"config": {"instances.placement.scriptlet": scriptlet}})
+    assert "the placement scriptlet" in first.covey("cluster", "what-if", "node3").stdout
+
+    for name in ("node1", "node2"):
+        first.covey("cluster", "set", name, "scheduler.instance=manual")
+    assert forecast(first, "members=node3")[1]["a"]["reason"] == "No surviving member may run it."
+    assert "no quorum" in forecast(first, "members=node2,node3")[1]["a"]["reason"]
 
 
 main()

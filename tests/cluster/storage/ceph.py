@@ -20,7 +20,7 @@ def run(member, name, command):
 
 
 def image_of(pool):
-    """Of the only instance."""
+    """The RBD image of the only instance."""
     entries = rbd("image-meta", "list", f"{pool}/covey-volumes")
     found = [value.split()[0] for key, value in entries.items() if key.startswith("containers/")]
     assert len(found) == 1, entries
@@ -106,7 +106,7 @@ def volumes_are_of_all_members(first, second):
 
 
 def where(member, name):
-    """Also when that member is dead."""
+    """The instance's member, even if that member is dead."""
     return next(one["location"] for one in member.rest.get("/1.0/instances?recursion=1") if one["name"] == name)
 
 
@@ -137,6 +137,12 @@ def what_a_dead_member_had_goes_on_elsewhere(cluster):
         run(first, name, f"echo {name} >/root/file; sync")
     first.lxc("config", "set", "stays", "cluster.evacuate", "stop")
     first.lxc("snapshot", "goes", "s0")
+
+    def forecast():
+        return {one["name"]: one["target"] for one in first.rest.get("/1.0/cluster/what-if?members=node2")["instances"]}
+
+    wait_until(lambda: forecast()["goes"], 120, "a failover in the forecast", every=0.5)
+    assert forecast()["stays"] == ""
     second.kill()
     assert copies_that_run(cluster, "goes") == ["node2"]
 
