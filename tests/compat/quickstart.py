@@ -14,6 +14,7 @@ from harness import PORT, ROOT, Member, execute, main, needs_covey, test, wait_u
 from rest import Client
 
 PING = "1 packets received"
+BROWSER = os.path.join(ROOT, "gateway", "ui", "test", "quickstart.js")
 
 
 def output(*command):
@@ -101,11 +102,8 @@ def quickstart():
     said = demo.run()
     assert "cluster form" in said and said.count("RUNNING") == 3 and PING in "".join(said.splitlines()[-3:]), said
     demo.assert_apis_on_loopback()
-    address, secret = re.search(r"https://(\S+)/ui/#login=(\w+)", said).groups()
-    browser = Client(address=address)
-    assert b"app.js" in browser.request("GET", "/ui/").body
-    cookie = browser.request("POST", "/1.0/auth/login", {"secret": secret}).headers["Set-Cookie"].split(";")[0]
-    assert len(browser.get("/1.0/instances", headers={"Cookie": cookie})) == 3
+    subprocess.run(["node", BROWSER, re.search(r"https://\S+/ui/\S+", said).group()], stdin=subprocess.DEVNULL,
+                   env=dict(demo.env, HOME=harness.CURRENT.dir, TMPDIR=harness.CURRENT.dir), timeout=300, check=True)
     subnet = demo.read(".subnet")
     assert subnet == "10.201.78"
     assert demo.succeeds("c3", f"ping -c1 -W30 {user_host.ADDRESS}"), "a container does not reach the host"

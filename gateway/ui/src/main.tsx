@@ -44,6 +44,8 @@ interface Section {
   title: string;
   /** An SVG path on a 24 × 24 grid. Sections without one are not in the navigation. */
   icon?: string;
+  /** The title of the section that the navigation highlights instead. */
+  parent?: string;
   administrators?: boolean;
   screen: (path: string[]) => JSX.Element;
 }
@@ -55,7 +57,7 @@ const SECTIONS: Section[] = [
     screen: ([project, name, tab = "overview"]) =>
       project && name ? <InstanceScreen project={project} name={name} tab={tab} /> : <InstancesScreen />,
   },
-  { title: "Launch", screen: () => <LaunchScreen /> },
+  { title: "Launch", parent: "Instances", screen: () => <LaunchScreen /> },
   {
     title: "Cluster",
     icon: "M4 4h16v6H4zM4 14h16v6H4zM8 7h1M8 17h1",
@@ -152,7 +154,7 @@ function Frame({ user }: { user: Identity }): JSX.Element {
                 <a
                   key={section.title}
                   href={link(section.title.toLowerCase())}
-                  aria-current={section === current ? "page" : undefined}
+                  aria-current={section.title === (current?.parent ?? current?.title) ? "page" : undefined}
                 >
                   <svg viewBox="0 0 24 24" aria-hidden="true">
                     <path d={section.icon} />

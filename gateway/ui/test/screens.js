@@ -74,6 +74,7 @@ async function profiles(page) {
   await screenshot(page, "editor");
   await fillDialog(page);
   await row(page, "small").getByText("eth0").waitFor();
+  await screenshot(page, "profiles");
   await sees(page, MARKUP);
 }
 
@@ -86,6 +87,9 @@ async function launch(page) {
   await field(page, "Target").selectOption("node2");
   await row(page, "node2").getByText("Chosen", { exact: true }).waitFor();
   await screenshot(page, "launch");
+  await sees(page, "covey launch busybox web1");
+  const { y, height } = await button(page, "Launch").boundingBox();
+  assert(y + height <= (await page.getByRole("contentinfo").boundingBox()).y, "the button is out of view");
   await button(page, "Launch").click();
   await page.locator(".page-header").getByText("Running").waitFor();
   const instance = await api("/instances/web1");
@@ -240,6 +244,7 @@ async function storage(page) {
   await follow(page, "data");
   await act(page, page, "Take snapshot");
   await row(page, "snap0").waitFor();
+  await screenshot(page, "volume");
 }
 
 async function administration(page) {

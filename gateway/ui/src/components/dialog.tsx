@@ -149,14 +149,15 @@ function QuestionDialog<K extends string>({ text, fields, command, submit, ...re
 
 /** A button that opens a dialog with a few fields. */
 export function AskButton<K extends string>(
-  props: Question<K> & { label: string; primary?: boolean; disabled?: boolean },
+  props: Question<K> & { label: string; primary?: boolean; disabled?: boolean; tooltip?: string },
 ): JSX.Element {
-  const { label, primary, disabled, ...question } = props;
+  const { label, primary, disabled, tooltip, ...question } = props;
   return (
     <button
       type="button"
       class={primary ? "primary" : ""}
       disabled={disabled}
+      title={tooltip}
       onClick={() => openDialog(<QuestionDialog button={label} {...question} />)}
     >
       {label}

@@ -115,6 +115,7 @@ function useEditor({
             onChange={(text) => edit({ description: text })}
           />
         )}
+        {fields.includes("config") && fields.length > 1 && <h3>Keys</h3>}
         {fields.includes("config") && (
           <KeyForm
             groups={keyGroups(tables, entity)}

@@ -186,7 +186,9 @@ export function DevicesForm({ tables, devices, onChange }: DevicesProps): JSX.El
           <KeyForm
             config={options}
             onChange={(changed) => onChange({ ...devices, [name]: { type, ...changed } })}
-            groups={all.filter(([title]) => title === type.replace(/^unix-(char|block)$/, "unix-char-block"))}
+            groups={all
+              .filter(([title]) => title === type.replace(/^unix-(char|block)$/, "unix-char-block"))
+              .map(([, keys]) => ["Options", keys])}
           />
           <button type="button" onClick={() => remove(name)}>
             Remove {name}

@@ -34,14 +34,6 @@ export function keyGroups(tables: KeyTables | undefined, entity: string): KeyGro
     .filter(([, keys]) => keys.length > 0);
 }
 
-/** Returns the variants that have a table of their own, such as the drivers for the prefix "storage_". */
-export function variantsOf(tables: KeyTables | undefined, prefix: string, except: RegExp): string[] {
-  return Object.keys(tables ?? {})
-    .filter((name) => name.startsWith(prefix))
-    .map((name) => name.slice(prefix.length))
-    .filter((name) => !except.test(name));
-}
-
 /** Returns a test for whether a key of the entity has a separate value on each member. */
 export function memberKeyTest(tables: KeyTables | undefined, entity: string): (name: string) => boolean {
   const keys = keyGroups(tables, entity).flatMap(([, group]) => group);

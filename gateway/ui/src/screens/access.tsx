@@ -69,7 +69,7 @@ function Certificates(): JSX.Element {
       }
     >
       <ResourceTable
-        from={certificates}
+        from={{ ...certificates, value: certificates.value?.slice().sort((a, b) => a.name.localeCompare(b.name)) }}
         empty={["No trusted certificates", "Add a client to use the API remotely."]}
         columns={[
           [

@@ -48,7 +48,8 @@ export function ImagesScreen(): JSX.Element {
         <>
           <UploadButton label="Upload" upload={(file) => change("POST", url, file)} />
           <AskButton
-            label="Download"
+            label="Download from a server"
+            button="Download"
             title="Download an image from a server"
             primary
             fields={{

@@ -185,6 +185,7 @@ export function InstancesScreen(): JSX.Element {
         <span class="muted">
           {selected.length > 0 && `${selected.length} of `}
           {plural(rows.length, "instance")}
+          {selected.length > 0 && " selected"}
         </span>
         <div class="actions">
           <PowerActions targets={selected} />

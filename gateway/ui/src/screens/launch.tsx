@@ -121,8 +121,9 @@ export function LaunchScreen(): JSX.Element {
       setProgress({ busy: false, error: messageOf(error) });
     }
   };
+  const alias = images?.find(({ fingerprint }) => fingerprint === image)?.aliases[0]?.name;
   const words = [
-    command`launch ${image === REMOTE ? `images:${form.alias}` : shortName(image ?? "")}`,
+    command`launch ${image === REMOTE ? `images:${form.alias}` : (alias ?? shortName(image ?? ""))}`,
     ...[
       form.name && command`${form.name}`,
       form.target && command`--target ${form.target}`,
@@ -172,8 +173,8 @@ export function LaunchScreen(): JSX.Element {
             <KeyForm groups={keyGroups(tables, "instance")} config={config} onChange={setConfig} />
           </details>
           <code class="command">{words.filter(Boolean).join(" ")}</code>
-          {progress.error && <Notice>{progress.error}</Notice>}
-          <div class="actions">
+          <div class="form-footer">
+            {progress.error && <Notice>{progress.error}</Notice>}
             <button class="primary" disabled={progress.busy || !image} aria-busy={progress.busy}>
               Launch
             </button>

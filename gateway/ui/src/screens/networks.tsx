@@ -14,7 +14,7 @@ import {
 import { AskButton, DeleteButton } from "../components/dialog";
 import { EditButton } from "../components/editor";
 import { apiUrl, change, getTagged, segments } from "../data/api";
-import { memberKeyTest, useKeyTables, variantsOf } from "../data/keys";
+import { memberKeyTest, useKeyTables } from "../data/keys";
 import { useResource } from "../data/resource";
 import { link } from "../data/route";
 import { isAdministrator, isClustered, members, useProject } from "../data/session";
@@ -22,6 +22,8 @@ import type { Config, Named, Network } from "../data/types";
 
 const LEASE_POLL_MS = 10_000;
 const OVERLAY = "overlay";
+const OVN = "ovn";
+const TYPES = ["bridge", "macvlan", "physical", OVN];
 
 type Acl = Named & { ingress: Config[]; egress: Config[] };
 
@@ -42,10 +44,14 @@ interface Forward {
 
 function CreateNetwork(): JSX.Element {
   const tables = useKeyTables();
-  const types = variantsOf(tables, "network_", /^(acl|forward)$/);
+  const project = useProject();
+  const types = TYPES.filter((type) => tables?.[`network_${type}`]);
   const create = async ({ name, type, config: text }: Record<"name" | "type" | "config", string>): Promise<unknown> => {
     const config = parseConfig(text);
     const body = { name, type, config };
+    if (type === OVN) {
+      return change("POST", apiUrl("/networks", { project }), body); // the only type that a project can own
+    }
     return type === OVERLAY
       ? change("POST", apiUrl("/networks"), { name, type: "bridge", config: { ...config, "bridge.mode": OVERLAY } })
       : createOnAllMembers("/networks", body, memberKeyTest(tables, `network_${type}`));
@@ -90,10 +96,14 @@ function AddRule({ name, url }: { name: string; url: string }): JSX.Element {
 }
 
 function Acls(): JSX.Element {
-  const acls = useResource<Acl[]>(apiUrl("/network-acls", { recursion: 1 }), /^network-acl-/);
-  const urlOf = (name: string): string => apiUrl(segments`/network-acls/${name}`);
+  const project = useProject();
+  const acls = useResource<Acl[]>(apiUrl("/network-acls", { project, recursion: 1 }), /^network-acl-/);
+  const urlOf = (name: string): string => apiUrl(segments`/network-acls/${name}`, { project });
   return (
-    <Card title="Firewall rules (ACLs)" actions={<CreateButton kind="ACL" url={apiUrl("/network-acls")} />}>
+    <Card
+      title="Firewall rules (ACLs)"
+      actions={<CreateButton kind="ACL" url={apiUrl("/network-acls", { project })} />}
+    >
       <ResourceTable
         from={acls}
         empty={["No ACLs", "Create one, and name it in a network's security.acls."]}
@@ -121,9 +131,10 @@ function Acls(): JSX.Element {
 }
 
 function Networks(): JSX.Element {
-  const all = useResource<Network[]>(apiUrl("/networks", { project: useProject(), recursion: 1 }), /^network-/);
+  const project = useProject();
+  const all = useResource<Network[]>(apiUrl("/networks", { project, recursion: 1 }), /^network-/);
   const managed = { ...all, value: all.value?.filter((network) => network.managed) };
-  const urlOf = (name: string): string => apiUrl(segments`/networks/${name}`);
+  const urlOf = (name: string): string => apiUrl(segments`/networks/${name}`, { project });
   return (
     <Page title="Networks" actions={isAdministrator() && <CreateNetwork />}>
       <Card title="Managed networks">
@@ -158,11 +169,11 @@ function Networks(): JSX.Element {
   );
 }
 
-function Forwards({ network }: { network: string }): JSX.Element {
+function Forwards({ network, project }: { network: string; project: string }): JSX.Element {
   const path = segments`/networks/${network}/forwards`;
-  const forwards = useResource<Forward[]>(apiUrl(path, { recursion: 1 }), /^network-forward-/);
+  const forwards = useResource<Forward[]>(apiUrl(path, { project, recursion: 1 }), /^network-forward-/);
   const urlOf = ({ listen_address: address, location }: Forward): string =>
-    apiUrl(path + segments`/${address}`, { target: isClustered() ? location : "" });
+    apiUrl(path + segments`/${address}`, { project, target: isClustered() ? location : "" });
   const describe = (port: Config): string =>
     `${port.protocol} ${port.listen_port} → ${port.target_address}:${port.target_port || port.listen_port}`;
   return (
@@ -180,10 +191,10 @@ function Forwards({ network }: { network: string }): JSX.Element {
             listen_port: { label: "Listen ports", required: true },
             target_address: { label: "Target address", required: true },
             target_port: { label: "Target ports", hint: "Empty means the same as the listen ports." },
-            target: { label: "Member", choices: [["", "Automatic"], ...members.value.map((one) => one.server_name)] },
+            target: { label: "Member", choices: [["", "All members"], ...members.value.map((one) => one.server_name)] },
           }}
           submit={({ listen_address, target, ...port }) =>
-            change("POST", apiUrl(path, { target }), { listen_address, ports: [port] })
+            change("POST", apiUrl(path, { project, target }), { listen_address, ports: [port] })
           }
         />
       }
@@ -195,7 +206,7 @@ function Forwards({ network }: { network: string }): JSX.Element {
           ["Listen address", (forward) => forward.listen_address],
           ["Ports", (forward) => <Tags names={forward.ports.map(describe)} />],
           ["Default target", (forward) => forward.config.target_address],
-          isClustered() && ["Member", (forward) => forward.location],
+          isClustered() && ["Member", (forward) => forward.location || "all"],
         ]}
         actions={(forward) => (
           <>
@@ -216,9 +227,9 @@ function Forwards({ network }: { network: string }): JSX.Element {
 function NetworkDetails({ name }: { name: string }): JSX.Element {
   const project = useProject();
   const network = useResource<Network>(apiUrl(segments`/networks/${name}`, { project }));
-  const bridge = network.value?.type === "bridge";
+  const routed = network.value?.type === "bridge" || network.value?.type === OVN;
   const leases = useResource<Lease[]>(
-    bridge ? apiUrl(segments`/networks/${name}/leases`, { project }) : "",
+    routed ? apiUrl(segments`/networks/${name}/leases`, { project }) : "",
     /^instance-/,
     LEASE_POLL_MS,
   );
@@ -226,7 +237,7 @@ function NetworkDetails({ name }: { name: string }): JSX.Element {
     <Page title={name} parent={["Networks", link("networks")]}>
       <Card title="Leases">
         <ResourceTable
-          from={bridge ? leases : { ...network, value: network.value && [] }}
+          from={routed ? leases : { ...network, value: network.value && [] }}
           empty={["No leases", "Instances on a bridge appear here once they have an address."]}
           columns={[
             ["Name", (lease) => lease.hostname],
@@ -237,7 +248,7 @@ function NetworkDetails({ name }: { name: string }): JSX.Element {
           ]}
         />
       </Card>
-      {bridge && isAdministrator() && <Forwards network={name} />}
+      {routed && isAdministrator() && <Forwards network={name} project={project} />}
     </Page>
   );
 }

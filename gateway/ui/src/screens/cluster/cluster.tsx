@@ -19,6 +19,11 @@ import { WhatIf } from "./what_if";
 
 const LOAD_POLL_MS = 5000;
 const WARNING_POLL_MS = 10_000;
+const ROLE_NAMES: Record<string, string> = {
+  "database-leader": "leader",
+  database: "voter",
+  "database-standby": "stand-by",
+};
 
 interface Warning {
   uuid: string;
@@ -134,7 +139,7 @@ function Members(): JSX.Element {
               </>
             ),
           ],
-          ["Roles", (member) => <Tags names={member.roles.map((role) => role.replace("database-", ""))} />],
+          ["Roles", (member) => <Tags names={member.roles.map((role) => ROLE_NAMES[role] ?? role)} />],
           ["Failure domain", (member) => member.failure_domain],
           ["Instances", (member) => counts.get(member.server_name) ?? 0],
           ["Load", (member) => states[member.server_name]?.sysinfo.load_averages[0]?.toFixed(2)],

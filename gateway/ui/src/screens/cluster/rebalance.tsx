@@ -10,9 +10,9 @@ import { useResource } from "../../data/resource";
 
 const REASONS: Record<string, string> = {
   rules: "It breaks a placement rule",
-  count: "Evens out the number of instances",
-  memory: "Evens out memory use",
-  cpu: "Evens out CPU load",
+  count: "Balances the number of instances",
+  memory: "Balances memory use",
+  cpu: "Balances CPU load",
 };
 
 interface Plan {

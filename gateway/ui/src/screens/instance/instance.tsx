@@ -36,9 +36,7 @@ function UsageCard(props: {
   return (
     <Card title={title} actions={<strong>{last === undefined ? "–" : format(last)}</strong>}>
       <Graph samples={samples} floor={floor} />
-      <small>
-        {last === undefined ? "No samples yet" : `Peak while this page was open: ${format(Math.max(...samples))}`}
-      </small>
+      <small>{last === undefined ? "No samples yet" : `Peak in this graph: ${format(Math.max(...samples))}`}</small>
     </Card>
   );
 }
@@ -115,6 +113,7 @@ function MoveButton({ instance }: { instance: Instance }): JSX.Element {
       label="Move"
       title={`Move ${instance.name}`}
       disabled={others.length === 0 || isActive(instance)}
+      tooltip={isActive(instance) ? "Stop the instance to move it." : undefined}
       fields={{ target: { label: "Member", choices: others.map((one) => one.server_name) } }}
       command={({ target }) => command`move ${instance.name} --target ${target} --project ${instance.project}`}
       submit={({ target }) => change("POST", instanceUrl(instance, "", { target }), { migration: true })}
