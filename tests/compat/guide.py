@@ -1,13 +1,14 @@
 """Every command block of docs/guide, in the order of its pages, on three Debian hosts.
 
-A block is run on node1, unless a comment before it says something else:
-  <!-- on node2 -->            on that host; `on all` on each
-  <!-- file user-data.yaml --> is no command, but a file in the home folder of node1
-  <!-- first host -->          `covey cluster form` on node1, which keeps running until the next block has ended
-  <!-- joining hosts -->       on node2 and node3, with the passphrase as input; node1's plan is then accepted
-  <!-- not run: WHY -->        cannot be run here
-The word TOKEN stands for the last token that a block has printed. Of a block that has lines with `$ ` before them, only
-these are commands."""
+A block runs on node1, unless a comment before it says otherwise:
+  <!-- on node2 -->             runs on that host; `on all` runs it on each
+  <!-- at the end, on all -->   the same, but after all pages; this is for uninstalling
+  <!-- file user-data.yaml -->  is the content of a file in the home directory of node1
+  <!-- first host -->           `covey cluster form` on node1, which keeps running until the next block has ended
+  <!-- joining hosts -->        runs on node2 and node3, with the passphrase as input; node1's plan is then accepted
+  <!-- not run: WHY -->         cannot run here
+The word TOKEN is replaced with the last token that a block printed. If lines of a block begin with `$ `, only those are
+commands."""
 import concurrent.futures
 import os
 import pathlib
@@ -26,11 +27,19 @@ GUIDE = os.path.join(ROOT, "docs", "guide")
 COUNT = 3
 BLOCK = re.compile(r"(?:^<!-- ([^\n]*) -->\n+)?^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 TOKEN = re.compile(r"^[A-Za-z0-9+/=]{60,}$", re.MULTILINE)
-KNOWN = re.compile(r"on (node[123]|all)|first host|joining hosts|file [\w./-]+|not run: .{5,}")
+AT_THE_END = "at the end, "
+KNOWN = re.compile(rf"({AT_THE_END})?on (node[123]|all)|first host|joining hosts|file [\w./-]+|not run: .{{5,}}")
+# Prints the processes, mounts, interfaces, firewall tables, units and files of covey.
+TRACES = r"""ps -eo args | grep -E 'covey|lxc|dnsmasq|lease-guard' | grep -v grep
+grep /var/lib/covey /proc/self/mountinfo
+ls /sys/class/net | grep -vxE 'lo|eth0'
+nft list tables
+systemctl list-unit-files --no-legend 'covey*'
+find /etc /usr /var/lib -xdev -name '*covey*'"""
 
 
 def pages():
-    """In the order of the table of contents."""
+    """The pages' file names, in the order of the table of contents."""
     with open(os.path.join(GUIDE, "README.md"), encoding="utf-8") as file:
         names = re.findall(r"\]\(([\w-]+\.md)\)", file.read())
     missing = {name for name in os.listdir(GUIDE) if name.endswith(".md")} - set(names) - {"README.md"}
@@ -48,18 +57,19 @@ def blocks(name):
             continue
         line = text.count("\n", 0, found.start(3)) + 1
         assert not mark or KNOWN.fullmatch(mark), f"{name}:{line}: what does <!-- {mark} --> mean?"
-        assert mark or language in ("", "sh"), f"{name}:{line}: a block of {language} is a file, or not run"
+        assert mark or language in ("", "sh"), f"{name}:{line}: a block of {language} must be a file, or not run"
         yield line, mark, block
     bare = BLOCK.sub("", text)
     indented = re.search(r"\n\n {4}(?! *[-*\d])[^\n]+", bare)
-    assert indented is None, f"{name}: commands stand between lines of ```, not indented: {indented.group()}"
+    assert indented is None, f"{name}: put commands between lines of ``` instead of indenting them: {indented.group()}"
 
 
 class Reader:
-    """Types what the guide says."""
+    """Runs the blocks of the guide."""
 
     def __init__(self, hosts):
         self.hosts, self.token, self.failed, self.first_host = hosts, "", [], None
+        self.postponed = []
 
     def start(self, number, script):
         return Command(self.hosts.outer, [program("covey"), "exec", f"host{number}", "--", "bash", "-ec", script])
@@ -73,6 +83,9 @@ class Reader:
 
     def block(self, place, mark, text):
         if mark.startswith("not run"):
+            return
+        if mark.startswith(AT_THE_END):
+            self.postponed.append((place, mark.removeprefix(AT_THE_END), text))
             return
         if mark == "first host":
             self.first_host = self.start(1, text)
@@ -103,7 +116,7 @@ class Reader:
 
 
 def serve_public_images(hosts):
-    """What the hosts take for the server `images:`."""
+    """Starts a mock of the server `images:` on the hosts' network."""
     name = "images.linuxcontainers.org"
     folder = pathlib.Path(harness.CURRENT.dir, "public")
     folder.mkdir()
@@ -126,6 +139,18 @@ def check_first_page(hosts):
     assert re.match(r"\d+\.\d+\.\d+\.\d+ \(eth0\)", address.strip('"')), address
 
 
+def check_uninstalling(reader):
+    """By now node1 and node2 are a cluster with running containers, and node3 has left it."""
+    def traces(number):
+        return reader.hosts.run(number, f"set +e\n{TRACES}", check=False).stdout
+
+    assert "[lxc monitor]" in traces(1) + traces(2)
+    for block in reader.postponed:
+        reader.block(*block)
+    for number in range(1, COUNT + 1):
+        assert not traces(number), f"node{number} still has:\n{traces(number)}"
+
+
 @test(1200, real_network=True)
 def guide():
     needs_covey("covey's own guide")
@@ -142,6 +167,8 @@ def guide():
         if name == "first-cluster.md":
             check_first_page(hosts)
     assert not reader.failed, f"these blocks failed: {reader.failed}"
+    check_uninstalling(reader)
+    assert not reader.failed, f"uninstalling failed: {reader.failed}"
 
 
 main()
