@@ -1,8 +1,8 @@
-# The contract and what every program shares:
+# The API definition and the code that all programs share:
 #   covey_proto_gen  C made from all .proto files, with the embedded descriptor set; headers as "covey/v1/profile.pb-c.h"
 #   covey_core       proto/core: errors, logging, arenas, text, files, processes, certificates
 #   covey_contract   proto/rpc/registry.c, codec*.c: descriptors and JSON, without gRPC
-#   covey_rpc        the rest of proto/rpc: the gRPC runtime; brings the others
+#   covey_rpc        the rest of proto/rpc: the gRPC runtime; links the others
 file(GLOB_RECURSE COVEY_PROTO_FILES RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}" CONFIGURE_DEPENDS
   covey/*.proto google/*.proto grpc/*.proto)
 list(SORT COVEY_PROTO_FILES)
@@ -31,7 +31,7 @@ add_custom_command(
     --root "${CMAKE_CURRENT_SOURCE_DIR}" --include "${PROTOBUF_PROTO_DIR}" --out "${gen}" ${system_args} ${COVEY_PROTO_FILES}
   COMMAND Python3::Interpreter "${CMAKE_CURRENT_SOURCE_DIR}/tools/handler_types.py" "${gen}" ${own_protos}
   DEPENDS ${proto_paths} "${CMAKE_CURRENT_SOURCE_DIR}/tools/generate.py" "${CMAKE_CURRENT_SOURCE_DIR}/tools/handler_types.py"
-  COMMENT "Generating C from the contract"
+  COMMENT "Generating C from the API definition"
   VERBATIM)
 add_library(covey_proto_gen STATIC ${gen_sources} ${gen_headers})
 target_compile_options(covey_proto_gen PRIVATE -Wall -Wno-unused-function -Wno-unused-variable)

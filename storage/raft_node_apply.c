@@ -209,7 +209,7 @@ static int fsm_restore(struct raft_fsm *fsm, struct raft_buffer *buf)
         proposal_unknown(node, p); /* the snapshot replaces these entries */
     }
     int rc = node->config.callbacks.restore(node->config.callbacks.ud, buf->base, buf->len, index, &err);
-    if (rc != STATUS_OK) { /* N12: libraft would go on without the state */
+    if (rc != STATUS_OK) { /* N12: libraft would continue without the state */
         core_panic(__FILE__, __LINE__, "snapshot at index %llu cannot be restored: %s", (unsigned long long)index,
                    err.text);
     }

@@ -1,4 +1,4 @@
-# What the tests compile themselves; unit tests are registered by the folders they test (covey_unit_test).
+# Programs that only tests use. Each directory registers its own unit tests with covey_unit_test.
 pkg_check_modules(OPENSSL_SSL REQUIRED IMPORTED_TARGET libssl)
 add_executable(covey_bench bench/covey-bench.c bench/load.c)
 target_link_libraries(covey_bench PRIVATE covey_flags PkgConfig::OPENSSL_SSL PkgConfig::OPENSSL)

@@ -1,10 +1,10 @@
-# covey_templates: what the helper reads of images, for its tests.
+# covey_templates: the image metadata parser, as a library for its tests.
 set(templates_dir "${PROJECT_SOURCE_DIR}/server/lib/templates")
 file(GLOB templates_sources CONFIGURE_DEPENDS ${templates_dir}/*.c)
 add_library(covey_templates STATIC EXCLUDE_FROM_ALL ${templates_sources})
 target_link_libraries(covey_templates PUBLIC covey_core PkgConfig::YAML PkgConfig::JANSSON)
 
-# covey-instance and covey-archive: each takes what it needs of the same library, and loads only what that needs.
+# covey-instance and covey-archive: each links only the parts of one static library that it uses.
 set(helper_programs covey-instance covey-archive)
 set(covey-instance_main "${CMAKE_CURRENT_LIST_DIR}/instance/main.c")
 set(covey-archive_main "${CMAKE_CURRENT_LIST_DIR}/archive/main.c")
@@ -37,7 +37,7 @@ foreach(program ${helper_programs})
   install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/covey)
 endforeach()
 
-# Programs that liblxc takes for newuidmap and newgidmap without their rights (container.c).
+# Replacements for newuidmap and newgidmap that are not setuid, for liblxc (container.c).
 set(uidmap_dir "${PROJECT_BINARY_DIR}/libexec/covey/uidmap")
 file(MAKE_DIRECTORY "${uidmap_dir}")
 foreach(tool newuidmap newgidmap)

@@ -46,7 +46,7 @@ def cpu_seconds(member):
 
 
 def launch(member, name):
-    """Seconds until it runs."""
+    """Returns the time until the instance runs."""
     rest, started = member.rest, time.monotonic()
     rest.post("/1.0/instances", {"name": name, "source": {"type": "image", "alias": "busybox"}})
     rest.put(f"/1.0/instances/{name}/state", {"action": "start", "timeout": 30})
@@ -59,7 +59,7 @@ def remove(member, name):
 
 
 def launch_many(member):
-    """Seconds for all of them; none may fail."""
+    """Returns the time for all launches, none of which may fail."""
     failed = []
 
     def run(number):

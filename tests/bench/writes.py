@@ -94,7 +94,7 @@ def rows_of(name, measured):
 
 
 def beside_covey(name, found):
-    """How much better covey was in the same round: the median of all rounds, the worst and the best."""
+    """covey's advantage within a round: the median, the worst and the best of all rounds."""
     for kind, measured in found.items():
         if kind == "covey" or "covey" not in found:
             continue

@@ -55,7 +55,7 @@ class Hosts:
             self.prepare(number)
 
     def prepare(self, number):
-        """Waits for its boot."""
+        """Waits until the host has booted."""
         wait_until(lambda: self.run(number, "systemctl is-system-running", check=False).stdout.strip()
                    in ("running", "degraded"), 120, f"the boot of host {number}")
         self.run(number, GROUPS)

@@ -116,14 +116,14 @@ def images_of_others():
     """Images from another `/1.0` server: copied in each mode, launched, updated, and expired when unused."""
     needs_covey("it looks at files of each member")
     cluster = Cluster(2)
-    other = cluster.add()  # a cluster of its own
+    other = cluster.add()  # a separate cluster
     other.bootstrap()
     lxc, rest = cluster[1].lxc, cluster[2].rest
     fingerprint = cluster.import_image(member=other)
     trust = ("--accept-certificate", "--password", harness.PASSWORD)
     lxc("remote", "add", "other", f"https://{other.core_address}", *trust)
     lxc("remote", "add", "here", f"https://{cluster[2].core_address}", *trust)
-    for mode in ("pull", "push", "relay"):  # a private one: by a secret
+    for mode in ("pull", "push", "relay"):  # a private image needs a secret
         lxc("image", "copy", "other:busybox", "here:", "--copy-aliases", "--alias", "mine", "--mode", mode)
         image = rest.get(f"/1.0/images/{fingerprint}")
         assert {alias["name"] for alias in image["aliases"]} == {"busybox", "mine"}, (mode, image)
@@ -182,7 +182,7 @@ def public_image_servers():
     asked = len(server.seen)
     lxc("init", "streams:tiny/1", "c2")
     assert len(server.seen) == asked, server.seen[asked:]  # it was cached
-    # By a proxy, which alone knows the server's name
+    # Through a proxy, which alone can resolve the server's name.
     rest.patch("/1.0", {"config": {"core.proxy_https": server.proxy_url}})
     second = server.offer("tiny/1", "20240201_0000", meta + b"\0" * 512, root)
     body = {"auto_update": True, "aliases": [{"name": "t"}], "source": {

@@ -113,7 +113,8 @@ operation list
 
 
 def incus(cluster):
-    """By a token, then everything over TLS; core.trust_password stays what it was although the client sends it back."""
+    """Adds a remote with a token and uses it over TLS. core.trust_password is unchanged although the client sends it
+    back."""
     folder = harness.CURRENT.dir
     environment = {"INCUS_DIR": cluster[1].dir, "INCUS_CONF": os.path.join(folder, "incus")}
 
@@ -148,7 +149,7 @@ groupby:
 
 
 def ansible(cluster):
-    """The playbook beside this file makes containers and works in them; the second time it changes nothing."""
+    """The playbook beside this file creates containers and runs tasks in them. A second run changes nothing."""
     folder = os.path.join(harness.CURRENT.dir, "ansible")
     os.mkdir(folder)
     names = ("lxd.yml", "playbook.yml", "ansible.cfg")

@@ -123,7 +123,7 @@ def import_backup(peer, member):
 
 
 def copy_back(peer, member):
-    """What covey sends and writes is still good for the peer."""
+    """The peer accepts covey's copies and backups."""
     backup = os.path.join(harness.CURRENT.dir, f"for-{peer.kind}.tar.gz")
     member.lxc("export", f"{peer.kind}-push", backup)
     peer.client("import", backup, "back")

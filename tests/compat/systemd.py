@@ -40,7 +40,7 @@ covey admin waitready
 covey admin init --auto
 covey profile create kept"""
 
-# What `deploy/deps run` installs, and a library that later versions have in their programs.
+# The packages that `deploy/deps run` installs, and a library that later versions link statically.
 NEEDED = '''eval "$(sed -n "/^run_.*=(/,/)/p" "$0")"; echo "${run_packages[@]}" libraft0'''
 
 # The process that runs c1, and its start time.
@@ -48,7 +48,7 @@ MONITOR = r"ps -eo pid,lstart,args | grep '\[lxc monitor\].* c1$'"
 
 
 def first_version():
-    """A tarball of what its `cmake --install` puts on a host."""
+    """Returns a tarball of the files that the first release installs."""
     kept = f"{CACHE}/covey-{FIRST[:7]}.tar"
     os.makedirs(CACHE, exist_ok=True)
     with open(kept + ".lock", "w", encoding="utf-8") as lock:

@@ -1,6 +1,6 @@
-"""An image server of simplestreams for scenarios, on a loopback address.
+"""A simplestreams image server for scenarios, on a loopback address.
 
-HTTPS with a certificate of its own, and a proxy that leads to it."""
+It serves HTTPS with a self-signed certificate, and is also reachable through a proxy."""
 import hashlib
 import http.server
 import io
@@ -32,7 +32,7 @@ def split(unified):
 
 
 class ImageServer:
-    """`seen`: the paths that were asked for. `files`: path -> bytes, or a function that answers by itself."""
+    """`seen` lists the requested paths. `files` maps a path to bytes, or to a function that writes the response."""
 
     def __init__(self, host, folder, name="images.test", port=0):
         self.files, self.seen, self.products = {}, [], {}
@@ -73,7 +73,7 @@ class ImageServer:
         threading.Thread(target=self._serve_proxy, daemon=True).start()
 
     def offer(self, alias, version, meta, root, kind="root.tar.xz"):
-        """A further version of the product; returns its fingerprint."""
+        """Adds a version of the product, and returns its fingerprint."""
         folder = f"images/{alias}/{version}"
         fingerprint = hashlib.sha256(meta + root).hexdigest()
         combined = {"root.tar.xz": "combined_rootxz_sha256", "squashfs": "combined_squashfs_sha256"}[kind]
@@ -91,7 +91,7 @@ class ImageServer:
         return fingerprint
 
     def _serve_proxy(self):
-        """CONNECT images.test:443 leads to this server, and nothing else anywhere."""
+        """A proxy that connects images.test:443 to this server, and refuses everything else."""
         while True:
             client, _ = self.proxy.accept()
             asked = client.recv(65536).decode()
@@ -116,7 +116,7 @@ class ImageServer:
 
 
 def drip(size):
-    """Answers with that length, and a few bytes each moment."""
+    """Announces this length, and then sends the body a few bytes at a time."""
     def answer(handler):
         handler.send_response(200)
         handler.send_header("Content-Length", str(size))

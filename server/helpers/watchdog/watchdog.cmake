@@ -1,4 +1,4 @@
-# covey-watchdog: nothing but the C library, and that inside, so that it never waits for a file.
+# covey-watchdog: links only the C library, and statically, so that it never waits for a file.
 add_executable(covey-watchdog "${CMAKE_CURRENT_LIST_DIR}/main.c" "${CMAKE_CURRENT_LIST_DIR}/kill.c"
   "${CMAKE_CURRENT_LIST_DIR}/stand_in.c")
 target_link_libraries(covey-watchdog PRIVATE covey_flags)

@@ -382,7 +382,7 @@ static int volume_run(struct op *op, struct error *err)
     return run_backup(op, &covey__v1__create_volume_backup_request__descriptor, err);
 }
 
-/* Of an instance, and of a volume. */
+/* The kinds for an instance and for a custom volume. */
 static const struct op_kind kinds[] = {{.type = KIND_BACKUP_CREATE,
                                         .description = "Backing up instance",
                                         .class = OP_TASK,

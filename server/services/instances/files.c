@@ -79,7 +79,7 @@ int get_instance_file(struct rpc_call *call, const Covey__V1__InstanceFileReques
     }
     int status = send_head(call, request->path, &info, err);
     if (request->attributes_only) {
-        host_file_end(file, false, ERROR_IGNORED); /* the helper fails because nobody reads the content */
+        host_file_end(file, false, ERROR_IGNORED); /* the helper fails because the content has no reader */
         return status;
     }
     if (status == STATUS_OK && (info.size <= BYTES_CHUNK_MAX || !gateway_has_pipe(call, fd, false))) {

@@ -92,7 +92,7 @@ static int request_start(const struct report *report, struct arena *arena, struc
 
 /* ---- one instance ---- */
 
-/* Whether the host saw the container exit although nobody had asked it to. */
+/* Whether the host saw the container exit without a stop request. */
 static int exited_by_itself(const struct instance *instance, struct arena *arena, bool *out, struct error *err)
 {
     Covey__Internal__V1__ListInstancesRequest request = COVEY__INTERNAL__V1__LIST_INSTANCES_REQUEST__INIT;

@@ -1,5 +1,5 @@
-"""What the gateway refuses before the daemon sees it (large bodies of untrusted clients, other web origins), HEAD on
-files, and the shutdown request of the stock clients."""
+"""Requests that the gateway refuses before the daemon sees them (large bodies of untrusted clients, other web origins),
+HEAD on files, and the shutdown request of the stock clients."""
 import base64
 import json
 import os
@@ -40,7 +40,7 @@ def bodies(member):
     refused(400, f"more than {JSON_VALUES_MAX} JSON values", member.rest.post, "/1.0/profiles", many)
     assert peak_memory_mib(gateway) - before < 150
 
-    # Punctuation in strings is no value, and the very first request of a trusted certificate may be large.
+    # Punctuation in strings does not count as a value, and the first request of a trusted client may be large.
     large = {"user.text": '{},["\\' * JSON_VALUES_MAX}
     member.tls(cert=unknown).post("/1.0/certificates", {"type": "client", "password": PASSWORD})
     client = member.tls(cert=unknown, keep_alive=True)
@@ -153,7 +153,7 @@ def shutdown(member):
     assert not os.path.exists(f"/proc/{init}"), "the answer came before the instance was stopped"
     assert not os.path.exists(os.path.join(member.dir, "unix.socket"))
     member.process = None
-    member.start()  # at once, as scripts do
+    member.start()  # immediately, as scripts do
     assert former.wait(60) == 0
 
 

@@ -10,7 +10,7 @@ URL = "/1.0/instances/c"
 
 
 class Gate:
-    """A hook that holds the start of a container until the test lets it go on."""
+    """A hook that blocks the start of a container until the test releases it."""
 
     def __init__(self, directory):
         self.closed, self.reached = os.path.join(directory, "closed"), os.path.join(directory, "reached")
@@ -47,7 +47,7 @@ def mounted(member):
 def changes_during_a_start(member, gate):
     rest = member.rest
     rest.post(f"{URL}/snapshots", {"name": "s"})
-    # Right behind the request for the start, before its member knows of it. Either order gives the same result.
+    # Sends the change right after the start request, before the member has it. Either order gives the same result.
     for method, change in (("PUT", {"restore": "s"}), ("PATCH", tmpfs("own"))):
         rest.put(f"{URL}/state", {"action": "stop", "force": True})
         start = rest.put(f"{URL}/state", {"action": "start"}, wait=False)

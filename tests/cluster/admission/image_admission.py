@@ -26,7 +26,7 @@ def archive(files, mode="w:gz"):
 
 
 def image(size=KIB, metadata=METADATA):
-    """A unified image that no other one equals."""
+    """A unified image with a unique fingerprint."""
     return archive({"metadata.yaml": metadata if isinstance(metadata, bytes) else metadata.encode(),
                     "rootfs/data": os.urandom(size)})
 
@@ -144,7 +144,7 @@ def check_table(paths):
         getattr(paths, path)({"profiles": ["extra"], "properties": {"path": path}}, KIB)
         profiles = [one["profiles"] for one in paths.images().values() if one["properties"].get("path") == path]
         assert profiles == [["extra"]], (path, profiles)
-    paths.refresh({}, 200 * KIB)  # fits only because the former version goes
+    paths.refresh({}, 200 * KIB)  # fits only because the previous version is deleted
     assert paths.kept() not in before
 
 

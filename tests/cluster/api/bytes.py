@@ -39,14 +39,14 @@ def processes(member):
 
 
 def open_reply(member, path):
-    """The answer of a GET, whose body is not read yet."""
+    """Sends a GET request, and returns the response without reading its body."""
     connection = member.rest.connect(TRANSFER_SECONDS)
     connection.request("GET", path)
     return connection, connection.getresponse()
 
 
 def read_all(member, path):
-    """Reads and forgets the body; its length and digest."""
+    """Reads and discards the body, and returns its length and digest."""
     connection, reply = open_reply(member, path)
     assert reply.status == 200, (reply.status, reply.read(500))
     digest, total = hashlib.md5(), 0
@@ -58,7 +58,7 @@ def read_all(member, path):
 
 
 def pieces(size):
-    """Bytes that are the same each time, and no two pieces alike."""
+    """Deterministic data without repeated blocks."""
     block = os.urandom(1 << 16) * 16
     for number in range(size >> 20):
         yield number.to_bytes(8, "big") + block[8:]
@@ -104,7 +104,7 @@ class Measured:
 
 
 def check_gigabyte(cluster, leader, asked):
-    """To and from a container on a third member."""
+    """Pushes to and pulls from a container on a third member."""
     url = f"{FILES}/root/big"
     digest = hashlib.md5()
 
@@ -146,7 +146,7 @@ def check_privileged(member, holder):
 
 
 def bytes_read(member):
-    """By the daemon so far."""
+    """The number of bytes that the daemon has read so far."""
     with open(f"/proc/{member.process.pid}/io", encoding="ascii") as file:
         return int(file.readline().split()[1])
 

@@ -11,7 +11,7 @@ PROFILES = 10100
 
 
 def each(member, path, bodies):
-    """Posts all of them, eight at a time, each thread by its own connection."""
+    """Posts all bodies, eight at a time, with one connection per thread."""
 
     def post(body):
         member.rest.post(path, body)
@@ -34,7 +34,7 @@ def long_answers():
             for number in range(INSTANCES)
         ],
     )
-    for member in cluster:  # through the member that does not lead, too
+    for member in cluster:  # also through the member that is not the leader
         found = member.rest.get("/1.0/instances?recursion=1")
         assert len(found) == INSTANCES and len(json.dumps(found)) > 16 << 20
         assert all(len(one["expanded_config"]["cloud-init.user-data"]) == USER_DATA for one in found)

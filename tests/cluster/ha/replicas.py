@@ -55,7 +55,7 @@ class Watch:
             time.sleep(0.01)
 
     def finish(self, places):
-        """It has run on these members, one after the other."""
+        """Checks that the instance has run on these members, in this order."""
         self.end = True
         self.thread.join()
         assert self.looks > 1000, self.looks
@@ -97,7 +97,7 @@ def replicate(member, text):
 
 
 def several_at_once(member):
-    """Concurrent requests, such as from the schedule and a user, run one after the other."""
+    """Concurrent requests, such as from the schedule and a user, are serialized."""
     asked = [member.rest.post(f"/1.0/instances/c1/replicas{query}", {}, wait=False)["id"]
              for query in ("", "?project=default", "")]
     for one in asked:
@@ -111,7 +111,7 @@ def lacking(member, name):
 
 
 def none_on_its_own_member(member, first, other):
-    """Also when there are fewer than there should be."""
+    """No replica is placed on the instance's own member, even if too few other members exist."""
     path = "/1.0/instances/rests"
     member.rest.patch(path, {"config": {"replica.members": "3"}})
     member.rest.post(f"{path}/replicas", {})
@@ -224,7 +224,7 @@ def replicas_take_over():
     wait_until(lambda: rests(third, "c1-lost"), 30, "the former member's answer")
     assert "replicas.lost instance=c1" in first.log_tail(1000)
 
-    # The whole member is gone.
+    # The whole host fails.
     cluster.wait_online()
     replicate(third, "three")
     fourth = lost(cluster, third, leftovers.power_off)

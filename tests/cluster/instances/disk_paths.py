@@ -26,7 +26,7 @@ def marks(member, *directories):
 
 
 def reboot(member):
-    """From within: liblxc mounts what the container had at its start."""
+    """Checks from inside, because liblxc mounts the disks that the container had at its start."""
     pid = pid_of(member, "c1")
     run_inside(member, "c1", "reboot")
     wait_until(lambda: pid_of(member, "c1") not in (0, pid), 60, "the reboot")
@@ -84,7 +84,7 @@ def check_links(member):
         assert not os.listdir(outside), "a link led out of the container"
     for path, error in (("/loop/x", "too many levels of symbolic links"), ("/top", "leads to the root directory")):
         refused(400, error, add, member, bad=zone | {"path": path})
-    # What is mounted is found again, wherever the link points by then.
+    # A mount is found again, even if the link has changed.
     run_inside(member, "c1", "rm /etc/localtime && ln -s /etc/passwd /etc/localtime")
     member.lxc("config", "device", "remove", "c1", "inner", "through", "escape", "node")
     run_inside(member, "c1", "grep zone /usr/share/UTC && ! grep zone /etc/passwd")

@@ -53,7 +53,7 @@ class Guest:
                 "python3", "-c", GUEST, path, request, str(seconds)]
 
     def ask(self, path, method="GET", user=0):
-        """Code and text of an answer."""
+        """Returns the status code and body of a response."""
         answer = run(self.command(f"{method} {path} HTTP/1.1\r\nConnection: close", 20, user))
         head, _, body = answer.partition(b"\r\n\r\n")
         return int(head.split()[1]), body.decode()
@@ -122,7 +122,7 @@ def data_of_its_own():
     host = run(["python3", "-c", GUEST, path, "GET / HTTP/1.1\r\nConnection: close", "20"])
     assert b" 500 " in host.splitlines()[0] and host.endswith(b"pid not in container?\n"), host
 
-    # Images that are public, when its configuration allows it.
+    # A container can download public images if its configuration allows it.
     fingerprint = cluster[1].rest.get("/1.0/images")[0].rsplit("/", 1)[1]
     assert one.ask(f"/1.0/images/{fingerprint}/export") == (403, "not authorized\n")
     one.set(security_devlxd_images="true")

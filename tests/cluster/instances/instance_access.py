@@ -139,7 +139,7 @@ def check_console(cluster):
 
 
 def attach(member, command, environment):
-    """A text client in a terminal: reads the console, types, and lets go of it by <ctrl>+a q."""
+    """A client in a terminal reads the console, types, and detaches with <ctrl>+a q."""
     ours, theirs = pty.openpty()
     with subprocess.Popen([*command, "console", "c1"], stdin=theirs, stdout=theirs, stderr=theirs,
                           env={**member.environment(), **environment}) as client:
@@ -152,7 +152,7 @@ def attach(member, command, environment):
             seen += os.read(ours, 65536)
             return b"hello terminal" in seen
 
-        def let_go():  # the stock client looks at the first byte of what it reads: both at once would not do
+        def let_go():  # the stock client examines only the first byte of each read, so send the keys separately
             os.write(ours, b"\x01")
             time.sleep(0.2)
             os.write(ours, b"q")

@@ -23,7 +23,7 @@ def launch(rest, name, config=None, **fields):
 
 
 def stat_of(pid):
-    """The fields of /proc/PID/stat behind the name; those of a zombie when it is gone."""
+    """The fields of /proc/PID/stat after the name. A process that has exited is reported as a zombie."""
     try:
         with open(f"/proc/{pid}/stat", encoding="utf-8") as file:
             return file.read().rpartition(")")[2].split()
@@ -61,7 +61,7 @@ def instance_recovery():
         return connection if echoes(connection) else None
     connection = wait_until(connect, 60, "the proxy")
 
-    # "lost" ends as in a power failure, "brief" by itself.
+    # "lost" is killed as in a power failure, and "brief" shuts down.
     member.kill()
     for pid in (*reversed(lost), brief):
         with contextlib.suppress(ProcessLookupError):  # an init dies with its monitor

@@ -1,4 +1,4 @@
-"""Joins, removals, stops, edits and rebalances that meet another event half-way."""
+"""Joins, removals, stops, edits and rebalances that another event interrupts."""
 import os
 import signal
 

@@ -1,4 +1,4 @@
-"""ACLs, forwards, proxies and MTUs, judged by the packets that pass between namespaces of this test."""
+"""ACLs, forwards, proxies and MTUs, checked with the packets that pass between the namespaces of this test."""
 import contextlib
 import json
 import socket
@@ -173,7 +173,7 @@ def check_mtus(member):
     assert link(port)["ifindex"] == index, "an unrelated change replaced the NIC"
 
 
-# Records how tunnels are asked for, and makes an interface that every kernel has.
+# Records the commands that create tunnels, and creates an interface of a type that every kernel has.
 IP = """#!/bin/sh
 case "$*" in *"type gretap"*|*"type vxlan"*)
     echo "$*" >>/usr/local/sbin/asked

@@ -54,7 +54,7 @@ def check_macs(member):
         refused(400, "must be a MAC address", create, member, "new", {"eth0": NIC},
                 config={"volatile.eth0.hwaddr": spelling})
 
-    # Earlier versions stored such pairs: an instance that has run with one goes on doing so.
+    # Earlier versions stored such duplicates, and an instance that has run with one still starts.
     member.lxc("stop", "-f", "c2")
     own = member.rest.get("/1.0/instances/c2")["config"]["volatile.eth0.hwaddr"]
     member.admin("sql", "global", f"UPDATE instances_config SET value = '{mac}' WHERE value = '{own}'")
@@ -128,7 +128,8 @@ def check_lists(member):
 
 
 def check_handover(member):
-    """What a running container gives up stays with the next one when the first reboots or stops."""
+    """An address or interface that a running container releases stays with its new owner when the first one reboots or
+    stops."""
     routed = {"type": "nic", "nictype": "routed", "parent": "eth0", "name": "far", "ipv4.address": "10.96.0.5",
               "ipv4.gateway": "none", "ipv4.neighbor_probe": "false", "host_name": "handed"}
     routes = {"ipv4.address": "10.99.0.10", "ipv4.routes": "198.51.100.0/24"}

@@ -113,7 +113,7 @@ def rules(fleet):
     assert fleet.create("s4", strict) == "node1"
     fleet.clear()
 
-    # Rules from a profile, and across failure domains. A rule that is not strict gives way.
+    # Rules from a profile, and across failure domains. A rule that is not strict is broken if necessary.
     fleet.rest.post("/1.0/profiles", {"name": "web", "config": {"placement.spread": "failure-domain"}})
     for name in ("w1", "w2", "w3"):
         fleet.rest.post("/1.0/instances", {"name": name, "source": IMAGE, "profiles": ["default", "web"]})

@@ -16,7 +16,7 @@ def slow_instance(cluster, name):
 
 
 def busy(member, description):
-    """An operation of this description has begun."""
+    """Waits until an operation with this description has started."""
     running = member.rest.get("/1.0/operations?recursion=1").get("running", [])
     return any(one["description"] == description for one in running)
 

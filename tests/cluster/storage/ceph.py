@@ -173,11 +173,11 @@ def output_lines(*command):
 
 
 def switch_off(member):
-    """The whole host."""
+    """Simulates a power loss of the member's host."""
     member.kill()
     for pid in leftovers.processes(member.dir):
         os.kill(pid, signal.SIGKILL)
-    # Its mounts and devices go with it. tests/vm/rbd keeps those of a member in a directory that is named after it.
+    # Remove its mounts and devices too. tests/vm/rbd keeps them in a directory that is named after the member.
     own = (f"{member.dir}/", f"/run/covey-rbd/{member.dir.replace('/', '_')}/")
     for line in output_lines("losetup", "--noheadings", "--raw", "--output", "NAME,BACK-FILE"):
         device, _, path = line.partition(" ")
@@ -260,7 +260,7 @@ def instances_on_ceph_change_members_without_a_copy():
     what_a_removed_member_had_stays(cluster, osd)
     first.lxc("image", "delete", "busybox")
     assert unpacked(osd) == []
-    switch_off(second)  # which has nothing there any more
+    switch_off(second)  # which has no data in the pool now
     first.lxc("cluster", "remove", "--force", "--yes", "node2")
     first.lxc("storage", "delete", "remote")
     listed = subprocess.run(["ceph", "osd", "pool", "ls"], check=True, capture_output=True, text=True, timeout=60)

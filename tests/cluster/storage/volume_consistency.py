@@ -1,4 +1,4 @@
-"""Custom volumes stay what their records say: after a refresh, during a move, without their disk, after a crash."""
+"""Custom volumes match their records after a refresh, during a move, without their disk, and after a crash."""
 import os
 import subprocess
 import time

@@ -49,7 +49,8 @@ def shifted(member):
 
 
 def unmapped(member):
-    """The pool's default for security.shifted gives way. No attachment, snapshot or backup changes an owner."""
+    """The volume's key overrides the pool's default for security.shifted. No attachment, snapshot or backup changes an
+    owner."""
     member.rest.post(VOLUMES, {"name": "raw", "config": {"security.unmapped": "true"}})
     assert os.stat(on_host(member, "raw")).st_uid == 0
     os.chmod(on_host(member, "raw"), 0o777)

@@ -193,7 +193,7 @@ def volume_snapshots():
 
 
 def killed(member, point, path, body):
-    """The leader dies there, and starts again."""
+    """The leader crashes at this point, and restarts."""
     with open(f"{member.dir}.crash", "w", encoding="ascii") as file:
         file.write(point)
     try:

@@ -1,4 +1,4 @@
-"""What backups, images and copies keep on unusual volumes and file systems, and the formats that they come in."""
+"""Backups, images and copies of unusual volumes and file systems, and their formats."""
 import concurrent.futures
 import contextlib
 import glob
@@ -57,7 +57,7 @@ def read(path):
 
 
 def whiteouts(member, other):
-    """Whiteouts of overlayfs stay; other device nodes never reach an unprivileged container, and stop nothing."""
+    """overlayfs whiteouts are kept. Other device nodes are dropped for an unprivileged container, without an error."""
     member.lxc("storage", "volume", "create", "default", "layers")
     member.lxc("launch", "busybox", "c1")
     member.lxc("storage", "volume", "attach", "default", "layers", "c1", "/data")
@@ -88,7 +88,7 @@ def whiteouts(member, other):
 
 @contextlib.contextmanager
 def files_come_and_go(directory):
-    """Each name is there for a moment, so most of those that a reader has listed are gone when it gets to them."""
+    """Each file exists only briefly, so most files that a reader has listed are deleted before it opens them."""
     done = threading.Event()
 
     def churn():
@@ -110,7 +110,7 @@ def files_come_and_go(directory):
 
 
 def copy_while_files_vanish(member, other, directory):
-    """rsync lists a directory before it sends its files, in the order of their names. The last one goes in between."""
+    """rsync lists a directory and then sends its files in name order. The last file is deleted in between."""
     write(f"{directory}/a-first", b"x", directory)
     write(f"{directory}/y-large", os.urandom(32 * MIB), directory)
     write(f"{directory}/z-last", b"x", directory)
@@ -256,7 +256,7 @@ def metadata_version_2(member, backup):
 
 
 def bytes_read(member):
-    """By the daemon and by all helpers that have ended."""
+    """The number of bytes that the daemon and its finished helpers have read."""
     with open(f"/proc/{member.process.pid}/io", encoding="ascii") as file:
         return int(file.readline().split()[1])
 

@@ -111,7 +111,7 @@ static socklen_t kernel_address(const struct proxy_address *address, int64_t num
     return sizeof *v4;
 }
 
-/* Removes a socket file on which nobody listens any more. */
+/* Removes a socket file on which no process listens. */
 static void remove_stale(const struct sockaddr_storage *address, socklen_t size, const char *path)
 {
     struct stat st;

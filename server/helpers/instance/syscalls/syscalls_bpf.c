@@ -97,7 +97,7 @@ static int load_program(const struct seccomp_notif *request, const struct caller
     return why;
 }
 
-/* Whether the container controls this cgroup, judging by its owner. */
+/* Whether the container controls this cgroup, according to its owner. */
 static bool is_own_group(const struct caller_files *files, int group)
 {
     struct stat st;

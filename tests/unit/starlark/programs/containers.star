@@ -90,7 +90,7 @@ assert_eq(sorted(["b", "A", "c"], key = lambda x: x.upper()), ["A", "b", "c"])
 assert_eq([max([1, 5, 3], key = lambda x: -x), min(3, 1, 2), max("a", "b"), min([[2], [1, 9]])], [1, 1, "b", [1, 9]])
 assert_(all([]) and not any([]) and any([0, 1]) and not all([0, 1]))
 ---
-# What contains itself can be written, not compared.
+# A value that contains itself can be printed, but not compared.
 x = [1]
 x.append(x)
 y = {}

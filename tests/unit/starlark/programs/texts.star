@@ -45,7 +45,7 @@ assert_eq("%(a)s %(b)r" % {"a": 1, "b": "x"}, '1 "x"')
 assert_eq("%s" % [1] + "%s" % ((1, 2),), "[1](1, 2)")
 assert_eq("{} {}".format(1, "a") + "{0!r} {1!s} {0}".format("a", "b") + "{x!r}{{}}".format(x = "a"), '1 a"a" b a"a"{}')
 ---
-# A text that grows in a loop is not copied each time, and nobody sees the room behind it.
+# A string that grows in a loop is not copied each time, and its spare capacity is invisible.
 def grow():
     text = ""
     for i in range(20000):
