@@ -7,8 +7,10 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 json_t *preseed_empty(void)
 {
@@ -35,13 +37,29 @@ static bool has_extension(const json_t *server, const char *name)
     return false;
 }
 
-static int ask_maas(struct cli *cli, struct error *err)
+/* Stores the answer as `key`, unless it is the default. */
+static int ask_key(struct cli *cli, const char *question, const char *preset, json_t *config, const char *key,
+                   struct error *err)
+{
+    char *answer;
+    ASK(cli_ask_text(cli, question, preset, &answer, err));
+    if (!str_eq(answer, preset))
+        json_object_set_new(config, key, json_string(answer));
+    free(answer);
+    return STATUS_OK;
+}
+
+static int ask_maas(struct cli *cli, json_t *config, struct error *err)
 {
     bool yes;
+    char host[HOST_NAME_MAX + 1] = "";
     ASK(cli_ask_bool(cli, "Would you like to connect to a MAAS server? (yes/no) [default=no]: ", "no", &yes, err));
-    if (yes)
-        printf("MAAS is not supported; continuing without it.\n");
-    return STATUS_OK;
+    if (!yes)
+        return STATUS_OK;
+    gethostname(host, sizeof(host) - 1);
+    ASK(ask_key(cli, "What's the name of this host in MAAS?", host, config, "maas.machine", err));
+    ASK(ask_key(cli, "URL of your MAAS server (e.g. http://1.2.3.4:5240/MAAS): ", NULL, config, "maas.api.url", err));
+    return ask_key(cli, "API key for your MAAS server: ", NULL, config, "maas.api.key", err);
 }
 
 static int ask_images(struct cli *cli, json_t *config, struct error *err)
@@ -60,7 +78,7 @@ static int ask_standalone(struct cli *cli, const json_t *server, json_t *preseed
     char *host, *port;
     json_t *config = json_object_get(preseed, "config");
     ASK(ask_pool(cli, server, POOL_ANY, preseed, err));
-    ASK(ask_maas(cli, err));
+    ASK(ask_maas(cli, config, err));
     if (has_extension(server, "network"))
         ASK(ask_bridge(cli, preseed, &bridge, err));
     if (!bridge)
@@ -98,7 +116,7 @@ static int ask_new_cluster(struct cli *cli, const json_t *server, json_t *presee
         ASK(ask_new_password(cli, "Trust password for new clients: ", config, err));
     ASK(ask_pool(cli, server, POOL_LOCAL, preseed, err));
     ASK(ask_pool(cli, server, POOL_REMOTE, preseed, err));
-    ASK(ask_maas(cli, err));
+    ASK(ask_maas(cli, config, err));
     ASK(ask_nic(cli, preseed, err));
     return ask_images(cli, config, err);
 }

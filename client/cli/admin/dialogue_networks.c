@@ -75,6 +75,27 @@ int ask_bridge(struct cli *cli, json_t *preseed, bool *made, struct error *err)
     return status;
 }
 
+static int ask_maas_subnets(struct cli *cli, json_t *preseed, struct error *err)
+{
+    static const char *const questions[][2] = {
+        {"maas.subnet.ipv4", "MAAS IPv4 subnet name for this interface (empty for no subnet): "},
+        {"maas.subnet.ipv6", "MAAS IPv6 subnet name for this interface (empty for no subnet): "}};
+    json_t *nic = json_object_get(json_object_get(preseed_default_profile(preseed), "devices"), "eth0");
+    bool yes;
+    if (!json_object_get(json_object_get(preseed, "config"), "maas.api.url"))
+        return STATUS_OK;
+    ASK(cli_ask_bool(cli, "Is this interface connected to your MAAS server? (yes/no) [default=yes]: ", "yes", &yes,
+                     err));
+    for (size_t i = 0; yes && i < sizeof(questions) / sizeof(*questions); i++) {
+        char *subnet;
+        ASK(cli_ask(cli, questions[i][1], "", &subnet, err));
+        if (!str_empty(subnet))
+            json_object_set_new(nic, questions[i][0], json_string(subnet));
+        free(subnet);
+    }
+    return STATUS_OK;
+}
+
 int ask_nic(struct cli *cli, json_t *preseed, struct error *err)
 {
     bool yes;
@@ -93,7 +114,7 @@ int ask_nic(struct cli *cli, json_t *preseed, struct error *err)
                 json_pack("{s:s,s:s,s:s,s:s}", "type", "nic", "nictype", type, "parent", name, "name", "eth0"));
             free(path);
             free(name);
-            return STATUS_OK;
+            return ask_maas_subnets(cli, preseed, err);
         }
         free(name);
         printf("The requested interface doesn't exist. Please choose another one.\n");
