@@ -19,6 +19,7 @@
     X(instances)                                                                                                       \
     X(backups)                                                                                                         \
     X(bgp)                                                                                                             \
+    X(maas)                                                                                                            \
     X(placement)                                                                                                       \
     X(guest)                                                                                                           \
     X(evacuation)                                                                                                      \

@@ -152,6 +152,7 @@ static const char *const names[] = {
     "limits_hugepages",
     "linux_sysctl",
     "lxc_features",
+    "maas_network",
     "metadata_configuration",
     "metrics",
     "metrics_authentication",
