@@ -404,7 +404,10 @@ int ovn__set_uplinks(struct host *host, const Covey__Internal__V1__SetUplinksReq
     }
     json_decref(record);
     json_decref(before);
-    return status == STATUS_OK ? ovn__apply_uplinks(host, err) : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return ovn__apply_uplinks(host, err);
 }
 
 void ovn__follow_network(struct host *host, const char *name)
