@@ -11,7 +11,7 @@ enum { RULES_BYTES_MAX = 64 << 20 };
 
 static char *rules_path(const struct host *host)
 {
-    return xasprintf("%s/networks/rules.json", host->state_dir);
+    return xasprintf("%s/networks/" RULES_FILE, host->state_dir);
 }
 
 /* The caller holds the lock, or no other thread runs yet. */

@@ -21,6 +21,9 @@ enum {
     IPV6_MTU_MIN = 1280,
 };
 
+/* The stored ACLs and forwards, beside the directories of the networks. */
+#define RULES_FILE "rules.json"
+
 /* Subdirectories of an overlay's directory that dnsmasq watches. */
 #define OVERLAY_DHCP_DIRECTORY "dnsmasq.dhcp"
 #define OVERLAY_NAMES_DIRECTORY "dnsmasq.names"

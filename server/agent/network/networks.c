@@ -73,6 +73,8 @@ static int network_check(const struct network *network, struct error *err)
 {
     if (network_name_check(network->name, err))
         return err->code;
+    if (str_eq(network->name, RULES_FILE) || str_eq(network->name, RULES_FILE FILE_HALF_SUFFIX))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Network name \"%s\" is reserved", network->name);
     if (network->driver->logical)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Hosts have no networks of type \"%s\"", network_type_name(network->driver->type));
     for (size_t i = 0; i < network->count; i++)

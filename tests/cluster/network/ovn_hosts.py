@@ -207,6 +207,13 @@ def check_switch_uplink(cluster, member):
     assert "br-ex" in member.chassis.vsctl("list-br").split()
 
 
+def check_reserved_name(member):
+    """A network's directory would take the place of the host's stored ACLs."""
+    member.rest.post("/1.0/network-acls", {"name": "kept"})
+    refused(400, 'Network name "rules.json" is reserved', member.rest.post, "/1.0/networks", {"name": "rules.json"})
+    assert os.path.isfile(f"{member.dir}/networks/rules.json")
+
+
 @test(seconds=300)
 def ovn_hosts_connect_uplinks():
     cluster = OvnCluster(1)
@@ -217,6 +224,7 @@ def ovn_hosts_connect_uplinks():
     check_bridge_uplink(cluster, member)
     check_switch_uplink(cluster, member)
     assert member.chassis.mappings()["theirs"] == "br-phy"
+    check_reserved_name(member)
 
 
 if __name__ == "__main__":
