@@ -164,5 +164,10 @@ def overlay_encryption():
     in_machine(QEMU, script("overlay-encryption"))
 
 
+@scenario(HOUR)
+def ovn_kernel():
+    in_machine(QEMU, script("ovn-kernel"))
+
+
 if __name__ == "__main__":
     main()
