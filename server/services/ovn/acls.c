@@ -1,4 +1,4 @@
-/* The ACLs of a network. A packet between two NICs must pass the egress rules of one and the ingress rules of the other.
+/* The ACLs of a network. A packet between two NICs must pass the sender's egress and the receiver's ingress rules.
  *
  * All rules belong to port groups: one for each ACL, and one for each kind of default. A change of a NIC's ACLs is
  * therefore only a change of memberships. */

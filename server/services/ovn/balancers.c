@@ -4,6 +4,7 @@
 
 #include "server/lib/ovsdb/ovsdb_values.h"
 #include "server/model/acl_rules.h"
+#include "server/model/balancer_rules.h"
 #include "server/model/port_lists.h"
 
 struct listener {
@@ -104,7 +105,8 @@ static int add_ports(struct listener *listener, const json_t *specification, str
 
 static const char *setting(const struct listener *listener, const char *key)
 {
-    return field(listener->config, key);
+    const char *value = field(listener->config, key);
+    return *value != '\0' ? value : key_find(&balancer_keys, NULL, key)->fallback;
 }
 
 /* OVN probes a target through its switch port, and takes a target without one for healthy. */

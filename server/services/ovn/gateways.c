@@ -208,7 +208,10 @@ static int run_round(struct round *round, bool eager, struct error *err)
     rounds.due_ms = used ? time_mono_ms() + ROUND_MS : 0;
     pthread_mutex_unlock(&rounds.lock);
     contacts.count = used ? contacts.count : 0;
-    return status != STATUS_OK ? status : call_members(round, eager, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return call_members(round, eager, err);
 }
 
 /* ---- in the background ---- */

@@ -6,7 +6,7 @@
 #include "server/core/base/daemon.h"
 #include "server/model/acl_rules.h"
 
-enum { STEP_OVN = 18 }; /* storage/schema/018_ovn_networks.sql */
+enum { STEP_OVN = 18, STEP_BALANCERS = 19 }; /* in storage/schema */
 
 int ovn_usage_load(struct sql *sql, struct ovn_usage *out, struct error *err)
 {
@@ -248,7 +248,7 @@ static int load_rest(struct sql *sql, struct logical_network *network, bool has_
 int logical_network_load(struct sql *sql, const struct ovn_scope *scope, struct arena *arena,
                          struct logical_network *out, bool *too_narrow, struct error *err)
 {
-    int64_t has_balancers = 0;
+    bool has_balancers = false;
     *out = (struct logical_network){.arena = arena, .cluster = scope->cluster};
     *too_narrow = false;
     if (load_head(sql, scope->network, out, err) != STATUS_OK) {
@@ -259,8 +259,7 @@ int logical_network_load(struct sql *sql, const struct ovn_scope *scope, struct 
         return STATUS_OK;
     }
     if (load_ports(sql, scope, out, err) != STATUS_OK || load_acl_names(sql, out, err) != STATUS_OK ||
-        sql_get_int(sql, &has_balancers, err, "SELECT count(*) FROM sqlite_master WHERE name = 'networks_peers'", "") !=
-            STATUS_OK) {
+        db_schema_has(sql, STEP_BALANCERS, &has_balancers, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (scope->nic_count == 0) {
