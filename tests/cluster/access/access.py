@@ -196,8 +196,8 @@ def who_may_what():
     needs_covey("calls by gRPC")
     cluster = Cluster(1)
     member = cluster[1]
-    for project in ("mine", "yours", "before"):
-        member.rest.post("/1.0/projects", {"name": project})
+    for project in ("mine", "yours", "before"):  # A restricted client may change only its project's own networks.
+        member.rest.post("/1.0/projects", {"name": project, "config": {"features.networks": "true"}})
     callers = [trust(member, "admin"), trust(member, "inside", restricted=True, projects=["mine"]),
                trust(member, "outside", restricted=True, projects=["yours"])]
     every_method(member, callers)
