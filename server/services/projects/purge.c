@@ -18,6 +18,11 @@ struct object_kind {
     int (*known)(struct sql *sql, bool *known, struct error *err); /* whether its table exists; may be NULL */
 };
 
+static int peers_known(struct sql *sql, bool *known, struct error *err)
+{
+    return network_table_exists(sql, "networks_peers", known, err);
+}
+
 /* An object is deleted before the objects that it uses. The default profile is deleted with the project. */
 static const struct object_kind kinds[] = {
     {"instance",
@@ -53,13 +58,7 @@ static const struct object_kind kinds[] = {
      "SELECT v.name, p.name, 'custom', CASE WHEN (SELECT count(*) FROM nodes) > 1 THEN coalesce(n.name, '') ELSE '' END"
      " FROM storage_volumes v JOIN storage_pools p ON p.id = v.storage_pool_id LEFT JOIN nodes n ON n.id = v.node_id"
      " WHERE v.project_id = ?1 AND v.type = 2"},
-    {"network",
-     "covey.v1.Networks",
-     "DeleteNetwork",
-     false,
-     {"name"},
-     "SELECT name FROM networks WHERE project_id = ?1"},
-    /* Empty the ACLs first, because their rules may refer to each other. */
+    /* Empty the ACLs first, because their rules may refer to each other and to peers. */
     {"network ACL",
      "covey.v1.NetworkAcls",
      "UpdateNetworkAcl",
@@ -67,6 +66,19 @@ static const struct object_kind kinds[] = {
      {"name"},
      "SELECT name FROM networks_acls WHERE project_id = ?1",
      rules_known},
+    {"network peer",
+     "covey.v1.NetworkPeers",
+     "DeleteNetworkPeer",
+     false,
+     {"name", "network"},
+     "SELECT p.name, n.name FROM networks_peers p JOIN networks n ON n.id = p.network_id WHERE n.project_id = ?1",
+     peers_known},
+    {"network",
+     "covey.v1.Networks",
+     "DeleteNetwork",
+     false,
+     {"name"},
+     "SELECT name FROM networks WHERE project_id = ?1"},
     {"network ACL",
      "covey.v1.NetworkAcls",
      "DeleteNetworkAcl",
