@@ -22,6 +22,8 @@ from peer_daemons import PeerDaemon
 ENTITY_SCOPES = {"server": ("server",), "instance": ("profile", "instance"), "project": ("project",),
                  "storage_volume": ("volume",), "storage": ("pool",), "cluster": ("member",),
                  "network": ("bridge", "served-bridge", "tunnel", "macvlan", "physical")}
+# These objects need OVN or a zone server, which the compared servers do not have. Other tests validate their keys.
+NOT_COMPARED = ("network_ovn", "network_load_balancer", "network_peer", "network_zone")
 
 
 def on_both(observe):
@@ -61,6 +63,8 @@ def differential_tables():
     missing = []
     configs = Cluster(1, formed=False)[1].rest.get("/1.0/metadata/configuration")["configs"]
     for entity, groups in configs.items():
+        if entity.startswith(NOT_COMPARED):
+            continue
         covering = next((names for start, names in ENTITY_SCOPES.items() if entity.startswith(start)), ())
         for group, content in groups.items():
             types = {"unix-char-block": ("unix-char", "unix-block")}.get(group, (group,))

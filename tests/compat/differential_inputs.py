@@ -95,6 +95,7 @@ SERVER = {
     "images.default_architecture": ARCHITECTURE,
     "instances.placement.scriptlet": ("def instance_placement(request, candidate_members):\n  return\n", "def"),
     "instances.types": ("small=c1-m2", "small"),
+    **each(("text",), "network.ovn.ca_cert network.ovn.client_cert network.ovn.client_key"),  # Both refuse it.
     "network.ovn.northbound_connection": ("unix:{dir}/ovn.sock",),
     "nonesuch": ("1",),
 }
@@ -241,7 +242,10 @@ BRIDGE = {
     **each(IPV6, "ipv6.nat.address bgp.ipv6.nexthop"),
     **each(WORD, "user.note maas.subnet.ipv4 maas.subnet.ipv6"),
     **each(("zone.example",), "dns.zone.forward dns.zone.reverse.ipv4 dns.zone.reverse.ipv6"),
-    "bgp.peers.one.asn": ("65000",),
+    "bgp.peers.one.address": ("192.0.2.9", "router"),
+    "bgp.peers.one.asn": ("65000", "many"),
+    "bgp.peers.one.holdtime": ("1",),  # LXD 5.0 lacks the key, so only a value that both refuse can be compared.
+    "bgp.peers.one.password": ("secret",),
     "bridge.driver": ("native", "other"),
     "bridge.external_interfaces": ("port0", "a b", "port0,port1", "port0, port1", "nonesuch0"),
     "bridge.hwaddr": MAC,
@@ -365,7 +369,7 @@ DEVICES = {
         **each(BOOL, "security.port_isolation security.mac_filtering security.ipv4_filtering security.ipv6_filtering "
                      "security.acls.default.ingress.logged security.acls.default.egress.logged security.trusted"),
         **each(ACTION[:1], "security.acls.default.ingress.action security.acls.default.egress.action"),
-        "security.acls": ("rules",), "ipv4.gateway": ("auto",), "gvrp": ("true",)}),
+        "security.acls": ("rules",), "acceleration": ("sriov",), "ipv4.gateway": ("auto",), "gvrp": ("true",)}),
     "bridged-nic": ({"type": "nic", "nictype": "bridged", "parent": "port0"}, {
         "mtu": MTU, "parent": ("br0", "", "nonesuch0"), "ipv4.address": IPV4[:1], "security.ipv4_filtering": ("true",),
         "nictype": ("bridged", "nonesuch", "", "ovn"), **NIC_MAAS}),

@@ -55,6 +55,7 @@ DIFFERENCES = {
         r"profile (backups\.|placement\.|replica\.|boot\.autorestart|boot\.host_shutdown_action).*",
         r"profile security\.syscalls\.intercept\.sysinfo=.*",
         r"project (features\.storage\.buckets|features\.networks\.zones|restricted\.devices\.nic\.routes)=.*",
+        r"bridge bgp\.ipv[46]\.nexthop=.*",
         r"[\w-]+ queue\.tx\.length=.*"]),
     "Additional values": (COVEY_ONLY, [
         r"profile (cluster\.evacuate=force-stop|security\.idmap\.size=auto)",
