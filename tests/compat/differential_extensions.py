@@ -13,15 +13,11 @@ NOT_ANNOUNCED = {
     "live migration": """
         container_snapshot_stateful_migration migration_pre_copy migration_stateful clustering_evacuation_live
         migration_vm_live container_migration_stateful storage_live_migration clustering_evacuation_stop_options""",
-    "OVN networks": """
-        network_type_ovn projects_networks projects_networks_restricted_uplinks network_ovn_external_subnets
-        network_ovn_nat network_ovn_external_routes_remove network_physical_ovn_ingress_mode network_ovn_dhcp
-        network_physical_routes_anycast network_ovn_acl network_ovn_acl_defaults network_ovn_nat_address
-        ovn_nic_acceleration network_state_ovn network_acl_log ovn_nic_nesting network_ovn_l3only
-        ovn_nic_acceleration_vdpa ovn_ssl_config network_state_ovn_lr network_integrations network_acl_stateless
-        network_ovn_isolated network_integrations_peer_name ovn_nic_promiscuous
-        ovn_nic_ip_address_none network_load_balancer_state network_ovn_external_interfaces network_ovn_state_addresses
-        network_state_ovn_ls network_ovn_ipv4_dhcp_expiry""",
+    "later features of OVN networks": """
+        ovn_nic_acceleration ovn_nic_nesting network_ovn_l3only ovn_nic_acceleration_vdpa network_state_ovn_lr
+        network_integrations network_acl_stateless network_ovn_isolated network_integrations_peer_name
+        ovn_nic_promiscuous ovn_nic_ip_address_none network_load_balancer_state network_ovn_external_interfaces
+        network_ovn_state_addresses network_state_ovn_ls network_ovn_ipv4_dhcp_expiry""",
     "DNS zones and SR-IOV networks": """
         network_dns network_dns_nat network_dns_records projects_networks_zones
         network_zones_all_projects network_type_sriov""",
