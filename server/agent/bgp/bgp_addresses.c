@@ -90,8 +90,8 @@ int bgp_listen_check(const struct bgp_identity *identity, bool own_port, struct 
     int status = STATUS_OK;
     if (fd < 0 || setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) < 0 ||
         bind(fd, &address.any, sizeof address) < 0) {
-        status = error_errno(err, errno, "Cannot listen for BGP on port %d", identity->port);
-        err->code = status = STATUS_FAILED_PRECONDITION;
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "Cannot listen for BGP on port %d: %s", identity->port,
+                           strerror(errno));
     }
     if (fd >= 0) {
         close(fd);

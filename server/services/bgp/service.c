@@ -11,7 +11,7 @@
 
 enum {
     WATCH_MS = 60 * 1000, /* then the member gets its plan again, and looks up its own addresses again */
-    LOOK_MS = 500,        /* how often a call looks for changes; those in between share one reading of the catalog */
+    LOOK_MS = 500,        /* how often a call looks for changes of the database and of instances' states */
 };
 
 typedef Covey__Internal__V1__BgpPlan Plan;
@@ -25,6 +25,7 @@ static struct {
     struct arena arena;
     struct bgp_catalog catalog;
     uint64_t loaded; /* the value of `changes` that the catalog reflects; 0 for none */
+    int64_t loaded_ms;
 } cache = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 static void tables_changed(void)
@@ -38,20 +39,12 @@ static int read_catalog(struct sql *sql, void *ud, struct error *err)
     return bgp_catalog_load(sql, &cache.arena, &cache.catalog, err);
 }
 
-/* Takes a member's share of a catalog that reflects at least the change `wanted`. */
-static int take_share(uint64_t member, uint64_t wanted, struct bgp_share *out, struct arena *arena, struct error *err)
+static int reload_locked(struct error *err)
 {
-    int status = STATUS_OK;
-    pthread_mutex_lock(&cache.lock);
-    if (cache.loaded < wanted) {
-        const uint64_t now = atomic_load(&changes);
-        status = daemon_read(the_daemon, DB_LINEARIZABLE, read_catalog, NULL, NULL, err);
-        cache.loaded = status == STATUS_OK ? now : 0;
-    }
-    if (status == STATUS_OK) {
-        *out = bgp_share_take(&cache.catalog, member, arena);
-    }
-    pthread_mutex_unlock(&cache.lock);
+    const uint64_t now = atomic_load(&changes);
+    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_catalog, NULL, NULL, err);
+    cache.loaded = status == STATUS_OK ? now : 0;
+    cache.loaded_ms = time_mono_ms();
     return status;
 }
 
@@ -83,16 +76,28 @@ static void offer_plan(const struct plan_watch *watch, bool always, WatchRespons
     arena_clear(&scratch);
 }
 
+/* However many members watch, changes cause at most one reading of the catalog in each LOOK_MS. */
+static int update_share(struct plan_watch *watch, struct error *err)
+{
+    int status = STATUS_OK;
+    pthread_mutex_lock(&cache.lock);
+    if (cache.loaded == 0 || (cache.loaded != atomic_load(&changes) && time_mono_ms() - cache.loaded_ms >= LOOK_MS)) {
+        status = reload_locked(err);
+    }
+    if (status == STATUS_OK && watch->seen != cache.loaded) {
+        arena_clear(&watch->arena);
+        watch->share = bgp_share_take(&cache.catalog, watch->request->member, &watch->arena);
+        watch->seen = cache.loaded;
+        watch->compared = false;
+    }
+    pthread_mutex_unlock(&cache.lock);
+    return status;
+}
+
 static int look_for_news(struct plan_watch *watch, bool last, WatchResponse *out, struct error *err)
 {
-    const uint64_t now = atomic_load(&changes);
-    if (watch->seen != now) {
-        arena_clear(&watch->arena);
-        if (take_share(watch->request->member, now, &watch->share, &watch->arena, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        watch->seen = now;
-        watch->compared = false;
+    if (update_share(watch, err) != STATUS_OK) {
+        return (int)err->code;
     }
     /* Without the member's reports its instances would seem stopped, and their routes would be withdrawn. */
     if (watch->share.depends_on_instances && !attach_member_ready(watch->request->member)) {
@@ -130,10 +135,14 @@ static int watch_plan(struct rpc_call *call, const Covey__Internal__V1__WatchBgp
 static int get_plan(struct rpc_call *call, const Covey__V1__Empty *request, Plan **response, struct error *err,
                     void *ud)
 {
-    struct bgp_share share;
-    if (take_share(member_asked(call), UINT64_MAX, &share, rpc_arena(call), err) != STATUS_OK) {
+    const uint64_t member = member_asked(call);
+    pthread_mutex_lock(&cache.lock);
+    if (reload_locked(err) != STATUS_OK) {
+        pthread_mutex_unlock(&cache.lock);
         return (int)err->code;
     }
+    struct bgp_share share = bgp_share_take(&cache.catalog, member, rpc_arena(call));
+    pthread_mutex_unlock(&cache.lock);
     bgp_share_refresh(&share);
     for (size_t i = 0; i < share.peer_count; i++) {
         share.peers[i]->password = arena_strdup(rpc_arena(call), "");

@@ -182,7 +182,7 @@ static int64_t follow_plan(struct follower *follower, struct arena *arena)
     Covey__Internal__V1__WatchBgpPlanResponse *response = NULL;
     struct error outcome = ERROR_INIT;
     const int status = fetch_plan(follower->digest, arena, &response, &outcome);
-    if (status != STATUS_OK || response->plan == NULL) {
+    if (status != STATUS_OK || response == NULL || response->plan == NULL) {
         log_debug("bgp.watch", "error=\"%s\"", outcome.text);
         return status == STATUS_CANCELLED && !call_is_wanted() ? 0 : CALL_RETRY_MS;
     }

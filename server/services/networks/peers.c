@@ -177,9 +177,14 @@ static int find_peers(struct sql *sql, struct peer_work *work, struct error *err
     return work->count > 0 ? fill_used_by(sql, work, err) : STATUS_OK;
 }
 
-static int check_found(const struct peer_work *work, struct error *err)
+/* The peer that the request names, or NULL with NOT_FOUND. */
+static Peer *named_peer(const struct peer_work *work, struct error *err)
 {
-    return work->count > 0 ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "Network peer not found");
+    if (work->found == NULL) {
+        error_set(err, STATUS_NOT_FOUND, "Network peer not found");
+        return NULL;
+    }
+    return work->found[0];
 }
 
 static int read_peers(struct sql *sql, void *ud, struct error *err)
@@ -230,12 +235,11 @@ static int get_peer(struct rpc_call *call, const Covey__V1__GetNetworkPeerReques
                     struct error *err, void *ud)
 {
     struct peer_work work = work_for(call, request->project, request->network, request->name);
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_peers, &work, NULL, err) != STATUS_OK ||
-        check_found(&work, err) != STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_peers, &work, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    *response = work.found[0];
-    return STATUS_OK;
+    *response = named_peer(&work, err);
+    return *response != NULL ? STATUS_OK : (int)err->code;
 }
 
 /* ---- writing ---- */
@@ -404,11 +408,10 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
 {
     struct peer_work *work = ud;
     const Covey__V1__UpdateNetworkPeerRequest *request = work->update;
-    if (begin_write(sql, work, result, err) != STATUS_OK || check_found(work, err) != STATUS_OK ||
-        etag_check(request->if_match, work->found[0]->etag, err) != STATUS_OK) {
+    Peer *peer = begin_write(sql, work, result, err) == STATUS_OK ? named_peer(work, err) : NULL;
+    if (peer == NULL || etag_check(request->if_match, peer->etag, err) != STATUS_OK) {
         return (int)err->code;
     }
-    Peer *peer = work->found[0];
     struct settings kept = {0};
     if (request->update_mask != NULL) {
         settings_from_map(&kept, peer->config, peer->n_config, work->arena);
@@ -440,10 +443,11 @@ static int update_peer(struct rpc_call *call, const Covey__V1__UpdateNetworkPeer
 static int delete_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct peer_work *work = ud;
-    if (begin_write(sql, work, result, err) != STATUS_OK || check_found(work, err) != STATUS_OK) {
+    const Peer *peer = begin_write(sql, work, result, err) == STATUS_OK ? named_peer(work, err) : NULL;
+    if (peer == NULL) {
         return (int)err->code;
     }
-    if (work->found[0]->n_used_by > 0) {
+    if (peer->n_used_by > 0) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot delete a Peer that is in use");
     }
     const int64_t id = work->network.row.id;

@@ -167,6 +167,8 @@ def check_peer_deletion(cluster, blue, red):
     assert blue.get(peers("blue", "to-red"))["status"] == "Pending" and not peer_ports(cluster)
     blue.delete("/1.0/network-acls/a?project=blue")
     blue.delete(peers("blue", "to-red"))
+    for method, body in (("GET", None), ("PUT", {}), ("DELETE", None)):
+        refused(404, "Network peer not found", blue.call, method, peers("blue", "to-red"), body)
 
 
 def check_other_tenants(cluster, red, guest):
@@ -179,6 +181,27 @@ def check_other_tenants(cluster, red, guest):
     assert (shown["target_project"], shown["target_network"]) == ("", ""), shown
     refused(403, "", guest.delete, peers("guest", "a"))
     refused(403, "", guest.post, f"{BALANCERS}?project=guest", {"listen_address": "203.0.113.21"})
+
+
+def check_network_commands(cluster):
+    """The client handles an OVN network of a project, whose deletion takes its load balancers and routes along."""
+    member = cluster[1]
+
+    def covey(*arguments):
+        return member.covey("network", *arguments, "--project", "red", stdin="").stdout
+
+    def announced():
+        return {one["prefix"] for one in member.rest.get("/internal/testing/bgp")["prefixes"]} - {f"{LISTEN}/32"}
+
+    covey("create", "open", "--type", "ovn", f"network={UPLINK}", "ipv4.address=203.0.113.65/28", "ipv6.address=none")
+    covey("load-balancer", "create", "open", "203.0.113.30")
+    assert announced() == {"203.0.113.64/28", "203.0.113.30/32"}, announced()
+    assert "OVN:\n  Chassis:" in covey("info", "open")
+    covey("attach-profile", "open", "default", "eth0")
+    assert member.rest.get("/1.0/profiles/default?project=red")["devices"]["eth0"] == {"type": "nic", "network": "open"}
+    covey("detach-profile", "open", "default")
+    covey("delete", "open")
+    assert announced() == set()
 
 
 @test(seconds=240)
@@ -201,6 +224,7 @@ def balancers_and_peers():
         check_etag_and_patch(blue, peers("blue", "to-red"))
         check_peer_deletion(cluster, blue, red)
         check_other_tenants(cluster, red, guest)
+    check_network_commands(cluster)
     for kind, source in (("load-balancer", f"{BALANCERS}/{LISTEN6}?project=blue"), ("peer", peers("blue", "to-red"))):
         for action in ("created", "updated", "deleted"):
             wanted = (f"network-{kind}-{action}", source)
