@@ -227,3 +227,14 @@ for path in (ROOT / "tests/unit/starlark/programs").glob("*.star"):
     for i, piece in enumerate(path.read_bytes().split(b"\n---\n")):
         put("starlark", f"{path.stem}{i}", piece.replace(b"assert_eq(", b"x = list("))
 put("starlark", "values", 'x = [1 << 70, -1.5e300, "\\n\\u00e9\\x00", b"\\xff", (1,), {"a": None, 2: True}, set([1]), range(3), "a".elems()]')
+for kind in (6, 251, 252):
+    question = b"\1z\4test\0" + struct.pack("!2H", kind, 1)
+    soa = b"\xc0\x0c" + struct.pack("!2HIH", 6, 1, 0, 22) + bytes(22)
+    opt = b"\0" + struct.pack("!2HIH", 41, 1232, 0, 0)
+    mac = b"\x0bhmac-sha256\0" + struct.pack("!HI2H", 0, 1000, 300, 32) + bytes(32) + struct.pack("!3H", 1, 0, 0)
+    tsig = b"\1z\6test_k\0" + struct.pack("!2HIH", 250, 255, 0, len(mac)) + mac
+    put("dns_query", f"plain{kind}", struct.pack("!6H", 1, 0, 1, 0, 0, 0) + question)
+    put("dns_query", f"full{kind}", struct.pack("!6H", 1, 0, 1, 0, 1, 2) + question + soa + opt + tsig)
+for i, entry in enumerate(("A\n192.0.2.1", "MX\n10 mx.test.", 'TXT\n"a; b" c', 'CAA\n0 issue "x"', "TYPE999\n\\# 1 00",
+                           "SSHFP\n1 1 00ff", 'HTTPS\n1 . alpn="h2"', "LOC\n52 22 23.0 N 4 53 32.0 E -2m")):
+    put("zone_entry", str(i), entry)

@@ -18,6 +18,7 @@ static const struct source sources[] = {
     {"<profile>", "Profiles/ListProfiles", "profiles", "name"},     {"<pool>", "StoragePools/ListStoragePools", "pools", "name"},
     {"<network>", "Networks/ListNetworks", "networks", "name"},
     {"<ACL>", "NetworkAcls/ListNetworkAcls", "acls", "name"},
+    {"<zone>", "NetworkZones/ListNetworkZones", "zones", "name"},
     {"<project>", "Projects/ListProjects", "projects", "name"},
 };
 

@@ -1,0 +1,168 @@
+/* See publish.h. */
+#include "publish.h"
+
+#include "content.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <uthash.h>
+
+enum { NS_PER_S = 1000000000 };
+
+struct edition {
+    int64_t zone, serial;
+    char digest[65];
+    uint64_t term, revision; /* of the database from which it was built */
+    struct buf content;
+    bool used;
+    UT_hash_handle hh;
+};
+
+static struct {
+    pthread_mutex_t lock; /* held while a zone is built and stored; protects the rest */
+    struct edition *editions;
+} published = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+struct draft {
+    const char *name;
+    struct arena arena;
+    struct zone_row row;
+    struct edition edition;
+};
+
+char *zone_version(struct arena *arena, int64_t serial, const char *digest)
+{
+    return arena_printf(arena, "%" PRId64 "-%s", serial, digest);
+}
+
+static int read_row(struct sql *sql, void *ud, struct error *err)
+{
+    struct draft *draft = ud;
+    return zone_load(sql, draft->name, &draft->arena, &draft->row, err);
+}
+
+static int read_content(struct sql *sql, void *ud, struct error *err)
+{
+    struct draft *draft = ud;
+    draft->edition.content.len = 0;
+    return read_row(sql, draft, err) == STATUS_OK ? zone_content_build(sql, &draft->row, &draft->edition.content, err)
+                                                  : (int)err->code;
+}
+
+static int write_serial(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct draft *draft = ud;
+    if (sql_exec(sql, err, "UPDATE networks_zones SET serial = ?3, digest = ?4 WHERE id = ?1 AND serial = ?2", "iiis",
+                 draft->row.id, draft->row.serial, draft->edition.serial, draft->edition.digest) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_changes(sql) == 1 ? STATUS_OK : error_set(err, STATUS_ABORTED, "The zone changed while it was built");
+}
+
+/* Serials follow the clock, so that they also rise for a zone that is created again or restored from a backup. */
+static int build_edition(struct draft *draft, struct error *err)
+{
+    struct edition *edition = &draft->edition;
+    edition->term = daemon_term(the_daemon);
+    if (daemon_read(the_daemon, DB_LOCAL, read_content, draft, &edition->revision, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    sha256_hex(edition->content.data, edition->content.len, edition->digest);
+    edition->zone = draft->row.id;
+    edition->serial = draft->row.serial;
+    if (!str_eq(edition->digest, draft->row.digest)) {
+        const int64_t now_s = time_unix_ns() / NS_PER_S;
+        edition->serial = now_s > edition->serial ? now_s : edition->serial + 1;
+        if (daemon_write(the_daemon, NULL, write_serial, draft, NULL, NULL, NULL, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    zone_content_set_serial(&edition->content, edition->serial);
+    return STATUS_OK;
+}
+
+static void drop_edition(struct edition *edition)
+{
+    HASH_DEL(published.editions, edition);
+    buf_free(&edition->content);
+    free(edition);
+}
+
+static struct edition *find_edition(int64_t zone)
+{
+    struct edition *edition = NULL;
+    HASH_FIND(hh, published.editions, &zone, sizeof zone, edition);
+    return edition;
+}
+
+static struct edition *keep_edition(struct draft *draft)
+{
+    struct edition *edition = find_edition(draft->edition.zone);
+    if (edition != NULL) {
+        drop_edition(edition);
+    }
+    edition = xmalloc(sizeof *edition);
+    *edition = draft->edition;
+    draft->edition.content = (struct buf){0};
+    HASH_ADD(hh, published.editions, zone, sizeof edition->zone, edition);
+    return edition;
+}
+
+/* With `latest`, the result includes every committed change. The caller holds the lock. */
+static struct edition *get_edition(const char *name, enum db_consistency consistency, bool latest, struct error *err)
+{
+    struct draft draft = {.name = name};
+    struct edition *edition = NULL;
+    uint64_t revision = 0;
+    arena_init(&draft.arena);
+    if (daemon_read(the_daemon, consistency, read_row, &draft, &revision, err) == STATUS_OK) {
+        edition = find_edition(draft.row.id);
+        if (edition == NULL || edition->serial != draft.row.serial || !str_eq(edition->digest, draft.row.digest) ||
+            (latest && (edition->revision != revision || edition->term != daemon_term(the_daemon)))) {
+            edition = build_edition(&draft, err) == STATUS_OK ? keep_edition(&draft) : NULL;
+        }
+    }
+    if (edition != NULL) {
+        edition->used = true;
+    }
+    buf_free(&draft.edition.content);
+    arena_clear(&draft.arena);
+    return edition;
+}
+
+int zone_publish(const char *name, enum db_consistency consistency, struct error *err)
+{
+    pthread_mutex_lock(&published.lock);
+    const bool done = get_edition(name, consistency, true, err) != NULL;
+    pthread_mutex_unlock(&published.lock);
+    return done ? STATUS_OK : (int)err->code;
+}
+
+int zone_published_content(const char *name, struct arena *arena, Covey__Internal__V1__ZoneContent *out,
+                           struct error *err)
+{
+    pthread_mutex_lock(&published.lock);
+    const struct edition *edition = get_edition(name, DB_LINEARIZABLE, false, err);
+    if (edition != NULL) {
+        out->version = zone_version(arena, edition->serial, edition->digest);
+        out->records.len = edition->content.len;
+        out->records.data = arena_memdup(arena, edition->content.data, edition->content.len);
+    }
+    pthread_mutex_unlock(&published.lock);
+    return edition != NULL ? STATUS_OK : (int)err->code;
+}
+
+void zone_contents_sweep(void)
+{
+    pthread_mutex_lock(&published.lock);
+    for (struct edition *edition = published.editions, *next = NULL; edition != NULL; edition = next) {
+        next = edition->hh.next;
+        if (edition->used) {
+            edition->used = false;
+        } else {
+            drop_edition(edition);
+        }
+    }
+    pthread_mutex_unlock(&published.lock);
+}
