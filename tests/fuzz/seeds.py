@@ -238,3 +238,14 @@ for kind in (6, 251, 252):
 for i, entry in enumerate(("A\n192.0.2.1", "MX\n10 mx.test.", 'TXT\n"a; b" c', 'CAA\n0 issue "x"', "TYPE999\n\\# 1 00",
                            "SSHFP\n1 1 00ff", 'HTTPS\n1 . alpn="h2"', "LOC\n52 22 23.0 N 4 53 32.0 E -2m")):
     put("zone_entry", str(i), entry)
+put("ovsdb", "rows", "\x03" + json.dumps({"id": 1, "error": None, "result": [{"rows": [
+    {"_uuid": ["uuid", "u"], "ports": ["set", [1, 2]], "ids": ["map", [["key", "}\\"], ["b", "c"]]]}]}]}))
+put("ovsdb", "failed", '\x00{"method":"echo"} {"id":2,"result":[{"error":"timed out","details":"d"}]}')
+put("ovn_acl_log", "tcp", '2026-01-02T03:04:05.678Z|00012|acl_log(ovn_pinctrl0)|INFO|name="acl1-ingress-0", '
+    "verdict=drop, severity=info, direction=to-lport: tcp,nw_src=10.0.0.2,nw_dst=10.0.0.3,tp_src=1,tp_dst=80")
+INTERFACE = {"id": 1, "name": "eth0", "mac_address": "00:16:3e:00:00:01", "vlan": {"id": 5},
+             "links": [{"id": 2, "subnet": {"id": 3}, "ip_address": "192.0.2.9"}]}
+DEVICE = {"system_id": "abc123", "fqdn": "c1.maas", "interface_set": [INTERFACE]}
+SPACES = [{"subnets": [{"id": 3, "name": "lan", "cidr": "192.0.2.0/24", "vlan": {"id": 5}}]}]
+for i, answer in enumerate((INTERFACE, DEVICE, [DEVICE], {"capabilities": []}, "key s3cr3t", SPACES)):
+    put("maas", str(i), json.dumps(answer))
