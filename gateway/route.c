@@ -47,7 +47,7 @@ static struct node *child_make(struct node *node, const char *text, size_t len)
 /* What clients of LXD 5.0 ask for and the contract does not have: they hear `not implemented`, since `not found` would mean the object. A line goes when
  * its resource comes. */
 static const char *const unbuilt[] = {
-    "1.0/network-zones", "1.0/network-zones/{}", "1.0/virtual-machines"};
+    "1.0/virtual-machines"};
 
 /* The node of a path without its first slash. */
 static struct node *path_make(const char *path)

@@ -15,6 +15,8 @@
     X(volumes)                                                                                                         \
     X(networks)                                                                                                        \
     X(ovn)                                                                                                             \
+    X(zones)                                                                                                           \
+    X(nameserver)                                                                                                      \
     X(images)                                                                                                          \
     X(instances)                                                                                                       \
     X(backups)                                                                                                         \

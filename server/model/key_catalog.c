@@ -3,6 +3,7 @@
 
 #include "balancer_rules.h"
 #include "device_options.h"
+#include "zone_keys.h"
 
 const struct key_section key_sections[] = {
     {&server_keys, "server", NULL, "Server", "covey config set"},
@@ -24,6 +25,7 @@ const struct key_section key_sections[] = {
     {&balancer_keys, "network_load_balancer", "common", "Network load balancers",
      "covey network load-balancer set NETWORK ADDRESS"},
     {&user_only_keys, "network_peer", "common", "Network peers", "covey network peer set NETWORK PEER"},
+    {&zone_keys, "network_zone", "common", "Network zones", "covey network zone set ZONE"},
     {&pool_keys, "storage", "common", "Storage pools", "covey storage set POOL", "driver", true},
     {&volume_keys, "storage_volume", "common", "Custom volumes", "covey storage volume set POOL VOLUME", "driver",
      true},

@@ -18,9 +18,8 @@ NOT_ANNOUNCED = {
         network_integrations network_acl_stateless network_ovn_isolated network_integrations_peer_name
         ovn_nic_promiscuous ovn_nic_ip_address_none network_load_balancer_state network_ovn_external_interfaces
         network_ovn_state_addresses network_state_ovn_ls network_ovn_ipv4_dhcp_expiry""",
-    "DNS zones and SR-IOV networks": """
-        network_dns network_dns_nat network_dns_records projects_networks_zones
-        network_zones_all_projects network_type_sriov""",
+    "SR-IOV networks": """
+        network_type_sriov""",
     "other network options": """
         network_nat_order instances_nic_host_name instances_nic_limits_priority network_bridge_external_create
         instance_nic_macvlan_mode network_bridge_acl_devices instance_nic_routed_host_address network_ipv4_dhcp_routes

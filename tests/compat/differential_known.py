@@ -8,7 +8,6 @@ LXD_ONLY, COVEY_ONLY, OTHER_RESULT = "only LXD accepts", "only covey accepts", "
 # Entries without patterns are about behaviour that other tests check.
 DIFFERENCES = {
     "External authentication": (LXD_ONLY, [r"server (candid\.api|rbac\.agent|rbac\.api)\.url=.*"]),
-    "BGP and DNS zones": (LXD_ONLY, [r"server core\.(bgp|dns)_address=.*"]),
     "Go profiling": (LXD_ONLY, [r"server core\.debug_address=.*"]),
     "Ceph paths as disks": (LXD_ONLY, [r"disk source=ceph.*"]),
     "Devices of virtual machines": (LXD_ONLY, [

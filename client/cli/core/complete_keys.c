@@ -2,6 +2,7 @@
 #include "complete_keys.h"
 
 #include "server/model/balancer_rules.h"
+#include "server/model/zone_keys.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -16,6 +17,8 @@ static const struct key_table *table_of_command(const char *command)
         {"network forward ", &user_only_keys},
         {"network load-balancer ", &balancer_keys},
         {"network peer ", &user_only_keys},
+        {"network zone record ", &user_only_keys},
+        {"network zone ", &zone_keys},
         {"network ", &network_keys},
         {"project ", &project_keys},
         {"storage volume ", &volume_keys},

@@ -1,15 +1,10 @@
-/* Errors for unknown commands and flags. They say if the stock clients have it and covey does not, or suggest a similar
- * command. */
+/* Errors for unknown commands and flags. They suggest a similar command, or say that the stock clients have a flag and
+ * covey does not. */
 #include "client/cli/core/command.h"
 #include <stdlib.h>
 #include <string.h>
 
 enum { WORD_MAX = 32, DISTANCE_MAX = 2, CHOICES_MAX = 3 };
-
-/* Commands of the stock clients that covey does not implement. */
-static const char *const not_built[] = {
-    "network zone",
-};
 
 /* Flags of the stock clients that covey does not implement. */
 static const struct {
@@ -122,13 +117,6 @@ static void list_in_other_groups(const char *word, struct buf *out)
 int command_unknown(const char *program, const char *group, const char *word, const char *next, struct error *err)
 {
     const char *space = *group ? " " : "";
-    for (size_t i = 0; i < sizeof(not_built) / sizeof(*not_built); i++) {
-        const char *last = word_below(not_built[i], group);
-        if (last != NULL && strcmp(last, word) == 0) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "\"%s%s%s %s\" is not implemented", program, space, group,
-                             word);
-        }
-    }
     struct buf meant = {0};
     const struct command *turned = find_swapped_command(group, word, next);
     const char *near = find_nearest_command(group, word);

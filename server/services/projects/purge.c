@@ -7,6 +7,7 @@
 #include "server/core/scheduler/self_request.h"
 #include "server/services/instances/instance.h"
 #include "server/services/networks/rules.h"
+#include "server/services/zones/zones.h"
 
 enum { PURGE_FIELDS_MAX = 4 };
 
@@ -86,6 +87,13 @@ static const struct object_kind kinds[] = {
      {"name"},
      "SELECT name FROM networks_acls WHERE project_id = ?1",
      rules_known},
+    {"network zone",
+     "covey.v1.NetworkZones",
+     "DeleteNetworkZone",
+     false,
+     {"name"},
+     "SELECT name FROM networks_zones WHERE project_id = ?1",
+     zones_known},
 };
 
 struct purge {

@@ -3,6 +3,7 @@
 #include "server/core/base/etag.h"
 #include "server/cluster/noun.h"
 #include "server/services/networks/rules.h"
+#include "server/services/zones/zones.h"
 
 #include <string.h>
 
@@ -35,7 +36,9 @@ static int read_used_by(struct sql *sql, struct arena *arena, int64_t id, Covey_
     static const char acls[] = "SELECT '/1.0/network-acls/' || name FROM networks_acls WHERE project_id = ?1 ORDER BY 1";
     int64_t count = 0, acl_count = 0;
     bool known = false;
-    if (rules_known(sql, &known, err) != STATUS_OK ||
+    struct zone_row *zones = NULL;
+    size_t zone_count = 0;
+    if (rules_known(sql, &known, err) != STATUS_OK || zones_load(sql, id, NULL, arena, &zones, &zone_count, err) != STATUS_OK ||
         (known && sql_get_int(sql, &acl_count, err, "SELECT count(*) FROM networks_acls WHERE project_id = ?1", "i", id) != STATUS_OK) ||
         sql_get_int(sql, &count, err,
             "SELECT (SELECT count(*) FROM images WHERE project_id = ?1) + (SELECT count(*) FROM instances WHERE project_id = ?1)"
@@ -44,7 +47,7 @@ static int read_used_by(struct sql *sql, struct arena *arena, int64_t id, Covey_
             " + (SELECT count(*) FROM storage_volumes WHERE project_id = ?1 AND type = 2)", "i", id) != STATUS_OK) {
         return err->code;
     }
-    out->used_by = arena_alloc(arena, ((size_t)count + (size_t)acl_count + 1) * sizeof *out->used_by);
+    out->used_by = arena_alloc(arena, ((size_t)count + (size_t)acl_count + zone_count + 1) * sizeof *out->used_by);
     const char *suffix = strcmp(out->name, "default") == 0 ? "" : arena_printf(arena, "?project=%s", out->name);
     struct sql_stmt *s = sql_query(sql, users, "i", id);
     while (sql_next(s) && out->n_used_by < (size_t)count) {
@@ -52,6 +55,9 @@ static int read_used_by(struct sql *sql, struct arena *arena, int64_t id, Covey_
     }
     if (sql_done(s, err) != STATUS_OK || !known) {
         return (int)err->code;
+    }
+    for (size_t i = 0; i < zone_count; i++) {
+        out->used_by[out->n_used_by++] = zone_url(arena, zones[i].name, NULL, out->name);
     }
     s = sql_query(sql, acls, "i", id);
     while (sql_next(s) && acl_count-- > 0) {

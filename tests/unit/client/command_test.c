@@ -120,7 +120,6 @@ static void refuses(void **state)
         {"lsit", "unknown command \"lsit\" for \"covey\"; did you mean \"list\"?", ""},
         {"lanch", "unknown command \"lanch\" for \"covey\"; did you mean \"launch\"?", ""},
         {"nonsense", "unknown command \"nonsense\" for \"covey\"", ""},
-        {"network zone list", "\"covey network zone\" is not implemented", "network"},
         {"image info --vm x", "--vm of \"covey image info\" is not implemented", "image info"},
         {"pull file", "unknown command \"pull\" for \"covey\"; did you mean \"file pull\"?", ""},
         {"evacuate node1", "unknown command \"evacuate\" for \"covey\"; did you mean \"cluster evacuate\"?", ""},
