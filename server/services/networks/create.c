@@ -161,7 +161,8 @@ int network_create(struct rpc_call *call, const Covey__V1__CreateNetworkRequest 
     if (in.target != 0) {
         return phased_create(call, &in, err);
     }
-    if ((network->driver->manages_addresses &&
+    if (network_verify(&in.shared, err) != STATUS_OK ||
+        (network->driver->manages_addresses &&
          network_auto_pick(network->driver, request->project, &network->free_subnets, arena, err) != STATUS_OK) ||
         phased_create(call, &in, err) != STATUS_OK) {
         return (int)err->code;

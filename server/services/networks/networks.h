@@ -88,6 +88,10 @@ struct network_change {
 typedef int (*network_check_fn)(struct sql *sql, const struct network_change *change, struct arena *arena,
                                 struct error *err);
 void network_check_register(network_check_fn check); /* at startup */
+/* Asks an outside system about the new or changed shared keys of a host network, before the transaction. May block. */
+typedef int (*network_verify_fn)(const struct settings *changed, struct error *err);
+void network_verify_register(network_verify_fn verify); /* once, at startup */
+int network_verify(const struct settings *changed, struct error *err);
 /* Validates a network whose keys have just been stored against the rest of the database, and allocates addresses. */
 int network_settle(struct sql *sql, int64_t id, const struct settings *before, struct arena *arena, struct error *err);
 

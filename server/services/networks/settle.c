@@ -8,6 +8,18 @@ enum { CHECKS_MAX = 8 };
 
 static network_check_fn checks[CHECKS_MAX]; /* written only at startup */
 static size_t check_count;
+static network_verify_fn verifier;
+
+void network_verify_register(network_verify_fn verify)
+{
+    covey_assert(verifier == NULL);
+    verifier = verify;
+}
+
+int network_verify(const struct settings *changed, struct error *err)
+{
+    return verifier != NULL ? verifier(changed, err) : STATUS_OK;
+}
 
 void network_check_register(network_check_fn check)
 {

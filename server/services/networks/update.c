@@ -265,6 +265,10 @@ static int update_locked(struct rpc_call *call, struct update *in, struct error 
     if (driver->logical) {
         return change_write(call, &change, in, NULL, NULL, err);
     }
+    const struct settings new_values = settings_changed(&in->shared, &in->next_shared, in->arena);
+    if (network_verify(&new_values, err) != STATUS_OK) {
+        return err->code;
+    }
     int status = plan(in, &before, err);
     status = status == STATUS_OK ? try_update(in, err) : status;
     bool changed = !same(&in->shared, &in->next_shared) || !same(&in->local, &in->next_local);
