@@ -143,6 +143,9 @@ int chassis_connect(uint64_t member, struct arena *arena, const Covey__Internal_
         *err = (struct error)ERROR_INIT;
         return STATUS_OK;
     }
+    if (status == STATUS_FAILED_PRECONDITION && list.request.n_uplinks > 0) {
+        get_chassis(member, arena, out, ERROR_IGNORED); /* It may have connected the other uplinks. */
+    }
     return status == STATUS_OK && list.request.n_uplinks > 0 ? get_chassis(member, arena, out, err) : status;
 }
 
