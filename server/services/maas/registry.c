@@ -185,6 +185,22 @@ static int check_devices(const struct device_set *changed, struct error *err)
     return status;
 }
 
+static int verify_network(const struct settings *changed, struct error *err)
+{
+    struct maas_client client;
+    struct maas_nic nic = own_options(&(struct device_settings){.name = "", .options = *changed});
+    if (!maas_enabled()) {
+        return STATUS_OK;
+    }
+    for (size_t i = 0; i < MAAS_FAMILIES; i++) {
+        nic.links[i].address = NULL; /* ipv4.address and ipv6.address are the network's own */
+    }
+    maas_client_init_leading(&client);
+    const int status = maas_nic_resolve(&client, &nic, err);
+    maas_client_clear(&client);
+    return status;
+}
+
 static void publish(int64_t instance)
 {
     if (maas_enabled()) {
@@ -198,6 +214,7 @@ void maas__registry_bind(void)
         .is_used = is_used, .store = store_nics, .propose = propose, .check = check_devices, .publish = publish};
     instance_nics_register(&registry);
     network_check_register(activate_changed_keys);
+    network_verify_register(verify_network);
 }
 
 /* ---- the review of all instances ---- */

@@ -224,7 +224,11 @@ def check_indirect_changes(member, server):
 
     for name in member.members():
         member.lxc("network", "create", "net", "--type=macvlan", "parent=eth0", "--target", name)
+    refused(400, "Subnet 'x' doesn't exist", member.rest.post, "/1.0/networks",
+            {"name": "net", "type": "macvlan", "config": {"maas.subnet.ipv4": "x"}})
     member.lxc("network", "create", "net", "--type=macvlan", "maas.subnet.ipv4=lan")
+    refused(400, "Subnet 'x' doesn't exist", member.rest.patch, "/1.0/networks/net",
+            {"config": {"maas.subnet.ipv4": "x"}})
     member.rest.patch("/1.0/instances/b", {"devices": {"eth0": {"type": "nic", "network": "net"}}})
     assert addresses() == {"eth0": [address]}
     member.lxc("network", "set", "net", "maas.subnet.ipv4=back & end=1")
@@ -319,6 +323,7 @@ def check_outage(cluster, server):
     first, third = cluster[1], cluster[3]
     wait_until(lambda: list(cluster.roles().values()).count("voter") == 3, 90, "three voters")
     cluster.import_image()
+    first.lxc("config", "set", "cluster.offline_threshold=10", "cluster.healing_threshold=10")
     first.lxc("launch", "busybox", "safe", "--target", "node3", "-c", "replica.members=2")
     first.rest.post("/1.0/instances/safe/replicas", {})
     for name in ("gone", "moved"):
@@ -332,7 +337,6 @@ def check_outage(cluster, server):
     server.fail("hang")
     first.lxc("delete", "gone")
     first.lxc("cluster", "evacuate", "node2", "--force")
-    first.lxc("config", "set", "cluster.offline_threshold=10", "cluster.healing_threshold=10")
     cluster.cut(third)
     third.kill()
     wait_until(lambda: [first.rest.get("/1.0/instances/safe")[key] for key in ("location", "status")]
