@@ -373,7 +373,9 @@ def maas_failures():
 def maas_keys():
     """`covey admin init` asks the questions; values are checked with MAAS when they are set."""
     needs_covey("its own client")
-    member = Member(1, f"{free_network(1)}.1").start()
+    member = Member(1, f"{free_network(1)}.1")
+    member.extra_environment = {"COVEY_LOG": "debug"}
+    member.start()
     server = add_subnets(MaasServer("127.0.0.1", ["host1", socket.gethostname().split(".")[0]]))
     other = MaasServer("127.0.0.1", ["host1"])
     answers = maas_answers(server, "lo") | {"new local network bridge": "no"}
@@ -398,7 +400,7 @@ def maas_keys():
     member.lxc("config", "unset", "maas.machine")
     expect(server, "c1.maas", record | {"parent": socket.gethostname().split(".")[0]})
 
-    # Changes that are made while MAAS is not configured are made up for.
+    # MAAS later gets the changes that were made while it was not configured.
     member.lxc("config", "unset", "maas.api.url")
     member.lxc("delete", "c1")
     create(member, "c2")

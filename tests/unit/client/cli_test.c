@@ -405,7 +405,8 @@ static void dialogue(void **state)
     fake_set("UpdateCluster", 0, "{\"operation\":{\"id\":\"op1\",\"status_code\":200}}");
     free(fake_log());
     /* a new cluster; wrong answers are asked again; passwords must agree */
-    struct run run = run_input("maybe\nyes\n0.0.0.0\n127.0.0.1:0\nno\nnode1\ny\none\ntwo\npw\npw\n\n\nyes\nno\nno\nyes\n", "$C admin init");
+    struct run run = run_input("maybe\nyes\n0.0.0.0\n127.0.0.1:0\nno\nnode1\ny\none\ntwo\npw\npw\n\n\n"
+                               "yes\nrack1\nhttp://maas.example/MAAS\na:b:c\nno\nno\nyes\n", "$C admin init");
     if (run.code)
         fail_msg("%s%s", run.out, run.err);
     assert_non_null(strstr(run.out, "Would you like to use LXD clustering? (yes/no) [default=no]: "));
@@ -416,6 +417,8 @@ static void dialogue(void **state)
     free(run.err);
     char *log = fake_log();
     assert_non_null(strstr(log, "\"core.trust_password\":\"pw\""));
+    assert_non_null(strstr(log, "\"maas.machine\":\"rack1\""));
+    assert_non_null(strstr(log, "\"maas.api.key\":\"a:b:c\""));
     assert_non_null(strstr(log, "\"images.auto_update_interval\":\"0\""));
     assert_non_null(strstr(log, "CreateStoragePool {\"name\":\"local\",\"driver\":\"dir\""));
     assert_non_null(strstr(log, "\"root\":{\"path\":\"/\",\"pool\":\"local\",\"type\":\"disk\"}"));
