@@ -174,16 +174,14 @@ static void work_on(struct ovn_mark mark, bool uncommitted, struct ovn_session *
     const bool committed =
         !uncommitted || daemon_write(the_daemon, NULL, write_nothing, NULL, NULL, NULL, NULL, &err) == STATUS_OK;
     const int status = committed ? run_job(&job, &err) : (int)err.code;
+    /* A peer may have to follow even after a failure, since the transaction may have been committed. */
+    for (size_t i = 0; i < job.networks.count && (status == STATUS_OK || session->unreachable); i++) {
+        add_mark((struct ovn_mark){
+            .kind = MARK_NETWORK, .id = job.networks.items[i], .routine = mark.routine, .since = mark.since});
+    }
     pthread_mutex_lock(&queue.lock);
     queue.uncommitted = queue.uncommitted || !committed;
     queue.outage = session->unreachable || (queue.outage && session->db == NULL);
-    /* A peer may have to follow even after a failure, since the transaction may have been committed. */
-    for (size_t i = 0; i < job.networks.count && (status == STATUS_OK || session->unreachable); i++) {
-        ovn_marks_add(&queue.marks, (struct ovn_mark){.kind = MARK_NETWORK,
-                                                      .id = job.networks.items[i],
-                                                      .routine = mark.routine,
-                                                      .since = mark.since});
-    }
     ovn_marks_finish(&queue.marks, status != STATUS_OK ? err.text : NULL, session->unreachable, time_mono_ms());
     pthread_cond_broadcast(&queue.progress);
     pthread_mutex_unlock(&queue.lock);
