@@ -1,0 +1,181 @@
+"""The rows in OVN's northbound database, read with ovn-nbctl, while leaders die and OVN is away. No packets flow."""
+import contextlib
+import json
+
+from harness import RestError, main, needs_covey, refused, test, wait_until
+from overlay_cluster import SECONDS
+from ovn_lab import OvnCluster
+
+TABLES = ("Logical_Router", "Logical_Router_Port", "Logical_Router_Static_Route", "Logical_Router_Policy", "NAT",
+          "Logical_Switch", "Logical_Switch_Port", "DHCP_Options", "DNS", "Port_Group", "ACL", "Address_Set",
+          "Load_Balancer", "Load_Balancer_Health_Check", "HA_Chassis_Group", "HA_Chassis")
+WARNING = "OVN"
+
+
+def snapshot(central):
+    """All rows by table and UUID, without the columns that ovn-northd writes."""
+    commands = [word for table in TABLES for word in ("--", "list", table)]
+    found = {}
+    for table, line in zip(TABLES, central.nbctl("--format=json", *commands).splitlines(), strict=True):
+        listing = json.loads(line)
+        for values in listing["data"]:
+            row = dict(zip(listing["headings"], values))
+            row.pop("up", None)
+            found[table, row.pop("_uuid")[1]] = row
+    return found
+
+
+def config(number):
+    return {"ipv4.address": f"10.{number}.0.1/24", "ipv4.nat": "true", "ipv6.address": f"fd{number}::1/64",
+            "ipv6.nat": "true", "bridge.mtu": "1442"}
+
+
+def add_instance(cluster, name, network, **nic):
+    devices = {"root": {"type": "disk", "path": "/", "pool": "default"},
+               "eth0": {"type": "nic", "network": network} | nic}
+    cluster.asked().rest.post(f"/1.0/instances?target={cluster.asked().name}",
+                              {"name": name, "source": {"type": "none"}, "devices": devices})
+
+
+def names(central):
+    return sorted(name for row in central.rows("DNS") for name in row["records"] if name.endswith(".lxd"))
+
+
+def wait_for_names(central, expected):
+    wait_until(lambda: names(central) == sorted(f"{name}.lxd" for name in expected), SECONDS, f"the names {expected}")
+
+
+def ovn_warnings(cluster):
+    return [one for one in cluster.asked().rest.get("/1.0/warnings?recursion=1")
+            if WARNING in one["type"] and one["status"] != "resolved"]
+
+
+def add_foreign_rows(central):
+    """Rows of an administrator, and of another cluster that has the same network IDs."""
+    central.nbctl("ls-add", "theirs", "--", "lsp-add", "theirs", "their-port", "--", "lr-add", "their-router",
+                  "--", "create", "Address_Set", "name=their_set", "external_ids:covey-cluster=another",
+                  "external_ids:covey-network=2", "external_ids:covey-key=routes_ip4")
+
+
+def check_changes(cluster):
+    """A change touches only its own rows, and leaves what others have added to ours."""
+    central, rest = cluster.central, cluster.asked().rest
+    cluster.create_network("first", config(11))
+    assert len(central.rows("Logical_Router")) == 2, "the rows exist when the creation returns"
+    switch = next(row["name"] for row in central.rows("Logical_Switch") if row["name"].endswith("-ls-int"))
+    central.nbctl("lsp-add", switch, "guest")
+    add_instance(cluster, "c1", "first")
+    wait_for_names(central, ["c1"])
+    before = snapshot(central)
+    cluster.create_network("second", config(12))
+    assert snapshot(central).items() >= before.items()
+
+    rest.post("/1.0/network-acls", {"name": "web", "ingress": [{"action": "allow", "source": "@internal"}]})
+    for name in ("c2", "c3"):
+        add_instance(cluster, name, "first", **{"security.acls": "web"})
+    wait_for_names(central, ["c1", "c2", "c3"])
+    assert [len(row["ports"]) for row in central.rows("Port_Group")] == [2, 2, 2], "the ACL and two defaults"
+    cluster.asked().lxc("config", "device", "unset", "c3", "eth0", "security.acls")
+    rest.post("/1.0/instances/c3", {"name": "renamed"})
+    wait_for_names(central, ["c1", "c2", "renamed"])
+    assert all(isinstance(row["ports"], str) for row in central.rows("Port_Group")), "one port is left in each"
+    rest.patch("/1.0/networks/first", {"config": {"ipv6.dhcp.stateful": "true", "ipv4.dhcp": "false"}})
+    assert ["dhcpv6_stateless" in row["options"] for row in central.rows("DHCP_Options", 'cidr="fd11::/64"')] == [False]
+    assert not central.rows("DHCP_Options", "cidr=10.11.0.0/24")
+    rest.patch("/1.0/networks/first", {"config": {"ipv4.dhcp": "true"}})
+    rest.patch("/1.0/networks/UPLINK", {"config": {"dns.nameservers": "192.0.2.53"}})
+    wait_until(lambda: [row["options"].get("dns_server") for row in central.rows("DHCP_Options") if "." in row["cidr"]]
+               == ["{192.0.2.53}"] * 2, SECONDS, "the uplink's DNS server in both networks")
+    for network, peer in (("first", "second"), ("second", "first")):
+        rest.post(f"/1.0/networks/{network}/peers", {"name": peer, "target_network": peer})
+    rest.post("/1.0/networks/first/forwards",
+              {"listen_address": "203.0.113.5", "config": {"target_address": "10.11.0.9"}})
+    assert central.rows("Logical_Switch_Port", "name=guest")
+
+
+def check_new_leader_repairs(cluster):
+    """It restores what was damaged, and changes nothing else."""
+    central = cluster.central
+    before = snapshot(central)
+    nat = central.rows("NAT", "logical_ip=10.12.0.0/24")[0]
+    central.nbctl("set", "NAT", nat["_uuid"], "external_ip=198.51.100.200", "--", "destroy", "DNS",
+                  central.rows("DNS")[0]["_uuid"])
+    owner = nat["external_ids"]["covey-cluster"]
+    central.nbctl("create", "DHCP_Options", "cidr=10.9.0.0/24", f"external_ids:covey-cluster={owner}",
+                  "external_ids:covey-network=999")
+    leader = cluster.leader()
+    leader.kill()
+    wait_for_names(central, ["c1", "c2", "renamed"])
+    wait_until(lambda: central.rows("NAT", "logical_ip=10.12.0.0/24") == [nat] and
+               not central.rows("DHCP_Options", "cidr=10.9.0.0/24"), SECONDS, "the repair")
+    after = snapshot(central)
+    assert len(after) == len(before)
+    changed = [(table, row) for (table, _), row in after.items() if row not in before.values()]
+    assert {table for table, _ in changed} <= {"Address_Set", "Logical_Switch"}, changed
+    leader.start()
+    cluster.wait_online(SECONDS)
+
+
+def crash_leader(cluster, point, request):
+    leader = cluster.leader()
+    asked = next(member for member in cluster if member is not leader)
+    leader.crash_at(point)
+    with contextlib.suppress(RestError):
+        request(asked.rest)
+    leader.revive()
+    cluster.wait_online(SECONDS)
+
+
+def check_crashes(cluster):
+    """Whatever became of the request, OVN has exactly the networks of the database."""
+    central = cluster.central
+    before = snapshot(central).keys()
+    network = {"name": "third", "type": "ovn", "config": config(13)}
+    for point in ("ovn-before-transaction", "ovn-after-transaction"):
+        crash_leader(cluster, point, lambda rest: rest.post("/1.0/networks", network))
+        assert "/1.0/networks/third" in cluster.asked().rest.get("/1.0/networks"), "it was committed before the crash"
+        wait_until(lambda: len(central.rows("NAT", "logical_ip=10.13.0.0/24")) == 1, SECONDS, "the third network")
+        crash_leader(cluster, point, lambda rest: rest.delete("/1.0/networks/third"))
+        wait_until(lambda: snapshot(central).keys() == before, SECONDS, "the rows from before")
+
+
+def check_outage(cluster):
+    central, rest = cluster.central, cluster.asked().rest
+    central.kill("nb")
+    refused(503, "ovn-central", cluster.create_network, "third", config(13))
+    rest.delete("/1.0/instances/renamed")
+    add_instance(cluster, "late", "first")
+    rest.delete("/1.0/networks/first/peers/second")
+    rest.delete("/1.0/networks/second/peers/first")
+    rest.delete("/1.0/networks/second")
+    assert "nb.sock" in wait_until(lambda: ovn_warnings(cluster), SECONDS, "a warning")[0]["last_message"]
+    central.start("nb")
+    wait_for_names(central, ["c1", "c2", "late"])
+    wait_until(lambda: not ovn_warnings(cluster), SECONDS, "the warning to be resolved")
+    assert len(central.rows("Logical_Router")) == 2 and len(central.rows("Logical_Router_Port")) == 2
+
+
+@test(400)
+def ovn_northbound():
+    needs_covey("it knows covey's rows")
+    cluster = OvnCluster(3, without=(1, 2, 3))
+    central = cluster.central
+    add_foreign_rows(central)
+    foreign = snapshot(central)
+    cluster.create_uplink()
+    check_changes(cluster)
+    check_new_leader_repairs(cluster)
+    check_crashes(cluster)
+    check_outage(cluster)
+
+    # The next leader removes the rows of the last network, although the database has no OVN network any more.
+    cluster.asked().lxc("delete", "c1", "c2", "late")
+    wait_for_names(central, [])
+    crash_leader(cluster, "ovn-before-transaction", lambda rest: rest.delete("/1.0/networks/first"))
+    wait_until(lambda: snapshot(central) == foreign, SECONDS, "only the foreign rows")
+    wait_until(lambda: all(one["status"] == "resolved" for one in cluster.asked().rest.get("/1.0/warnings?recursion=1")
+                           if one["type"] == "Network unavailable"), SECONDS, "the members' warnings to be resolved")
+
+
+if __name__ == "__main__":
+    main()
