@@ -102,7 +102,12 @@ def populate(source):
     """Gives the source one object of every kind."""
     source.rest.post("/1.0/network-acls", {"name": "open", "ingress": [{"action": "allow", "state": "enabled"}],
                                            "egress": [{"action": "allow", "state": "enabled"}]})
-    source.client("network", "create", "br0", "ipv4.address=10.66.0.1/24", "ipv6.address=none", "security.acls=open")
+    source.client("network", "zone", "create", "example.test", "dns.nameservers=ns.example.test")
+    source.rest.post("/1.0/network-zones/example.test/records",
+                     {"name": "ns", "entries": [{"type": "A", "value": "192.0.2.53", "ttl": 60}]})
+    source.client("project", "create", "lab", "-c", "features.networks=true")  # Incus shows it the zones of "default"
+    source.client("network", "create", "br0", "ipv4.address=10.66.0.1/24", "ipv6.address=none", "security.acls=open",
+                  "dns.zone.forward=example.test")
     source.client("network", "forward", "create", "br0", "192.0.2.1", "target_address=10.66.0.9")
     source.client("profile", "device", "add", "default", "eth0", "nic", "network=br0", "name=eth0")
     guest_key = "security.devlxd" if source.kind == "lxd" else "security.guestapi"
@@ -126,6 +131,8 @@ def populate(source):
 def check_objects(source, member):
     for path, fields in (("network-acls/open", ("ingress", "egress")), ("networks/br0", ("type",)),
                          ("networks/br0/forwards/192.0.2.1", ("config",)), ("images/aliases/busybox", ("target",)),
+                         ("network-zones/example.test", ("config",)),
+                         ("network-zones/example.test/records/ns", ("entries",)),
                          ("profiles/default", ("devices",)), ("profiles/default?project=team", ("devices",))):
         old, new = source.rest.get(f"/1.0/{path}"), member.rest.get(f"/1.0/{path}")
         assert all(old[field] == new[field] for field in fields), (old, new)
@@ -228,6 +235,9 @@ def check_refusals(source, member):
     source.client("storage", "volume", "create", "default", "disk", "--type", "block", "size=1MiB")
     source.client("network", "create", "br0", "ipv4.address=10.66.0.1/24", "ipv6.address=none")
     source.rest.post("/1.0/profiles", {"name": "odd", "devices": {"x": {"type": "pci", "address": "00:01.0"}}})
+    source.client("network", "acl", "create", "servers")
+    source.rest.post("/1.0/network-acls",
+                     {"name": "clients", "ingress": [{"action": "allow", "source": "servers", "state": "enabled"}]})
     source.client("init", "--empty", "taken")
     source.client("init", "--empty", "static", "-n", "br0", "-s", "tank")
     source.client("config", "device", "set", "static", "eth0", "ipv4.address=10.66.0.9")
@@ -239,10 +249,11 @@ def check_refusals(source, member):
     found = refusals(member)
     expected = {"network/br0": "different settings", "volume/tank/far": "no storage pool", "profile/odd": "pci",
                 "volume/default/disk": "content type", "profile/default": "different settings",
-                "instance/brief": "ephemeral", "instance/taken": "another object", "instance/static": "storage pool"}
+                "instance/brief": "ephemeral", "instance/taken": "another object", "instance/static": "storage pool",
+                "acl/clients": "for OVN networks"}
     assert set(found) == set(expected) and all(text in found[name] for name, text in expected.items()), found
     flags = ["--pool", "tank=default", "--keep-existing"]
-    for name in ("volume/default/disk", "profile/odd", "instance/brief", "instance/taken"):
+    for name in ("volume/default/disk", "profile/odd", "instance/brief", "instance/taken", "acl/clients"):
         flags += ["--skip", name]
     assert "not in the subnet" in refusals(member, *flags)["instance/static"]
     flags += ["--network", "br0=eth0"]

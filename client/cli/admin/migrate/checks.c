@@ -240,6 +240,13 @@ void checks_apply(struct migration *run, struct item *item)
         item_refuse(item, "covey does not run virtual machines.");
         return;
     }
+    if (item->kind == ITEM_NETWORK && str_eq(json_text(item->record, "type"), "ovn")) {
+        item_refuse(item,
+                    "A copy of an OVN network would claim the original's addresses on the uplink. Create a network of "
+                    "this name at the destination, and add --skip %s.",
+                    item->label);
+        return;
+    }
     if (item->member != NULL && !str_eq(member_status, "Online")) {
         item_refuse(item, "The status of the destination member \"%s\" is %s.", item->member, member_status);
     }

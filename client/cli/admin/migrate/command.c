@@ -179,17 +179,31 @@ static void on_signal(int number, void *ud)
     fprintf(stderr, "\nStopping after the current step. Interrupt again to exit at once.\n");
 }
 
-static int carry_out(struct migration *run, struct error *err)
+/* The project "default" is replaced after the networks, because its new restrictions could forbid creating them. */
+static int write_objects(struct migration *run, struct error *err)
 {
-    struct item **items = run->source.items;
-    for (size_t i = 0; i < run->source.count; i++) {
-        if (item_is_written(items[i]) && items[i]->kind != ITEM_VOLUME && items[i]->kind != ITEM_INSTANCE) {
+    for (int late = 0; late <= 1; late++) {
+        for (size_t i = 0; i < run->source.count; i++) {
+            struct item *item = run->source.items[i];
+            if (!item_is_written(item) || item->kind == ITEM_VOLUME || item->kind == ITEM_INSTANCE ||
+                (item->kind > ITEM_FORWARD || item->action == ACTION_REPLACE) != late) {
+                continue;
+            }
             run->step++;
-            if (object_write(run, items[i], err) != STATUS_OK) {
-                return error_prefix(err, "%s", items[i]->label);
+            if (object_write(run, item, err) != STATUS_OK) {
+                return error_prefix(err, "%s", item->label);
             }
             crash_point("migrate-from:object-written");
         }
+    }
+    return STATUS_OK;
+}
+
+static int carry_out(struct migration *run, struct error *err)
+{
+    struct item **items = run->source.items;
+    if (write_objects(run, err) != STATUS_OK) {
+        return (int)err->code;
     }
     /* Groups that an earlier run has stopped come first, because they are down. */
     for (int down = 1; down >= 0; down--) {

@@ -14,10 +14,12 @@ static const struct kind {
     const char *feature;    /* the key that gives a project its own objects; NULL: they are outside of projects */
 } kinds[ITEM_KINDS] = {
     [ITEM_GROUP] = {"group", "name", "cluster/groups", NULL, "clustering_groups"},
+    [ITEM_PROJECT] = {"project", "name", "projects"},
+    [ITEM_ZONE] = {"zone", "name", "network-zones", NULL, "network_dns", "features.networks.zones"},
+    [ITEM_RECORD] = {"record", "name", "records", "network-zones", "network_dns_records", "features.networks.zones"},
     [ITEM_ACL] = {"acl", "name", "network-acls", NULL, "network_acl", "features.networks"},
     [ITEM_NETWORK] = {"network", "name", "networks", NULL, NULL, "features.networks"},
     [ITEM_FORWARD] = {"forward", "listen_address", "forwards", "networks", "network_forward"},
-    [ITEM_PROJECT] = {"project", "name", "projects"},
     [ITEM_CERTIFICATE] = {"certificate", "fingerprint", "certificates"},
     [ITEM_BUCKET] = {"bucket", "name", "buckets", "storage-pools", "storage_buckets", "features.storage.buckets"},
     [ITEM_VOLUME] = {"volume", "name", "volumes/custom", "storage-pools", NULL, "features.storage.volumes"},
@@ -106,6 +108,9 @@ static bool owns_objects(const json_t *project, enum item_kind kind)
     if (feature != NULL && parse_bool(json_text(json_object_get(project, "config"), feature), &enabled) != 0) {
         enabled = *feature == '\0';
     }
+    if ((kind == ITEM_ZONE || kind == ITEM_RECORD) && owns_objects(project, ITEM_NETWORK)) {
+        return true; /* as in LXD 5.0; see is_of_another_project() for Incus */
+    }
     return enabled || str_eq(json_text(project, "name"), "default");
 }
 
@@ -168,6 +173,13 @@ static int read_member_config(struct migration *run, struct server *server, stru
     return STATUS_OK;
 }
 
+/* Incus lists the zones of "default" for a project that has its own networks, but not its own zones. */
+static bool is_of_another_project(const struct item *place, const json_t *record)
+{
+    const char *project = json_text(record, "project");
+    return place->kind == ITEM_ZONE && *project != '\0' && !str_eq(project, place->project);
+}
+
 /* Reads the objects of one kind, project and parent. */
 static int read_collection(struct migration *run, struct server *server, const struct item *place, struct error *err)
 {
@@ -181,6 +193,9 @@ static int read_collection(struct migration *run, struct server *server, const s
     }
     json_array_foreach(records, i, record)
     {
+        if (is_of_another_project(place, record)) {
+            continue;
+        }
         if (place->kind == ITEM_NETWORK && !json_is_true(json_object_get(record, "managed"))) {
             json_object_set(server->interfaces, json_text(record, "name"), record);
         } else if (place->kind != ITEM_VOLUME || strchr(json_text(record, "name"), '/') == NULL) { /* not a snapshot */
@@ -194,15 +209,17 @@ static int read_collection(struct migration *run, struct server *server, const s
     return STATUS_OK;
 }
 
-/* Returns the names of the parents whose objects of this kind are read. */
-static json_t *list_parents(struct migration *run, const struct server *server, enum item_kind kind)
+/* Returns the names of the parents whose objects of this kind are read in a project. */
+static json_t *list_parents(struct migration *run, const struct server *server, enum item_kind kind,
+                            const char *project)
 {
     json_t *parents = migrate_own(run, kinds[kind].parents == NULL ? json_pack("[s]", "") : json_array()), *pool = NULL;
     const char *name = NULL;
-    for (size_t i = 0; kind == ITEM_FORWARD && i < server->count; i++) {
+    for (size_t i = 0; (kind == ITEM_FORWARD || kind == ITEM_RECORD) && i < server->count; i++) {
         const struct item *item = server->items[i];
-        if (item->kind == ITEM_NETWORK && str_eq(json_text(item->record, "type"), "bridge") &&
-            str_eq(json_text(item->record, "status"), "Created")) {
+        const bool has_forwards = item->kind == ITEM_NETWORK && str_eq(json_text(item->record, "type"), "bridge") &&
+                                  str_eq(json_text(item->record, "status"), "Created");
+        if ((kind == ITEM_FORWARD ? has_forwards : item->kind == ITEM_ZONE) && str_eq(item->project, project)) {
             json_array_append_new(parents, json_string(item->name));
         }
     }
@@ -231,15 +248,17 @@ static bool has_kind(const struct server *server, enum item_kind kind)
 static int read_kind(struct migration *run, struct server *server, enum item_kind kind, const json_t *projects,
                      struct error *err)
 {
-    json_t *parents = list_parents(run, server, kind), *project = NULL, *parent = NULL;
+    json_t *project = NULL, *parent = NULL;
     size_t i = 0, k = 0;
     json_array_foreach(projects, i, project)
     {
+        const json_t *parents =
+            owns_objects(project, kind) ? list_parents(run, server, kind, json_text(project, "name")) : NULL;
         json_array_foreach(parents, k, parent)
         {
             const struct item place = {
                 .kind = kind, .project = json_text(project, "name"), .parent = json_string_value(parent)};
-            if (owns_objects(project, kind) && read_collection(run, server, &place, err) != STATUS_OK) {
+            if (read_collection(run, server, &place, err) != STATUS_OK) {
                 return (int)err->code;
             }
         }

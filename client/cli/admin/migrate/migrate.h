@@ -19,10 +19,12 @@
 /* An object depends only on objects of earlier kinds. */
 enum item_kind {
     ITEM_GROUP,
+    ITEM_PROJECT,
+    ITEM_ZONE,
+    ITEM_RECORD,
     ITEM_ACL,
     ITEM_NETWORK,
     ITEM_FORWARD,
-    ITEM_PROJECT,
     ITEM_CERTIFICATE,
     ITEM_BUCKET,
     ITEM_VOLUME,
@@ -56,7 +58,7 @@ extern const char *const copy_state_names[COPY_STATES];
 struct item {
     enum item_kind kind;
     const char *project;  /* the project that owns it; "default" for objects outside of projects */
-    const char *parent;   /* the pool of a volume or the network of a forward; otherwise "" */
+    const char *parent;   /* the pool of a volume, the network of a forward or the zone of a record; else "" */
     const char *location; /* its cluster member, or "" */
     const char *name;
     const char *label; /* for the plan and --skip: "instance/web", "volume/team/default/data" */

@@ -57,7 +57,7 @@ static const char *reason_to_skip(struct migration *run, const struct item *item
         return "The destination is not a cluster.";
     }
     if (item->kind == ITEM_ACL && !str_eq(item->project, "default")) {
-        return "Only OVN networks use the ACLs of a project.";
+        return "Only OVN networks use the ACLs of a project, and these networks are not copied.";
     }
     if ((item->kind == ITEM_NETWORK && json_object_get(run->networks, item->name) != NULL) ||
         (item->kind == ITEM_FORWARD && json_object_get(run->networks, item->parent) != NULL)) {
@@ -88,6 +88,9 @@ static const struct item *find_container(struct migration *run, const struct ite
 {
     if (item->kind == ITEM_FORWARD) {
         return find_source(run, ITEM_NETWORK, "default", item->parent);
+    }
+    if (item->kind == ITEM_RECORD) {
+        return find_source(run, ITEM_ZONE, item->project, item->parent);
     }
     if (item->kind == ITEM_ALIAS) {
         return find_source(run, ITEM_IMAGE, item->project, json_text(item->record, "target"));
@@ -160,17 +163,30 @@ static void require_each(struct migration *run, struct item *user, enum item_kin
     }
 }
 
+/* A network names zones of any project, because their names are unique. */
+static struct item *find_zone(struct migration *run, const char *name)
+{
+    for (size_t i = 0; i < run->source.count && run->source.items[i]->kind <= ITEM_ZONE; i++) {
+        if (run->source.items[i]->kind == ITEM_ZONE && str_eq(run->source.items[i]->name, name)) {
+            return run->source.items[i];
+        }
+    }
+    return NULL;
+}
+
 static void require_listed(struct migration *run, struct item *user, enum item_kind kind, const char *list)
 {
     while (*list != '\0') {
         const size_t len = strcspn(list, ", ");
-        require(run, user, find_source(run, kind, "default", arena_strndup(&run->arena, list, len)));
+        const char *name = arena_strndup(&run->arena, list, len);
+        require(run, user, kind == ITEM_ZONE ? find_zone(run, name) : find_source(run, kind, "default", name));
         list += len + (list[len] != '\0');
     }
 }
 
 static void require_dependencies(struct migration *run, struct item *item)
 {
+    static const char *const zone_keys[] = {"dns.zone.forward", "dns.zone.reverse.ipv4", "dns.zone.reverse.ipv6"};
     const char *name = NULL;
     json_t *device = NULL;
     json_object_foreach(json_object_get(item->record, "devices"), name, device)
@@ -184,6 +200,12 @@ static void require_dependencies(struct migration *run, struct item *item)
     require_each(run, item, ITEM_PROFILE, json_object_get(item->record, "profiles"));
     require_each(run, item, ITEM_PROJECT, json_object_get(item->record, "projects"));
     require_listed(run, item, ITEM_ACL, item_setting(item, "security.acls"));
+    for (size_t i = 0; i < sizeof zone_keys / sizeof *zone_keys; i++) {
+        require_listed(run, item, ITEM_ZONE, item_setting(item, zone_keys[i]));
+    }
+    if (item->kind == ITEM_ZONE && !str_eq(item->project, "default")) {
+        require(run, item, find_source(run, ITEM_PROJECT, "default", item->project));
+    }
     if (run->destination.clustered) {
         require_listed(run, item, ITEM_GROUP, item_setting(item, "restricted.cluster.groups"));
     }
@@ -373,7 +395,7 @@ int plan_make(struct migration *run, struct error *err)
     }
     for (size_t i = 0; i < run->source.count; i++) {
         struct item *item = items[i];
-        if (item->kind == ITEM_FORWARD && item->action == ACTION_UNSELECTED) {
+        if ((item->kind == ITEM_FORWARD || item->kind == ITEM_RECORD) && item->action == ACTION_UNSELECTED) {
             item->action = find_container(run, item)->action;
         }
         if (item->kind == ITEM_INSTANCE) {

@@ -7,6 +7,7 @@
 #include "server/model/network_rules.h"
 #include "server/model/project_keys.h"
 #include "server/model/storage_keys.h"
+#include "server/model/zone_keys.h"
 
 bool rules_is_member_key(const char *network_key)
 {
@@ -28,6 +29,8 @@ static int check_key(const struct item *item, int64_t network_type, const char *
     case ITEM_PROJECT:
         return project_key_check(key, value, err) != STATUS_OK ? (int)err->code
                                                                : project_key_check_new(key, value, err);
+    case ITEM_ZONE:
+        return zone_key_check(item->name, key, value, err);
     case ITEM_VOLUME:
         return volume_key_check(key, value, err);
     case ITEM_PROFILE:
@@ -70,6 +73,17 @@ static void check_device(struct migration *run, struct item *item, const char *n
     }
 }
 
+/* Other ACLs and peers would have to exist first, and only the OVN networks that are not copied can use such rules. */
+static int refuse_reference(const struct acl_subject *subject, void *ud, struct error *err)
+{
+    if (subject->kind != SUBJECT_ACL && subject->kind != SUBJECT_PEER) {
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_INVALID_ARGUMENT,
+                     "A rule refers to \"%s\", so the ACL is for OVN networks. Skip it, and create it with them.",
+                     subject->name);
+}
+
 static int check_traffic_rules(struct migration *run, const struct item *item, struct error *err)
 {
     const bool acl = item->kind == ITEM_ACL;
@@ -78,7 +92,12 @@ static int check_traffic_rules(struct migration *run, const struct item *item, s
     if (message == NULL || (acl && acl_name_check(item->name, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    return acl ? acl_check(message, &run->arena, err) : forward_check(message, NULL, NULL, &run->arena, err);
+    if (!acl) {
+        return forward_check(message, NULL, NULL, &run->arena, err);
+    }
+    return acl_check(message, &run->arena, err) != STATUS_OK
+               ? (int)err->code
+               : acl_each_named_subject(message, refuse_reference, NULL, err);
 }
 
 static int check_network_type(const struct item *item, int64_t *type, struct error *err)
@@ -97,6 +116,8 @@ void rules_apply(struct migration *run, struct item *item)
     json_t *device = NULL;
     if ((item->kind == ITEM_NETWORK && check_network_type(item, &network_type, &err) != STATUS_OK) ||
         ((item->kind == ITEM_ACL || item->kind == ITEM_FORWARD) && check_traffic_rules(run, item, &err) != STATUS_OK) ||
+        (item->kind == ITEM_ZONE && zone_name_check(item->name, &err) != STATUS_OK) ||
+        (item->kind == ITEM_RECORD && zone_record_name_check(item->parent, item->name, &err) != STATUS_OK) ||
         (item->kind == ITEM_CERTIFICATE &&
          cert_check_strength(json_text(item->record, "certificate"), &err) != STATUS_OK)) {
         item_refuse(item, "%s", err.text);

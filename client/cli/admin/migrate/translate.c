@@ -11,6 +11,8 @@ enum { FIELDS_MAX = 10 };
 /* The fields that are copied. */
 static const char *const fields[ITEM_KINDS][FIELDS_MAX] = {
     [ITEM_GROUP] = {"name", "description"},
+    [ITEM_ZONE] = {"name", "description", "config"},
+    [ITEM_RECORD] = {"name", "description", "config", "entries"},
     [ITEM_ACL] = {"name", "description", "config", "ingress", "egress"},
     [ITEM_NETWORK] = {"name", "description", "config", "type"},
     [ITEM_FORWARD] = {"listen_address", "description", "config", "ports"},
@@ -35,7 +37,7 @@ static const char *const identity_keys[] = {"volatile.uuid",
 static const char *const volume_idmap_keys[] = {"volatile.idmap.*", NULL};
 static const char *const driver_keys[] = {"zfs.*", "lvm.*", "btrfs.*", "block.*", NULL};
 /* Features for object types that covey does not have. The objects themselves are refused. */
-static const char *const absent_features[] = {"features.storage.buckets", "features.networks.zones", NULL};
+static const char *const absent_features[] = {"features.storage.buckets", NULL};
 /* If these are not set, they are off at the source, but a new object would get them by default. */
 static const char *const default_features[] = {"features.images", "features.profiles", "features.storage.volumes",
                                                NULL};
