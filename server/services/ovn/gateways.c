@@ -100,8 +100,10 @@ static void call_member(void *ud, size_t index, struct arena *arena)
     const Covey__Internal__V1__OvnChassis *chassis = NULL;
     if (chassis_connect(call->member, arena, &chassis, &call->err) == STATUS_OK) {
         call->err = (struct error)ERROR_INIT;
-        call->chassis = xstrdup(chassis != NULL ? chassis->name : "");
-        call->southbound = xstrdup(chassis != NULL ? chassis->southbound : "");
+    }
+    if (chassis != NULL) {
+        call->chassis = xstrdup(chassis->name);
+        call->southbound = xstrdup(chassis->southbound);
     }
 }
 
@@ -258,8 +260,27 @@ void ovn_gateways_tick(void)
 
 /* ---- for a new network ---- */
 
-int ovn_connect_uplinks(struct error *err)
+struct uplink_users {
+    int64_t network, others;
+};
+
+static int count_uplink_users(struct sql *sql, void *ud, struct error *err)
 {
+    struct uplink_users *users = ud;
+    return sql_get_int(sql, &users->others, err,
+                       "SELECT count(*) FROM networks_config WHERE key = 'network' AND network_id <> ?1 AND value IN"
+                       " (SELECT value FROM networks_config WHERE network_id = ?1 AND key = 'network')",
+                       "i", users->network);
+}
+
+int ovn_connect_uplinks(int64_t network, struct error *err)
+{
+    /* A member reports one result for all uplinks, so a failure says nothing about one that is in use already. */
+    struct uplink_users users = {.network = network};
+    const int counted = daemon_read(the_daemon, DB_LOCAL, count_uplink_users, &users, NULL, err);
+    if (counted != STATUS_OK || users.others > 0) {
+        return counted;
+    }
     struct round round = {0};
     pthread_mutex_lock(&contacts.lock);
     int status = run_round(&round, true, err);

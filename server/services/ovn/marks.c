@@ -55,6 +55,9 @@ void ovn_marks_add(struct ovn_marks *marks, struct ovn_mark mark)
 
 static bool is_more_urgent(const struct ovn_mark *a, const struct ovn_mark *b)
 {
+    if (a->tried != b->tried) {
+        return a->tried < b->tried;
+    }
     if (a->kind != b->kind) {
         return a->kind < b->kind;
     }
@@ -114,6 +117,7 @@ void ovn_marks_finish(struct ovn_marks *marks, const char *failure, bool all_fai
     const size_t count = marks->count;
     struct ovn_mark *merged = merge(marks, done);
     const bool renewed = marks->count == count && !all_fail; /* That change may have removed the cause. */
+    merged->tried = done.attempt;
     postpone(merged, failure, renewed ? 0 : done.attempt, renewed ? 0 : delay_ms, now_ms);
     for (size_t i = 0; i < marks->count && all_fail; i++) {
         if (marks->items[i].kind == MARK_NETWORK || marks->items[i].kind == MARK_AUDIT) {
@@ -151,6 +155,7 @@ bool ovn_marks_await(struct ovn_marks *marks, int64_t network, uint64_t ticket, 
             *failure = mark->failure;
         } else {
             mark->routine = mark->routine && mark->kind != MARK_NETWORK;
+            mark->tried = 0;
             mark->retry_ms = 0;
         }
     }

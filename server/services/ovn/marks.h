@@ -26,6 +26,7 @@ struct ovn_mark {
     uint64_t since;   /* the event that it covers first */
     /* After a failure: */
     uint64_t attempt; /* the event of the attempt's start; 0 again when the mark is renewed */
+    uint64_t tried;   /* the same of its last own attempt; others go first, in case it is what makes OVN time out */
     int64_t retry_ms, delay_ms;
     char *failure; /* owned */
 };

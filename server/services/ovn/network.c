@@ -96,15 +96,17 @@ struct subnet *ovn_port_routes(const struct logical_network *network, const stru
     return routes;
 }
 
-json_t *logical_network_subnets(const struct logical_network *network, size_t family)
+json_t *logical_network_subnets(const struct logical_network *network, const struct logical_network *viewer,
+                                size_t family)
 {
-    const char *const options[] = {family_keys[family].routes, family_keys[family].external_routes};
+    const char *const options[] = {family_keys[family].external_routes, family_keys[family].routes};
+    const size_t option_count = viewer->project == network->project ? 2 : 1;
     json_t *subnets = json_object();
     if (network->inner[family].family != 0) {
         json_object_set_new(subnets, ovn_subnet_text(network, &network->inner[family]), json_true());
     }
     for (size_t i = 0; i < network->port_count; i++) {
-        for (size_t option = 0; option < sizeof options / sizeof *options; option++) {
+        for (size_t option = 0; option < option_count; option++) {
             size_t count = 0;
             const struct subnet *routes = ovn_port_routes(network, &network->ports[i], family, options[option], &count);
             for (size_t k = 0; k < count; k++) {

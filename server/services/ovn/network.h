@@ -74,8 +74,10 @@ const char *ovn_port_name(const struct logical_network *network, const struct lo
 /* The subnets of one of the two options of routes; none if the port has no address to route them to. */
 struct subnet *ovn_port_routes(const struct logical_network *network, const struct logical_port *port, size_t family,
                                const char *option, size_t *count);
-/* The network's subnet and the routes of its ports, as the keys of a new JSON object. */
-json_t *logical_network_subnets(const struct logical_network *network, size_t family);
+/* The network's subnet and the routes of its ports, as the keys of a new JSON object. Any subnet may be an internal
+ * route, so those are left out if `viewer` is in another project: they could divert its traffic. */
+json_t *logical_network_subnets(const struct logical_network *network, const struct logical_network *viewer,
+                                size_t family);
 /* A new OVSDB set of the keys of `take_object`. */
 json_t *ovn_set_of_keys(json_t *take_object);
 struct ovn_acl *ovn_find_acl(const struct logical_network *network, const char *name);
@@ -116,6 +118,8 @@ int ovn_usage_load(struct sql *sql, struct ovn_usage *out, struct error *err);
 void ovn_want_topology(const struct logical_network *network, struct ovn_rows *rows);
 void ovn_want_route(const struct logical_network *network, struct ovn_rows *rows, const char *prefix,
                     const struct subnet *next_hop, const char *router_port);
+/* Translates the sources in `prefix` to the network's outside address. It must have one of this family. */
+void ovn_want_snat(const struct logical_network *network, struct ovn_rows *rows, size_t family, const char *prefix);
 /* The key of the DHCP options; NULL if the network has no DHCP for this family. */
 const char *ovn_dhcp_key(const struct logical_network *network, size_t family);
 /* ports.c: the rows of NICs, and their membership in port groups. */

@@ -29,9 +29,9 @@ void ovn_uplink_changed(int64_t uplink);
 int ovn_wait(int64_t network, struct error *err);
 /* Call before a network is created: UNAVAILABLE, with the reason, if the northbound database cannot be used. */
 int ovn_check_available(struct error *err);
-/* Call after a network was created or has a new uplink, and before ovn_wait(). Connects the uplinks on the members that
- * lack them. Fails if members that could be gateways have Open vSwitch, but none of them could connect. */
-int ovn_connect_uplinks(struct error *err);
+/* Call after a network was created or has a new uplink, and before ovn_wait(). If it is the first on its uplink, the
+ * members connect that. Fails if members that could be gateways have Open vSwitch, but none of them could connect. */
+int ovn_connect_uplinks(int64_t network, struct error *err);
 /* The host name of the chassis that is the network's gateway now; "" if there is none. */
 int ovn_active_chassis(int64_t network, struct arena *arena, const char **out, struct error *err);
 

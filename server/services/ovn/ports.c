@@ -108,6 +108,10 @@ static void want_routes(const struct logical_network *network, const struct logi
         const char *prefix = ovn_subnet_text(network, &routes[i]);
         ovn_want_route(network, rows, prefix, &port->addresses[family], "lr-lrp-int");
         buf_printf(sources, " %s", prefix);
+        /* Any subnet may be an internal route, so its addresses must not appear on the uplink. */
+        if (str_eq(option, family_keys[family].routes) && network->outer[family].family != 0) {
+            ovn_want_snat(network, rows, family, prefix);
+        }
     }
 }
 

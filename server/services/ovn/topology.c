@@ -87,9 +87,9 @@ static void want_address_sets(const struct logical_network *network, struct ovn_
     for (size_t family = 0; family < FAMILY_COUNT; family++) {
         const char *suffix = arena_printf(network->arena, "%s_%s", key, ip[family]);
         const char *name = arena_printf(network->arena, "%s_%s", network->prefix, suffix);
-        ovn_rows_add(
-            rows, OVN_ADDRESS_SET, suffix,
-            json_pack("{s:s,s:o}", "name", name, "addresses", ovn_set_of_keys(logical_network_subnets(owner, family))));
+        ovn_rows_add(rows, OVN_ADDRESS_SET, suffix,
+                     json_pack("{s:s,s:o}", "name", name, "addresses",
+                               ovn_set_of_keys(logical_network_subnets(owner, network, family))));
         if (has_any(network->outer)) {
             want_policy(rows, POLICY_DROP,
                         arena_printf(network->arena, "inport == \"%s\" && %s.src == $%s",
@@ -192,6 +192,18 @@ static json_t *advertisements(const struct logical_network *network)
     return options;
 }
 
+/* Drops what arrives at a port of the router, unless its source is in the address sets of `key`. */
+static void want_source_check(const struct logical_network *network, struct ovn_rows *rows, const char *router_port,
+                              const char *key)
+{
+    want_policy(rows, POLICY_DROP, arena_printf(network->arena, "inport == \"%s\"", router_port));
+    for (size_t family = 0; family < FAMILY_COUNT; family++) {
+        want_policy(rows, POLICY_ALLOW,
+                    arena_printf(network->arena, "inport == \"%s\" && %s.src == $%s_%s_%s", router_port, ip[family],
+                                 network->prefix, key, ip[family]));
+    }
+}
+
 static void want_inner(const struct logical_network *network, struct ovn_rows *rows)
 {
     const char *router_port = row_name(network, "lr-lrp-int");
@@ -199,11 +211,8 @@ static void want_inner(const struct logical_network *network, struct ovn_rows *r
     json_object_set_new(columns, "ipv6_ra_configs", advertisements(network));
     want_switch_port(rows, OVN_KEY_INNER, "inner-router", row_name(network, "ls-int-lsp-router"), "router", "router",
                      map_of("router-port", router_port));
-    want_policy(rows, POLICY_DROP, arena_printf(network->arena, "inport == \"%s\"", router_port));
+    want_source_check(network, rows, router_port, "routes");
     for (size_t family = 0; family < FAMILY_COUNT; family++) {
-        want_policy(rows, POLICY_ALLOW,
-                    arena_printf(network->arena, "inport == \"%s\" && %s.src == $%s_routes_%s", router_port, ip[family],
-                                 network->prefix, ip[family]));
         if (ovn_dhcp_key(network, family) != NULL) {
             want_dhcp(network, rows, family);
         }
@@ -237,17 +246,18 @@ static void want_gateways(const struct logical_network *network, struct ovn_rows
     }
 }
 
-static void want_snat(const struct logical_network *network, struct ovn_rows *rows, size_t family)
+void ovn_want_snat(const struct logical_network *network, struct ovn_rows *rows, size_t family, const char *prefix)
 {
     const char *configured = ovn_setting(&network->config, family_keys[family].nat_address);
     struct subnet source;
     if (configured == NULL || address_parse(configured, &source) != 0) {
         source = network->outer[family];
     }
-    ovn_rows_add(rows, OVN_NAT, ip[family],
+    const char *key = arena_printf(network->arena, "%" PRId64 " snat %s", rows->nic, prefix);
+    ovn_rows_add(rows, OVN_NAT, key,
                  json_pack("{s:s,s:s,s:s}", "type", "snat", "external_ip", ovn_address_text(network, &source),
-                           "logical_ip", ovn_subnet_text(network, &network->inner[family])));
-    ovn_rows_link(rows, OVN_ROUTER, OVN_KEY_ROUTER, "nat", ip[family]);
+                           "logical_ip", prefix));
+    ovn_rows_link(rows, OVN_ROUTER, OVN_KEY_ROUTER, "nat", key);
 }
 
 static void want_outer(const struct logical_network *network, struct ovn_rows *rows)
@@ -271,7 +281,7 @@ static void want_outer(const struct logical_network *network, struct ovn_rows *r
         }
         ovn_want_route(network, rows, everywhere[family], &network->next_hop[family], "lr-lrp-ext");
         if (network->inner[family].family != 0 && ovn_is_true(ovn_setting(&network->config, family_keys[family].nat))) {
-            want_snat(network, rows, family);
+            ovn_want_snat(network, rows, family, ovn_subnet_text(network, &network->inner[family]));
         }
     }
 }
@@ -293,11 +303,12 @@ static void want_peer(const struct logical_network *network, struct ovn_rows *ro
     addresses[FAMILY_IPV6].prefix = 128;
     json_t *columns = want_router_port(network, rows, key, row_name(network, port), addresses);
     json_object_set_new(columns, "peer", json_sprintf("%s-lr-lrp-peer-net%" PRId64, target->prefix, network->id));
+    want_source_check(network, rows, row_name(network, port), key);
     for (size_t family = 0; family < FAMILY_COUNT; family++) {
         if (network->inner[family].family == 0 || target->inner[family].family == 0) {
             continue;
         }
-        json_t *subnets = logical_network_subnets(target, family);
+        json_t *subnets = logical_network_subnets(target, network, family);
         const char *subnet = NULL;
         json_t *unused = NULL;
         json_object_foreach(subnets, subnet, unused)

@@ -63,13 +63,13 @@ def check_basics(cluster, router, one, two):
     assert resolve(one, "TWO.lxd", "AAAA") == [two.ipv6] and resolve(two, "-x", one.ipv4) == ["one.lxd."]
 
 
-def check_port_security_and_routes(cluster, one, two):
+def check_port_security_and_routes(cluster, router, one, two):
     """A NIC can use only its own addresses and those that are routed to it."""
-    def source_seen(address):
-        with two.socket(socket.SOCK_DGRAM, two.ipv4, 1) as server, one.socket(socket.SOCK_DGRAM, address) as client:
+    def source_seen(address, target=two):
+        with target.socket(socket.SOCK_DGRAM, address, 1) as server, one.socket(socket.SOCK_DGRAM, address) as client:
             server.bind(("0.0.0.0", PORT))
             client.bind((address, 0))
-            client.sendto(b"x", (two.ipv4, PORT))
+            client.sendto(b"x", (target.ipv4, PORT))
             try:
                 return server.recvfrom(1)[1][0]
             except TimeoutError:
@@ -83,6 +83,8 @@ def check_port_security_and_routes(cluster, one, two):
     wait_until(lambda: source_seen("10.70.0.9") == "10.70.0.9", SECONDS, "a packet from a routed address")
     expect(two, one, two.ipv4, "10.70.0.9")
     expect(cluster.outside, one, OUTSIDE, EXTERNAL)
+    wait_until(lambda: source_seen("10.70.0.9", cluster.outside) == router["volatile.network.ipv4.address"], SECONDS,
+               "NAT of a routed address")
 
 
 def check_forward_and_balancer(cluster, one, two):
@@ -243,7 +245,7 @@ def ovn_packets():
     one, two = cluster.launch("one", cluster[1], "blue"), cluster.launch("two", cluster[2], "blue")
     far = cluster.launch("far", cluster[3], "green")
     check_basics(cluster, router, one, two)
-    check_port_security_and_routes(cluster, one, two)
+    check_port_security_and_routes(cluster, router, one, two)
     check_forward_and_balancer(cluster, one, two)
     check_peers(cluster, one, far)
     check_acls(cluster, one, two, far)

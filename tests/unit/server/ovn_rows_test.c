@@ -180,6 +180,19 @@ static void gateways_are_spread_and_stable(void **state)
     assert_in_range(first_wins, 10, 30);
 }
 
+static void internal_routes_stay_in_their_project(void **state)
+{
+    add_port("ipv4.routes", "0.0.0.0/1");
+    assert_int_equal(ovn_want_ports(&network, &rows, ERROR_IGNORED), STATUS_OK);
+    assert_string_equal(ovsdb_row_text(ovn_rows_get(&rows, OVN_NAT, "5 snat 0.0.0.0/1"), "external_ip"), "192.0.2.10");
+    for (int64_t project = 0; project < 2; project++) {
+        json_t *subnets = logical_network_subnets(&network, &(struct logical_network){.project = project}, FAMILY_IPV4);
+        assert_non_null(json_object_get(subnets, "10.0.0.0/24"));
+        assert_int_equal(json_object_get(subnets, "0.0.0.0/1") != NULL, project == network.project);
+        json_decref(subnets);
+    }
+}
+
 /* ---- the difference ---- */
 
 static void a_nic_alone_needs_its_switch(void **state)
@@ -251,6 +264,21 @@ static void a_waiter_gets_the_outcome_of_a_later_attempt(void **state)
     free(marks.items);
 }
 
+static void a_mark_that_times_out_starves_no_other(void **state)
+{
+    struct ovn_marks marks = {0};
+    mark_nic(&marks, 1, 1);
+    mark_nic(&marks, 2, 1);
+    assert_true(ovn_marks_take(&marks, 0));
+    ovn_marks_finish(&marks, "timeout", true, 0);
+    for (int64_t id = 2; id > 0; id--) {
+        assert_true(ovn_marks_take(&marks, OVN_RETRY_MS_MAX));
+        assert_int_equal(marks.running.id, id);
+        ovn_marks_finish(&marks, NULL, false, 0);
+    }
+    free(marks.items);
+}
+
 int main(void)
 {
 #define TEST(function) cmocka_unit_test_setup_teardown(function, set_up, tear_down)
@@ -261,6 +289,8 @@ int main(void)
         TEST(external_routes_follow_the_ingress_mode),
         TEST(listen_ports_map_to_target_ports),
         TEST(gateways_are_spread_and_stable),
+        TEST(internal_routes_stay_in_their_project),
+        TEST(a_mark_that_times_out_starves_no_other),
         TEST(a_nic_alone_needs_its_switch),
         TEST(marks_merge_and_overtake_routine_ones),
         TEST(a_waiter_gets_the_outcome_of_a_later_attempt),
