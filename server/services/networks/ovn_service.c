@@ -202,7 +202,7 @@ int ovn_network_create(struct rpc_call *call, const Covey__V1__CreateNetworkRequ
         return status;
     }
     crash_point("network:stored");
-    if (ovn_connect_uplinks(err) != STATUS_OK || ovn_wait(in.id, err) != STATUS_OK) {
+    if (ovn_connect_uplinks(in.id, err) != STATUS_OK || ovn_wait(in.id, err) != STATUS_OK) {
         undo_creation(&in, err);
         return error_prefix(err, "Failed to create network \"%s\"", request->name);
     }

@@ -300,7 +300,7 @@ static int update_locked(struct rpc_call *call, struct update *in, struct error 
 static int apply_to_ovn(const struct update *in, struct error *err)
 {
     const char *uplink = settings_get(&in->next_shared, "network");
-    if (uplink != NULL && !str_eq(uplink, settings_get(&in->shared, "network")) && ovn_connect_uplinks(err) != STATUS_OK) {
+    if (uplink != NULL && !str_eq(uplink, settings_get(&in->shared, "network")) && ovn_connect_uplinks(in->row.id, err) != STATUS_OK) {
         return error_prefix(err, "The change was stored, but the uplink is not connected yet");
     }
     return network_wait_for_ovn(in->row.id, err);
