@@ -9,7 +9,11 @@
 #define LABEL_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_/"
 #define BASE64_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789+/"
 
-enum { KEY_NAME_BYTES_MAX = 255, VALUE_BYTES_MAX = 4096 };
+enum {
+    KEY_NAME_BYTES_MAX = 255,
+    VALUE_BYTES_MAX = 4096,
+    TSIG_KEY_CHARACTERS_MAX = 256, /* HMAC hashes a key that is longer than its block, which takes at most 172 */
+};
 
 int domain_name_check(const char *name, struct error *err)
 {
@@ -85,11 +89,12 @@ static bool is_address(const char *value)
     return inet_pton(AF_INET, value, &address) == 1 || inet_pton(AF_INET6, value, &address) == 1;
 }
 
-static bool is_base64(const char *value)
+static bool is_tsig_key(const char *value)
 {
     const size_t digits = strspn(value, BASE64_CHARACTERS);
     const size_t padding = strspn(value + digits, "=");
-    return value[digits + padding] == '\0' && padding <= 2 && (digits + padding) % 4 == 0;
+    return value[digits + padding] == '\0' && padding <= 2 && (digits + padding) % 4 == 0 &&
+           digits + padding <= TSIG_KEY_CHARACTERS_MAX;
 }
 
 static int check_name_servers(const char *value, struct error *err)
@@ -111,7 +116,7 @@ static int check_name_servers(const char *value, struct error *err)
 
 static const struct value_type boolean = {VALUE_BOOL, "it must be true or false"};
 static const struct value_type ip_address = {VALUE_STRING, "it must be an IP address", is_address};
-static const struct value_type tsig_key = {VALUE_STRING, "it must be base64", is_base64};
+static const struct value_type tsig_key = {VALUE_STRING, "it must be base64 of at most 256 characters", is_tsig_key};
 static const struct value_type name_servers = {VALUE_STRING, .check = check_name_servers};
 
 static const struct config_key rows[] = {

@@ -172,6 +172,15 @@ static int check_restrictions(struct sql *sql, const struct zone_work *work, int
     if (status != STATUS_OK || !rules.on) {
         return status;
     }
+    int64_t count = 0;
+    if (sql_get_int(sql, &count, err, "SELECT count(*) FROM networks_zones WHERE project_id = ?1", "i", owner) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    if (count >= RESTRICTED_ZONES_MAX) {
+        return error_set(err, STATUS_PERMISSION_DENIED, "A restricted project may have at most %d zones",
+                         RESTRICTED_ZONES_MAX);
+    }
     char allowed[DOMAIN_NAME_MAX + 2];
     for (const char *at = settings_get(&rules.keys, "restricted.networks.zones");
          config__next_item(&at, allowed, sizeof allowed);) {

@@ -20,6 +20,13 @@ typedef Covey__Internal__V1__ZonePeer Peer;
 static _Atomic int64_t asked_until_ms;
 static _Atomic int64_t pass_cpu_ms;
 
+/* The digest of the last list, which holds while the database is unchanged. */
+static struct {
+    pthread_mutex_t lock; /* protects the rest */
+    uint64_t term, revision;
+    char digest[65];
+} last_list = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
 struct listing {
     struct arena *arena;
     Covey__Internal__V1__PublishedZones *out;
@@ -87,6 +94,37 @@ static void publish_or_log(const char *name, enum db_consistency consistency)
     }
 }
 
+static int read_nothing(struct sql *sql, void *ud, struct error *err)
+{
+    return STATUS_OK;
+}
+
+static bool is_last_list(const char *digest, uint64_t term, uint64_t revision)
+{
+    pthread_mutex_lock(&last_list.lock);
+    const bool same = last_list.term == term && last_list.revision == revision && str_eq(last_list.digest, digest);
+    pthread_mutex_unlock(&last_list.lock);
+    return same;
+}
+
+static int build_list(struct listing *listing, uint64_t term, struct error *err)
+{
+    uint64_t revision = 0;
+    if (daemon_read(the_daemon, DB_LOCAL, read_listing, listing, &revision, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    uint8_t *packed = arena_alloc(listing->arena, protobuf_c_message_get_packed_size(&listing->out->base) + 1);
+    char digest[sizeof last_list.digest];
+    sha256_hex(packed, protobuf_c_message_pack(&listing->out->base, packed), digest);
+    listing->out->digest = arena_strdup(listing->arena, digest);
+    pthread_mutex_lock(&last_list.lock);
+    last_list.term = term;
+    last_list.revision = revision;
+    memcpy(last_list.digest, digest, sizeof digest);
+    pthread_mutex_unlock(&last_list.lock);
+    return STATUS_OK;
+}
+
 static int list_published(struct rpc_call *call, const Covey__Internal__V1__ListPublishedZonesRequest *request,
                           Covey__Internal__V1__PublishedZones **response, struct error *err, void *ud)
 {
@@ -95,14 +133,17 @@ static int list_published(struct rpc_call *call, const Covey__Internal__V1__List
     for (size_t i = 0; i < request->n_awaited; i++) {
         publish_or_log(request->awaited[i], DB_LINEARIZABLE);
     }
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_listing, &listing, NULL, err) != STATUS_OK) {
+    const uint64_t term = daemon_term(the_daemon);
+    uint64_t revision = 0;
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_nothing, NULL, &revision, err) != STATUS_OK) {
         return (int)err->code;
     }
-    uint8_t *packed = arena_alloc(listing.arena, protobuf_c_message_get_packed_size(&listing.out->base) + 1);
-    char digest[65];
-    sha256_hex(packed, protobuf_c_message_pack(&listing.out->base, packed), digest);
-    listing.out->digest = arena_strdup(listing.arena, digest);
-    if (str_eq(digest, request->known_digest)) {
+    covey__internal__v1__published_zones__init(listing.out);
+    listing.out->digest = request->known_digest;
+    if (!is_last_list(request->known_digest, term, revision) && build_list(&listing, term, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (str_eq(listing.out->digest, request->known_digest)) {
         listing.out->n_zones = 0;
     }
     *response = listing.out;

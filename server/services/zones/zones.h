@@ -5,7 +5,11 @@
 #include "server/core/base/daemon.h"
 #include "server/core/base/settings.h"
 
-enum { ZONES_MAX = 10000, ZONE_DEFAULT_TTL_S = 300 };
+enum {
+    ZONES_MAX = 10000,
+    RESTRICTED_ZONES_MAX = 256, /* of one restricted project, so that a tenant cannot use up the cluster's */
+    ZONE_DEFAULT_TTL_S = 300,
+};
 
 struct zone_row {
     int64_t id, project_id, serial;

@@ -1,4 +1,5 @@
 """The API of DNS zones and records, from REST and from the three clients, with projects and restricted certificates."""
+import concurrent.futures
 import os
 
 from dns_tools import KEY
@@ -107,6 +108,9 @@ def check_projects(member):
         for project in ("own", "sharing"):
             refused(404, "Network zone not found", tenant.call, method, f"{path}?project={project}", body)
     assert url in admin.get("/1.0/projects/own")["used_by"]
+    with concurrent.futures.ThreadPoolExecutor(16) as pool:
+        list(pool.map(lambda number: admin.post(f"{ZONES}?project=own", {"name": f"{number}.x.test"}), range(255)))
+    refused(403, "at most 256 zones", tenant.post, f"{ZONES}?project=own", {"name": "x.test"})
     refused(400, "empty", admin.delete, "/1.0/projects/own")
     admin.delete("/1.0/projects/own?force=1")
     assert admin.get(f"{ZONES}?all-projects=true") == [ZONE]

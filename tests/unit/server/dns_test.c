@@ -107,6 +107,7 @@ static void bad_keys_are_refused_without_their_values(void **state)
     static const char *const cases[][3] = {
         {"peers.a.key", KEY "!", "base64"},
         {"peers.a.key", KEY "=", "base64"},
+        {"peers.a.key", KEY KEY KEY KEY KEY KEY KEY KEY KEY KEY KEY, "at most 256"},
         {"peers.a.address", KEY, "IP address"},
         {"peers.a.b.key", KEY, "configuration key"},
         {"peers.a.port", KEY, "configuration key"},
