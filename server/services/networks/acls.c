@@ -224,6 +224,8 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
     int64_t project = 0, count = 0;
     if (find_owner_for_write(sql, work, &project, err) != STATUS_OK ||
         acl_check_subjects(sql, project, work->name, work->acl, work->arena, err) != STATUS_OK ||
+        network_check_share(sql, project, "SELECT count(*) FROM networks_acls WHERE project_id = ?1", "ACLs", err) !=
+            STATUS_OK ||
         sql_get_int(sql, &count, err, "SELECT count(*) FROM networks_acls", "") != STATUS_OK) {
         return (int)err->code;
     }

@@ -232,6 +232,10 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (rules_need(sql, err) != STATUS_OK || find_network(sql, work, err) != STATUS_OK ||
         check_forward(&network->config, network->driver->logical, work->forward, work->arena, err) != STATUS_OK ||
         check_listen_address(sql, work, err) != STATUS_OK ||
+        network_check_share(sql, network->project_id,
+                            "SELECT count(*) FROM networks AS n JOIN networks_forwards ON network_id = n.id"
+                            " WHERE project_id = ?1",
+                            "forwards", err) != STATUS_OK ||
         sql_get_int(sql, &count, err, "SELECT count(*) FROM networks_forwards", "") != STATUS_OK) {
         return (int)err->code;
     }

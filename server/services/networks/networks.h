@@ -10,6 +10,7 @@
 enum {
     NETWORKS_MAX = 1000,                      /* that exist on hosts */
     OVN_NETWORKS_MAX = 10000,                 /* of all projects together */
+    PROJECT_SHARE_MAX = 1000,                 /* see network_check_share() */
     NETWORK_MEMBERS_MAX = 1024,
     NETWORK_USERS_MAX = 1000000,
     NETWORK_AGENT_TIMEOUT_MS = 3 * 60 * 1000, /* a dozen runs of ip, nft and dnsmasq on a loaded host */
@@ -43,6 +44,9 @@ int network_check_writer(struct sql *sql, const struct caller *caller, const cha
 /* Loads a network that the caller wants to change. An administrator also finds the project's own hidden networks. */
 int network_load_for_write(struct sql *sql, const struct caller *caller, const char *project, const char *name,
                            struct stored_network *out, struct arena *arena, struct error *err);
+/* Keeps one tenant from using up a limit of the cluster: a project other than `default` can have PROJECT_SHARE_MAX
+ * objects of each kind. `query` counts those of the project ?1, and `what` is their plural. */
+int network_check_share(struct sql *sql, int64_t project, const char *query, const char *what, struct error *err);
 /* Whether the caller may see the configuration and the addresses of a network of this project. */
 bool network_shows_config(const struct caller *caller, const char *owner);
 /* The project whose networks exist on the hosts. Interface names are not separate by project. */

@@ -238,13 +238,33 @@ static int check_hwaddr(struct sql *sql, const struct routers *routers, struct e
     return STATUS_OK;
 }
 
-int ovn_settle(struct sql *sql, const struct network_change *change, struct arena *arena, struct error *err)
+/* Whether a key has changed on which the network's addresses depend. */
+static bool changes_addresses(const struct network_change *change)
+{
+    static const char *const prefixes[] = {"ipv4.", "ipv6.", "volatile.", "network", "bridge.hwaddr"};
+    const struct settings *const both[] = {change->before, change->after};
+    for (size_t side = 0; side < 2 && change->before != NULL; side++) {
+        for (size_t i = 0; i < both[side]->count; i++) {
+            const struct setting *setting = &both[side]->items[i];
+            for (size_t k = 0; k < sizeof prefixes / sizeof *prefixes; k++) {
+                if (str_prefix(setting->key, prefixes[k]) &&
+                    !str_eq(setting->value, settings_get(both[1 - side], setting->key))) {
+                    return true;
+                }
+            }
+        }
+    }
+    return change->before == NULL;
+}
+
+/* This reads all networks of the uplink. */
+static int settle_addresses(struct sql *sql, const struct network_change *change, struct arena *arena,
+                            struct error *err)
 {
     const struct settings *config = change->after;
     struct routers routers = {0};
-    if (network_settings_check(NETWORK_OVN, config, true, err) != STATUS_OK ||
-        ovn_networks_on_uplink(sql, settings_get(config, "network"), arena, &routers.networks, &routers.count, err) !=
-            STATUS_OK) {
+    if (ovn_networks_on_uplink(sql, settings_get(config, "network"), arena, &routers.networks, &routers.count, err) !=
+        STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < routers.count; i++) {
@@ -257,8 +277,16 @@ int ovn_settle(struct sql *sql, const struct network_change *change, struct aren
     }
     if (check_router_addresses(routers.changed, change->before, err) != STATUS_OK ||
         check_hwaddr(sql, &routers, err) != STATUS_OK || settle_routers(sql, &routers, arena, err) != STATUS_OK ||
-        forwards_check_network(sql, change->id, config, err) != STATUS_OK ||
-        addresses_renumber(sql, change->id, arena, err) != STATUS_OK) {
+        forwards_check_network(sql, change->id, config, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return addresses_renumber(sql, change->id, arena, err);
+}
+
+int ovn_settle(struct sql *sql, const struct network_change *change, struct arena *arena, struct error *err)
+{
+    if (network_settings_check(NETWORK_OVN, change->after, true, err) != STATUS_OK ||
+        (changes_addresses(change) && settle_addresses(sql, change, arena, err) != STATUS_OK)) {
         return (int)err->code;
     }
     ovn_network_changed(change->id);

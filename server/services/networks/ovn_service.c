@@ -37,7 +37,7 @@ static int check_limits(struct sql *sql, int64_t project, struct error *err)
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "The cluster already has the maximum of %d OVN networks",
                          OVN_NETWORKS_MAX);
     }
-    return STATUS_OK;
+    return network_check_share(sql, project, "SELECT count(*) FROM networks WHERE project_id = ?1", "networks", err);
 }
 
 static int check_name(struct sql *sql, const Covey__V1__CreateNetworkRequest *request, int64_t project,

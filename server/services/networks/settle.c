@@ -44,12 +44,36 @@ static int check_overlay_without_maas(const struct network_change *change, struc
     return STATUS_OK;
 }
 
+/* An older member refuses a network that has one of these keys, and then cannot start the instances in it. */
+static int check_members_know_keys(struct sql *sql, const struct network_change *change, struct error *err)
+{
+    bool upgraded = false;
+    int status = ovn_known(sql, &upgraded, err);
+    if (status != STATUS_OK || upgraded) {
+        return status;
+    }
+    struct sql_stmt *row =
+        sql_query(sql,
+                  "SELECT key FROM networks_config WHERE network_id = ?1 AND (key GLOB 'bgp.*' OR key GLOB 'dns.zone.*'"
+                  " OR key GLOB 'ovn.*' OR key GLOB 'ipv[46].ovn.ranges' OR key GLOB 'ipv[46].gateway'"
+                  " OR key = 'dns.nameservers' OR (?2 AND key GLOB 'ipv[46].routes*'))",
+                  "ii", change->id, (int64_t)(change->type == NETWORK_PHYSICAL));
+    if (!sql_next(row)) {
+        return sql_done(row, err);
+    }
+    status = error_set(err, STATUS_FAILED_PRECONDITION,
+                       "Config key \"%s\" requires all cluster members to be upgraded first", sql_text(row, 0));
+    sql_done(row, ERROR_IGNORED);
+    return status;
+}
+
 static int settle_by_type(struct sql *sql, const struct network_change *change, struct arena *arena, struct error *err)
 {
     if (change->type == NETWORK_OVN) {
         return ovn_settle(sql, change, arena, err);
     }
-    if (check_overlay_without_maas(change, err) != STATUS_OK || overlay_settle(sql, change->name, err) != STATUS_OK) {
+    if (check_members_know_keys(sql, change, err) != STATUS_OK ||
+        check_overlay_without_maas(change, err) != STATUS_OK || overlay_settle(sql, change->name, err) != STATUS_OK) {
         return (int)err->code;
     }
     return ovn_settle_uplink(sql, change, arena, err);

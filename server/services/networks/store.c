@@ -107,6 +107,18 @@ int network_load_for_write(struct sql *sql, const struct caller *caller, const c
                                       : network_load_visible(sql, project, name, out, arena, err);
 }
 
+int network_check_share(struct sql *sql, int64_t project, const char *query, const char *what, struct error *err)
+{
+    int64_t count = 0;
+    if (project != HOST_NETWORKS_PROJECT_ID && sql_get_int(sql, &count, err, query, "i", project) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (count >= PROJECT_SHARE_MAX) {
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "The project already has the maximum of %d %s", PROJECT_SHARE_MAX, what);
+    }
+    return STATUS_OK;
+}
+
 bool network_shows_config(const struct caller *caller, const char *owner)
 {
     return !caller->restricted || (!str_eq(owner, HOST_NETWORKS_PROJECT) && rpc_sees(caller, owner));

@@ -347,6 +347,12 @@ def ovn_api_standalone():
     assert managed(rest, "&project=p") == []
     refused(403, "Network not allowed in project", create, rest, "third", None, "p")
 
+    member.admin("sql", "global", "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1000)"
+                 " INSERT INTO networks_acls (project_id, name, content)"
+                 " SELECT id, 'a' || i, '{}' FROM n, projects WHERE name = 'p'")
+    refused(503, "The project already has the maximum", rest.post, url("network-acls", "p"), {"name": "more"})
+    member.admin("sql", "global", "DELETE FROM networks_acls")
+
     central.kill("nb")
     refused((500, 503), "The change was stored", change, rest, "networks/net", {"dns.domain": "later"})
     assert rest.get("/1.0/networks/net")["config"]["dns.domain"] == "later"
