@@ -15,6 +15,7 @@ DIFFERENCES = {
     "InfiniBand addresses": (LXD_ONLY, [r"infiniband hwaddr=.*"]),
     "Malformed values": (LXD_ONLY, [
         r"server core\.https_trusted_proxy=proxy",
+        r"server core\.(bgp|dns)_address=127\.0\.0\.1:port",
         r"server (maas\.(api\.key|api\.url|machine)|network\.ovn\.integration_bridge)=.*",
         r"\w+ backups\.compression_algorithm=gzip --nonesuch",
         r"profile security\.syscalls\.\w+=mount( please|,umount2| notify| log)",
