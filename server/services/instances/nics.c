@@ -1,6 +1,7 @@
 /* The hooks for NICs, and the rule that a member's DNS server knows only one instance by each name; see nics.h. */
 #include "nics.h"
 #include "relocate.h"
+#include "server/core/base/quota.h"
 #include "server/model/device_options.h"
 #include "server/services/networks/addresses.h"
 #include "server/services/networks/catch_up.h"
@@ -198,7 +199,9 @@ static bool has_network_nic(const struct device_set *devices)
 
 int instance_nics_prepare_start(const struct instance *instance, struct error *err)
 {
-    if (!has_network_nic(&instance->expanded.devices)) {
+    /* The copy that a failover left behind becomes an instance of its own with this start. */
+    const bool was_left_over = settings_get(&instance->own.config, QUOTA_LEFT) != NULL;
+    if (!has_network_nic(&instance->expanded.devices) && !was_left_over) {
         instance_nics_publish(instance->id);
         return STATUS_OK;
     }

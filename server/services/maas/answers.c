@@ -116,6 +116,7 @@ static bool read_device(const json_t *json, struct maas_device *out, struct aren
 {
     const json_t *interfaces = json_object_get(json, "interface_set");
     *out = (struct maas_device){.system_id = text_in(json, "system_id", arena),
+                                .parent = text_in(json, "parent", arena),
                                 .interface_count = json_array_size(interfaces)};
     out->interfaces = arena_alloc(arena, (out->interface_count + 1) * sizeof *out->interfaces);
     for (size_t i = 0; i < out->interface_count; i++) {

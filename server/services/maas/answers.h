@@ -36,6 +36,7 @@ struct maas_interface {
 
 struct maas_device {
     const char *system_id; /* has only letters, digits, hyphens and underscores, so it is safe in a path */
+    const char *parent;    /* the system ID of its machine, or "" */
     struct maas_interface *interfaces;
     size_t interface_count;
 };

@@ -209,11 +209,19 @@ static int create_device(struct work *work, struct error *err)
     return store(work, err);
 }
 
-/* A device that LXD created, or that a restored database does not know, is taken over with its addresses. */
+/* A device that LXD created, or that a restored database does not know, is taken over with its addresses. One with
+ * another parent may belong to another cluster. */
 static int adopt_or_create(struct work *work, struct error *err)
 {
-    if (search(work, work->row->wanted.name, work->domain, work->nics.items[0].hwaddr, err) != STATUS_OK ||
-        (work->device.system_id != NULL && update_device(work, work->device.system_id, err) != STATUS_OK)) {
+    if (search(work, work->row->wanted.name, work->domain, work->nics.items[0].hwaddr, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (work->device.system_id != NULL && !str_eq(work->device.parent, work->parent)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "MAAS already has a device \"%s\" with this MAC address that does not belong to machine %s",
+                         work->row->wanted.name, work->row->wanted.machine);
+    }
+    if (work->device.system_id != NULL && update_device(work, work->device.system_id, err) != STATUS_OK) {
         return (int)err->code;
     }
     return work->device.system_id != NULL ? STATUS_OK : create_device(work, err);

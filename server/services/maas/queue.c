@@ -164,12 +164,8 @@ static int apply_row(struct pass *pass, const struct maas_row *row, struct error
         *err = failure;
         return status;
     }
-    if (status == STATUS_DEADLINE_EXCEEDED) {
-        pass->outage = failure;
-        return STATUS_OK;
-    }
     /* If MAAS fails only for this device, the rows behind it must not wait. */
-    if (status == STATUS_UNAVAILABLE && maas_probe(&pass->client, &pass->outage) != STATUS_OK) {
+    if (maas_gave_no_answer(status) && maas_probe(&pass->client, &pass->outage) != STATUS_OK) {
         return STATUS_OK;
     }
     pass->row = row;

@@ -2,6 +2,7 @@
 #include "maas.h"
 
 #include "interfaces.h"
+#include "server/core/base/quota.h"
 #include "server/services/instances/nics.h"
 #include "server/services/networks/devices.h"
 #include "server/services/networks/networks.h"
@@ -53,7 +54,9 @@ static int describe_nics(struct sql *sql, const struct instance *instance, struc
 {
     const struct device_set *devices = &instance->expanded.devices;
     struct maas_nics nics = {.items = arena_alloc(arena, (devices->count + 1) * sizeof *nics.items)};
-    for (size_t i = 0; i < devices->count; i++) {
+    /* The copy that a failover leaves on the lost member is registered only when it is started. */
+    const bool is_left_over = settings_get(&instance->own.config, QUOTA_LEFT) != NULL;
+    for (size_t i = 0; i < devices->count && !is_left_over; i++) {
         struct device_settings *device = &devices->items[i];
         struct maas_nic nic = own_options(device);
         if (!str_eq(settings_get(&device->options, "type"), "nic")) {

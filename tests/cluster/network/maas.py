@@ -349,6 +349,7 @@ def check_outage(cluster, server):
     home = first.rest.get("/1.0/instances/moved")["location"].replace("node", "host")
     expect(server, "moved.maas", before["moved.maas"] | {"parent": home})
     wait_until(lambda: not warnings(first, UNREACHABLE), 90, "no warning")
+    assert sorted(server.records()) == ["moved.maas", "safe.maas"]
     assert_key_is_secret(cluster.members, *(error.text for error in errors))
 
 
@@ -368,6 +369,22 @@ def maas_failures():
 
 
 # --- the keys ---
+
+def check_takeover(member, server):
+    """An existing device is taken over only if its parent is the member's machine. Returns its record."""
+    mac, (own, foreign) = "00:16:3e:00:00:07", server.maas.machines
+    with server.lock:
+        device = server.maas.create_device({"hostname": "c1", "domain": "maas", "mac_addresses": mac,
+                                            "parent": foreign})["system_id"]
+    before = server.records()
+    refused(FAILS, "does not belong to machine host1", create, member, "c1", config={"volatile.eth0.hwaddr": mac})
+    assert server.records() == before
+    server.maas.devices[device]["parent"] = own
+    create(member, "c1", config={"volatile.eth0.hwaddr": mac})
+    record = server.records()["c1.maas"]
+    assert record["id"] == device and record["addresses"]["eth0"], record
+    return record
+
 
 @test(120)
 def maas_keys():
@@ -395,10 +412,20 @@ def maas_keys():
         ("maas.machine", "a&b", "must be a host name"))]
     assert member.rest.get("/1.0")["config"] == config
 
-    create(member, "c1")
-    record = server.records()["c1.maas"]
+    record = check_takeover(member, server)
     member.lxc("config", "unset", "maas.machine")
     expect(server, "c1.maas", record | {"parent": socket.gethostname().split(".")[0]})
+
+    # This key marks the copy that a failover leaves. The start fails, because the instance is empty.
+    create(member, "left", {"eth0": {"type": "none"}})
+    member.admin("sql", "global", "INSERT INTO instances_config (instance_id, key, value)"
+                 " SELECT id, 'volatile.replica.left', 'true' FROM instances WHERE name = 'left'")
+    member.lxc("config", "device", "remove", "left", "eth0")
+    assert "left.maas" not in server.records()
+    member.lxc("start", "left", check=False)
+    wait_until(lambda: "left.maas" in server.records(), 60, "a device after the start")
+    member.lxc("delete", "-f", "left")
+    expect(server, "left.maas", None)
 
     # MAAS later gets the changes that were made while it was not configured.
     member.lxc("config", "unset", "maas.api.url")
