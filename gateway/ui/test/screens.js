@@ -273,6 +273,23 @@ async function administration(page) {
   assert.equal(await host("accepts_password"), true);
 }
 
+/** A project's ACL has the same name as one in the default project. */
+async function projectNetworks(page) {
+  await covey("project", "create", "isolated", "-c", "features.networks=true");
+  await field(page, "Project").selectOption("isolated");
+  await follow(page, "Networks");
+  await sees(page, "No ACLs");
+  await act(page, page, "Create ACL", { Name: "web" });
+  await act(page, row(page, "web"), "Delete");
+  await sees(page, "No ACLs");
+  assert.equal((await api("/network-acls/web")).ingress.length, 1);
+  await button(page, "Create network").click();
+  const types = await field(page, "Type").getByRole("option").allInnerTexts();
+  assert.deepEqual(types, ["overlay across all members", "bridge", "macvlan", "physical", "ovn"]);
+  await page.keyboard.press("Escape");
+  await field(page, "Project").selectOption("");
+}
+
 async function activity(page) {
   await follow(page, "Activity");
   await page
@@ -312,6 +329,7 @@ await inBrowser(async (open) => {
     cluster,
     storage,
     administration,
+    projectNetworks,
     activity,
     narrowWindow,
   ]) {
