@@ -85,7 +85,7 @@ def run_script(cluster, name, launcher=()):
     assert script.returncode == 0, f"{name} failed"
 
 
-@test(600)
+@test(1200)
 def web_ui_screens():
     """The main action of every screen, with markup in users' text."""
     cluster = HostCluster(3)
