@@ -217,7 +217,7 @@ static int check_listen_address(struct sql *sql, const struct balancer_work *wor
     if (work->found.count > 0) {
         return error_set(err, STATUS_ALREADY_EXISTS, "A load balancer for that listen address already exists");
     }
-    if (network_check_share(sql, work->network.row.project_id,
+    if (network_check_share(sql, work->network.project_id,
                             "SELECT count(*) FROM networks AS n JOIN networks_load_balancers ON network_id = n.id"
                             " WHERE project_id = ?1",
                             "load balancers", err) != STATUS_OK ||
