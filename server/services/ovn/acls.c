@@ -131,7 +131,7 @@ static struct fallback find_fallback(const struct logical_network *network, cons
                                      enum direction direction)
 {
     const struct action *action = find_action(default_option(network, port, direction, "action"));
-    struct fallback fallback = {.action = action != NULL ? action : find_action("reject"),
+    struct fallback fallback = {.action = action != NULL ? action : &actions[0], /* reject */
                                 .logged = ovn_is_true(default_option(network, port, direction, "logged"))};
     fallback.key = arena_printf(network->arena, "%s_%s%s", directions[direction].name, fallback.action->name,
                                 fallback.logged ? "_logged" : "");
