@@ -150,6 +150,8 @@ def two_members_and_edit_of_one():
     other.rest.post("/1.0/profiles", {"name": "after"})
     cluster.assert_equal_state()
     # A member without a copy that is away meanwhile knows no address that is still right: it is found.
+    leader = cluster.leader()  # either member may have kept the vote through the restarts
+    other = cluster[1] if leader is cluster[2] else cluster[2]
     leader.rest.patch("/1.0", {"config": {"cluster.max_standby": "0"}})
     wait_until(lambda: cluster.roles(leader)[other.name] == "spare", 30, "a spare")
     other.kill()
