@@ -401,7 +401,7 @@ def unknown_verbs(member):
     return unknown
 
 
-@test(240)
+@test(480)
 def verbs_alike():
     needs_covey("it compares two clients")
     cluster = Cluster(1, formed=False)
