@@ -73,18 +73,23 @@ int overlay__check_encryption(const struct network *network, struct error *err)
 /* ---- policies ---- */
 
 /* UDP is named by its number, because a minimal host has no /etc/protocols. */
-static void add_policy_commands(struct buf *lines, bool install, const char *local, long long port)
+static void add_policy_command(struct buf *lines, bool install, bool inbound, const char *local, long long port)
 {
     const char *any = strchr(local, ':') != NULL ? "::/0" : "0.0.0.0/0";
-    const char *const ends[][3] = {{local, any, "out"}, {any, local, "in"}};
-    for (size_t i = 0; i < 2; i++) {
-        buf_printf(lines, "xfrm policy %s src %s dst %s proto 17 dport %lld dir %s", install ? "update" : "delete",
-                   ends[i][0], ends[i][1], port, ends[i][2]);
-        if (install) {
-            buf_printf(lines, " tmpl proto esp reqid %lld mode transport", port);
-        }
-        buf_puts(lines, "\n");
+    buf_printf(lines, "xfrm policy %s src %s dst %s proto 17 dport %lld dir %s", install ? "update" : "delete",
+               inbound ? any : local, inbound ? local : any, port, inbound ? "in" : "out");
+    if (install) {
+        buf_printf(lines, " tmpl proto esp reqid %lld mode transport", port);
     }
+    buf_puts(lines, "\n");
+}
+
+/* Runs by itself, because a batch ends at the first policy that is missing. All are missing after a reboot. */
+static void delete_policy(bool inbound, const char *local, long long port)
+{
+    struct buf lines = {0};
+    add_policy_command(&lines, false, inbound, local, port);
+    run_commands(&lines, ERROR_IGNORED);
 }
 
 /* This file holds the tunnel address and the port of the installed policies, so that they are found after a crash. */
@@ -127,10 +132,9 @@ static void remove_outdated_policies(const struct network *network, const char *
     if (file_read(path, MARKER_BYTES_MAX, &marker, ERROR_IGNORED) == STATUS_OK && marker.len > 0 &&
         !str_eq(marker.data, wanted) && (space = strchr(marker.data, ' ')) != NULL &&
         parse_i64(space + 1, 1, UINT16_MAX, &port) == 0) {
-        struct buf lines = {0};
         snprintf(local, sizeof local, "%.*s", (int)(space - marker.data), marker.data);
-        add_policy_commands(&lines, false, local, port);
-        run_commands(&lines, ERROR_IGNORED); /* They are gone after a reboot. */
+        delete_policy(false, local, port);
+        delete_policy(true, local, port);
         delete_keys(local, NULL, port);
         delete_keys(NULL, local, port);
         unlink(path);
@@ -184,7 +188,8 @@ int overlay__apply_encryption(const struct network *network, struct error *err)
         return status;
     }
     struct buf lines = {0};
-    add_policy_commands(&lines, true, local, port);
+    add_policy_command(&lines, true, false, local, port);
+    add_policy_command(&lines, true, true, local, port);
     return run_commands(&lines, err);
 }
 
