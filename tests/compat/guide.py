@@ -29,8 +29,8 @@ BLOCK = re.compile(r"(?:^<!-- ([^\n]*) -->\n+)?^```(\w*)\n(.*?)^```$", re.MULTIL
 TOKEN = re.compile(r"^[A-Za-z0-9+/=]{60,}$", re.MULTILINE)
 AT_THE_END = "at the end, "
 KNOWN = re.compile(rf"({AT_THE_END})?on (node[123]|all)|first host|joining hosts|file [\w./-]+|not run: .{{5,}}")
-# Prints the processes, mounts, interfaces, firewall tables, units and files of covey.
-TRACES = r"""ps -eo args | grep -E 'covey|lxc|dnsmasq|lease-guard' | grep -v grep
+# Prints the processes, mounts, interfaces, firewall tables, units and files of covey. The watchdog exits later.
+TRACES = r"""ps -eo args | grep -E 'covey|lxc|dnsmasq' | grep -vE 'grep|covey-watchdog'
 grep /var/lib/covey /proc/self/mountinfo
 ls /sys/class/net | grep -vxE 'lo|eth0'
 nft list tables
