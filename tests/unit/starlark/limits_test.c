@@ -9,12 +9,13 @@ static double now_ms(void)
     return (double)now.tv_sec * 1000 + (double)now.tv_nsec / 1e6;
 }
 
-/* With the default limits: 10 million steps, 64 MiB, 5 s. */
+/* With the default limits of 10 million steps and 64 MiB. The default 5 s are too short under sanitizers. */
 static void expect_limit(const char *text, enum starlark_status wanted)
 {
     struct starlark_error error;
+    struct starlark_host host = {.limits = {.time_ms = 20000}};
     double begin = now_ms();
-    enum starlark_status status = run_text(text, strlen(text), NULL, &error);
+    enum starlark_status status = run_text(text, strlen(text), &host, &error);
     if (status != wanted || now_ms() - begin > 20000) {
         fail_msg("%.200s: status %d after %.0f ms: %.200s", text, status, now_ms() - begin, error.text);
     }
