@@ -1,4 +1,4 @@
-/* A DNS message from a stranger and from a peer, over UDP and TCP, through to the responses. */
+/* A DNS message from a non-peer and from a peer, over UDP and TCP, through to the responses. */
 #include "fuzz.h"
 #include "server/services/nameserver/answer.h"
 #include "server/services/nameserver/notify.h"

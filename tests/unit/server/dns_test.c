@@ -17,7 +17,7 @@ struct daemon *the_daemon; /* main.c is not linked */
 #define KEY "c2VjcmV0IG9mIHRoZSB0ZXN0"
 #define KEY_NAME "z.test_k."
 #define PEER "2001:db8::1"
-#define STRANGER "2001:db8::2"
+#define NON_PEER "2001:db8::2"
 
 enum { SERIAL = 7, NAMES = 5000 };
 
@@ -229,16 +229,16 @@ static void only_peers_get_the_zone(void **state)
         {PEER, .type = LDNS_RR_TYPE_IXFR, .serial = SERIAL, .records = 1},
         {PEER, .type = LDNS_RR_TYPE_IXFR, .serial = SERIAL - 1, .udp = true, .records = 1},
         {PEER, KEY_NAME, KEY, .type = LDNS_RR_TYPE_SOA, .records = 1},
-        {STRANGER, .type = LDNS_RR_TYPE_AXFR, .rcode = LDNS_RCODE_NXDOMAIN},
-        {STRANGER, KEY_NAME, KEY, .type = LDNS_RR_TYPE_AXFR, .records = NAMES + 2},
-        {STRANGER, KEY_NAME, KEY, "hmac-sha1.", .type = LDNS_RR_TYPE_SOA, .records = 1},
-        {STRANGER, KEY_NAME, KEY, "hmac-md5.sig-alg.reg.int.", .type = LDNS_RR_TYPE_SOA, .records = 1},
-        {STRANGER, KEY_NAME, "d3Jvbmc=", .type = LDNS_RR_TYPE_AXFR, .rcode = LDNS_RCODE_NXDOMAIN},
-        {STRANGER, "z.test_x.", KEY, .type = LDNS_RR_TYPE_AXFR, .rcode = LDNS_RCODE_NXDOMAIN},
-        {STRANGER, "z.test_b.", KEY, .type = LDNS_RR_TYPE_AXFR, .rcode = LDNS_RCODE_NXDOMAIN},
+        {NON_PEER, .type = LDNS_RR_TYPE_AXFR, .rcode = LDNS_RCODE_NXDOMAIN},
+        {NON_PEER, KEY_NAME, KEY, .type = LDNS_RR_TYPE_AXFR, .records = NAMES + 2},
+        {NON_PEER, KEY_NAME, KEY, "hmac-sha1.", .type = LDNS_RR_TYPE_SOA, .records = 1},
+        {NON_PEER, KEY_NAME, KEY, "hmac-md5.sig-alg.reg.int.", .type = LDNS_RR_TYPE_SOA, .records = 1},
+        {NON_PEER, KEY_NAME, "d3Jvbmc=", .type = LDNS_RR_TYPE_AXFR, .rcode = LDNS_RCODE_NXDOMAIN},
+        {NON_PEER, "z.test_x.", KEY, .type = LDNS_RR_TYPE_AXFR, .rcode = LDNS_RCODE_NXDOMAIN},
+        {NON_PEER, "z.test_b.", KEY, .type = LDNS_RR_TYPE_AXFR, .rcode = LDNS_RCODE_NXDOMAIN},
         {"2001:db8::3", "z.test_b.", KEY, .type = LDNS_RR_TYPE_SOA, .records = 1},
         {"2001:db8::3", .type = LDNS_RR_TYPE_SOA, .rcode = LDNS_RCODE_NXDOMAIN},
-        {STRANGER, KEY_NAME, KEY, .type = LDNS_RR_TYPE_AXFR, .clock_offset_s = 3600, .rcode = LDNS_RCODE_NOTAUTH},
+        {NON_PEER, KEY_NAME, KEY, .type = LDNS_RR_TYPE_AXFR, .clock_offset_s = 3600, .rcode = LDNS_RCODE_NOTAUTH},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         check_exchange(&cases[i]);
@@ -259,7 +259,7 @@ static bool is_served(const uint8_t *wire, size_t size)
 
 static void damaged_queries_are_not_served(void **state)
 {
-    const struct exchange given = {STRANGER, KEY_NAME, KEY, .type = LDNS_RR_TYPE_IXFR};
+    const struct exchange given = {NON_PEER, KEY_NAME, KEY, .type = LDNS_RR_TYPE_IXFR};
     ldns_pkt *packet = create_query(&given);
     uint8_t *wire = NULL;
     size_t size = 0;
