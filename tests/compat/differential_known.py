@@ -100,6 +100,7 @@ DIFFERENCES = {
     "Restricted metrics": (OTHER_RESULT, []),
     "Editing the cluster": (OTHER_RESULT, []),
     "OVN addresses": (OTHER_RESULT, []),
+    "OVN traffic": (OTHER_RESULT, []),
     "Networks of projects": (OTHER_RESULT, []),
     "MAAS and joining": (OTHER_RESULT, []),
     "Project limits": (LXD_ONLY, []),
