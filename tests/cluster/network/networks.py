@@ -50,7 +50,7 @@ def network_bridge_serves_containers():
         found = member.rest.get(f"/1.0/instances/{name}/state")["network"]["eth0"]["addresses"]
         return next((one["address"] for one in found if one["family"] == "inet" and one["scope"] == "global"), None)
     assert wait_until(lambda: address("c1"), 60, "an address of c1") == dynamic["address"]
-    fixed = gateway.rsplit(".", 1)[0] + ".77"
+    fixed = gateway.rsplit(".", 1)[0] + (".78" if dynamic["address"].endswith(".77") else ".77")
     static = {"type": "nic", "name": "eth0", "network": "br0", "ipv4.address": fixed}
     refused(400, "not within network", member.rest.post, "/1.0/instances", {
         "name": "c3", "source": {"type": "image", "alias": "bb"}, "devices": {"eth0": static | {"ipv4.address": "192.0.2.1"}}})
