@@ -1,4 +1,5 @@
 """Shared by the parts of tests/bench/run: clusters, the load generators, and CPU time."""
+import contextlib
 import json
 import os
 import shutil
@@ -83,6 +84,17 @@ def trusted_client(cluster, name):
     cluster[1].rest.post("/1.0/certificates",
                          {"type": "client", "name": name, "certificate": harness.certificate_body(base)})
     return base
+
+
+@contextlib.contextmanager
+def version_in(directory):
+    """Members and commands that start inside use the covey installed in this directory. None changes nothing."""
+    former = os.environ.get("COVEY_PREFIX", "")
+    os.environ["COVEY_PREFIX"] = directory or former
+    try:
+        yield
+    finally:
+        os.environ["COVEY_PREFIX"] = former
 
 
 def begin_test(kind, name):

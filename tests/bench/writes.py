@@ -16,19 +16,11 @@ class Covey:
     """Three members of the given build (None means this tree), with a trusted client."""
 
     def __init__(self, name, folder):
-        former = os.environ.get("COVEY_PREFIX")
-        if folder:
-            os.environ["COVEY_PREFIX"] = folder
-        try:
+        with loads.version_in(folder):
             self.cluster = harness.Cluster(3)
             self.client = loads.trusted_client(self.cluster, name)
             self.cluster[1].rest.post("/1.0/profiles", {"name": "bench"})
             loads.three_voters(self.cluster)
-        finally:
-            if folder:
-                del os.environ["COVEY_PREFIX"]
-            if former is not None:
-                os.environ["COVEY_PREFIX"] = former
         self.processes = [pid for member in self.cluster for pid in loads.family(member)]
 
     def database_bytes(self):
