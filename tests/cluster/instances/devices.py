@@ -92,7 +92,7 @@ def check_interfaces(one, other):
     for member in (one, other):
         one.rest.post(f"/1.0/networks?target={member.name}", {"name": "br0"})
     one.rest.post("/1.0/networks", {"name": "br0", "config": {
-        "ipv4.address": "10.99.0.1/24", "ipv4.dhcp.ranges": "10.99.0.100-10.99.0.200", "ipv6.address": "none"}})
+        "ipv4.address": "10.99.0.1/24", "ipv4.dhcp.ranges": "10.99.0.100-10.99.0.199", "ipv6.address": "none"}})
     before = {member: member.interfaces() for member in (one, other)}
     tables = one.tables()
     one.lxc("profile", "device", "add", "nets", "eth0", "nic", "network=br0")
