@@ -23,6 +23,7 @@ CALLERS = {
 @dataclass
 class Field:
     name: str
+    number: int
     json_name: str
     type: str  # a scalar type, or the full name of a message or enum; for a map, the type of its values
     repeated: bool
@@ -76,11 +77,11 @@ class Service:
     methods: list[Method]
 
 
-def compile_definition() -> Any:
-    files = sorted(str(path.relative_to(ROOT / "proto")) for path in (ROOT / "proto/covey/v1").glob("*.proto"))
+def compile_definition(root: Path) -> Any:
+    files = sorted(str(path.relative_to(root / "proto")) for path in (root / "proto/covey/v1").glob("*.proto"))
     with tempfile.NamedTemporaryFile() as out:
         subprocess.run(["protoc", "-I", ".", "--include_imports", "--include_source_info",
-                        f"--descriptor_set_out={out.name}", *files], cwd=ROOT / "proto", check=True)
+                        f"--descriptor_set_out={out.name}", *files], cwd=root / "proto", check=True)
         return descriptor_pb2.FileDescriptorSet.FromString(Path(out.name).read_bytes())
 
 
@@ -93,12 +94,12 @@ def routes_of(rule: Options) -> list[Route]:
 
 
 class Definition:
-    def __init__(self) -> None:
+    def __init__(self, root: Path = ROOT) -> None:
         self.services: list[Service] = []
         self.messages: dict[str, Message] = {}
         self.enums: dict[str, Enum] = {}
         self._comments: dict[tuple[int, ...], str] = {}
-        files = compile_definition().file
+        files = compile_definition(root).file
         pool = descriptor_pool.DescriptorPool()
         for file in files:
             pool.Add(file)
@@ -143,7 +144,7 @@ class Definition:
             scalar = descriptor_pb2.FieldDescriptorProto.Type.Name(value.type).removeprefix("TYPE_").lower()
             # protoc always fills in json_name. REST uses it only where the definition states it.
             json_name = field.json_name if (*path, 2, index, 10) in self._comments else field.name
-            fields.append(Field(field.name, json_name, value.type_name[1:] or scalar,
+            fields.append(Field(field.name, field.number, json_name, value.type_name[1:] or scalar,
                                 field.label == field.LABEL_REPEATED and value is field, value is not field,
                                 self._comments[(*path, 2, index)], self._options(field, "covey.v1.field")))
         self.messages[name] = Message(name, self._comments[path], fields, self._options(message, "covey.v1.message"))
