@@ -12,6 +12,7 @@
 #include "server/agent/network/networks.h"
 #include "server/agent/registry/exit_reason.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/storage/empty_root.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/image_volumes.h"
 #include "server/agent/storage/links.h"
@@ -82,7 +83,7 @@ struct image_files {
 static int unpack_image(void *ud, const char *folder, struct error *err)
 {
     const struct image_files *in = ud;
-    json_t *args = json_pack("{s:s, s:s, s:s}", "image", in->image ? in->image : "", "rootfs", in->rootfs ? in->rootfs : "", "target", folder);
+    json_t *args = json_pack("{s:s, s:s, s:s}", "image", in->image, "rootfs", in->rootfs ? in->rootfs : "", "target", folder);
     struct id_ranges ids;
     if (!args)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", folder);
@@ -91,6 +92,20 @@ static int unpack_image(void *ud, const char *folder, struct error *err)
     rc = rc ? rc : idmap__record(in->host, folder, &ids, err);
     id_ranges_free(&ids);
     return rc;
+}
+
+static int create_empty_root(void *ud, const char *folder, struct error *err)
+{
+    const struct image_files *in = ud;
+    struct id_ranges ids;
+    json_t *unused = json_object();
+    idmap__new(in->host, in->spec, &ids, unused);
+    json_decref(unused);
+    int status = empty_root__create(folder, &ids, 0755, err);
+    if (status == STATUS_OK)
+        status = idmap__record(in->host, folder, &ids, err);
+    id_ranges_free(&ids);
+    return status;
 }
 
 /* The unpacked image in the pool, when the container starts with the host's usual ids: other owners would be made at its first start, file by file. */
@@ -105,14 +120,16 @@ static int image_volume(void *ud, const struct pool *pool, char **path, struct e
     json_decref(told);
     id_ranges_free(&ids);
     id_ranges_free(&usual);
-    return same && in->image ? image_volumes__get(pool, in->fingerprint, unpack_image, ud, path, err) : STATUS_OK;
+    return same ? image_volumes__get(pool, in->fingerprint, unpack_image, ud, path, err) : STATUS_OK;
 }
 
 int instances__create_from_image(struct host *host, const InstanceSpec *spec, const char *fingerprint, struct error *err)
 {
     struct image_files files = {.host = host, .spec = spec, .fingerprint = fingerprint};
+    if (str_empty(fingerprint))
+        return instances__make(host, spec, &(const struct volume_content){.fill = create_empty_root, .ud = &files}, err);
     const struct volume_content content = {image_volume, unpack_image, &files};
-    int rc = str_empty(fingerprint) ? STATUS_OK : images__paths(host, fingerprint, &files.image, &files.rootfs, err);
+    int rc = images__paths(host, fingerprint, &files.image, &files.rootfs, err);
     if (!rc)
         rc = instances__make(host, spec, &content, err);
     free(files.image);

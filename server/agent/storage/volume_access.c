@@ -2,14 +2,12 @@
 #include "volume_access.h"
 
 #include "disk.h"
+#include "empty_root.h"
 #include "idmaps.h"
 #include "quiesce.h"
 #include "server/agent/registry/registry.h"
-#include "server/agent/system/helper.h"
 #include "volume_ids.h"
-#include <errno.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 /* The overhead that a file system needs around a disk image: a share of its size, and a constant. */
@@ -181,26 +179,11 @@ int volumes__receive(struct host *host, const VolumeSpec *spec, const struct vol
     return status;
 }
 
-/* As in LXD, users other than root can pass through the root directory of a new volume but not list it. */
-static int set_root_mode(const char *folder, struct error *err)
-{
-    char *root = xasprintf("%s/rootfs", folder);
-    const int status =
-        chmod(root, 0711) < 0 ? error_errno(err, errno, "Failed to set the mode of %s", root) : STATUS_OK;
-    free(root);
-    return status;
-}
-
 static int write_empty_volume(struct host *host, const VolumeSpec *spec, const char *folder,
                               const struct id_ranges *ids, struct error *err)
 {
-    json_t *in =
-        json_pack("{s:s, s:s, s:s, s:o}", "image", "", "rootfs", "", "target", folder, "ids", id_ranges_json(ids));
-    if (in == NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", folder);
-    }
-    if (host__helper(host, "unpack", in, HELPER_UNPACK_MS_MAX, NULL, err) != STATUS_OK ||
-        set_root_mode(folder, err) != STATUS_OK || idmap__record(host, folder, ids, err) != STATUS_OK) {
+    /* As in LXD, users other than root can pass through the root directory of a new volume but not list it. */
+    if (empty_root__create(folder, ids, 0711, err) != STATUS_OK || idmap__record(host, folder, ids, err) != STATUS_OK) {
         return (int)err->code;
     }
     return spec->block ? disk__resize(folder, spec->size, err) : STATUS_OK;

@@ -219,8 +219,7 @@ static int make_rootfs(struct unpack *u, struct error *err)
     return STATUS_OK;
 }
 
-/* "image" (unified or metadata), "rootfs" (or ""), "target" (an existing empty folder), "ids" of the container. An empty
- * "image" makes an empty root. */
+/* "image" (unified or metadata), "rootfs" (or ""), "target" (an existing empty folder), "ids" of the container. */
 int helper__unpack(const json_t *in, json_t *out, struct error *err)
 {
     struct unpack u = {
@@ -236,9 +235,9 @@ int helper__unpack(const json_t *in, json_t *out, struct error *err)
         return error_errno(err, errno, "Failed to open the target directory");
     u.to.folder = target;
     int status = helper__give_folder(&u.to, err);
-    if (!status && *image)
+    if (!status)
         status = unpack_file(&u, image, err);
-    if (!status && *image && !*rootfs && !u.rootfs_seen)
+    if (!status && !*rootfs && !u.rootfs_seen)
         status = error_set(err, STATUS_INVALID_ARGUMENT, "Image has no rootfs directory");
     if (!status)
         status = make_rootfs(&u, err);

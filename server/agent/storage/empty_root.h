@@ -1,0 +1,13 @@
+/* The content of a new volume without files. No helper program is needed, because nothing is parsed. Any thread; blocks
+ * on the disk. */
+#ifndef COVEY_SERVER_AGENT_STORAGE_EMPTY_ROOT_H
+#define COVEY_SERVER_AGENT_STORAGE_EMPTY_ROOT_H
+
+#include "server/model/id_ranges.h"
+#include <sys/types.h>
+
+/* Creates the directory `rootfs` with `mode` in the unfinished volume `folder`, gives both to the root user of `ids`,
+ * and writes both to disk. */
+int empty_root__create(const char *folder, const struct id_ranges *ids, mode_t mode, struct error *err);
+
+#endif
