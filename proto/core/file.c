@@ -111,6 +111,10 @@ int file_write_passing(const char *path, const void *data, size_t len, mode_t mo
 
 int dir_make(const char *path, mode_t mode, struct error *err)
 {
+    /* The usual cases first: each mkdir() locks its parent, also when the directory exists. */
+    struct stat found;
+    if (stat(path, &found) == 0 ? S_ISDIR(found.st_mode) : mkdir(path, mode) == 0)
+        return STATUS_OK;
     char *copy = xstrdup(path);
     int status = STATUS_OK;
     for (char *p = copy; *p && status == STATUS_OK;) {
