@@ -12,7 +12,8 @@
 #include <string.h>
 
 enum {
-    QUEUED_MAX = 256,       /* beyond this, every object is described */
+    QUEUED_MAX = 16384,     /* beyond this, every object is described; a burst of changes must stay below it */
+    READ_AT_ONCE = 512,     /* objects per transaction, which limits the memory of a round */
     DESCRIBED_AT_ONCE = 32, /* per call to a member */
     BATCH_PAUSE_MS = 50,    /* leaves disk bandwidth for other work */
     COMMIT_MS = 1000,       /* an event may be queued inside its write, which has ended by then */
@@ -21,16 +22,68 @@ enum {
 
 typedef Covey__Internal__V1__VolumeDescription Description;
 
+/* An instance or a custom volume. One of `source`, `instance` and `volume` identifies it. */
 struct changed_object {
-    char *source, *project;
+    const char *source, *project;
+    int64_t instance, volume;
+};
+
+/* The objects that one thread describes. */
+struct description_round {
+    struct arena arena;
+    struct changed_object *items;
+    size_t count;
+    bool all;
 };
 
 static struct {
-    pthread_mutex_t lock; /* protects the other fields */
-    struct changed_object items[QUEUED_MAX];
-    size_t count;
-    bool all;
+    pthread_mutex_t lock;            /* protects the other fields */
+    struct description_round *round; /* NULL while nothing is queued */
+    json_t *queued;                  /* its objects as keys */
 } queue = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static void round_add(struct description_round *round, struct changed_object object)
+{
+    round->items = arena_grow(&round->arena, round->items, round->count, sizeof *round->items);
+    round->items[round->count++] = object;
+}
+
+static void round_free(struct description_round *round)
+{
+    arena_clear(&round->arena);
+    free(round);
+}
+
+/* Locks the queue and returns its round. */
+static struct description_round *lock_queue(void)
+{
+    pthread_mutex_lock(&queue.lock);
+    if (queue.round == NULL) {
+        queue.round = xcalloc(1, sizeof *queue.round);
+        arena_init(&queue.round->arena);
+        queue.queued = json_object();
+    }
+    return queue.round;
+}
+
+static void queue_all(void)
+{
+    lock_queue()->all = true;
+    pthread_mutex_unlock(&queue.lock);
+}
+
+/* Returns NULL if nothing is queued. */
+static struct description_round *dequeue_round(void)
+{
+    pthread_mutex_lock(&queue.lock);
+    struct description_round *round = queue.round;
+    json_t *queued = queue.queued;
+    queue.round = NULL;
+    queue.queued = NULL;
+    pthread_mutex_unlock(&queue.lock);
+    json_decref(queued);
+    return round;
+}
 
 #define INSTANCES "/1.0/instances/"
 #define POOLS "/1.0/storage-pools/"
@@ -51,22 +104,26 @@ static char *object_url(const char *source)
 
 static void queue_object(const char *source, const char *project)
 {
-    const bool instance = str_prefix(source, INSTANCES), pool = str_prefix(source, POOLS);
-    bool known = false;
-    if (!instance && !pool) {
+    if (str_prefix(source, POOLS) && strstr(source, CUSTOM) == NULL) {
+        queue_all();
         return;
     }
-    char *object = object_url(source);
-    pthread_mutex_lock(&queue.lock);
-    for (size_t i = 0; i < queue.count && !known; i++) {
-        known = str_eq(queue.items[i].source, object) && str_eq(queue.items[i].project, project);
+    if (!str_prefix(source, INSTANCES) && !str_prefix(source, POOLS)) {
+        return;
     }
-    if (!known && (queue.count == QUEUED_MAX || (pool && strstr(source, CUSTOM) == NULL))) {
-        queue.all = true;
+    project = project_or_default(project);
+    char *object = object_url(source), *key = xasprintf("%s?%s", object, project);
+    struct description_round *round = lock_queue();
+    const bool known = round->all || json_object_get(queue.queued, key) != NULL;
+    if (!known && round->count == QUEUED_MAX) {
+        round->all = true;
     } else if (!known) {
-        queue.items[queue.count++] = (struct changed_object){xstrdup(object), xstrdup(project)};
+        json_object_set_new_nocheck(queue.queued, key, json_true());
+        round_add(round, (struct changed_object){.source = arena_strdup(&round->arena, object),
+                                                 .project = arena_strdup(&round->arena, project)});
     }
     pthread_mutex_unlock(&queue.lock);
+    free(key);
     free(object);
 }
 
@@ -74,9 +131,8 @@ static void queue_object(const char *source, const char *project)
 
 struct description_batch {
     struct arena arena;
-    struct changed_object items[QUEUED_MAX];
+    const struct changed_object *items;
     size_t count;
-    bool all;
     struct addressed_description {
         uint64_t member;
         Description *what;
@@ -162,14 +218,24 @@ static int read_queued(struct sql *sql, struct description_batch *in, const stru
                        struct error *err)
 {
     struct error gone = ERROR_INIT;
+    struct instance *instance = NULL;
+    struct volume *volumes = NULL;
+    if (one->instance != 0) {
+        return instance_load_id(sql, one->instance, &in->arena, &instance, &gone) == STATUS_OK
+                   ? describe_instance(sql, in, instance, err)
+                   : STATUS_OK;
+    }
+    if (one->volume != 0) {
+        return volume_load(sql, one->volume, &in->arena, &volumes, &gone) == STATUS_OK
+                   ? describe_volume(sql, in, volumes, err)
+                   : STATUS_OK;
+    }
     if (str_prefix(one->source, INSTANCES)) {
-        struct instance *instance = NULL;
         const char *name = word_after(in, one->source, INSTANCES);
         return instance_load(sql, project_or_default(one->project), name, &in->arena, &instance, &gone) == STATUS_OK
                    ? describe_instance(sql, in, instance, err)
                    : STATUS_OK;
     }
-    struct volume *volumes = NULL;
     size_t count = 0;
     const struct volume_filter filter = {.pool = word_after(in, one->source, POOLS),
                                          .project = project_or_default(one->project),
@@ -181,36 +247,23 @@ static int read_queued(struct sql *sql, struct description_batch *in, const stru
     return gone.code != STATUS_OK ? STATUS_OK : status;
 }
 
-static int read_all(struct sql *sql, struct description_batch *in, struct error *err)
+/* Replaces the round's objects with all that exist. */
+static int read_all(struct sql *sql, void *ud, struct error *err)
 {
-    const struct instance_filter every = {0};
-    struct instance *instances = NULL;
-    int64_t *ids = NULL;
-    size_t count = 0, id_count = 0;
-    struct sql_stmt *s = sql_query(sql, "SELECT id FROM storage_volumes WHERE type = 2 AND term = 0", "");
+    struct description_round *round = ud;
+    bool known = false;
+    round->items = NULL;
+    round->count = 0;
+    const int status = volumes_known(sql, &known, err);
+    if (status != STATUS_OK || !known) {
+        return status;
+    }
+    struct sql_stmt *s = sql_query(
+        sql, "SELECT 0, id FROM storage_volumes WHERE type = 2 AND term = 0 UNION ALL SELECT id, 0 FROM instances", "");
     while (sql_next(s)) {
-        ids = arena_grow(&in->arena, ids, id_count, sizeof *ids);
-        ids[id_count++] = sql_int(s, 0);
+        round_add(round, (struct changed_object){.instance = sql_int(s, 0), .volume = sql_int(s, 1)});
     }
-    if (sql_done(s, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < id_count; i++) {
-        struct volume *volume = NULL;
-        if (volume_load(sql, ids[i], &in->arena, &volume, err) != STATUS_OK ||
-            describe_volume(sql, in, volume, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    if (instances_load(sql, &every, true, &in->arena, &instances, &count, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < count; i++) {
-        if (describe_instance(sql, in, &instances[i], err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    return STATUS_OK;
+    return sql_done(s, err);
 }
 
 static int read_rows(struct sql *sql, void *ud, struct error *err)
@@ -221,9 +274,6 @@ static int read_rows(struct sql *sql, void *ud, struct error *err)
     int status = volumes_known(sql, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
-    }
-    if (in->all) {
-        return read_all(sql, in, err);
     }
     for (size_t i = 0; i < in->count && status == STATUS_OK; i++) {
         status = read_queued(sql, in, &in->items[i], err);
@@ -264,32 +314,41 @@ static void send_descriptions(struct description_batch *in)
     }
 }
 
+static int describe_objects(const struct changed_object *items, size_t count, struct error *err)
+{
+    struct description_batch in = {.items = items, .count = count};
+    arena_init(&in.arena);
+    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_rows, &in, NULL, err);
+    if (status == STATUS_OK) {
+        send_descriptions(&in);
+    }
+    arena_clear(&in.arena);
+    return status;
+}
+
+static int describe_round(struct description_round *round, struct error *err)
+{
+    if (round->all && daemon_read(the_daemon, DB_LINEARIZABLE, read_all, round, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t first = 0; first < round->count && background_pause(0); first += READ_AT_ONCE) {
+        const size_t left = round->count - first;
+        if (describe_objects(round->items + first, left < READ_AT_ONCE ? left : READ_AT_ONCE, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 static atomic_bool working;
-
-static void batch_free(struct description_batch *in)
-{
-    for (size_t i = 0; i < in->count; i++) {
-        free(in->items[i].source);
-        free(in->items[i].project);
-    }
-    arena_clear(&in->arena);
-    free(in);
-}
-
-static void describe_batch(struct description_batch *in)
-{
-    struct error err = ERROR_INIT;
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_rows, in, NULL, &err) == STATUS_OK) {
-        send_descriptions(in);
-    } else {
-        log_info("volume.describe", "error=\"%s\"", err.text);
-    }
-    batch_free(in);
-}
 
 static void *describe_main(void *ud)
 {
-    describe_batch(ud);
+    struct error err = ERROR_INIT;
+    if (describe_round(ud, &err) != STATUS_OK) {
+        log_info("volume.describe", "error=\"%s\"", err.text);
+    }
+    round_free(ud);
     atomic_store(&working, false);
     return NULL;
 }
@@ -297,27 +356,10 @@ static void *describe_main(void *ud)
 /* Describes a new object before any client learns that it exists. */
 static void describe_now(const char *source, const char *project)
 {
-    struct description_batch *in = xcalloc(1, sizeof *in);
-    arena_init(&in->arena);
-    in->items[in->count++] = (struct changed_object){xstrdup(source), xstrdup(project)};
-    describe_batch(in);
-}
-
-static struct description_batch *dequeue_batch(void)
-{
-    struct description_batch *in = NULL;
-    pthread_mutex_lock(&queue.lock);
-    if (queue.count > 0 || queue.all) {
-        in = xcalloc(1, sizeof *in);
-        arena_init(&in->arena);
-        memcpy(in->items, queue.items, queue.count * sizeof *queue.items);
-        in->count = queue.count;
-        in->all = queue.all;
-        queue.count = 0;
-        queue.all = false;
+    struct error err = ERROR_INIT;
+    if (describe_objects(&(struct changed_object){.source = source, .project = project}, 1, &err) != STATUS_OK) {
+        log_info("volume.describe", "error=\"%s\"", err.text);
     }
-    pthread_mutex_unlock(&queue.lock);
-    return in;
 }
 
 void describe_tick(struct daemon *daemon, bool serves)
@@ -325,7 +367,7 @@ void describe_tick(struct daemon *daemon, bool serves)
     static uint64_t term; /* of this leadership; only the controller thread uses these variables */
     static int64_t since_ms, taken_ms;
     static bool begun;
-    static struct description_batch *ripe; /* dequeued COMMIT_MS ago */
+    static struct description_round *ripe; /* dequeued COMMIT_MS ago */
     if (daemon_leading_term(daemon) != term) {
         term = daemon_leading_term(daemon);
         since_ms = time_mono_ms();
@@ -336,21 +378,19 @@ void describe_tick(struct daemon *daemon, bool serves)
     }
     if (!begun && time_mono_ms() - since_ms >= SETTLE_MS) {
         begun = true;
-        pthread_mutex_lock(&queue.lock);
-        queue.all = true;
-        pthread_mutex_unlock(&queue.lock);
+        queue_all();
     }
     if (time_mono_ms() - taken_ms < COMMIT_MS) {
         return;
     }
-    struct description_batch *in = ripe;
-    ripe = dequeue_batch();
+    struct description_round *in = ripe;
+    ripe = dequeue_round();
     taken_ms = time_mono_ms();
     if (in != NULL) {
         atomic_store(&working, true);
         if (background_start("describe", describe_main, in) != 0) {
             atomic_store(&working, false); /* a later event queues them again */
-            batch_free(in);
+            round_free(in);
         }
     }
 }
