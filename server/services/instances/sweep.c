@@ -92,18 +92,19 @@ static int call_self(struct daemon *daemon, const char *service, const char *met
     return status;
 }
 
-/* As this host knows it; NULL: not at all. */
-static const Covey__Internal__V1__InstanceStatus *find_own(struct daemon *daemon, const Covey__V1__Instance *instance, struct arena *arena)
+static int compare_statuses(const void *a, const void *b)
 {
-    Covey__Internal__V1__InstanceStatus **own = NULL;
-    size_t count = 0;
-    host_instances(daemon->host, arena, &own, &count);
-    for (size_t i = 0; i < count; i++) {
-        if (str_eq(own[i]->name, instance->name) && str_eq(own[i]->project, instance->project)) {
-            return own[i];
-        }
-    }
-    return NULL;
+    const Covey__Internal__V1__InstanceStatus *x = *(void *const *)a, *y = *(void *const *)b;
+    const int order = strcmp(x->name, y->name);
+    return order != 0 ? order : strcmp(x->project, y->project);
+}
+
+/* Finds an instance among this host's, which are sorted by compare_statuses(). Returns NULL if it is not there. */
+static const Covey__Internal__V1__InstanceStatus *find_own(Covey__Internal__V1__InstanceStatus **own, size_t count, const Covey__V1__Instance *instance)
+{
+    const Covey__Internal__V1__InstanceStatus wanted = {.project = instance->project, .name = instance->name}, *key = &wanted;
+    Covey__Internal__V1__InstanceStatus **found = bsearch(&key, own, count, sizeof(void *), compare_statuses);
+    return found != NULL ? *found : NULL;
 }
 
 /* By the view; the leader refuses starts there in any case. */
@@ -131,6 +132,10 @@ static bool autostart_list(struct daemon *daemon, struct arena *arena, Covey__V1
         return false;
     }
     Covey__V1__ListInstancesResponse *list = (Covey__V1__ListInstancesResponse *)answer;
+    Covey__Internal__V1__InstanceStatus **statuses = NULL;
+    size_t status_count = 0;
+    host_instances(daemon->host, arena, &statuses, &status_count);
+    qsort(statuses, status_count, sizeof(void *), compare_statuses);
     *out = list->instances;
     *count = 0;
     for (size_t i = 0; i < list->n_instances; i++) {
@@ -138,7 +143,7 @@ static bool autostart_list(struct daemon *daemon, struct arena *arena, Covey__V1
         if (strcmp(one->location, location) != 0) {
             continue;
         }
-        const Covey__Internal__V1__InstanceStatus *own = find_own(daemon, one, arena);
+        const Covey__Internal__V1__InstanceStatus *own = find_own(statuses, status_count, one);
         if (one->status_code == CODE_ERROR && (own == NULL || own->status_code != CODE_ERROR)) {
             return false; /* the leader has not heard from this member yet: the error is its ignorance, not the host's finding */
         }
