@@ -95,7 +95,8 @@ static int read_name_taken(struct sql *sql, void *ud, struct error *err)
 {
     struct creation *work = ud;
     int64_t count = 0;
-    int status = sql_get_int(sql, &count, err, "SELECT count(*) FROM instances WHERE name = ?1", "s", work->name);
+    int status =
+        sql_get_int(sql, &count, err, "SELECT count(*) FROM instances WHERE name = ?1 COLLATE NOCASE", "s", work->name);
     work->name_taken = count > 0;
     return status;
 }

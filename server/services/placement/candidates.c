@@ -95,17 +95,23 @@ int restriction_check_target(struct sql *sql, const struct restriction *limits, 
 
 /* ---- members ---- */
 
+#define MEMBERS_QUERY(instances)                                                                                       \
+    "SELECT n.id, n.name, n.state, n.arch, coalesce(n.failure_domain_id, 0), c.value, (" instances ") FROM nodes n"    \
+    " LEFT JOIN nodes_config c ON c.node_id = n.id AND c.key = 'scheduler.instance' ORDER BY n.id"
+
 static int load_members(struct sql *sql, struct placement_query *query, struct arena *arena, struct error *err)
 {
+    enum { COUNTS_STEP = 22 }; /* storage/schema/022_instance_counts.sql */
+    static const char stored[] = MEMBERS_QUERY("SELECT instances FROM nodes_instance_counts WHERE node_id = n.id");
+    static const char counted[] = MEMBERS_QUERY("SELECT count(*) FROM instances WHERE node_id = n.id");
     bool by_groups = query->limits.restricted && !str_empty(query->limits.groups);
+    bool has_counts = false;
     query->members = NULL;
     query->count = 0;
-    struct sql_stmt *s = sql_query(sql,
-                                   "SELECT n.id, n.name, n.state, n.arch, coalesce(n.failure_domain_id, 0), c.value,"
-                                   " (SELECT count(*) FROM instances i WHERE i.node_id = n.id) FROM nodes n"
-                                   " LEFT JOIN nodes_config c ON c.node_id = n.id AND c.key = 'scheduler.instance'"
-                                   " ORDER BY n.id",
-                                   "");
+    if (db_schema_has(sql, COUNTS_STEP, &has_counts, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct sql_stmt *s = sql_query(sql, has_counts ? stored : counted, "");
     while (sql_next(s)) {
         query->members = arena_grow(arena, query->members, query->count, sizeof *query->members);
         struct placement_member *member = &query->members[query->count++];
