@@ -2,11 +2,15 @@
  * epoll and OpenSSL to keep the client's cost low. Prints one line of JSON: requests, errors, seconds, rate, latencies.
  *
  * covey-bench --address H:P[,H:P…] --cert BASE --method M --path P [--body TEXT] [--connections N] [--seconds S]
+ *             [--wait]
  *
  * BASE.crt and BASE.key are the client's certificate. Each `%N` in the path and body becomes the request's number. The
  * server's certificate is not verified, so use it on loopback only. A response other than 2xx or a broken connection
  * (which is reopened) counts as an error, and more than ERRORS_MAX end the run. Exits with 0 if at least one request
- * succeeded. */
+ * succeeded.
+ *
+ * With --wait, a request includes waiting for the operation that it starts, and counts only if the operation succeeds.
+ */
 #include "load.h"
 
 #include <err.h>
@@ -36,6 +40,7 @@ struct connection {
     char *reply;
     size_t reply_bytes, reply_room;
     int64_t started_ns;
+    bool waiting;    /* the request is the wait for an operation */
     uint32_t events; /* what epoll waits for */
 };
 
@@ -46,6 +51,7 @@ static struct {
     struct sockaddr_in addresses[LOAD_ADDRESSES_MAX];
     int address_count, connection_count;
     double seconds;
+    bool wait;
     int64_t errors, number;
     char last_error[256];
 } bench = {.method = "GET", .body = "", .connection_count = 1, .seconds = 5};
@@ -76,22 +82,41 @@ static int expand(char *to, size_t room, const char *from, int64_t number)
     return (int)used;
 }
 
-static void make_request(struct connection *connection)
+static void set_request(struct connection *connection, const char *method, const char *path, const char *body)
 {
-    char path[2048], body[8192];
-    int64_t number = ++bench.number;
-    int body_bytes = expand(body, sizeof body, bench.body, number);
-    if (expand(path, sizeof path, bench.path, number) < 0 || body_bytes < 0)
-        errx(2, "path or body too long");
     int bytes =
         snprintf(connection->request, sizeof connection->request,
-                 "%s %s HTTP/1.1\r\nHost: covey\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s",
-                 bench.method, path, body_bytes, body);
+                 "%s %s HTTP/1.1\r\nHost: covey\r\nContent-Type: application/json\r\nContent-Length: %zu\r\n\r\n%s",
+                 method, path, strlen(body), body);
     if (bytes < 0 || (size_t)bytes >= sizeof connection->request)
         errx(2, "request too long");
     connection->request_bytes = (size_t)bytes;
     connection->sent_bytes = connection->reply_bytes = 0;
+}
+
+static void make_request(struct connection *connection)
+{
+    char path[2048], body[8192];
+    int64_t number = ++bench.number;
+    if (expand(path, sizeof path, bench.path, number) < 0 || expand(body, sizeof body, bench.body, number) < 0)
+        errx(2, "path or body too long");
+    set_request(connection, bench.method, path, body);
+    connection->waiting = false;
     connection->started_ns = load_now_ns();
+}
+
+/* Follows a response with the wait for its operation. Returns false if it names none. */
+static bool make_wait(struct connection *connection)
+{
+    static const char prefix[] = "/1.0/operations/";
+    const char *operation = strstr(connection->reply, prefix);
+    char path[128];
+    if (!operation)
+        return false;
+    snprintf(path, sizeof path, "%s%.36s/wait", prefix, operation + strlen(prefix));
+    set_request(connection, "GET", path, "");
+    connection->waiting = true;
+    return true;
 }
 
 /* Connects and completes the handshake, blocking. This is outside the measured time, except after errors. */
@@ -170,7 +195,11 @@ static int reply_complete(const struct connection *connection)
 static void finish_request(struct connection *connection)
 {
     bool good = connection->reply_bytes > 12 && connection->reply[9] == '2';
-    if (good) {
+    if (good && bench.wait && !connection->waiting && make_wait(connection)) {
+        watch(connection, EPOLLIN | EPOLLOUT);
+        return;
+    }
+    if (good && (!bench.wait || (connection->waiting && strstr(connection->reply, "\"err\":\"\"")))) {
         load_answered(connection->started_ns);
     } else {
         const char *body = strstr(connection->reply, "\r\n\r\n");
@@ -267,8 +296,9 @@ static int run(void)
 int main(int argc, char **argv)
 {
     static const struct option options[] = {
-        {"address", 1, NULL, 'a'}, {"cert", 1, NULL, 'c'},        {"method", 1, NULL, 'm'},  {"path", 1, NULL, 'p'},
-        {"body", 1, NULL, 'b'},    {"connections", 1, NULL, 'n'}, {"seconds", 1, NULL, 's'}, {NULL, 0, NULL, 0}};
+        {"address", 1, NULL, 'a'}, {"cert", 1, NULL, 'c'}, {"method", 1, NULL, 'm'},
+        {"path", 1, NULL, 'p'},    {"body", 1, NULL, 'b'}, {"connections", 1, NULL, 'n'},
+        {"seconds", 1, NULL, 's'}, {"wait", 0, NULL, 'w'}, {NULL, 0, NULL, 0}};
     const char *cert = NULL;
     for (int option; (option = getopt_long(argc, argv, "", options, NULL)) != -1;) {
         switch (option) {
@@ -292,6 +322,9 @@ int main(int argc, char **argv)
             break;
         case 's':
             bench.seconds = strtod(optarg, NULL);
+            break;
+        case 'w':
+            bench.wait = true;
             break;
         default:
             return 2;
