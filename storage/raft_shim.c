@@ -105,6 +105,18 @@ static void send_entries(struct raft_shim *shim, const struct raft_message *mess
     } while (start < args->n_entries);
 }
 
+/* N20: libraft refuses a pre-vote for an old term with that same term, so the candidate never learns the current one. If the candidate has the best
+ * log, nobody is ever elected. */
+static void send_vote_result(struct raft_shim *shim, const struct raft_message *message)
+{
+    struct raft_message corrected = *message;
+    struct raft_request_vote_result *result = &corrected.request_vote_result;
+    if (!result->vote_granted && result->term < raft_current_term(shim->raft)) {
+        result->term = raft_current_term(shim->raft);
+    }
+    send_message(shim, &corrected);
+}
+
 /* Rule 1: never an error (libraft would skip the rest of its step). Rule 4: everything is serialised before the return, peers are known by id only.
  * Rule 7: the hook drops what a full queue cannot take. Calling `done` at once is fine in this version. */
 static int shim_send(struct raft_io *io, struct raft_io_send *request, const struct raft_message *message, raft_io_send_cb done)
@@ -121,6 +133,8 @@ static int shim_send(struct raft_io *io, struct raft_io_send *request, const str
     if (!shim->closing) {
         if (message->type == RAFT_APPEND_ENTRIES) {
             send_entries(shim, message);
+        } else if (message->type == RAFT_REQUEST_VOTE_RESULT) {
+            send_vote_result(shim, message);
         } else {
             send_message(shim, message);
         }

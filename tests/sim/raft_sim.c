@@ -1,5 +1,5 @@
 /* Deterministic simulation of a Raft cluster on raft_step; see README.md. One thread, no clock, no disk. Exits 1 at the first broken rule.
- * The guards that concern messages (N3, R4, N9, N13, N14 of storage/raft_shim.c) are applied here in the same way. */
+ * The guards that concern messages (N3, R4, N9, N13, N14, N20 of storage/raft_shim.c) are applied here in the same way. */
 #include "proto/core/core.h"
 #include <getopt.h>
 #include <raft.h>
@@ -104,6 +104,10 @@ static void send(unsigned from, const struct raft_message *message)
     out->message.server_id = from;
     out->message.server_address = NULL;
     out->entries = NULL;
+    struct raft_request_vote_result *vote = &out->message.request_vote_result;
+    if (message->type == RAFT_REQUEST_VOTE_RESULT && !vote->vote_granted && vote->term < raft_current_term(&m->raft)) { /* N20 */
+        vote->term = raft_current_term(&m->raft);
+    }
     if (entries && message->append_entries.n_entries > 0) {
         const struct raft_append_entries *args = &message->append_entries;
         if (args->prev_log_index + args->n_entries > m->memory.count) {

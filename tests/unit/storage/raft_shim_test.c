@@ -324,6 +324,36 @@ static void test_lost_leader_is_replaced_soon(void **state)
     down();
 }
 
+/* The member with the best log has term 3. The other one has reached term 9 in elections that nobody answered. */
+static void test_n20_refused_pre_vote_tells_the_term(void **state)
+{
+    Covey__Internal__V1__RaftFrame frame = COVEY__INTERNAL__V1__RAFT_FRAME__INIT;
+    Covey__Internal__V1__RequestVote request = COVEY__INTERNAL__V1__REQUEST_VOTE__INIT;
+    request.version = 2;
+    request.term = 4;
+    request.candidate_id = 2;
+    request.last_log_index = 5;
+    request.last_log_term = 3;
+    request.pre_vote = true;
+    frame.kind_case = COVEY__INTERNAL__V1__RAFT_FRAME__KIND_REQUEST_VOTE;
+    frame.request_vote = &request;
+    up(1 << 1 | 1 << 2 | 1 << 3, 0, 9, 0);
+    assert_int_equal(receive(2, &frame), STATUS_OK);
+    assert_int_equal(f.frame_count, 1);
+    Covey__Internal__V1__RequestVoteResult refusal = *f.frames[0].frame->request_vote_result;
+    assert_false(refusal.vote_granted);
+    down();
+
+    up(1 << 1 | 1 << 2 | 1 << 3, 0, 3, 4);
+    tick(2 * RAFT_ELECTION_TIMEOUT_MS);
+    assert_int_equal(f.raft.state, RAFT_CANDIDATE);
+    frame.kind_case = COVEY__INTERNAL__V1__RAFT_FRAME__KIND_REQUEST_VOTE_RESULT;
+    frame.request_vote_result = &refusal;
+    assert_int_equal(receive(2, &frame), STATUS_OK);
+    assert_int_equal(raft_current_term(&f.raft), 9);
+    down();
+}
+
 static void test_n1_change_starts_its_message(void **state)
 {
     static uint8_t big[RAFT_MESSAGE_BYTES_MAX * 2 / 3 / 8 * 8];
@@ -807,6 +837,7 @@ int main(void)
         cmocka_unit_test(test_n8_rejections_do_not_repeat_a_snapshot), cmocka_unit_test(test_n9_leader_tick),
         cmocka_unit_test(test_n10_refused_change_is_forgotten), cmocka_unit_test(test_n13_commit_does_not_go_back), cmocka_unit_test(test_n14_late_rejection_is_ignored),
         cmocka_unit_test(test_n15_no_snapshot_of_the_first_entry), cmocka_unit_test(test_n18_refused_promotion_ends),
+        cmocka_unit_test(test_n20_refused_pre_vote_tells_the_term),
         cmocka_unit_test(test_r4_second_leader_is_dropped),
         cmocka_unit_test(test_r5_lengths), cmocka_unit_test(test_g7_term_is_written_once),
         cmocka_unit_test(test_g11_only_voter_starts_a_new_term), cmocka_unit_test(test_terms_of_entries), cmocka_unit_test(test_damaged_configuration),
