@@ -2,7 +2,7 @@
 """Generates C from the contract: called by proto/CMakeLists.txt, writes below --out only.
 
   contract.desc        FileDescriptorSet of the original files (imports and comments included)
-  contract_blob.c      the same bytes, to be linked
+  contract_blob.c      the same without the source locations that have no comment, to be linked
   contract_table.c     pointers to every protobuf-c message and service descriptor
   <path>.pb-c.[ch]     protobuf-c code of every file
 
@@ -59,6 +59,54 @@ def write_if_changed(path, data):
     with open(path + ".new", "wb") as f:
         f.write(data)
     os.replace(path + ".new", path)
+
+
+def read_varint(data: bytes, at: int) -> tuple[int, int]:
+    """Returns the value and the offset after it."""
+    value = shift = 0
+    while data[at] & 0x80:
+        value |= (data[at] & 0x7F) << shift
+        at, shift = at + 1, shift + 7
+    return value | data[at] << shift, at + 1
+
+
+def varint(value: int) -> bytes:
+    return bytes([value]) if value < 0x80 else bytes([value & 0x7F | 0x80]) + varint(value >> 7)
+
+
+def fields_of(message: bytes) -> list[tuple[int, bytes | int]]:
+    """Number and content of each field. Descriptors have only varints and length-delimited fields."""
+    fields, at = [], 0
+    while at < len(message):
+        key, at = read_varint(message, at)
+        value, at = read_varint(message, at)
+        if key & 7 == 0:
+            fields.append((key >> 3, value))
+        elif key & 7 == 2:
+            fields.append((key >> 3, message[at:at + value]))
+            at += value
+        else:
+            sys.exit(f"field {key >> 3} of a descriptor has wire type {key & 7}")
+    return fields
+
+
+def message_of(fields: list[tuple[int, bytes | int]]) -> bytes:
+    return b"".join(varint(number << 3) + varint(content) if isinstance(content, int) else
+                    varint(number << 3 | 2) + varint(len(content)) + content for number, content in fields)
+
+
+def only_commented_locations(descriptor_set: bytes) -> bytes:
+    """protoc describes the position of every token, which would cost each process megabytes to unpack."""
+    source_code_info, comments = 9, {3, 4}  # field numbers of FileDescriptorProto, and of SourceCodeInfo.Location
+
+    def filter_locations(info: bytes) -> bytes:
+        return message_of([field for field in fields_of(info) if comments & dict(fields_of(field[1])).keys()])
+
+    def filter_file(file: bytes) -> bytes:
+        return message_of([(number, filter_locations(content) if number == source_code_info else content)
+                           for number, content in fields_of(file)])
+
+    return message_of([(number, filter_file(file)) for number, file in fields_of(descriptor_set)])
 
 
 def blob_source(data):
@@ -120,7 +168,7 @@ def main():
         with open(desc, "rb") as f:
             data = f.read()
         write_if_changed(os.path.join(args.out, f"{args.prefix}.desc"), data)
-        write_if_changed(os.path.join(args.out, f"{args.prefix}_blob.c"), blob_source(data))
+        write_if_changed(os.path.join(args.out, f"{args.prefix}_blob.c"), blob_source(only_commented_locations(data)))
         write_if_changed(os.path.join(args.out, f"{args.prefix}_table.c"), table_source(headers))
 
 
