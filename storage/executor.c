@@ -409,23 +409,36 @@ static void batch_run(struct db *db)
 
 /* ---- schema ---- */
 /* Lock held at entry and at return. Tries the next step on the replay connection (the turn is ours), then proposes it. */
-static bool schema_propose(struct db *db)
+/* Lock held, but released meanwhile. Runs the step and rolls it back: a step that fails once it is in the log stops every replica. */
+static int schema_try(struct db *db, const struct entry *entry, struct error *err)
 {
-    struct error err = ERROR_INIT, rollback = ERROR_INIT;
-    int version = db->schema_version + 1;
-    const struct schema_step step = schema_step(version);
-    struct entry entry = {.kind = ENTRY_SCHEMA, .base = db->revision, .schema_version = (uint32_t)version, .time_ns = time_unix_ns(),
-                          .body = (const uint8_t *)step.text, .body_len = strlen(step.text)};
+    struct error rollback = ERROR_INIT;
+    struct catalog catalog;
     turn_set(db, TURN_EXECUTOR);
     pthread_mutex_unlock(&db->lock);
-    int status = sql__control(db->replay, SQL_BEGIN_WRITE, &err);
+    int status = sql__control(db->replay, SQL_BEGIN_WRITE, err);
     if (status == STATUS_OK)
-        status = schema_run(db->replay, version, step.text, entry.body_len, entry.time_ns, &err);
+        status = schema_run(db->replay, (int)entry->schema_version, (const char *)entry->body, entry->body_len, entry->time_ns, err);
+    if (status == STATUS_OK) /* every table must be one that can be captured */
+        status = catalog_load(db->replay, &catalog, err);
+    if (status == STATUS_OK)
+        catalog_free(&catalog);
     if (!sqlite3_get_autocommit(sql_handle(db->replay)))
         db__must(sql__control(db->replay, SQL_ROLLBACK, &rollback), &rollback);
     pthread_mutex_lock(&db->lock);
     turn_set(db, TURN_FREE);
-    if (status != STATUS_OK) {
+    return status;
+}
+
+/* `empty`: nothing has been written to the database yet, so there is no row that could make the step fail. */
+static bool schema_propose(struct db *db, bool empty)
+{
+    struct error err = ERROR_INIT;
+    int version = db->schema_version + 1;
+    const struct schema_step step = schema_step(version);
+    struct entry entry = {.kind = ENTRY_SCHEMA, .base = db->revision, .schema_version = (uint32_t)version, .time_ns = time_unix_ns(),
+                          .body = (const uint8_t *)step.text, .body_len = strlen(step.text)};
+    if (!empty && schema_try(db, &entry, &err) != STATUS_OK) {
         log_error("db.schema", "step=%s error=\"%s\"", step.name, err.text);
         return false;
     }
@@ -496,6 +509,7 @@ static void batch_wait(struct db *db, int64_t us)
 static void *executor_main(void *arg)
 {
     struct db *db = arg;
+    bool empty = false; /* this thread proposed the first schema step, and no write since */
     pthread_mutex_lock(&db->lock);
     while (!db->closing) {
         bool drain = db->wal_pages > DB_WAL_PAGES_MAX, failed = false;
@@ -506,7 +520,8 @@ static void *executor_main(void *arg)
         }
         if (db->turn == TURN_FREE && !db->pending && !db->loop_waits) {
             if (db->leader && schema_due(db)) {
-                if (schema_propose(db))
+                empty = empty || db->schema_version == 0;
+                if (schema_propose(db, empty))
                     continue;
                 failed = true;
             } else if (ids_due(db)) {
@@ -516,6 +531,7 @@ static void *executor_main(void *arg)
             } else if (db->leader && batch_due(db)) {
                 gather_us = gather_left_us(&db->gather, db->queued, DB_BATCH_REQUESTS_MAX, db__now_us());
                 if (gather_us == 0) {
+                    empty = false;
                     batch_run(db);
                     continue;
                 }

@@ -102,12 +102,6 @@ int schema_run(struct sql *sql, int version, const char *text, size_t len, int64
         int done = sql_done(stmt, status == STATUS_OK ? err : ERROR_IGNORED);
         status = status == STATUS_OK ? done : status;
     }
-    if (status == STATUS_OK) { /* every table must be one that can be captured */
-        struct catalog catalog;
-        status = catalog_load(sql, &catalog, err);
-        if (status == STATUS_OK)
-            catalog_free(&catalog);
-    }
     if (status != STATUS_OK)
         error_prefix(err, "Schema step %d", version);
     return status;
