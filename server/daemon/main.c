@@ -39,6 +39,9 @@
 enum {
     STOP_GRACE_MS = 2000,
     MALLOC_ARENAS = 2,
+    /* Fixed, because glibc otherwise raises both after the 16 MiB of one password check, and then keeps that much for ever. */
+    MALLOC_MMAP_BYTES = 2 << 20,
+    MALLOC_TRIM_BYTES = 4 << 20,
     START_POLL_MS = 20,
     BLOCKED_POLL_MS = 200,
     STOP_LIMIT_MS = 15 * 1000, /* from the end of all that is waited for on purpose to the end of the process */
@@ -347,6 +350,8 @@ int main(int argc, char **argv)
         return 2;
     }
     mallopt(M_ARENA_MAX, MALLOC_ARENAS);
+    mallopt(M_MMAP_THRESHOLD, MALLOC_MMAP_BYTES);
+    mallopt(M_TRIM_THRESHOLD, MALLOC_TRIM_BYTES);
     log_init("coveyd", options.debug ? LOG_LEVEL_DEBUG : LOG_LEVEL_INFO);
     if (options.logfile != NULL) {
         log_to_file(options.logfile);
