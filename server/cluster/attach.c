@@ -6,6 +6,7 @@
  * member has one full threshold of grace. */
 #include "attach_peers.h"
 #include "covey/internal/v1/membership.rpc.h"
+#include "join_view.h"
 
 #include "server/agent/registry/statuses.h"
 #include "server/core/base/keys.h"
@@ -16,7 +17,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SEND_PAUSE_MS = 10 /* between two rounds of the sender: what comes meanwhile goes together */ };
+enum {
+    SEND_PAUSE_MS = 10,  /* between two rounds of the sender: what comes meanwhile goes together */
+    VIEW_HELD_MS = 1000, /* the longest time for which a view is held back from spares; well below JOIN_TRUST_MS */
+};
 
 void attach__drop(struct peer *peer)
 {
@@ -236,6 +240,14 @@ struct change { /* of one round of the sender: nearly all members have the same 
     struct arena arena;
     const struct view *base; /* the message borrows from it */
     Covey__Internal__V1__View *message;
+    bool minor; /* it is a step of a join that spares need not know at once */
+};
+
+struct round { /* of the sender */
+    const struct view *view;
+    uint64_t last_event;
+    struct change change;
+    bool may_hold, held; /* a minor change may be held back; one was */
 };
 
 static void change_clear(struct change *change)
@@ -256,23 +268,35 @@ static Covey__Internal__V1__View *view_for(const struct peer *peer, const struct
         change_clear(change);
         change->base = view_ref(peer->view_sent);
         change->message = view_difference(change->base->message, view->message, &change->arena);
+        change->minor = view->message->n_members == change->base->message->n_members && join_view_is_only_joins(change->base->message, change->message);
     }
     return change->message;
 }
 
-/* Sends view and events to one stream; false when its queue is full (the stream is cut). */
-static bool feed(struct peer *peer, const struct view *view, uint64_t last_event, struct change *change)
+/* Whether the view can wait for the next message to this member. Each message costs it two wake-ups, and a large cluster consists of spares. */
+static bool can_hold(const struct peer *peer, const struct round *round, const Covey__Internal__V1__View *message)
 {
+    if (!round->may_hold || message != round->change.message || !round->change.minor || peer->view_wanted > peer->view_sent->message->revision) {
+        return false;
+    }
+    const Covey__Internal__V1__ViewMember *member = view_member_by_id(peer->view_sent, peer->id);
+    return member != NULL && member->raft_role == ROLE_SPARE && member->state != MEMBER_PENDING;
+}
+
+/* Sends view and events to one stream; false when its queue is full (the stream is cut). */
+static bool feed(struct peer *peer, struct round *round)
+{
+    const struct view *view = round->view;
     struct arena arena;
     arena_init(&arena);
     Covey__Internal__V1__LeaderReport report = COVEY__INTERNAL__V1__LEADER_REPORT__INIT;
     bool due = false, ok = true;
     if (peer->view_sent == NULL || view->message->revision > peer->view_sent->message->revision) {
-        report.view = view_for(peer, view, change);
-        due = true;
+        report.view = view_for(peer, view, &round->change);
+        due = !can_hold(peer, round, report.view);
     }
     struct event_range range = {peer->events_sent, peer->events_sent, 0};
-    if (last_event > peer->events_sent) {
+    if (round->last_event > peer->events_sent) {
         if (events_after(peer->events_sent, peer->by_log, &arena, &report.events, &report.n_events, &range)) {
             due = due || range.until > range.after;
         } else {
@@ -293,6 +317,7 @@ static bool feed(struct peer *peer, const struct view *view, uint64_t last_event
         report.events_until = range.until;
         report.events_logged = (uint32_t)range.logged;
     }
+    round->held = round->held || (report.view != NULL && !due);
     if (ok && due) {
         report.sequence = peer->sequence;
         report.term = view->message->term;
@@ -310,49 +335,67 @@ static bool feed(struct peer *peer, const struct view *view, uint64_t last_event
     return ok;
 }
 
+/* Feeds every stream once, and returns whether a view was held back. */
+static bool send_round(bool may_hold)
+{
+    struct round round = {.view = view_get(), .last_event = events_last(), .may_hold = may_hold};
+    arena_init(&round.change.arena);
+    pthread_mutex_lock(&attach.lock);
+    struct peer *peer, *next;
+    HASH_ITER(hh, attach.peers, peer, next) {
+        if (peer->call != NULL && round.view->message->leader_id == daemon_id(attach.daemon) && !feed(peer, &round)) {
+            log_warn("attach.cut", "member=%" PRIu64 " reason=\"cannot keep up\"", peer->id);
+            struct rpc_call *call = peer->call;
+            peer->call = NULL;
+            rpc_finish(call, NULL, STATUS_RESOURCE_EXHAUSTED, NULL);
+            rpc_call_unref(call);
+        }
+    }
+    pthread_mutex_unlock(&attach.lock);
+    change_clear(&round.change);
+    view_unref(round.view);
+    return round.held;
+}
+
+/* Under attach.lock. Waits for a signal, or until the monotonic time; INT64_MAX is never. */
+static void sender_wait(int64_t until_ms)
+{
+    if (until_ms == INT64_MAX) {
+        pthread_cond_wait(&attach.changed, &attach.lock);
+        return;
+    }
+    struct timespec until;
+    int64_t left_ms = until_ms - time_mono_ms();
+    time_deadline(&until, left_ms > 0 ? left_ms : 0);
+    pthread_cond_timedwait(&attach.changed, &attach.lock, &until);
+}
+
 static void *sender_main(void *ud)
 {
     uint64_t seen = 0;
-    int64_t next_ms = 0;
+    int64_t next_ms = 0, held_until_ms = INT64_MAX;
     pthread_mutex_lock(&attach.lock);
     while (!attach.stop) {
-        int64_t pause_ms = next_ms - time_mono_ms();
-        if (pause_ms > 0) {
-            struct timespec until;
-            time_deadline(&until, pause_ms);
-            pthread_cond_timedwait(&attach.changed, &attach.lock, &until);
+        int64_t now = time_mono_ms();
+        if (now < next_ms) {
+            sender_wait(next_ms);
             continue;
         }
         atomic_store(&attach.awake, false);
-        if (attach.generation == seen) {
-            pthread_cond_wait(&attach.changed, &attach.lock);
+        if (attach.generation == seen && now < held_until_ms) {
+            sender_wait(held_until_ms);
             continue;
         }
         atomic_store(&attach.awake, true);
         seen = attach.generation;
-        next_ms = time_mono_ms() + SEND_PAUSE_MS;
-        if (!attach.leading) {
-            continue;
-        }
+        next_ms = now + SEND_PAUSE_MS;
+        bool leading = attach.leading;
         pthread_mutex_unlock(&attach.lock);
-        const struct view *view = view_get();
-        uint64_t last = events_last();
-        struct change change = {0};
-        arena_init(&change.arena);
-        pthread_mutex_lock(&attach.lock);
-        struct peer *peer, *next;
-        HASH_ITER(hh, attach.peers, peer, next) {
-            if (peer->call != NULL && view->message->leader_id == daemon_id(attach.daemon) && !feed(peer, view, last, &change)) {
-                log_warn("attach.cut", "member=%" PRIu64 " reason=\"cannot keep up\"", peer->id);
-                struct rpc_call *call = peer->call;
-                peer->call = NULL;
-                rpc_finish(call, NULL, STATUS_RESOURCE_EXHAUSTED, NULL);
-                rpc_call_unref(call);
-            }
+        if (!leading || !send_round(now < held_until_ms)) {
+            held_until_ms = INT64_MAX;
+        } else if (held_until_ms == INT64_MAX) {
+            held_until_ms = now + VIEW_HELD_MS;
         }
-        pthread_mutex_unlock(&attach.lock);
-        change_clear(&change);
-        view_unref(view);
         pthread_mutex_lock(&attach.lock);
     }
     pthread_mutex_unlock(&attach.lock);

@@ -7,6 +7,7 @@
 #include "server/core/base/phase.h"
 #include "server/core/base/state.h"
 #include "server/core/events/events.h"
+#include "join_view.h"
 #include "noun.h"
 #include "upgrade.h"
 #include <pthread.h>
@@ -22,6 +23,7 @@ enum {
     ASK_OTHERS_AFTER_MS = 2000,
     ASK_OTHERS_MAX = 3,      /* members without a vote, at each attempt */
     GROWTH_KEPT_MS = 1000,   /* new members that hold no database are written down after so long: many may come one after another */
+    JOINS_KEPT_MS = 30 * 1000, /* a spare waits for a series of joins to end, but no longer than this */
 };
 
 static struct {
@@ -34,6 +36,7 @@ static struct {
     bool upstream_lost;
     uint64_t acting_revision;
     int64_t persist_ms; /* when the view is to be written down; INT64_MAX: nothing is new */
+    int64_t quiet_ms;   /* it is written earlier if no further view has come by then */
     struct arena pending_arena;
     Covey__Internal__V1__InstanceStatus *pending[PENDING_MAX]; /* not reported yet */
     size_t pending_count;
@@ -58,11 +61,18 @@ static void follow(struct rpc_call *call)
     pthread_mutex_unlock(&following.lock);
 }
 
+static bool is_spare(const struct view *view)
+{
+    const Covey__Internal__V1__ViewMember *self = view_member_by_id(view, daemon_id(own.daemon));
+    return self != NULL && self->raft_role == ROLE_SPARE && self->state != MEMBER_PENDING;
+}
+
 /* Acts by a view from the leader. False: the stream must begin anew. */
 static bool take_view(struct rpc_call *call, const Covey__Internal__V1__View *message)
 {
     bool growth = false;
     pthread_mutex_lock(&following.lock);
+    bool joins = following.last != NULL && is_spare(following.last) && join_view_is_only_joins(following.last->message, message);
     bool good = following.call == call && view_follow(own.daemon, &following.last, message, &growth);
     pthread_mutex_unlock(&following.lock);
     if (!good) {
@@ -70,8 +80,9 @@ static bool take_view(struct rpc_call *call, const Covey__Internal__V1__View *me
     }
     upgrade_view_seen();
     leave_note_answer(false);
-    int64_t by = growth ? time_mono_ms() + GROWTH_KEPT_MS : 0;
+    int64_t now = time_mono_ms(), by = joins ? now + JOINS_KEPT_MS : growth ? now + GROWTH_KEPT_MS : 0;
     pthread_mutex_lock(&own.lock);
+    own.quiet_ms = now + GROWTH_KEPT_MS;
     own.persist_ms = by < own.persist_ms ? by : own.persist_ms;
     own.acting_revision = own.upstream == call ? message->revision : own.acting_revision;
     own.wake = true; /* acknowledge at once: a write may wait for it */
@@ -84,7 +95,7 @@ static bool take_view(struct rpc_call *call, const Covey__Internal__V1__View *me
 static void persist_if_due(struct daemon *daemon)
 {
     pthread_mutex_lock(&own.lock);
-    bool later = own.persist_ms != INT64_MAX && time_mono_ms() < own.persist_ms;
+    bool later = own.persist_ms != INT64_MAX && time_mono_ms() < own.persist_ms && time_mono_ms() < own.quiet_ms;
     own.persist_ms = later ? own.persist_ms : INT64_MAX;
     pthread_mutex_unlock(&own.lock);
     if (!later) {
@@ -228,6 +239,16 @@ static uint64_t ask_leader(struct daemon *daemon, const struct view *view, bool 
     return leader;
 }
 
+/* The position from which ask_leader() begins with this member. */
+static size_t index_before(const struct view *view, uint64_t id)
+{
+    size_t count = view->message->n_members, at = 0;
+    while (at < count && view->message->members[at]->id != id) {
+        at++;
+    }
+    return at + count - 1;
+}
+
 /* Who leads: Raft knows on replicas; spares ask the voters, and when those have known nobody for a while some others each time: after a recovery the leader may
  * have been anything before. Many lose a leader at the same moment: they do not ask at the same moment, nor the same voter first. 0 = nobody knows. */
 static uint64_t find_leader(struct daemon *daemon)
@@ -241,7 +262,9 @@ static uint64_t find_leader(struct daemon *daemon)
         random_bytes(&chance, sizeof chance);
         int64_t now = time_mono_ms();
         since_ms = since_ms == 0 ? now : since_ms;
-        if (view->message->n_members > 0) {
+        if (join_exchanging()) { /* a joiner is alone in asking, the leader waits for it, and its view is new */
+            voter = index_before(view, view->message->leader_id);
+        } else if (view->message->n_members > 0) {
             usleep(chance % (ASK_SPREAD_US * (uint32_t)view->message->n_members));
             voter = chance % view->message->n_members;
         }

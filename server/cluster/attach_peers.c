@@ -2,6 +2,7 @@
  * addresses and container statuses. */
 #include "attach_peers.h"
 
+#include "reported.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/phase.h"
 #include <inttypes.h>
@@ -317,14 +318,8 @@ static struct peer *await_instance_report(uint64_t id)
     return peer;
 }
 
-int64_t instance_status(struct daemon *daemon, uint64_t member, const char *project, const char *name, int64_t *pid)
+int64_t instance_reported_status(uint64_t member, const char *project, const char *name, int64_t *pid)
 {
-    if (pid != NULL) {
-        *pid = 0;
-    }
-    if (!member_online(daemon, member)) {
-        return CODE_ERROR;
-    }
     char key[INSTANCE_KEY_BYTES];
     snprintf(key, sizeof key, "%s/%s", project, name);
     int64_t status = CODE_STOPPED;
@@ -347,6 +342,14 @@ int64_t instance_status(struct daemon *daemon, uint64_t member, const char *proj
     return status;
 }
 
+int64_t instance_status(struct daemon *daemon, uint64_t member, const char *project, const char *name, int64_t *pid)
+{
+    if (pid != NULL) {
+        *pid = 0;
+    }
+    return member_online(daemon, member) ? instance_reported_status(member, project, name, pid) : CODE_ERROR;
+}
+
 void instance_status_note(struct daemon *daemon, uint64_t member, const char *project, const char *name,
                           int64_t status_code)
 {
@@ -362,13 +365,41 @@ void instance_status_note(struct daemon *daemon, uint64_t member, const char *pr
     pthread_mutex_unlock(&attach.lock);
 }
 
+static bool is_listed(const uint64_t *members, uint64_t id)
+{
+    while (members != NULL && *members != 0 && *members != id) {
+        members++;
+    }
+    return members == NULL || *members == id;
+}
+
+/* Makes the sender deliver this view revision to the members now, if it was holding it back. */
+static void request_view(const uint64_t *members, uint64_t revision)
+{
+    bool unsent = false;
+    pthread_mutex_lock(&attach.lock);
+    for (struct peer *peer = attach.peers; peer != NULL; peer = peer->hh.next) {
+        if (peer->view_wanted < revision && is_listed(members, peer->id)) {
+            peer->view_wanted = revision;
+            unsent = unsent || (peer->view_sent != NULL && peer->view_sent->message->revision < revision);
+        }
+    }
+    pthread_mutex_unlock(&attach.lock);
+    if (unsent) {
+        attach_view_changed();
+    }
+}
+
 /* Returns the deadline for members that have not applied this view revision, or 0 if all have. A member without a
  * stream counts only for `ms` after a leader change, because it may be alive and still looking for the new leader. The
  * caller holds attach.lock. */
-static int64_t view_wait_deadline(uint64_t revision, int64_t begin, int64_t ms)
+static int64_t view_wait_deadline(const uint64_t *members, uint64_t revision, int64_t begin, int64_t ms)
 {
     int64_t deadline = 0;
     for (const struct peer *peer = attach.peers; peer != NULL; peer = peer->hh.next) {
+        if (!is_listed(members, peer->id)) {
+            continue;
+        }
         if (peer->call != NULL && peer->view_revision < revision) {
             return begin + ms;
         }
@@ -379,20 +410,26 @@ static int64_t view_wait_deadline(uint64_t revision, int64_t begin, int64_t ms)
     return deadline;
 }
 
-void attach_wait_view(uint64_t revision, int64_t ms)
+void attach__wait_view_of(const uint64_t *members, uint64_t revision, int64_t ms)
 {
     int64_t begin = time_mono_ms();
     bool waiting = true;
+    request_view(members, revision);
     while (waiting) {
         bool elected = daemon_leads(attach.daemon); /* true shortly before the controller takes over */
         pthread_mutex_lock(&attach.lock);
         int64_t deadline = elected ? begin + ms : 0;
         if (attach.leading) {
-            deadline = view_wait_deadline(revision, begin, ms);
+            deadline = view_wait_deadline(members, revision, begin, ms);
         }
         waiting = wait_reported_locked(deadline, 0);
         pthread_mutex_unlock(&attach.lock);
     }
+}
+
+void attach_wait_view(uint64_t revision, int64_t ms)
+{
+    attach__wait_view_of(NULL, revision, ms);
 }
 
 void attach__own_instance(const Covey__Internal__V1__InstanceStatus *status)

@@ -28,6 +28,7 @@ struct peer { /* protected by attach.lock */
     bool begins;                  /* the next message must say where its events begin */
     bool by_log;                  /* it reads the events of committed changes from its log */
     const struct view *view_sent; /* the last view sent on this stream, or NULL */
+    uint64_t view_wanted;         /* a write waits for this revision, so the sender must not hold it back */
     bool takes_changes;
     bool stopping;
     bool leaving;  /* a removal is reassigning its vote */
@@ -70,5 +71,8 @@ struct peer *attach__get(uint64_t id);
 void attach__drop(struct peer *peer);
 void attach__clear_instances(struct peer *peer);
 void attach__put_instance(struct peer *peer, const Covey__Internal__V1__InstanceStatus *status);
+
+/* Like attach_wait_view(), for the members in a list that ends with 0. NULL means all. Takes attach.lock. */
+void attach__wait_view_of(const uint64_t *members, uint64_t revision, int64_t ms);
 
 #endif

@@ -102,8 +102,8 @@ uint64_t controller_refresh_view(struct daemon *daemon)
         log_debug("view.made", "revision=%" PRIu64 " members=%zu certificates=%zu", made, build.view->n_members, build.view->n_certificates);
         view_install(daemon, build.view);
         certificate_lead(daemon); /* before the others: they may ask this member for it */
-        view_persist(daemon);
         attach_view_changed();
+        view_persist(daemon);
     } else if (err.code != STATUS_OK) {
         log_warn("controller.view", "error=\"%s\"", err.text);
     }

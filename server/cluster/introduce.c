@@ -2,6 +2,7 @@
  * a join left. Both may be repeated. Handlers run on agent worker threads. */
 #include "cluster.h"
 #include "covey/internal/v1/membership.rpc.h"
+#include "join_view.h"
 
 #include "server/core/operations/tokens.h"
 #include "server/core/base/keys.h"
@@ -163,7 +164,7 @@ int introduce_serve(struct rpc_call *call, const Covey__Internal__V1__IntroduceR
         status = error_because(err, result.data[0] == 'N' ? CAUSE_OTHER_NAME : CAUSE_NONE, STATUS_PERMISSION_DENIED, "%s", result.data + 1);
     }
     if (status == STATUS_OK) {
-        view_propagate(the_daemon);
+        join_view_propagate(the_daemon, call);
         *response = answer(&result, rpc_arena(call));
     }
     buf_free(&result);

@@ -33,6 +33,7 @@ static void join_clear(struct join *join)
     for (size_t i = 0; i < NOUNS_MAX; i++) {
         json_decref(join->objects[i].made);
     }
+    rpc_channel_unref(join->channel);
     arena_clear(&join->arena);
 }
 
@@ -66,10 +67,18 @@ int join__call(struct daemon *daemon, struct join *join, const char *service, co
     int status = error_set(err, STATUS_UNAVAILABLE, "no cluster member is known");
     bool heard = join->introduced;
     for (size_t i = 0; join->address_count > 0; i++) {
-        struct rpc_channel *channel = rpc_channel_tls(join->addresses[i % join->address_count], join->fingerprint, NULL, &daemon->server);
+        struct rpc_channel *channel = join->channel; /* a TLS handshake costs more than any step */
+        join->channel = NULL;
+        if (channel == NULL) {
+            channel = rpc_channel_tls(join->addresses[i % join->address_count], join->fingerprint, NULL, &daemon->server);
+        }
         struct rpc_options options = {.timeout_ms = total_ms < JOIN_CALL_MS ? total_ms : JOIN_CALL_MS, .request_id = request_id};
         status = rpc_unary(channel, service, method, request, response, &join->arena, &options, err);
-        rpc_channel_unref(channel);
+        if (status == STATUS_OK && i == 0) {
+            join->channel = channel;
+        } else {
+            rpc_channel_unref(channel);
+        }
         int64_t now = time_mono_ms();
         heard = heard || status == STATUS_OK || !rpc_never_sent(err);
         if (!heard && i + 1 >= join->address_count && now >= begun + JOIN_CONTACT_MS) {

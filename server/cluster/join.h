@@ -31,6 +31,7 @@ struct join {
     char fingerprint[FINGERPRINT_SIZE]; /* of the cluster certificate */
     char *addresses[JOIN_ADDRESSES_MAX];
     size_t address_count;
+    struct rpc_channel *channel; /* to addresses[0], kept while its calls succeed; may be NULL */
     struct arena arena;
     bool introduced;       /* we are trusted … */
     int64_t known_by_ms;   /* … and every member should know it by then (monotonic) */

@@ -5,6 +5,7 @@
 #include "covey/internal/v1/membership.rpc.h"
 
 #include "join.h"
+#include "join_view.h"
 #include "upgrade.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/identity.h"
@@ -191,7 +192,7 @@ static int accept_join(struct rpc_call *call, const Covey__Internal__V1__AcceptR
     }
     membership_unlock();
     if (status == STATUS_OK) {
-        view_propagate(the_daemon); /* members must know the newcomer before it speaks Raft to them */
+        join_view_propagate(the_daemon, call); /* members must know the newcomer before it speaks Raft to them */
         const struct view *view = view_get();
         out->id = in.id;
         out->view = (Covey__Internal__V1__View *)codec_copy(&view->message->base, arena);
@@ -289,6 +290,7 @@ static int complete_join(struct rpc_call *call, const Covey__Internal__V1__Compl
                          Covey__Internal__V1__CompleteResponse **response, struct error *err, void *ud)
 {
     struct complete in = {.request = request, .now_ns = time_unix_ns()};
+    view_propagate(the_daemon); /* every member must trust the newcomer before work can be placed on it */
     membership_lock();
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, find_pending, &in, NULL, err);
     uint64_t id = request->id;
@@ -307,8 +309,8 @@ static int complete_join(struct rpc_call *call, const Covey__Internal__V1__Compl
         attach_wait_told(id, ATTACH_WAIT_MS); /* so it hears of its own coming; one that does not report (yet) is a member all the same */
         settle_roles(in.name);
         crash_point("lead:roles");
-        view_propagate(the_daemon);
         status = daemon_write_call(call, "added", tell_added, in.name, NULL, NULL, err); /* now that it listens */
+        view_propagate(the_daemon); /* after the event, so that one message carries both */
     }
     if (status == STATUS_OK) {
         const struct view *view = view_get();

@@ -1,0 +1,75 @@
+/* See join_view.h. */
+#include "join_view.h"
+
+#include "attach_peers.h"
+#include <stdlib.h>
+#include <string.h>
+
+enum { CERTIFICATE_TYPE_SERVER = 2 };
+
+static bool has_certificate(const Covey__Internal__V1__View *view, const char *fingerprint)
+{
+    for (size_t i = 0; i < view->n_certificates; i++) {
+        if (strcmp(view->certificates[i]->fingerprint, fingerprint) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The view without the fields that a join changes. */
+static Covey__Internal__V1__View without_members(const Covey__Internal__V1__View *view)
+{
+    Covey__Internal__V1__View rest = *view;
+    rest.revision = 0;
+    rest.base_revision = 0;
+    rest.n_members = 0;
+    rest.n_certificates = 0;
+    return rest;
+}
+
+bool join_view_is_only_joins(const Covey__Internal__V1__View *base, const Covey__Internal__V1__View *change)
+{
+    if (change->base_revision == 0) {
+        return false;
+    }
+    const struct view former = {(Covey__Internal__V1__View *)base};
+    for (size_t i = 0; i < change->n_members; i++) {
+        const Covey__Internal__V1__ViewMember *now = change->members[i];
+        const Covey__Internal__V1__ViewMember *before = view_member_by_id(&former, now->id);
+        if ((before != NULL && before->state != MEMBER_PENDING) || now->raft_role == ROLE_VOTER ||
+            now->raft_role == ROLE_STANDBY) {
+            return false;
+        }
+    }
+    for (size_t i = 0; i < change->n_certificates; i++) {
+        const Covey__Internal__V1__ViewCertificate *certificate = change->certificates[i];
+        if (certificate->type != CERTIFICATE_TYPE_SERVER || has_certificate(base, certificate->fingerprint)) {
+            return false;
+        }
+    }
+    /* The lists of removed members and certificates are compared too; they are empty in `base`. */
+    const Covey__Internal__V1__View base_rest = without_members(base), change_rest = without_members(change);
+    return codec_equal(&base_rest.base, &change_rest.base);
+}
+
+void join_view_propagate(struct daemon *daemon, const struct rpc_call *call)
+{
+    uint64_t revision = controller_refresh_view(daemon);
+    if (revision == 0) {
+        return;
+    }
+    const struct view *view = view_get();
+    uint64_t *members = xcalloc(view->message->n_members + 1, sizeof *members);
+    size_t count = 0;
+    for (size_t i = 0; i < view->message->n_members; i++) {
+        const Covey__Internal__V1__ViewMember *member = view->message->members[i];
+        if (member->raft_role == ROLE_VOTER || member->raft_role == ROLE_STANDBY ||
+            strcmp(member->fingerprint, rpc_call_passed_by(call)) == 0) {
+            members[count++] = member->id;
+        }
+    }
+    view_unref(view);
+    attach__wait_view_of(members, revision, VIEW_PROPAGATION_MS);
+    free(members);
+}
