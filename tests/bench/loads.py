@@ -5,6 +5,7 @@ import os
 import shutil
 import subprocess
 import sys
+import time
 
 import harness
 import leftovers
@@ -67,22 +68,35 @@ def family(member):
 
 
 def cpu_of(pids):
+    """CPU seconds of the processes, without their children. The clock IDs are those of clock_getcpuclockid(3)."""
+    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+
+
+def private_mib(member):
     total = 0
-    for pid in pids:
-        with open(f"/proc/{pid}/stat", encoding="utf-8") as file:
-            fields = file.read().rpartition(")")[2].split()
-        total += int(fields[11]) + int(fields[12])
-    return total / os.sysconf("SC_CLK_TCK")
+    for pid in family(member):
+        with open(f"/proc/{pid}/smaps_rollup", encoding="ascii") as file:
+            total += sum(int(line.split()[1]) for line in file if line.startswith("Private_"))
+    return total / 1024
+
+
+def idle_cpu(members, seconds):
+    """Waits, and returns the percentage of a core that each member used meanwhile."""
+    pids = {member: family(member) for member in members}
+    before, started = {member: cpu_of(pids[member]) for member in pids}, time.monotonic()
+    time.sleep(seconds)
+    took = time.monotonic() - started
+    return {member: 100 * (cpu_of(pids[member]) - before[member]) / took for member in pids}
 
 
 def three_voters(cluster):
     harness.wait_until(lambda: list(cluster.roles().values()).count("voter") == 3, 60, "three voters")
 
 
-def trusted_client(cluster, name):
+def trusted_client(cluster, name, **fields):
     base = harness.client_certificate(name)
     cluster[1].rest.post("/1.0/certificates",
-                         {"type": "client", "name": name, "certificate": harness.certificate_body(base)})
+                         {"type": "client", "name": name, "certificate": harness.certificate_body(base), **fields})
     return base
 
 
