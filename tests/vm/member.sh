@@ -3,7 +3,7 @@
 source=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 scratch=${TMPDIR:-/tmp}
 export PATH=$COVEY_PREFIX/bin:$PATH LD_LIBRARY_PATH=$COVEY_PREFIX/lib COVEY_DIR=$scratch/covey
-passed=0 failed=0
+passed=0 failed=0 wait_seconds=600
 trap 'code=$?; [ $code = 0 ] || { say "exit code $code"; tail -n 30 "$scratch/covey.log"; }' EXIT
 
 say() { echo "[$(cut -d ' ' -f 1 /proc/uptime)] $*"; }
@@ -41,13 +41,14 @@ is_refused_with() {
   [[ $output == *"$1"* ]]
 }
 
-# COMMAND…: repeats it until it succeeds.
+# COMMAND…: repeats it until it succeeds, for at most $wait_seconds. Prints only the output of the last attempt.
 eventually() {
-  local deadline=$((SECONDS + 600))
-  until "$@"; do
-    [ $SECONDS -lt $deadline ] || return 1
+  local deadline=$((SECONDS + wait_seconds)) output
+  until output=$("$@" 2>&1); do
+    [ $SECONDS -lt $deadline ] || { printf '%s\n' "not within $wait_seconds s: $*" "$output"; return 1; }
     sleep 1
   done
+  echo "$output"
 }
 
 # CONTAINER FILE VALUE: the container's cgroup has this value.
@@ -60,6 +61,9 @@ is_confined() {
   echo "$label"
   [[ $label == *"$1"*"(enforce)" ]]
 }
+
+# Prints what helps to explain a failed check. A script can redefine it.
+diagnose() { :; }
 
 # WHAT COMMAND…: runs one check and counts its result. The command stops at its first error, as the script would.
 check() {
@@ -75,7 +79,7 @@ check() {
   else
     failed=$((failed + 1))
     say "FAIL  $what: exit code $code"
-    sed 's/^/        /' "$scratch/check"
+    { cat "$scratch/check"; diagnose 2>&1 || true; } | sed 's/^/        /'
   fi
 }
 
