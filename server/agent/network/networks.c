@@ -354,7 +354,7 @@ void networks__list(struct host *host, struct arena *arena, Covey__Internal__V1_
 /* ---- start, stop, servers that end by themselves ---- */
 
 /* Ended servers are started again, not more often than NETWORK_DNS_AGAIN_MS; returns when to look again (-1 = when one ends). */
-static int64_t mend(struct networks *all)
+static int64_t restart_dns_servers(struct networks *all)
 {
     struct network *network, *next;
     int64_t wait = -1, now = time_mono_ms();
@@ -396,7 +396,7 @@ static void *watcher_main(void *ud)
             pthread_mutex_unlock(&all->lock);
             break;
         }
-        int64_t ovn_wait = ovn__repair(host), wait = mend(all);
+        int64_t ovn_wait = ovn__repair(host), wait = restart_dns_servers(all);
         wait = wait < 0 || (ovn_wait >= 0 && ovn_wait < wait) ? ovn_wait : wait;
         fds[0] = (struct pollfd){all->wake_fd, POLLIN, 0};
         HASH_ITER(hh, all->all, network, next)
