@@ -12,12 +12,13 @@ in its environment, so the harness removes it.
 import json
 import os
 import shutil
+import socket
 import subprocess
 
 import harness
 from harness import wait_until
 from host_cluster import HostCluster, HostMember
-from overlay_cluster import SECONDS, Place
+from overlay_cluster import PORT, SECONDS, Place
 
 UPLINK, UPLINK_PARENT = "UPLINK", "uplink0"
 OUTSIDE, OUTSIDE6 = "198.51.100.1", "2001:db8:100::1"
@@ -42,6 +43,25 @@ def _decode(value):
 def _rows(text):
     table = json.loads(text)
     return [dict(zip(table["headings"], map(_decode, row))) for row in table["data"]]
+
+
+def expect(source, target, outcome, address=None, port=PORT, target_port=PORT):
+    """Waits until a connection has this outcome: the source address that the target sees, "rejected" or None."""
+    address = address or target.ipv4
+
+    def attempt():  # A change of the rules can break it at any step, so no step waits for long.
+        with target.socket(socket.SOCK_STREAM, address, 2) as server, \
+                source.socket(socket.SOCK_STREAM, address, 2) as client:
+            server.bind(("::" if ":" in address else "0.0.0.0", target_port))
+            server.listen()
+            try:
+                client.connect((address, port))
+            except OSError as error:
+                return "rejected" if isinstance(error, ConnectionRefusedError) else None
+            accepted, peer = server.accept()
+            accepted.close()
+            return peer[0]
+    wait_until(lambda: attempt() == outcome, SECONDS, f"{outcome} from {source.ipv4} to {address} port {port}")
 
 
 class Programs:

@@ -6,7 +6,7 @@ import socket
 import harness
 from harness import main, needs_covey, test, wait_until
 from overlay_cluster import PORT, SECONDS
-from ovn_lab import OUTSIDE, OvnCluster
+from ovn_lab import OUTSIDE, OvnCluster, expect
 
 BLUE = {"ipv4.address": "10.50.0.1/24", "ipv4.nat": "true", "ipv6.address": "fd50::1/64", "ipv6.nat": "true"}
 GREEN = {"ipv4.address": "10.60.0.1/24", "ipv4.nat": "true", "ipv6.address": "2001:db8:200:1::1/64"}  # IPv6 without NAT
@@ -17,25 +17,6 @@ def incus(cluster, *arguments):
     asked = cluster.asked()
     environment = {"INCUS_DIR": asked.dir, "INCUS_CONF": os.path.join(harness.CURRENT.dir, "incus")}
     return asked.run(["incus", *arguments], stdin="", env=environment).stdout
-
-
-def expect(source, target, outcome, address=None, port=PORT, target_port=PORT):
-    """Waits until a connection has this outcome: the source address that the target sees, "rejected" or None."""
-    address = address or target.ipv4
-
-    def attempt():  # A change of the rules can break it at any step, so no step waits for long.
-        with target.socket(socket.SOCK_STREAM, address, 2) as server, \
-                source.socket(socket.SOCK_STREAM, address, 2) as client:
-            server.bind(("::" if ":" in address else "0.0.0.0", target_port))
-            server.listen()
-            try:
-                client.connect((address, port))
-            except OSError as error:
-                return "rejected" if isinstance(error, ConnectionRefusedError) else None
-            accepted, peer = server.accept()
-            accepted.close()
-            return peer[0]
-    wait_until(lambda: attempt() == outcome, SECONDS, f"{outcome} from {source.ipv4} to {address} port {port}")
 
 
 def resolve(place, *question):
@@ -165,7 +146,7 @@ def check_acls(cluster, one, two, far):
     expect(cluster.outside, two, OUTSIDE, FORWARD, port=80)
     expect(one, two, one.ipv4, FORWARD, port=80)
     assert two.lease() == two.ipv4 and resolve(two, "one.lxd") == [one.ipv4]
-    two.run("ping", "-c1", f"-w{SECONDS}", "10.50.0.1")
+    two.run("busybox", "ping", "-c1", f"-w{SECONDS}", "10.50.0.1")
     entries = wait_until(lambda: lxc("network", "acl", "show-log", "web").stdout.splitlines(), SECONDS, "the ACL's log")
     assert {(entry["src"], entry["dst_port"], entry["action"]) for entry in map(json.loads, entries)} \
         <= {(one.ipv4, "81", "allow"), (one.ipv6, "81", "allow")}, entries
