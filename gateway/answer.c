@@ -1,16 +1,44 @@
 /* Envelopes (the seven keys in their fixed order) and their HTTP codes and headers. The JSON of a response is written straight into the buffer
  * that is sent. Runs where the call ended (queue thread) or on the connection's thread; see request.h. Cannot fail. */
+#include "proto/rpc/codec_list.h"
+#include "proto/rpc/packed.h"
 #include "request.h"
 #include <stdlib.h>
 #include <string.h>
 
 static const char sync_head[] = "{\"type\":\"sync\",\"status\":\"Success\",\"status_code\":200,\"operation\":\"\",\"error_code\":0,\"error\":\"\",\"metadata\":";
 
+/* A long list is written in pieces, which reuse the memory that its packed form frees meanwhile. */
+enum {
+    PIECES_MAX = 64, /* libmicrohttpd copies the table into the connection's limited memory */
+    PIECE_BYTES_MIN = 64 << 10,
+    LIST_STEP_BYTES = 8 << 10, /* of the packed form, converted at a time */
+};
+struct pieces {
+    unsigned count;
+    struct MHD_IoVec items[PIECES_MAX];
+};
+
+static void pieces_free(void *ud)
+{
+    struct pieces *pieces = ud;
+    for (unsigned i = 0; pieces != NULL && i < pieces->count; i++)
+        free((void *)pieces->items[i].iov_base);
+    free(pieces);
+}
+
+void answer_clear(struct request *r)
+{
+    pieces_free(r->pieces);
+    r->pieces = NULL;
+    buf_free(&r->out);
+}
+
 static void answer_begin(struct request *r, int http)
 {
     covey_assert(r->http == 0);
     r->http = http;
-    buf_free(&r->out);
+    answer_clear(r);
 }
 
 static void answer_end(struct request *r)
@@ -193,10 +221,44 @@ static void answer_data(struct request *r, const ProtobufCMessage *response)
     answer_end(r);
 }
 
+/* Continues the body in a new buffer. */
+static void begin_piece(struct request *r, size_t capacity)
+{
+    if (r->pieces == NULL)
+        r->pieces = xcalloc(1, sizeof(*r->pieces));
+    const size_t len = r->out.len;
+    r->pieces->items[r->pieces->count++] = (struct MHD_IoVec){buf_take(&r->out), len};
+    (void)buf_grow(&r->out, capacity);
+    r->out.len = 0;
+}
+
+int answer_prepare_list(struct request *r, const struct field_info *field, struct rpc_packed *response, struct error *err)
+{
+    const size_t share = rpc_packed_left(response) / (PIECES_MAX / 2), piece = share > PIECE_BYTES_MIN ? share : PIECE_BYTES_MIN;
+    struct codec_list list = {.field = field};
+    const uint8_t *data;
+    size_t len;
+    int status = STATUS_OK;
+    buf_add(&r->out, sync_head, sizeof(sync_head) - 1);
+    while (status == STATUS_OK && (len = rpc_packed_next(response, LIST_STEP_BYTES, &data)) > 0) {
+        if (r->out.len >= piece && (r->pieces == NULL || r->pieces->count < PIECES_MAX - 1))
+            begin_piece(r, piece + 2 * (size_t)LIST_STEP_BYTES);
+        status = codec_list_add(&list, data, len, &r->out, err);
+    }
+    const int ended = codec_list_end(&list, &r->out, status == STATUS_OK ? err : ERROR_IGNORED);
+    answer_end(r);
+    return status != STATUS_OK ? status : ended;
+}
+
 void answer_message(struct request *r, const ProtobufCMessage *response)
 {
     const struct method *method = r->match.route->method;
     const ProtobufCMessage *operation;
+    if (response == NULL) {
+        covey_assert(r->http == 0 && r->out.len > 0);
+        r->http = 200;
+        return;
+    }
     switch (r->handler == &handler_create_certificate ? RPC_REPLY_AUTO : method->reply) {
     case RPC_REPLY_SYNC:
     case RPC_REPLY_LIST:
@@ -238,14 +300,25 @@ struct reply {
     struct MHD_Response *response;
 };
 
+/* Takes the body. */
+static struct MHD_Response *response_make(struct request *r)
+{
+    const size_t len = r->out.len;
+    struct pieces *pieces = r->pieces;
+    if (pieces == NULL)
+        return MHD_create_response_from_buffer(len, buf_take(&r->out), MHD_RESPMEM_MUST_FREE);
+    r->pieces = NULL;
+    pieces->items[pieces->count++] = (struct MHD_IoVec){buf_take(&r->out), len};
+    return MHD_create_response_from_iovec(pieces->items, pieces->count, pieces_free, pieces);
+}
+
 static struct reply *reply_make(struct request *r)
 {
     struct reply *reply = xcalloc(1, sizeof(*reply));
-    size_t len = r->out.len;
     atomic_init(&reply->refs, 1);
     reply->http = r->http;
-    reply->has_body = len > 0;
-    struct MHD_Response *response = reply->response = MHD_create_response_from_buffer(len, buf_take(&r->out), MHD_RESPMEM_MUST_FREE);
+    reply->has_body = r->out.len > 0;
+    struct MHD_Response *response = reply->response = response_make(r);
     if (response == NULL)
         core_oom();
     bool ok = MHD_add_response_header(response, "Content-Type", r->content_type != NULL ? r->content_type : "application/json") == MHD_YES;

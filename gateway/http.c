@@ -75,7 +75,7 @@ void request_unref(struct request *r)
     cors_unref(r->cors);
     body_uncount(r);
     buf_free(&r->body);
-    buf_free(&r->out);
+    answer_clear(r);
     arena_clear(&r->arena);
     pthread_mutex_destroy(&r->lock);
     free(r);

@@ -82,6 +82,7 @@ struct request {
     /* the answer */
     int http; /* 0 = not yet */
     struct buf out;
+    struct pieces *pieces; /* of a long body: what precedes `out` (answer.c) */
     char *location, *etag; /* in arena */
     const struct param *headers; /* more of them, in arena */
     size_t header_count;
@@ -153,12 +154,16 @@ void answer_status(struct request *r, const struct error *err);
 void answer_empty(struct request *r);
 void answer_created(struct request *r, const char *location); /* copied */
 void answer_operation(struct request *r, const ProtobufCMessage *operation);
-/* By the method's reply kind. */
+/* Writes the body for a list from a packed response. The request is not answered yet: answer_message() or an error follows. */
+struct rpc_packed;
+int answer_prepare_list(struct request *r, const struct field_info *field, struct rpc_packed *response, struct error *err);
+/* By the method's reply kind. NULL: the list that was prepared. */
 void answer_message(struct request *r, const ProtobufCMessage *response);
 /* What one of the above made, with a reference, for other requests and later ones. */
 struct reply *answer_reply(struct request *r);
 void answer_again(struct request *r, struct reply *reply); /* takes the reference */
 void answer_names(struct request *r, const char *names, size_t len); /* each ended by a zero byte: a list */
+void answer_clear(struct request *r); /* frees the body */
 /* Sends the answer. */
 enum MHD_Result answer_send(struct request *r);
 struct reply *reply_ref(struct reply *reply);
@@ -183,6 +188,11 @@ bool gateway_draining(void);
 /* ---- gateway.c: requests that wait ---- */
 void watch_add(struct request *r, void (*gone)(struct request *r));
 void watch_remove(struct request *r); /* after it returns `gone` does not run any more */
+
+/* ---- call.c ---- */
+typedef void call_done(int status, const ProtobufCMessage *response, const struct error *err, void *ud);
+/* rpc_unary_start() for the request's message, r->state. `response` is what answer_message() needs for this request. */
+struct rpc_unary *call_start(struct request *r, const struct rpc_options *options, call_done *done, void *ud);
 
 /* ---- share.c: reads that are asked together ---- */
 bool share_possible(const struct request *r);

@@ -75,7 +75,7 @@ static void group_start(struct group *group)
     for (struct request *r = first; r != NULL; r = r->share_next)
         r->group = group;
     group->changes = keep_changes();
-    group->call = rpc_unary_start(gateway_channel(), first->match.route->method, first->state, &options, on_done, group);
+    group->call = call_start(first, &options, on_done, group);
     for (struct request *r = first; r != NULL; r = r->share_next)
         watch_add(r, on_gone);
     group_unref(group);

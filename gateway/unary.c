@@ -68,7 +68,7 @@ static enum MHD_Result run(struct request *r)
     request_suspend(r);
     const struct method *method = r->match.route->method;
     if (!rpc_unary_together(gateway_channel(), method, message, &options, on_done, r))
-        r->call = rpc_unary_start(gateway_channel(), method, message, &options, on_done, r);
+        r->call = call_start(r, &options, on_done, r);
     watch_add(r, on_gone);
     request_unref(r);
     return MHD_YES;

@@ -5,6 +5,7 @@
 #include "rpc_private.h"
 
 #include "call_stats.h"
+#include "trim.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -264,6 +265,8 @@ static void on_send(struct tag *tag, bool ok)
     if (out != NULL) {
         if (out->done != NULL)
             out->done(out->ud, ok);
+        if (call->is_server)
+            trim__after_response(out->size);
         grpc_byte_buffer_destroy(out->buffer);
         free(out);
     }

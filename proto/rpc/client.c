@@ -1,6 +1,7 @@
 /* Channels and the client side of calls.
  *
  * Threads: any; blocking functions must not be called on a queue thread (asserted). What may fail: every call; the status says how. */
+#include "packed.h"
 #include "rpc_private.h"
 #include <errno.h>
 #include <grpc/support/alloc.h>
@@ -370,6 +371,7 @@ static const struct rpc_options no_options;
 struct async {
     const struct method *method;
     void (*done)(int status, const ProtobufCMessage *response, const struct error *err, void *ud);
+    rpc_packed_done *packed_done; /* in place of `done` */
     void *ud;
 };
 
@@ -381,6 +383,11 @@ static void on_async(void *ud, int status, grpc_byte_buffer *response, const str
     ProtobufCMessage *message = NULL;
     (void)answered;
 
+    if (async->packed_done != NULL) {
+        packed__deliver(async->packed_done, async->ud, status, response, err);
+        free(async);
+        return;
+    }
     arena_init(&arena);
     if (response != NULL) {
         message = rpc__unpack(async->method->output, response, true, &arena, &local);
@@ -394,10 +401,12 @@ static void on_async(void *ud, int status, grpc_byte_buffer *response, const str
 }
 
 /* The handle of a unary call is the call itself. */
-static struct rpc_unary *async_start(struct rpc_channel *channel, const struct method *method, const ProtobufCMessage *request,
-                                     const struct rpc_options *options,
-                                     void (*done)(int status, const ProtobufCMessage *response, const struct error *err, void *ud), void *ud, bool keep)
+static struct rpc_unary *async_start(struct rpc_channel *channel, struct async wanted, const ProtobufCMessage *request,
+                                     const struct rpc_options *options, bool keep)
 {
+    const struct method *method = wanted.method;
+    struct async *async = xmalloc(sizeof(*async));
+    *async = wanted;
     struct error err = ERROR_INIT;
     struct md_list metadata = {0};
     if (options == NULL)
@@ -407,13 +416,9 @@ static struct rpc_unary *async_start(struct rpc_channel *channel, const struct m
         if (buffer != NULL)
             grpc_byte_buffer_destroy(buffer);
         md_free(&metadata);
-        done(err.code, NULL, &err, ud);
+        on_async(async, err.code, NULL, &err, false);
         return NULL;
     }
-    struct async *async = xcalloc(1, sizeof(*async));
-    async->method = method;
-    async->done = done;
-    async->ud = ud;
     grpc_call *kept = unary_start(channel, method, buffer, &metadata, parent_of(options), deadline_of(method, options),
                                   options->wait_for_ready, on_async, async, keep, false);
     grpc_byte_buffer_destroy(buffer);
@@ -424,14 +429,20 @@ static struct rpc_unary *async_start(struct rpc_channel *channel, const struct m
 void rpc_unary_async(struct rpc_channel *channel, const struct method *method, const ProtobufCMessage *request, const struct rpc_options *options,
                      void (*done)(int status, const ProtobufCMessage *response, const struct error *err, void *ud), void *ud)
 {
-    (void)async_start(channel, method, request, options, done, ud, false);
+    (void)async_start(channel, (struct async){.method = method, .done = done, .ud = ud}, request, options, false);
 }
 
 struct rpc_unary *rpc_unary_start(struct rpc_channel *channel, const struct method *method, const ProtobufCMessage *request,
                                   const struct rpc_options *options,
                                   void (*done)(int status, const ProtobufCMessage *response, const struct error *err, void *ud), void *ud)
 {
-    return async_start(channel, method, request, options, done, ud, true);
+    return async_start(channel, (struct async){.method = method, .done = done, .ud = ud}, request, options, true);
+}
+
+struct rpc_unary *rpc_unary_start_packed(struct rpc_channel *channel, const struct method *method, const ProtobufCMessage *request,
+                                         const struct rpc_options *options, rpc_packed_done *done, void *ud)
+{
+    return async_start(channel, (struct async){.method = method, .packed_done = done, .ud = ud}, request, options, true);
 }
 
 void rpc_unary_cancel(struct rpc_unary *unary)

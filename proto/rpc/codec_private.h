@@ -38,6 +38,12 @@ ProtobufCMessage *codec__new(const ProtobufCMessageDescriptor *descriptor, struc
 void *codec__prepare(ProtobufCMessage *message, const ProtobufCFieldDescriptor *field);
 /* Writes the value of one field as JSON, whatever its presence. */
 void codec__write_field(const ProtobufCMessage *message, const struct field_info *info, struct buf *out);
+/* Writes the value at `at`, which has the type's C representation. */
+void codec__write_scalar(ProtobufCType type, const void *at, struct buf *out);
+/* Writes a message field that is not set. */
+void codec__write_unset(const struct message_info *info, struct buf *out);
+/* Advances *at. False if the number is cut off or has more than 64 bits. */
+bool codec__read_varint(const uint8_t **at, const uint8_t *end, uint64_t *value);
 /* Sorts entries of a map by key; with equal keys the one that stood last is last. `entries` is changed. */
 void codec__sort_entries(const struct message_info *entry, ProtobufCMessage **entries, size_t count);
 int codec__compare_keys(const struct message_info *entry, const ProtobufCMessage *a, const ProtobufCMessage *b);

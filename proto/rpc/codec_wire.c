@@ -46,7 +46,7 @@ struct scan {
     struct error *err;
 };
 
-static bool read_varint(const uint8_t **at, const uint8_t *end, uint64_t *value)
+bool codec__read_varint(const uint8_t **at, const uint8_t *end, uint64_t *value)
 {
     *value = 0;
     for (unsigned shift = 0; shift < 70; shift += 7) {
@@ -110,7 +110,7 @@ static int scan_message(struct scan *scan, const ProtobufCMessageDescriptor *des
     scan->memory += descriptor->sizeof_message + sizeof(void *);
     while (at < end) {
         uint64_t tag, value;
-        if (!read_varint(&at, end, &tag) || tag > UINT32_MAX || tag < 8)
+        if (!codec__read_varint(&at, end, &tag) || tag > UINT32_MAX || tag < 8)
             return malformed(scan, descriptor);
         if (!field || field->id != tag >> 3) /* elements of a list follow each other */
             field = protobuf_c_message_descriptor_get_field(descriptor, (unsigned)(tag >> 3));
@@ -120,7 +120,7 @@ static int scan_message(struct scan *scan, const ProtobufCMessageDescriptor *des
         size_t size = 0;
         switch (tag & 7) {
         case WIRE_VARINT:
-            if (!read_varint(&at, end, &value))
+            if (!codec__read_varint(&at, end, &value))
                 return malformed(scan, descriptor);
             break;
         case WIRE_64:
@@ -130,7 +130,7 @@ static int scan_message(struct scan *scan, const ProtobufCMessageDescriptor *des
             size = 4;
             break;
         case WIRE_LEN: {
-            if (!read_varint(&at, end, &value) || value > (uint64_t)(end - at))
+            if (!codec__read_varint(&at, end, &value) || value > (uint64_t)(end - at))
                 return malformed(scan, descriptor);
             size = (size_t)value;
             int status = scan_payload(scan, descriptor, field, seen, at, size, depth);

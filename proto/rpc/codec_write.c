@@ -60,7 +60,7 @@ static void write_double(double value, bool is_float, struct buf *out)
     buf_puts(out, text);
 }
 
-static void write_scalar(ProtobufCType type, const void *at, struct buf *out)
+void codec__write_scalar(ProtobufCType type, const void *at, struct buf *out)
 {
     switch (type) {
     case PROTOBUF_C_TYPE_STRING: {
@@ -183,7 +183,7 @@ static void write_map(const struct message_info *entry, ProtobufCMessage *const 
         const void *at = field_at(sorted[i], key);
         if (key->type != PROTOBUF_C_TYPE_STRING)
             PUT(out, "\"");
-        write_scalar(key->type, at, out);
+        codec__write_scalar(key->type, at, out);
         if (key->type != PROTOBUF_C_TYPE_STRING)
             PUT(out, "\"");
         PUT(out, ":");
@@ -191,7 +191,7 @@ static void write_map(const struct message_info *entry, ProtobufCMessage *const 
         if (value->type == PROTOBUF_C_TYPE_MESSAGE)
             write_message(entry->fields[1].message, *(ProtobufCMessage *const *)at, out, depth + 1);
         else
-            write_scalar(value->type, at, out);
+            codec__write_scalar(value->type, at, out);
     }
     PUT(out, "}");
     if (sorted != stack)
@@ -287,7 +287,7 @@ static void write_repeated(const struct field_info *info, const ProtobufCMessage
         if (field->type == PROTOBUF_C_TYPE_MESSAGE)
             write_message(info->message, *(ProtobufCMessage *const *)data, out, depth + 1);
         else
-            write_scalar(field->type, data, out);
+            codec__write_scalar(field->type, data, out);
     }
     PUT(out, "]");
 }
@@ -303,7 +303,7 @@ static void write_field(const ProtobufCMessage *message, const struct field_info
         else
             write_message(info->message, NULL, out, depth + 1);
     } else if (field_is_set(message, field)) {
-        write_scalar(field->type, field_at(message, field), out);
+        codec__write_scalar(field->type, field_at(message, field), out);
     } else {
         PUT(out, "null");
     }
@@ -369,15 +369,20 @@ static void write_members(const struct message_info *info, const ProtobufCMessag
     }
 }
 
+void codec__write_unset(const struct message_info *info, struct buf *out)
+{
+    if (info->kind == MESSAGE_TIMESTAMP)
+        buf_add(out, time_unset, sizeof(time_unset) - 1);
+    else
+        PUT(out, "null");
+}
+
 /* `message` NULL = unset. */
 static void write_message(const struct message_info *info, const ProtobufCMessage *message, struct buf *out, int depth)
 {
     covey_assert(depth < WRITE_DEPTH_MAX);
     if (!message) {
-        if (info->kind == MESSAGE_TIMESTAMP)
-            buf_add(out, time_unset, sizeof(time_unset) - 1);
-        else
-            PUT(out, "null");
+        codec__write_unset(info, out);
         return;
     }
     switch (info->kind) {

@@ -1,12 +1,28 @@
 /* Protobuf bytes as any peer may send them: unpack, JSON, pack, unpack again: the same JSON, and jansson can read it. */
 #include "fuzz.h"
-#include "proto/rpc/codec.h"
+#include "proto/rpc/codec_list.h"
 #include "types.h"
 
 int LLVMFuzzerInitialize(int *argc, char ***argv)
 {
     registry_init();
     return 0;
+}
+
+/* As the only element of a list, the bytes give the same JSON without being unpacked. `json` is NULL if invalid. */
+static void check_as_list(const ProtobufCMessageDescriptor *type, const uint8_t *data, size_t len, const char *json)
+{
+    const ProtobufCFieldDescriptor first = {.name = "list", .id = 1};
+    const struct field_info field = {.field = &first, .message = registry_message(type)};
+    uint8_t header[] = {1 << 3 | PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED, (uint8_t)(len | 0x80), (uint8_t)(len >> 7 | 0x80),
+                        (uint8_t)(len >> 14 | 0x80), (uint8_t)(len >> 21)};
+    struct codec_list list = {.field = &field};
+    struct buf out = {0};
+    must(codec_list_add(&list, header, sizeof header, &out, ERROR_IGNORED) == STATUS_OK || json == NULL);
+    must(codec_list_add(&list, data, len, &out, ERROR_IGNORED) == STATUS_OK || json == NULL);
+    must(codec_list_end(&list, &out, ERROR_IGNORED) == STATUS_OK);
+    must(json == NULL || (out.len == strlen(json) + 2 && str_prefix(out.data + 1, json)));
+    buf_free(&out);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
@@ -21,9 +37,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     ProtobufCMessage *message = codec_unpack(type, data + 1, len - 1, &arena, &err);
     if (message == NULL) {
         must_tell(err);
+        check_as_list(type, data + 1, len - 1, NULL);
     } else {
         struct buf json = {0}, again = {0};
         codec_to_json(message, &json);
+        check_as_list(type, data + 1, len - 1, json.data);
         json_t *parsed = json_loadb(json.data, json.len, JSON_DECODE_ANY | JSON_DECODE_INT_AS_REAL, NULL);
         must(parsed != NULL);
         if (json_is_object(parsed)) {

@@ -1,0 +1,29 @@
+/* Long responses that stay in the wire format, because a message takes many times the memory and CPU time. */
+#ifndef COVEY_RPC_PACKED_H
+#define COVEY_RPC_PACKED_H
+
+#include "rpc.h"
+
+/* For the handler of a unary method, which returns the result: responds with the message that is packed in `packed`.
+ * Takes the buffer's data in every case. Sets `*response` if the caller is rpc_here(). */
+int rpc_finish_packed(struct rpc_call *call, struct buf *packed, ProtobufCMessage **response, struct error *err);
+
+/* A response that has not been unpacked or validated. */
+struct rpc_packed;
+size_t rpc_packed_left(const struct rpc_packed *packed);
+/* Returns the number of the next bytes, at most `max`, or 0 at the end. Earlier bytes may be freed. */
+size_t rpc_packed_next(struct rpc_packed *packed, size_t max, const uint8_t **data);
+
+/* `response` is valid until the function returns, and NULL after an error. */
+typedef void rpc_packed_done(int status, struct rpc_packed *response, const struct error *err, void *ud);
+/* Like rpc_unary_start(), but does not unpack the response. */
+struct rpc_unary *rpc_unary_start_packed(struct rpc_channel *channel, const struct method *method,
+                                         const ProtobufCMessage *request, const struct rpc_options *options,
+                                         rpc_packed_done *done, void *ud);
+
+/* For client.c: calls `done` with the response, which it takes and which may be NULL. */
+struct grpc_byte_buffer;
+void packed__deliver(rpc_packed_done *done, void *ud, int status, struct grpc_byte_buffer *response,
+                     const struct error *err);
+
+#endif
