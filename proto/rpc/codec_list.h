@@ -14,7 +14,7 @@ struct codec_list {
     bool has_elements;
 };
 
-/* Takes the next bytes of the packed message that has the list, and appends the JSON of the elements that they complete.
+/* Takes the next bytes of the packed message, and appends the JSON of the list's elements that they complete.
  * The whole text is what codec_unpack_answer() and codec_field_to_json() would give; the message's other fields are
  * skipped unchecked. Fails with STATUS_INVALID_ARGUMENT. */
 int codec_list_add(struct codec_list *list, const uint8_t *data, size_t len, struct buf *out, struct error *err);

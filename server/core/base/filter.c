@@ -1,4 +1,4 @@
-/* Filters: `[not] FIELD eq|ne VALUE`, joined by and/or, strictly from left to right. Pure; thread: any. */
+/* Filters: `[not] FIELD eq|ne VALUE`, joined by and/or, strictly from left to right. Pure. */
 #include "filter.h"
 
 #include <ctype.h>
@@ -19,6 +19,8 @@ struct clause {
 struct filter {
     struct clause clauses[FILTER_CLAUSES_MAX];
     size_t count;
+    pcre2_match_context *limits;
+    pcre2_match_data *match; /* reused, because creating it costs more than most matches */
 };
 
 /* The next token, malloc'ed; NULL at the end. *bad: a quote that is not closed. */
@@ -65,16 +67,12 @@ static void compile(struct clause *clause)
     free(pattern);
 }
 
-static bool regex_match(const pcre2_code *regex, const char *text)
+static bool text_equal(const struct filter *filter, const struct clause *clause, const char *text)
 {
-    pcre2_match_context *limits = pcre2_match_context_create(NULL);
-    pcre2_match_data *data = pcre2_match_data_create(1, NULL);
-    pcre2_set_match_limit(limits, REGEX_STEPS_MAX);
-    pcre2_set_heap_limit(limits, REGEX_HEAP_KIB_MAX);
-    bool match = pcre2_match(regex, (PCRE2_SPTR)text, strlen(text), 0, 0, data, limits) >= 0;
-    pcre2_match_data_free(data);
-    pcre2_match_context_free(limits);
-    return match;
+    if (clause->regex == NULL) {
+        return strcasecmp(text, clause->value) == 0;
+    }
+    return pcre2_match(clause->regex, (PCRE2_SPTR)text, strlen(text), 0, 0, filter->match, filter->limits) >= 0;
 }
 
 static const char *parse_clause(struct clause *clause, const char **at)
@@ -132,6 +130,13 @@ int filter_parse(const char *text, struct filter **out, struct error *err)
         filter_free(filter);
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid filter: %s", why);
     }
+    filter->limits = pcre2_match_context_create(NULL);
+    filter->match = pcre2_match_data_create(1, NULL);
+    if (filter->limits == NULL || filter->match == NULL) {
+        core_oom();
+    }
+    pcre2_set_match_limit(filter->limits, REGEX_STEPS_MAX);
+    pcre2_set_heap_limit(filter->limits, REGEX_HEAP_KIB_MAX);
     *out = filter;
     return STATUS_OK;
 }
@@ -151,12 +156,17 @@ static const json_t *lookup(const json_t *object, const char *path)
     return inner != NULL ? lookup(inner, dot + 1) : NULL;
 }
 
-static bool clause_match(const struct clause *clause, const json_t *object)
+static bool clause_holds(const struct clause *clause, bool equal)
+{
+    return (clause->ne ? !equal : equal) != clause->not;
+}
+
+static bool clause_match(const struct filter *filter, const struct clause *clause, const json_t *object)
 {
     const json_t *value = lookup(object, clause->field);
     bool equal = false;
     if (json_is_string(value)) {
-        equal = clause->regex != NULL ? regex_match(clause->regex, json_string_value(value)) : strcasecmp(json_string_value(value), clause->value) == 0;
+        equal = text_equal(filter, clause, json_string_value(value));
     } else if (value != NULL) {
         char *literal = json_dumps(value, JSON_COMPACT | JSON_ENCODE_ANY);
         equal = literal != NULL && strcmp(literal, clause->value) == 0;
@@ -164,17 +174,52 @@ static bool clause_match(const struct clause *clause, const json_t *object)
     } else {
         equal = clause->value[0] == '\0';
     }
-    return (clause->ne ? !equal : equal) != clause->not;
+    return clause_holds(clause, equal);
 }
 
 bool filter_match(const struct filter *filter, const json_t *object)
 {
     bool result = true;
     for (size_t i = 0; i < filter->count; i++) {
-        bool one = clause_match(&filter->clauses[i], object);
+        bool one = clause_match(filter, &filter->clauses[i], object);
         result = i == 0 ? one : filter->clauses[i].or_before ? result || one : result && one;
     }
     return result;
+}
+
+static enum filter_verdict clause_verdict(const struct filter *filter, const struct clause *clause, const struct filter_field *fields, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (strcmp(fields[i].name, clause->field) == 0) {
+            return clause_holds(clause, text_equal(filter, clause, fields[i].value)) ? FILTER_MATCHES : FILTER_EXCLUDES;
+        }
+    }
+    return FILTER_UNDECIDED;
+}
+
+/* In the order of the verdicts, "and" is the minimum and "or" the maximum. */
+enum filter_verdict filter_match_fields(const struct filter *filter, const struct filter_field *fields, size_t count)
+{
+    enum filter_verdict result = FILTER_MATCHES;
+    for (size_t i = 0; i < filter->count; i++) {
+        const enum filter_verdict one = clause_verdict(filter, &filter->clauses[i], fields, count);
+        if (filter->clauses[i].or_before ? one > result : one < result) {
+            result = one;
+        }
+    }
+    return result;
+}
+
+const char *filter_required_word(const struct filter *filter, const char *field)
+{
+    static const char literal[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-";
+    for (size_t i = filter->count; i-- > 0 && !filter->clauses[i].or_before;) {
+        const struct clause *clause = &filter->clauses[i];
+        if (strcmp(clause->field, field) == 0 && clause_holds(clause, true) && clause->value[strspn(clause->value, literal)] == '\0') {
+            return clause->value;
+        }
+    }
+    return NULL;
 }
 
 bool filter_match_message(const struct filter *filter, const ProtobufCMessage *message)
@@ -190,7 +235,12 @@ bool filter_match_message(const struct filter *filter, const ProtobufCMessage *m
 
 void filter_free(struct filter *filter)
 {
-    for (size_t i = 0; filter != NULL && i < filter->count; i++) {
+    if (filter == NULL) {
+        return;
+    }
+    pcre2_match_data_free(filter->match);
+    pcre2_match_context_free(filter->limits);
+    for (size_t i = 0; i < filter->count; i++) {
         free(filter->clauses[i].field);
         free(filter->clauses[i].value);
         pcre2_code_free(filter->clauses[i].regex);

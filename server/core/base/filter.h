@@ -1,4 +1,4 @@
-/* The filter grammar of lists (spec/api.md 1.7) over JSON objects. Pure. */
+/* The filter grammar of lists (spec/api.md 1.7) over JSON objects. Pure; a filter belongs to one thread at a time. */
 #ifndef COVEY_SERVER_BASE_FILTER_H
 #define COVEY_SERVER_BASE_FILTER_H
 
@@ -12,6 +12,15 @@ int filter_parse(const char *text, struct filter **out, struct error *err);
 bool filter_match(const struct filter *filter, const json_t *object);
 /* The same over the JSON of a message. */
 bool filter_match_message(const struct filter *filter, const ProtobufCMessage *message);
+/* Decides from some top-level text fields of an object, if the others cannot change the result. */
+struct filter_field {
+    const char *name, *value;
+};
+enum filter_verdict { FILTER_EXCLUDES, FILTER_UNDECIDED, FILTER_MATCHES };
+enum filter_verdict filter_match_fields(const struct filter *filter, const struct filter_field *fields, size_t count);
+/* A word that this field must equal in every match, apart from letter case; NULL if there is none. For fields whose
+ * text is printable ASCII. The word belongs to the filter. */
+const char *filter_required_word(const struct filter *filter, const char *field);
 void filter_free(struct filter *filter);
 /* Leaves in a list of pointers to messages what matches; an empty text is no filter. INVALID_ARGUMENT as above. */
 int filter_keep(const char *text, void *list, size_t *count, struct error *err);

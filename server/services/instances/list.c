@@ -1,130 +1,69 @@
-/* Reading instances: lists, one instance, live state. Members are asked in parallel and for a bounded time; one that does not answer costs its own
+/* Reading instances: lists, one instance, live state. One transaction packs what the database knows (record.h); the status is added after it,
+ * because that may have to wait. Members are asked in parallel and for a bounded time; one that does not answer costs its own
  * instances' state only. Handlers run on the leader, on worker threads. */
 #include "handlers.h"
 #include "ready.h"
+#include "record.h"
+#include "scan.h"
 #include "snapshots.h"
 
+#include "proto/rpc/packed.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/filter.h"
 #include "server/core/base/project.h"
-#include "server/core/base/timestamp.h"
 #include "server/cluster/cluster.h"
 #include <pthread.h>
+#include <stdlib.h>
 #include <string.h>
 
-static const char *code_name(int64_t code)
-{
-    static const struct {
-        int64_t code;
-        const char *name;
-    } names[] = {{102, "Stopped"},  {103, "Running"}, {106, "Starting"}, {107, "Stopping"}, {108, "Aborting"},
-                 {109, "Freezing"}, {110, "Frozen"},  {111, "Thawed"},   {113, "Ready"}};
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
-        if (names[i].code == code) {
-            return names[i].name;
-        }
-    }
-    return "Error";
-}
+struct listed { /* an instance of the answer */
+    struct instance_summary summary;
+    uint64_t member;
+    bool ready;
+    ProtobufCBinaryData settings, snapshots; /* packed */
+    Covey__V1__InstanceState *state;         /* as its member reported it; NULL = not asked, or no answer */
+};
+
+struct listing {
+    struct arena arena;
+    struct buf scratch;
+    struct listed **items;
+    size_t count;
+    bool settings, full; /* what is read besides the summary; full: state and snapshots */
+    const struct caller *caller;
+    const char *filter_text;
+    struct filter *filter; /* NULL = none */
+    struct sql *sql;
+    int64_t next_with_snapshots; /* no instance from the last one read up to this ID has any */
+};
 
 /* Ready is shown in place of Running; nothing else in the server tells the two apart. */
-static int64_t shown_code(const struct instance *one, int64_t code)
+static int64_t shown_code(bool ready, int64_t code)
 {
     enum { CODE_READY = 113 };
-    return code == CODE_RUNNING && instance_is_ready(one) ? CODE_READY : code;
+    return code == CODE_RUNNING && ready ? CODE_READY : code;
 }
 
-static void show_ready(const struct instance *one, Covey__V1__InstanceState *state)
+static void show_ready(bool ready, Covey__V1__InstanceState *state)
 {
-    state->status_code = shown_code(one, state->status_code);
-    state->status = (char *)code_name(state->status_code);
-}
-
-static Covey__V1__Instance *render(const struct instance *one, struct arena *arena)
-{
-    Covey__V1__Instance *out = arena_alloc(arena, sizeof *out);
-    covey__v1__instance__init(out);
-    out->architecture = (char *)architecture_name((int)one->architecture);
-    out->config =
-        settings_to_map(&one->own.config, &covey__v1__instance__config_entry__descriptor, &out->n_config, arena);
-    out->devices =
-        devices_to_map(&one->own.devices, &covey__v1__instance__devices_entry__descriptor, &out->n_devices, arena);
-    out->expanded_config = settings_to_map(
-        &one->expanded.config, &covey__v1__instance__expanded_config_entry__descriptor, &out->n_expanded_config, arena);
-    out->expanded_devices =
-        devices_to_map(&one->expanded.devices, &covey__v1__instance__expanded_devices_entry__descriptor,
-                       &out->n_expanded_devices, arena);
-    out->ephemeral = one->ephemeral;
-    out->stateful = one->stateful;
-    out->profiles = one->profiles;
-    out->n_profiles = one->profile_count;
-    out->description = (char *)one->description;
-    out->created_at = timestamp_make(one->created_ns, arena);
-    out->last_used_at = timestamp_make(one->used_ns, arena);
-    if (out->last_used_at == NULL) { /* never: clients know it by the year 1970 */
-        out->last_used_at = arena_alloc(arena, sizeof *out->last_used_at);
-        google__protobuf__timestamp__init(out->last_used_at);
-    }
-    out->type = "container";
-    return out;
-}
-
-/* What is known without the member: all that is shown of an instance on an unreachable one. */
-static void render_place(Covey__V1__Instance *out, const struct instance *one, int64_t code)
-{
-    out->name = (char *)one->name;
-    out->project = (char *)one->project;
-    out->location = (char *)one->member_name;
-    out->status_code = code;
-    out->status = (char *)code_name(code);
-}
-
-static Covey__V1__Instance *render_unreachable(const struct instance *one, struct arena *arena)
-{
-    Covey__V1__Instance *out = arena_alloc(arena, sizeof *out);
-    covey__v1__instance__init(out);
-    render_place(out, one, CODE_ERROR);
-    return out;
-}
-
-Covey__V1__Instance *instance_show(const struct instance *instance, struct arena *arena)
-{
-    Covey__V1__Instance *out = render(instance, arena);
-    render_place(out, instance, CODE_STOPPED);
-    return out;
+    state->status_code = shown_code(ready, state->status_code);
+    state->status = (char *)instance_code_name(state->status_code);
 }
 
 char *instance_etag(const struct instance *instance, struct arena *arena)
 {
-    return etag_make(arena, &render(instance, arena)->base,
+    return etag_make(arena, &instance_show(instance, arena)->base,
                      "architecture,config,devices,ephemeral,profiles,description");
-}
-
-static Covey__V1__InstanceState *state_stopped(int64_t code, struct arena *arena)
-{
-    Covey__V1__InstanceState *state = arena_alloc(arena, sizeof *state);
-    covey__v1__instance_state__init(state);
-    state->status_code = code;
-    state->status = (char *)code_name(code);
-    state->memory = arena_alloc(arena, sizeof *state->memory);
-    covey__v1__memory_state__init(state->memory);
-    state->cpu = arena_alloc(arena, sizeof *state->cpu);
-    covey__v1__cpu_state__init(state->cpu);
-    return state;
 }
 
 /* ---- live state of many ---- */
 
-struct question {
-    const struct instance *instance;
-    Covey__V1__InstanceState *state; /* the answer, NULL = none */
-};
 struct member_questions {
     uint64_t member;
     int64_t until_ms;
     pthread_mutex_t *lock; /* protects arena, next */
     struct arena *arena;
-    struct question **list;
+    struct listed **list;
     size_t count, next;
     bool silent; /* one question ran into its time: the others are not asked */
 };
@@ -136,15 +75,15 @@ static void *ask(void *ud)
     arena_init(&arena);
     for (;;) {
         pthread_mutex_lock(in->lock);
-        struct question *question = in->next < in->count && !in->silent ? in->list[in->next++] : NULL;
+        struct listed *question = in->next < in->count && !in->silent ? in->list[in->next++] : NULL;
         pthread_mutex_unlock(in->lock);
         int64_t left = in->until_ms - time_mono_ms();
         if (question == NULL || left <= 0) {
             break;
         }
         Covey__Internal__V1__InstanceSpec spec = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
-        spec.project = (char *)question->instance->project;
-        spec.name = (char *)question->instance->name;
+        spec.project = (char *)question->summary.project;
+        spec.name = (char *)question->summary.name;
         ProtobufCMessage *answer = NULL;
         struct error err = ERROR_INIT;
         int status = agent_call(the_daemon, in->member, "GetInstanceState", &spec.base, &answer, &arena, left, &err);
@@ -162,7 +101,7 @@ static void *ask(void *ud)
 }
 
 /* Questions are sorted by member into one list each; every list gets a few threads, all ended on return. */
-static void ask_all(struct question *questions, size_t count, struct arena *arena)
+static void ask_all(struct listed **questions, size_t count, struct arena *arena)
 {
     pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
     const struct view *view = view_get();
@@ -173,7 +112,7 @@ static void ask_all(struct question *questions, size_t count, struct arena *aren
     int64_t until_ms = time_mono_ms() + INSTANCE_STATE_WAIT_MS;
     for (size_t i = 0; i < count; i++) {
         size_t m = 0;
-        while (m < member_count && members[m].member != questions[i].instance->member) {
+        while (m < member_count && members[m].member != questions[i]->member) {
             m++;
         }
         if (m == member_max) {
@@ -181,13 +120,13 @@ static void ask_all(struct question *questions, size_t count, struct arena *aren
         }
         if (m == member_count) {
             members[member_count++] =
-                (struct member_questions){.member = questions[i].instance->member,
+                (struct member_questions){.member = questions[i]->member,
                                           .until_ms = until_ms,
                                           .lock = &lock,
                                           .arena = arena,
-                                          .list = arena_alloc(arena, (count - i) * sizeof(struct question *))};
+                                          .list = arena_alloc(arena, (count - i) * sizeof(struct listed *))};
         }
-        members[m].list[members[m].count++] = &questions[i];
+        members[m].list[members[m].count++] = questions[i];
     }
     struct member_questions *here = NULL;
     for (size_t m = 0; m < member_count; m++) {
@@ -208,187 +147,324 @@ static void ask_all(struct question *questions, size_t count, struct arena *aren
     }
 }
 
-static void add_full(Covey__V1__Instance *out, Covey__V1__InstanceState *state, struct arena *arena)
+static void set_unreachable(struct listed *one)
 {
-    out->full = arena_alloc(arena, sizeof *out->full);
-    covey__v1__instance_full__init(out->full);
-    out->full->state = state;
+    one->summary.code = CODE_ERROR;
+    one->summary.unreachable = true;
+    one->settings.len = 0;
 }
 
-/* Turns loaded instances into messages; `full` with state. */
-static Covey__V1__Instance **render_all(struct instance *const *list, size_t count, bool full, struct arena *arena)
+static void add_status(struct listing *in)
 {
-    Covey__V1__Instance **out = arena_alloc(arena, (count + 1) * sizeof *out);
-    struct question *questions = arena_alloc(arena, (count + 1) * sizeof *questions);
-    size_t *asked = arena_alloc(arena, (count + 1) * sizeof *asked);
-    size_t question_count = 0;
+    for (size_t i = 0; i < in->count; i++) {
+        struct listed *one = in->items[i];
+        const int64_t code = instance_status(the_daemon, one->member, one->summary.project, one->summary.name, NULL);
+        one->summary.code = shown_code(one->ready, code);
+        if (code == CODE_ERROR && !member_online(the_daemon, one->member)) {
+            set_unreachable(one);
+        }
+    }
+}
+
+static void add_states(struct listing *in)
+{
+    struct listed **alive = NULL;
+    size_t count = 0;
+    for (size_t i = 0; i < in->count; i++) {
+        if (code_alive(in->items[i]->summary.code)) {
+            alive = arena_grow(&in->arena, alive, count, sizeof *alive);
+            alive[count++] = in->items[i];
+        }
+    }
+    ask_all(alive, count, &in->arena);
     for (size_t i = 0; i < count; i++) {
-        int64_t code = instance_status(the_daemon, list[i]->member, list[i]->project, list[i]->name, NULL);
-        if (code == CODE_ERROR && !member_online(the_daemon, list[i]->member)) {
-            out[i] = render_unreachable(list[i], arena);
-            if (full) {
-                add_full(out[i], NULL, arena);
-            }
-            continue;
-        }
-        out[i] = render(list[i], arena);
-        render_place(out[i], list[i], shown_code(list[i], code));
-        if (full && code_alive(code)) {
-            asked[question_count] = i;
-            questions[question_count++].instance = list[i];
-        } else if (full) {
-            add_full(out[i], state_stopped(code, arena), arena);
-        }
-    }
-    ask_all(questions, question_count, arena);
-    for (size_t q = 0; q < question_count; q++) {
-        size_t i = asked[q];
-        if (questions[q].state == NULL) {
-            out[i] = render_unreachable(list[i], arena);
+        if (alive[i]->state == NULL) {
+            set_unreachable(alive[i]);
         } else {
-            show_ready(list[i], questions[q].state);
-        }
-        add_full(out[i], questions[q].state, arena);
-    }
-    return out;
-}
-
-struct full {
-    struct arena *arena;
-    int64_t instance; /* 0 = all */
-    struct snapshot *snapshots;
-    size_t count;
-};
-
-static int read_snapshots(struct sql *sql, void *ud, struct error *err)
-{
-    struct full *in = ud;
-    struct snapshot_filter filter = {.instance = in->instance, .operation = ""};
-    return snapshots_load(sql, &filter, in->arena, &in->snapshots, &in->count, err);
-}
-
-/* Into the full form, which each of `out` has. */
-static int add_snapshots(struct instance *const *list, Covey__V1__Instance **out, size_t count, struct arena *arena,
-                         struct error *err)
-{
-    struct full in = {.arena = arena, .instance = count == 1 ? list[0]->id : 0};
-    int status = count > 0 ? daemon_read(the_daemon, DB_LOCAL, read_snapshots, &in, NULL, err) : STATUS_OK;
-    for (size_t i = 0; i < count && status == STATUS_OK && in.count > 0; i++) {
-        size_t low = 0, high = in.count; /* they come in order of instances */
-        while (low < high) {
-            size_t middle = low + (high - low) / 2;
-            if (in.snapshots[middle].instance_id < list[i]->id) {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
-        }
-        Covey__V1__InstanceFull *full = out[i]->full;
-        for (; low < in.count && in.snapshots[low].instance_id == list[i]->id; low++) {
-            full->snapshots = arena_grow(arena, full->snapshots, full->n_snapshots, sizeof *full->snapshots);
-            full->snapshots[full->n_snapshots++] = snapshot_show(&in.snapshots[low], arena);
+            show_ready(alive[i]->ready, alive[i]->state);
         }
     }
+}
+
+/* ---- inside the transaction ---- */
+
+static ProtobufCBinaryData keep_scratch(struct listing *in)
+{
+    return (ProtobufCBinaryData){in->scratch.len, arena_memdup(&in->arena, in->scratch.data, in->scratch.len)};
+}
+
+/* Instances come in the order of their IDs, so one query passes all those that have no snapshots. */
+static int find_next_with_snapshots(struct listing *in, int64_t id, struct error *err)
+{
+    bool known = false;
+    in->next_with_snapshots = INT64_MAX;
+    const int status = db_schema_has(in->sql, instance_snapshot_table.schema_step, &known, err);
+    return !known ? status
+                  : sql_get_int(in->sql, &in->next_with_snapshots, err,
+                                "SELECT coalesce(min(instance_id), ?2) FROM instances_snapshots WHERE instance_id >= ?1", "ii", id,
+                                INT64_MAX);
+}
+
+static int read_snapshots(struct listing *in, int64_t id, struct listed *out, struct error *err)
+{
+    if (in->next_with_snapshots < id && find_next_with_snapshots(in, id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in->next_with_snapshots != id) {
+        return STATUS_OK;
+    }
+    struct snapshot *snapshots = NULL;
+    size_t count = 0;
+    struct arena arena;
+    arena_init(&arena);
+    const int status = snapshots_load(in->sql, &(struct snapshot_filter){.instance = id, .operation = ""}, &arena, &snapshots, &count, err);
+    in->scratch.len = 0;
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        record_add_snapshot(&in->scratch, snapshot_show(&snapshots[i], &arena));
+    }
+    out->snapshots = keep_scratch(in);
+    arena_clear(&arena);
     return status;
 }
 
-/* Keeps what matches; the objects are those of recursion 1. */
-static int apply_filter(const char *text, struct instance **list, size_t *count, struct arena *arena, struct error *err)
+static int add_instance(struct listing *in, const struct instance *instance, struct error *err)
 {
-    struct filter *filter = NULL;
-    int status = filter_parse(text, &filter, err);
-    if (status != STATUS_OK) {
-        return status;
+    struct listed *one = arena_alloc(&in->arena, sizeof *one);
+    one->summary = (struct instance_summary){.name = arena_strdup(&in->arena, instance->name),
+                                             .project = arena_strdup(&in->arena, instance->project),
+                                             .location = arena_strdup(&in->arena, instance->member_name),
+                                             .used_ns = instance->used_ns};
+    one->member = instance->member;
+    one->ready = instance_is_ready(instance);
+    in->items = arena_grow(&in->arena, in->items, in->count, sizeof *in->items);
+    in->items[in->count++] = one;
+    if (in->settings) {
+        in->scratch.len = 0;
+        record_add_settings(&in->scratch, instance);
+        one->settings = keep_scratch(in);
     }
-    Covey__V1__Instance **objects = render_all(list, *count, false, arena);
+    return in->full ? read_snapshots(in, instance->id, one, err) : STATUS_OK;
+}
+
+/* `location` is NULL while it is not known. */
+static enum filter_verdict match_summary(const struct filter *filter, const char *project, const char *name, const char *location)
+{
+    const struct filter_field fields[] = {{"name", name}, {"project", project}, {"location", location}};
+    return filter != NULL ? filter_match_fields(filter, fields, location != NULL ? 3 : 2) : FILTER_MATCHES;
+}
+
+static bool wanted_in_list(void *ud, const char *project, const char *name)
+{
+    const struct listing *in = ud;
+    return match_summary(in->filter, project, name, NULL) != FILTER_EXCLUDES && rpc_sees(in->caller, project);
+}
+
+static int add_to_list(void *ud, const struct instance *instance, struct error *err)
+{
+    struct listing *in = ud;
+    const bool leftover = instance->phase == PHASE_DELETING && instance->operation[0] == '\0'; /* the sweep removes it */
+    if (leftover || match_summary(in->filter, instance->project, instance->name, instance->member_name) == FILTER_EXCLUDES) {
+        return STATUS_OK;
+    }
+    return add_instance(in, instance, err);
+}
+
+static int read_list(struct sql *sql, void *ud, struct error *err)
+{
+    struct instance_scan *scan = ud;
+    struct listing *in = scan->ud;
+    int64_t id = 0;
+    in->sql = sql;
+    if (!str_empty(in->filter_text)) { /* an unknown project is reported before an invalid filter */
+        if ((scan->filter.project != NULL && project_id(sql, scan->filter.project, &id, err) != STATUS_OK) ||
+            filter_parse(in->filter_text, &in->filter, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        scan->name_in_any_case = filter_required_word(in->filter, "name"); /* names are ASCII */
+    }
+    return instances_scan(sql, scan, err);
+}
+
+/* ---- the answer ---- */
+
+/* Appends the fields that follow the settings to the scratch buffer. */
+static void pack_rest(struct listing *in, const struct listed *one, bool full)
+{
+    record_add_summary(&in->scratch, &one->summary);
+    if (full && (one->state != NULL || one->summary.unreachable)) {
+        record_add_full(&in->scratch, one->state, &one->snapshots);
+    } else if (full) {
+        Covey__V1__InstanceState stopped = COVEY__V1__INSTANCE_STATE__INIT;
+        Covey__V1__MemoryState memory = COVEY__V1__MEMORY_STATE__INIT;
+        Covey__V1__CpuState cpu = COVEY__V1__CPU_STATE__INIT;
+        stopped.status_code = one->summary.code;
+        stopped.status = (char *)instance_code_name(one->summary.code);
+        stopped.memory = &memory;
+        stopped.cpu = &cpu;
+        record_add_full(&in->scratch, &stopped, &one->snapshots);
+    }
+}
+
+static Covey__V1__Instance *show_listed(struct listing *in, const struct listed *one, bool full, struct arena *arena)
+{
+    in->scratch.len = 0;
+    buf_add(&in->scratch, one->settings.data, one->settings.len);
+    pack_rest(in, one, full);
+    return record_unpack(&in->scratch, arena);
+}
+
+static void pack_list(struct listing *in, struct buf *packed)
+{
+    enum { REST_BYTES = 128 }; /* an estimate, so that the buffer rarely has to grow */
+    size_t size = 0;
+    for (size_t i = 0; i < in->count; i++) {
+        size += in->items[i]->settings.len + in->items[i]->snapshots.len + REST_BYTES;
+    }
+    (void)buf_grow(packed, size);
+    packed->len = 0;
+    for (size_t i = 0; i < in->count; i++) {
+        const struct listed *one = in->items[i];
+        in->scratch.len = 0;
+        pack_rest(in, one, in->full);
+        record_begin_in_list(packed, one->settings.len + in->scratch.len);
+        buf_add(packed, one->settings.data, one->settings.len);
+        buf_add(packed, in->scratch.data, in->scratch.len);
+    }
+}
+
+/* A filter sees the objects of recursion 1. */
+static bool matches_filter(struct listing *in, const struct listed *one)
+{
+    const struct instance_summary *summary = &one->summary;
+    if (match_summary(in->filter, summary->project, summary->name, summary->location) == FILTER_MATCHES) {
+        return true;
+    }
+    struct arena arena;
+    arena_init(&arena);
+    const bool matches = filter_match_message(in->filter, &show_listed(in, one, false, &arena)->base);
+    arena_clear(&arena);
+    return matches;
+}
+
+static int by_name(const void *a, const void *b)
+{
+    const struct instance_summary *x = &(*(struct listed *const *)a)->summary, *y = &(*(struct listed *const *)b)->summary;
+    const int order = strcmp(x->name, y->name);
+    return order != 0 ? order : strcmp(x->project, y->project);
+}
+
+static void filter_and_sort(struct listing *in)
+{
     size_t kept = 0;
-    for (size_t i = 0; i < *count; i++) {
-        if (filter_match_message(filter, &objects[i]->base)) {
-            list[kept++] = list[i];
+    for (size_t i = 0; i < in->count; i++) {
+        if (matches_filter(in, in->items[i])) {
+            in->items[kept++] = in->items[i];
         }
     }
-    *count = kept;
-    filter_free(filter);
-    return STATUS_OK;
+    in->count = kept;
+    if (kept > 1) {
+        qsort(in->items, kept, sizeof *in->items, by_name);
+    }
+}
+
+static void listing_clear(struct listing *in)
+{
+    arena_clear(&in->arena);
+    buf_free(&in->scratch);
+    filter_free(in->filter);
 }
 
 /* ---- handlers ---- */
 
-struct listing {
-    struct instance_filter filter;
-    bool specs;
-    struct arena *arena;
-    struct instance *items;
-    size_t count;
-};
-
-static int read_list(struct sql *sql, void *ud, struct error *err)
+/* Fills `urls` without recursion, and else `packed` with the whole response. */
+static int make_list(struct rpc_call *call, const Covey__V1__ListInstancesRequest *request, struct listing *in,
+                     Covey__V1__ListInstancesResponse *urls, struct buf *packed, struct error *err)
 {
-    struct listing *in = ud;
-    return instances_load(sql, &in->filter, in->specs, in->arena, &in->items, &in->count, err);
+    struct instance_scan scan = {.filter.project = request->all_projects ? NULL : project_or_default(request->project),
+                                 .specs = in->settings,
+                                 .wanted = wanted_in_list,
+                                 .visit = add_to_list,
+                                 .ud = in};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_list, &scan, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in->settings) {
+        add_status(in);
+    }
+    filter_and_sort(in);
+    if (in->full) {
+        add_states(in);
+    }
+    if (request->recursion != 0) {
+        pack_list(in, packed);
+        return STATUS_OK;
+    }
+    urls->urls = arena_alloc(rpc_arena(call), (in->count + 1) * sizeof *urls->urls);
+    for (size_t i = 0; i < in->count; i++) {
+        const struct instance_summary *summary = &in->items[i]->summary;
+        urls->urls[urls->n_urls++] = instance_url(rpc_arena(call), "instances", summary->project, summary->name);
+    }
+    return STATUS_OK;
 }
 
 int list_instances(struct rpc_call *call, const Covey__V1__ListInstancesRequest *request,
                    Covey__V1__ListInstancesResponse **response, struct error *err, void *ud)
 {
-    struct arena *arena = rpc_arena(call);
     if (!str_empty(request->instance_type) && strcmp(request->instance_type, "container") != 0 &&
         strcmp(request->instance_type, "virtual-machine") != 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid instance type");
     }
-    struct listing in = {.arena = arena, .specs = request->recursion != 0 || !str_empty(request->filter)};
-    in.filter.project = request->all_projects ? NULL : project_or_default(request->project);
-    Covey__V1__ListInstancesResponse *out = arena_alloc(arena, sizeof *out);
-    covey__v1__list_instances_response__init(out);
-    *response = out;
+    *response = arena_alloc(rpc_arena(call), sizeof **response);
+    covey__v1__list_instances_response__init(*response);
     if (str_eq(request->instance_type, "virtual-machine")) {
         return STATUS_OK; /* there are none */
     }
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_list, &in, NULL, err);
-    if (status != STATUS_OK) {
-        return status;
+    struct listing in = {.settings = request->recursion != 0 || !str_empty(request->filter),
+                         .full = request->recursion > 1,
+                         .caller = rpc_caller(call),
+                         .filter_text = request->filter};
+    struct buf packed = {0};
+    arena_init(&in.arena);
+    const int status = make_list(call, request, &in, *response, &packed, err);
+    listing_clear(&in);
+    return status != STATUS_OK || request->recursion == 0 ? status : rpc_finish_packed(call, &packed, (ProtobufCMessage **)response, err);
+}
+
+struct finding {
+    const Covey__V1__GetInstanceRequest *request;
+    struct listing listing;
+    struct instance *instance;
+};
+
+static int read_one(struct sql *sql, void *ud, struct error *err)
+{
+    struct finding *in = ud;
+    in->listing.sql = sql;
+    if (instance_load(sql, in->request->project, in->request->name, &in->listing.arena, &in->instance, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    struct instance **shown = arena_alloc(arena, (in.count + 1) * sizeof *shown);
-    size_t count = 0;
-    for (size_t i = 0; i < in.count; i++) {
-        bool leftover =
-            in.items[i].phase == PHASE_DELETING && in.items[i].operation[0] == '\0'; /* the sweep removes it */
-        if (!leftover && rpc_sees(rpc_caller(call), in.items[i].project)) {
-            shown[count++] = &in.items[i];
-        }
-    }
-    if (!str_empty(request->filter) &&
-        (status = apply_filter(request->filter, shown, &count, arena, err)) != STATUS_OK) {
-        return status;
-    }
-    if (request->recursion != 0) {
-        out->instances = render_all(shown, count, request->recursion > 1, arena);
-        out->n_instances = count;
-        return request->recursion > 1 ? add_snapshots(shown, out->instances, count, arena, err) : STATUS_OK;
-    }
-    out->urls = arena_alloc(arena, (count + 1) * sizeof *out->urls);
-    for (size_t i = 0; i < count; i++) {
-        out->urls[out->n_urls++] = instance_url(arena, "instances", shown[i]->project, shown[i]->name);
-    }
-    return STATUS_OK;
+    return add_instance(&in->listing, in->instance, err);
 }
 
 int get_instance(struct rpc_call *call, const Covey__V1__GetInstanceRequest *request,
                  Covey__V1__Instance **response, struct error *err, void *ud)
 {
-    struct arena *arena = rpc_arena(call);
-    struct instance *one = NULL;
-    const char *project = project_or_default(request->project);
-    int status = instance_find(project, request->name, arena, &one, NULL, err);
-    if (status == STATUS_OK && request->recursion == 0) {
-        status = instance_reachable(one, err);
+    struct finding in = {.request = request, .listing = {.settings = true, .full = request->recursion != 0}};
+    struct listing *listing = &in.listing;
+    arena_init(&listing->arena);
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_one, &in, NULL, err);
+    if (status == STATUS_OK && !listing->full) {
+        status = instance_reachable(in.instance, err);
     }
     if (status == STATUS_OK) {
-        Covey__V1__Instance **out = render_all(&one, 1, request->recursion != 0, arena);
-        out[0]->etag = instance_etag(one, arena);
-        *response = out[0];
-        status = request->recursion != 0 ? add_snapshots(&one, out, 1, arena, err) : STATUS_OK;
+        add_status(listing);
+        if (listing->full) {
+            add_states(listing);
+        }
+        *response = show_listed(listing, listing->items[0], listing->full, rpc_arena(call));
+        (*response)->etag = instance_etag(in.instance, rpc_arena(call));
     }
+    listing_clear(listing);
     return status;
 }
 
@@ -405,6 +481,6 @@ int get_instance_state(struct rpc_call *call, const Covey__V1__GetInstanceStateR
         return (int)err->code;
     }
     *response = (Covey__V1__InstanceState *)answer;
-    show_ready(one, *response);
+    show_ready(instance_is_ready(one), *response);
     return STATUS_OK;
 }

@@ -7,6 +7,7 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <stdlib.h>
 #include <string.h>
 #include <cmocka.h>
 
@@ -63,6 +64,45 @@ static void expensive(void **state)
     assert_true(matches("config.long eq a+"));
 }
 
+static enum filter_verdict verdict_by_name(const char *text)
+{
+    struct filter *filter = NULL;
+    assert_int_equal(filter_parse(text, &filter, ERROR_IGNORED), STATUS_OK);
+    const enum filter_verdict verdict = filter_match_fields(filter, &(struct filter_field){"name", "c1"}, 1);
+    filter_free(filter);
+    return verdict;
+}
+
+/* Every filter of three of these clauses: a verdict from the name alone never contradicts the whole object. */
+static void verdicts_agree_with_matches(void **state)
+{
+    static const char *const parts[] = {"name eq C1", "name ne c.", "not name eq (", "status_code eq 103", "description eq x"};
+    static const char *const joins[] = {"and", "or"};
+    for (unsigned i = 0; i < 5 * 5 * 5 * 2 * 2; i++) {
+        char *text = xasprintf("%s %s %s %s %s", parts[i % 5], joins[i / 125 % 2], parts[i / 5 % 5], joins[i / 250], parts[i / 25 % 5]);
+        assert_int_not_equal(verdict_by_name(text), matches(text) ? FILTER_EXCLUDES : FILTER_MATCHES);
+        free(text);
+    }
+    assert_int_equal(verdict_by_name("status_code eq 103 and name eq c2"), FILTER_EXCLUDES);
+    assert_int_equal(verdict_by_name("status_code eq 102 or name eq c1"), FILTER_MATCHES);
+    assert_int_equal(verdict_by_name("name eq c2 or status_code eq 102"), FILTER_UNDECIDED);
+}
+
+static void required_words(void **state)
+{
+    static const char *const cases[][2] = {
+        {"name eq Web-1", "Web-1"}, {"not name ne a", "a"}, {"name eq a and status eq x", "a"}, {"status eq x or type eq y and name eq a", "a"},
+        {"name ne a", NULL}, {"not name eq a", NULL}, {"name eq a.", NULL}, {"status eq a", NULL},
+        {"name eq a or status eq x", NULL}, {"status eq x or name eq a", NULL}, {"name eq a or type eq y and status eq x", NULL},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct filter *filter = NULL;
+        assert_int_equal(filter_parse(cases[i][0], &filter, ERROR_IGNORED), STATUS_OK);
+        assert_true(str_eq(filter_required_word(filter, "name"), cases[i][1]));
+        filter_free(filter);
+    }
+}
+
 static void lists_keep_what_matches(void **state)
 {
     Covey__V1__Profile a = COVEY__V1__PROFILE__INIT, b = COVEY__V1__PROFILE__INIT, c = COVEY__V1__PROFILE__INIT;
@@ -86,7 +126,8 @@ int main(void)
     registry_init();
     object = json_loads("{\"name\":\"c1\",\"status_code\":103,\"ephemeral\":false,\"description\":\"two words\",\"config\":{\"image.os\":\"BusyBox\",\"long\":\"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\"},"
                         "\"devices\":{\"eth0\":{\"network\":\"br0\"}}}", 0, NULL);
-    const struct CMUnitTest tests[] = {cmocka_unit_test(clauses), cmocka_unit_test(refused), cmocka_unit_test(expensive), cmocka_unit_test(lists_keep_what_matches)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(clauses), cmocka_unit_test(refused), cmocka_unit_test(expensive), cmocka_unit_test(verdicts_agree_with_matches), cmocka_unit_test(required_words),
+                                       cmocka_unit_test(lists_keep_what_matches)};
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
     json_decref(object);
     return failed;

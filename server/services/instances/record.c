@@ -1,0 +1,242 @@
+/* See record.h. The result is the same, byte for byte, as protobuf-c would pack. */
+#include "record.h"
+
+#include <string.h>
+
+/* The field numbers of proto/covey/v1/instance.proto. */
+enum {
+    FIELD_ARCHITECTURE = 1,
+    FIELD_CONFIG = 2,
+    FIELD_DEVICES = 3,
+    FIELD_EPHEMERAL = 4,
+    FIELD_PROFILES = 5,
+    FIELD_STATEFUL = 6,
+    FIELD_DESCRIPTION = 7,
+    FIELD_CREATED_AT = 8,
+    FIELD_EXPANDED_CONFIG = 9,
+    FIELD_EXPANDED_DEVICES = 10,
+    FIELD_NAME = 11,
+    FIELD_STATUS = 12,
+    FIELD_STATUS_CODE = 13,
+    FIELD_LAST_USED_AT = 14,
+    FIELD_LOCATION = 15,
+    FIELD_TYPE = 16,
+    FIELD_PROJECT = 17,
+    FIELD_FULL = 18,
+};
+enum { FULL_STATE = 2, FULL_SNAPSHOTS = 3, LIST_INSTANCES = 2, DEVICE_OPTIONS = 1 };
+enum { ENTRY_KEY = 1, ENTRY_VALUE = 2, TIME_SECONDS = 1, TIME_NANOS = 2 };
+enum { HEADER_BYTES_MAX = 12 }; /* the tag of one of these fields, and a number or a length */
+
+const char *instance_code_name(int64_t code)
+{
+    static const struct {
+        int64_t code;
+        const char *name;
+    } names[] = {{102, "Stopped"},  {103, "Running"}, {106, "Starting"}, {107, "Stopping"}, {108, "Aborting"},
+                 {109, "Freezing"}, {110, "Frozen"},  {111, "Thawed"},   {113, "Ready"}};
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        if (names[i].code == code) {
+            return names[i].name;
+        }
+    }
+    return "Error";
+}
+
+/* ---- the wire format ---- */
+
+/* Returns space for `max` bytes. commit() appends those that were used. */
+static char *reserve(struct buf *out, size_t max)
+{
+    if (out->cap - out->len <= max) {
+        (void)buf_grow(out, max);
+        out->len -= max;
+    }
+    return out->data + out->len;
+}
+
+static void commit(struct buf *out, char *end)
+{
+    *end = '\0';
+    out->len = (size_t)(end - out->data);
+}
+
+static char *put_varint(char *at, uint64_t value)
+{
+    for (; value >= 0x80; value >>= 7) {
+        *at++ = (char)(value | 0x80);
+    }
+    *at++ = (char)value;
+    return at;
+}
+
+static char *put_header(char *at, unsigned field, size_t len)
+{
+    return put_varint(put_varint(at, field << 3 | PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED), len);
+}
+
+static char *put_bytes(char *at, unsigned field, const void *data, size_t len)
+{
+    return mempcpy(put_header(at, field, len), data, len);
+}
+
+/* The size of a field with a number below 16 and `len` bytes of content. */
+static size_t field_size(size_t len)
+{
+    size_t size = len + 2;
+    for (; len >= 0x80; len >>= 7) {
+        size++;
+    }
+    return size;
+}
+
+/* Empty text is the default, which is not sent. */
+static size_t text_size(size_t len)
+{
+    return len > 0 ? field_size(len) : 0;
+}
+
+static void add_header(struct buf *out, unsigned field, size_t len)
+{
+    commit(out, put_header(reserve(out, HEADER_BYTES_MAX), field, len));
+}
+
+static void add_bytes(struct buf *out, unsigned field, const void *data, size_t len)
+{
+    commit(out, put_bytes(reserve(out, HEADER_BYTES_MAX + len), field, data, len));
+}
+
+static void add_text(struct buf *out, unsigned field, const char *text)
+{
+    if (text != NULL && text[0] != '\0') {
+        add_bytes(out, field, text, strlen(text));
+    }
+}
+
+static char *put_number(char *at, unsigned field, int64_t value)
+{
+    return value != 0 ? put_varint(put_varint(at, field << 3 | PROTOBUF_C_WIRE_TYPE_VARINT), (uint64_t)value) : at;
+}
+
+static void add_number(struct buf *out, unsigned field, int64_t value)
+{
+    commit(out, put_number(reserve(out, HEADER_BYTES_MAX), field, value));
+}
+
+static void add_time(struct buf *out, unsigned field, int64_t unix_ns)
+{
+    enum { NS_PER_S = 1000000000 };
+    char time[2 * HEADER_BYTES_MAX];
+    const char *end = put_number(put_number(time, TIME_SECONDS, unix_ns / NS_PER_S), TIME_NANOS, unix_ns % NS_PER_S);
+    add_bytes(out, field, time, (size_t)(end - time));
+}
+
+static void add_message(struct buf *out, unsigned field, const ProtobufCMessage *message, size_t size)
+{
+    add_header(out, field, size);
+    protobuf_c_message_pack(message, (uint8_t *)buf_grow(out, size));
+}
+
+/* ---- maps ---- */
+
+static void add_map(struct buf *out, unsigned field, const struct settings *settings)
+{
+    for (size_t i = 0; i < settings->count; i++) {
+        const struct setting *item = &settings->items[i];
+        const size_t key = strlen(item->key), value = strlen(item->value), size = text_size(key) + text_size(value);
+        char *at = put_header(reserve(out, HEADER_BYTES_MAX + size), field, size);
+        at = key > 0 ? put_bytes(at, ENTRY_KEY, item->key, key) : at;
+        commit(out, value > 0 ? put_bytes(at, ENTRY_VALUE, item->value, value) : at);
+    }
+}
+
+static void add_devices(struct buf *out, unsigned field, const struct device_set *devices)
+{
+    for (size_t i = 0; i < devices->count; i++) {
+        const struct device_settings *device = &devices->items[i];
+        size_t size = 0;
+        for (size_t k = 0; k < device->options.count; k++) {
+            const struct setting *option = &device->options.items[k];
+            size += field_size(text_size(strlen(option->key)) + text_size(strlen(option->value)));
+        }
+        add_header(out, field, text_size(strlen(device->name)) + field_size(size));
+        add_text(out, ENTRY_KEY, device->name);
+        add_header(out, ENTRY_VALUE, size);
+        add_map(out, DEVICE_OPTIONS, &device->options);
+    }
+}
+
+/* ---- the parts of a record ---- */
+
+void record_add_settings(struct buf *out, const struct instance *instance)
+{
+    add_text(out, FIELD_ARCHITECTURE, architecture_name((int)instance->architecture));
+    add_map(out, FIELD_CONFIG, &instance->own.config);
+    add_devices(out, FIELD_DEVICES, &instance->own.devices);
+    add_number(out, FIELD_EPHEMERAL, instance->ephemeral);
+    for (size_t i = 0; i < instance->profile_count; i++) {
+        add_bytes(out, FIELD_PROFILES, instance->profiles[i], strlen(instance->profiles[i]));
+    }
+    add_number(out, FIELD_STATEFUL, instance->stateful);
+    add_text(out, FIELD_DESCRIPTION, instance->description);
+    if (instance->created_ns > 0) {
+        add_time(out, FIELD_CREATED_AT, instance->created_ns);
+    }
+    add_map(out, FIELD_EXPANDED_CONFIG, &instance->expanded.config);
+    add_devices(out, FIELD_EXPANDED_DEVICES, &instance->expanded.devices);
+}
+
+void record_add_summary(struct buf *out, const struct instance_summary *summary)
+{
+    add_text(out, FIELD_NAME, summary->name);
+    add_text(out, FIELD_STATUS, instance_code_name(summary->code));
+    add_number(out, FIELD_STATUS_CODE, summary->code);
+    if (!summary->unreachable) { /* clients recognize "never" by the year 1970 */
+        add_time(out, FIELD_LAST_USED_AT, summary->used_ns > 0 ? summary->used_ns : 0);
+    }
+    add_text(out, FIELD_LOCATION, summary->location);
+    add_text(out, FIELD_TYPE, summary->unreachable ? "" : "container");
+    add_text(out, FIELD_PROJECT, summary->project);
+}
+
+void record_add_full(struct buf *out, const Covey__V1__InstanceState *state, const ProtobufCBinaryData *snapshots)
+{
+    const size_t size = state != NULL ? protobuf_c_message_get_packed_size(&state->base) : 0;
+    add_header(out, FIELD_FULL, (state != NULL ? field_size(size) : 0) + snapshots->len);
+    if (state != NULL) {
+        add_message(out, FULL_STATE, &state->base, size);
+    }
+    buf_add(out, snapshots->data, snapshots->len);
+}
+
+void record_add_snapshot(struct buf *out, const Covey__V1__InstanceSnapshot *snapshot)
+{
+    add_message(out, FULL_SNAPSHOTS, &snapshot->base, protobuf_c_message_get_packed_size(&snapshot->base));
+}
+
+void record_begin_in_list(struct buf *list, size_t size)
+{
+    add_header(list, LIST_INSTANCES, size);
+}
+
+Covey__V1__Instance *record_unpack(const struct buf *record, struct arena *arena)
+{
+    Covey__V1__Instance *out =
+        covey__v1__instance__unpack(&arena->allocator, record->len, (const uint8_t *)record->data);
+    covey_assert(out != NULL);
+    return out;
+}
+
+Covey__V1__Instance *instance_show(const struct instance *instance, struct arena *arena)
+{
+    struct buf record = {0};
+    record_add_settings(&record, instance);
+    record_add_summary(&record, &(struct instance_summary){.name = instance->name,
+                                                           .project = instance->project,
+                                                           .location = instance->member_name,
+                                                           .code = CODE_STOPPED,
+                                                           .used_ns = instance->used_ns});
+    Covey__V1__Instance *out = record_unpack(&record, arena);
+    buf_free(&record);
+    return out;
+}
