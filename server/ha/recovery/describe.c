@@ -314,11 +314,12 @@ static void send_descriptions(struct description_batch *in)
     }
 }
 
-static int describe_objects(const struct changed_object *items, size_t count, struct error *err)
+static int describe_objects(const struct changed_object *items, size_t count, enum db_consistency consistency,
+                            struct error *err)
 {
     struct description_batch in = {.items = items, .count = count};
     arena_init(&in.arena);
-    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_rows, &in, NULL, err);
+    const int status = daemon_read(the_daemon, consistency, read_rows, &in, NULL, err);
     if (status == STATUS_OK) {
         send_descriptions(&in);
     }
@@ -333,7 +334,8 @@ static int describe_round(struct description_round *round, struct error *err)
     }
     for (size_t first = 0; first < round->count && background_pause(0); first += READ_AT_ONCE) {
         const size_t left = round->count - first;
-        if (describe_objects(round->items + first, left < READ_AT_ONCE ? left : READ_AT_ONCE, err) != STATUS_OK) {
+        const size_t count = left < READ_AT_ONCE ? left : READ_AT_ONCE;
+        if (describe_objects(round->items + first, count, DB_LINEARIZABLE, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -353,11 +355,13 @@ static void *describe_main(void *ud)
     return NULL;
 }
 
-/* Describes a new object before any client learns that it exists. */
+/* Describes a new object before any client learns that it exists. The caller has just committed the object, which
+ * confirmed its leadership. */
 static void describe_now(const char *source, const char *project)
 {
     struct error err = ERROR_INIT;
-    if (describe_objects(&(struct changed_object){.source = source, .project = project}, 1, &err) != STATUS_OK) {
+    const struct changed_object object = {.source = source, .project = project};
+    if (describe_objects(&object, 1, DB_LOCAL, &err) != STATUS_OK) {
         log_info("volume.describe", "error=\"%s\"", err.text);
     }
 }

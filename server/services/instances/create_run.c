@@ -121,6 +121,17 @@ static int fill_locked(struct op *op, const Covey__V1__InstanceSource *from, con
     return STATUS_OK;
 }
 
+/* The commit that created the operation has confirmed this leader since the request arrived, so the read needs
+ * no further round to the voters. */
+static int find_new_instance(struct op *op, const Covey__V1__CreateInstanceRequest *request, struct instance **instance,
+                             Covey__Internal__V1__InstanceSpec **spec, struct error *err)
+{
+    db_thread_confirmed(!op_taken_up(op));
+    const int status = instance_find(request->project, request->name, op_arena(op), instance, spec, err);
+    db_thread_confirmed(false);
+    return status;
+}
+
 static int create_stopped(struct op *op, const Covey__V1__CreateInstanceRequest *request, struct error *err)
 {
     const struct instance_source *source = source_find(request->source);
@@ -130,7 +141,7 @@ static int create_stopped(struct op *op, const Covey__V1__CreateInstanceRequest 
         return error_set(err, STATUS_INTERNAL, "The stored request has an unknown source type");
     }
     if ((source->download != NULL && source->download(op, request, err) != STATUS_OK) ||
-        instance_find(request->project, request->name, op_arena(op), &instance, &spec, err) != STATUS_OK) {
+        find_new_instance(op, request, &instance, &spec, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (instance->phase == PHASE_CREATED) {
