@@ -180,6 +180,9 @@ void link_index_prune(struct link_index *index, const struct link_scope *scope)
 
 void link_replace(const char *path, const char *target)
 {
+    if (symlink(target, path) == 0) { /* there was nothing to replace */
+        return;
+    }
     const char *name = strrchr(path, '/') + 1;
     char *next = xasprintf("%.*s" VOLUME_UNFINISHED "link-%s", (int)(name - path), path, name);
     struct stat st;
