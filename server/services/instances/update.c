@@ -8,6 +8,7 @@
 #include "server/core/base/change.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
+#include "server/services/networks/ovn_wait.h"
 #include "snapshots.h"
 
 #include "guest_changes.h"
@@ -525,7 +526,7 @@ int update_instance(struct rpc_call *call, const Covey__V1__UpdateInstanceReques
         instance_nics_publish(held);
         instance_leave(held);
     }
-    return status;
+    return status == STATUS_OK ? ovn_wait_for_instance(instance->id, work.before, work.after, err) : status;
 }
 
 void update_register(void)

@@ -1,6 +1,7 @@
 /* covey.v1.NetworkAcls. All handlers run on the leader. */
 #include "acl_users.h"
 #include "covey/v1/network_acl.rpc.h"
+#include "ovn_wait.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/project.h"
@@ -160,40 +161,14 @@ static int send_to_members(struct rpc_call *call, void *work, const struct db_wr
     return network_remembered_id(written->result) > HOST_NETWORKS_PROJECT_ID ? STATUS_OK : rules_send_to_all(err);
 }
 
-struct project_networks {
-    int64_t project;
-    struct arena *arena;
-    int64_t *ids;
-    size_t count;
-};
-
-static int read_ovn_networks(struct sql *sql, void *ud, struct error *err)
-{
-    struct project_networks *in = ud;
-    struct sql_stmt *rows = sql_query(sql, "SELECT id FROM networks WHERE project_id = ?1 AND type = ?2", "ii",
-                                      in->project, (int64_t)NETWORK_OVN);
-    for (in->count = 0; sql_next(rows); in->count++) {
-        in->ids = arena_grow(in->arena, in->ids, in->count, sizeof *in->ids);
-        in->ids[in->count] = sql_int(rows, 0);
-    }
-    return sql_done(rows, err);
-}
-
 /* Other changes concern only unused ACLs, so nobody needs to wait for OVN. */
 static int apply_update(struct rpc_call *call, void *work, const struct db_written *written,
                         ProtobufCMessage **response, struct error *err)
 {
-    struct project_networks networks = {.project = network_remembered_id(written->result), .arena = rpc_arena(call)};
-    if (send_to_members(call, work, written, response, err) != STATUS_OK ||
-        daemon_read(the_daemon, DB_LOCAL, read_ovn_networks, &networks, NULL, err) != STATUS_OK) {
+    if (send_to_members(call, work, written, response, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < networks.count; i++) {
-        if (network_wait_for_ovn(networks.ids[i], err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    return STATUS_OK;
+    return ovn_wait_for_project(network_remembered_id(written->result), err);
 }
 
 static int find_acl(struct sql *sql, const struct acl_work *work, int64_t *id, int64_t *project, struct error *err)

@@ -144,7 +144,7 @@ static int read_attachments(struct sql *sql, void *ud, struct error *err)
 static void wait_for_ovn(const struct stored_network *network)
 {
     struct error err = ERROR_INIT;
-    if (ovn_wait(network->row.id, &err) != STATUS_OK) {
+    if (ovn_wait_briefly(network->row.id, &err) != STATUS_OK) {
         log_warn("network.ovn", "network=%s project=%s error=\"%s\"", network->row.name, network->project, err.text);
     }
 }

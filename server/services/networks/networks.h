@@ -73,7 +73,7 @@ int network_apply_or_defer(struct phased_task *task, struct arena *arena, struct
 int network_remove_or_defer(struct phased_task *task, struct arena *arena, struct error *err);
 
 /* ---- users.c ---- */
-/* Whether somebody uses it; 400 `The network is currently in use`. */
+/* Refuses a network that is in use: 400 `The network is currently in use`. */
 int network_unused_check(struct sql *sql, const struct stored_network *network, struct error *err);
 /* URLs in arena; only projects that the caller may see (NULL = all). */
 int network_used_by(struct sql *sql, const struct stored_network *network, const struct caller *caller,

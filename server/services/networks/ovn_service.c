@@ -280,7 +280,7 @@ int network_wait_after_commit(struct rpc_call *call, void *work, const struct db
 int network_settle_after_deletion(struct rpc_call *call, void *work, const struct db_written *written,
                                   ProtobufCMessage **response, struct error *err)
 {
-    ovn_wait(network_remembered_id(written->result), ERROR_IGNORED); /* OVN follows when it is reachable again. */
+    ovn_wait_briefly(network_remembered_id(written->result), ERROR_IGNORED); /* OVN follows when it is back. */
     return STATUS_OK;
 }
 

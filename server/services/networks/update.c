@@ -4,6 +4,7 @@
 #include "catch_up.h"
 #include "overlay.h"
 #include "ovn_networks.h"
+#include "ovn_wait.h"
 
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
@@ -318,10 +319,11 @@ static int update_with_hosts(struct rpc_call *call, void *ud, ProtobufCMessage *
     if (status == STATUS_OK && in->row.type_id == NETWORK_OVN) {
         return apply_to_ovn(in, err);
     }
-    if (status == STATUS_OK) {
-        view_propagate(the_daemon);
+    if (status != STATUS_OK) {
+        return status;
     }
-    return status;
+    view_propagate(the_daemon);
+    return same(&in->shared, &in->next_shared) ? STATUS_OK : ovn_wait_for_uplink(in->row.id, err);
 }
 
 /* Changes the description if nothing else is asked for. */
@@ -343,10 +345,21 @@ static int describe_write(struct sql *sql, void *ud, struct buf *result, struct 
     return store_description(sql, &in, err);
 }
 
+/* A former leader may have stored the update, and died before OVN had it. */
+static int finish_update(struct rpc_call *call, void *work, const struct db_written *written, ProtobufCMessage **response, struct error *err)
+{
+    struct update *in = work;
+    if (written->replayed && daemon_read(the_daemon, DB_LOCAL, load, in, NULL, ERROR_IGNORED) == STATUS_OK &&
+        (in->row.type_id == NETWORK_OVN ? network_wait_for_ovn(in->row.id, err) : ovn_wait_for_uplink(in->row.id, err)) != STATUS_OK) {
+        return err->code;
+    }
+    return view_propagated(call, work, written, response, err);
+}
+
 int network_update(struct rpc_call *call, const Covey__V1__UpdateNetworkRequest *request,
         Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    static const struct change_kind change = {.step = "update", .write = describe_write, .tell = updated, .then = view_propagated, .then_blocks = true,
+    static const struct change_kind change = {.step = "update", .write = describe_write, .tell = updated, .then = finish_update, .then_blocks = true,
         .detour = update_with_hosts};
     struct update in = {.request = request, .arena = rpc_arena(call), .caller = rpc_caller(call), .patch = request->update_mask != NULL,
         .has_config = mask_has(request->update_mask, "config"), .has_description = mask_has(request->update_mask, "description")};

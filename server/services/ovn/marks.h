@@ -49,8 +49,8 @@ void ovn_marks_finish(struct ovn_marks *marks, const char *failure, bool all_fai
 /* The failure of any mark, or NULL. */
 const char *ovn_marks_failure(const struct ovn_marks *marks);
 
-/* Whether marks from before the event `ticket` remain for a network, or with 0 for any network that has a known change.
- * These become urgent and due. *failure is set if one of them has failed in an attempt after `ticket`. */
+/* Whether marks from before the event `ticket` remain for a network. These become urgent and due. *failure is set if
+ * one of them has failed in an attempt after `ticket`. */
 bool ovn_marks_await(struct ovn_marks *marks, int64_t network, uint64_t ticket, const char **failure);
 
 #endif

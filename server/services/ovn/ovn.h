@@ -24,9 +24,11 @@ void ovn_uplink_changed(int64_t uplink);
 
 /* ---- these block, and must not be called in a transaction ---- */
 
-/* Waits until OVN has the changes that were committed before the call, for one network or, with 0, for all. UNAVAILABLE
- * if OVN cannot be reached or refuses them; they are then applied later. Needs no OVN if no change is waiting. */
+/* Waits until OVN has the changes of a network that were committed before the call. UNAVAILABLE if OVN cannot be
+ * reached or refuses them; they are then applied later. Needs no OVN if no change is waiting. */
 int ovn_wait(int64_t network, struct error *err);
+/* The same with a short time limit, for what must go on without OVN: starts and deletions. */
+int ovn_wait_briefly(int64_t network, struct error *err);
 /* Call before a network is created: UNAVAILABLE, with the reason, if the northbound database cannot be used. */
 int ovn_check_available(struct error *err);
 /* Call after a network was created or has a new uplink, and before ovn_wait(). If it is the first on its uplink, the

@@ -9,6 +9,7 @@
 enum {
     AUDIT_MS = 10 * 60 * 1000, /* between two comparisons of all networks */
     WAIT_MS = 2 * OVSDB_REQUEST_MS_MAX,
+    BRIEF_WAIT_MS = 10 * 1000,
     WAIT_IN_OUTAGE_MS = 1000, /* long enough to notice that OVN is back, short enough not to hold up an evacuation */
     WAIT_SLICE_MS = 250,      /* a waiter notices a lost leadership this late */
 };
@@ -339,7 +340,7 @@ void ovn_cluster_changed(void)
 /* ---- waiting ---- */
 
 /* The caller holds the lock. UNKNOWN while the wait goes on. */
-static int wait_outcome(int64_t network, uint64_t ticket, int64_t waited_ms, struct error *err)
+static int wait_outcome(int64_t network, uint64_t ticket, bool timed_out, struct error *err)
 {
     const char *failure = NULL;
     if (!ovn_marks_await(&queue.marks, network, ticket, &failure)) {
@@ -347,17 +348,15 @@ static int wait_outcome(int64_t network, uint64_t ticket, int64_t waited_ms, str
     }
     wake_worker();
     if (failure != NULL) {
-        /* With 0, the text may be about a network of another project. */
-        return error_set(err, STATUS_UNAVAILABLE, "Failed to update OVN: %s",
-                         network != 0 || queue.outage ? failure : "See the cluster's warnings");
+        return error_set(err, STATUS_UNAVAILABLE, "Failed to update OVN: %s", failure);
     }
-    if (waited_ms >= (queue.outage ? WAIT_IN_OUTAGE_MS : WAIT_MS)) {
+    if (timed_out) {
         return error_set(err, STATUS_UNAVAILABLE, "Failed to update OVN: The northbound database does not respond");
     }
     return STATUS_UNKNOWN;
 }
 
-int ovn_wait(int64_t network, struct error *err)
+static int wait_for_marks(int64_t network, int64_t limit_ms, struct error *err)
 {
     const int64_t start_ms = time_mono_ms();
     uint64_t ticket = 0;
@@ -369,7 +368,8 @@ int ovn_wait(int64_t network, struct error *err)
             return error_not_leader(err, daemon_leader_id(the_daemon));
         }
         ticket = ticket != 0 ? ticket : ++queue.marks.events;
-        status = wait_outcome(network, ticket, time_mono_ms() - start_ms, err);
+        const bool timed_out = time_mono_ms() - start_ms >= (queue.outage ? WAIT_IN_OUTAGE_MS : limit_ms);
+        status = wait_outcome(network, ticket, timed_out, err);
         if (status == STATUS_UNKNOWN) {
             struct timespec until;
             time_deadline(&until, WAIT_SLICE_MS);
@@ -378,6 +378,16 @@ int ovn_wait(int64_t network, struct error *err)
         pthread_mutex_unlock(&queue.lock);
     }
     return status;
+}
+
+int ovn_wait(int64_t network, struct error *err)
+{
+    return wait_for_marks(network, WAIT_MS, err);
+}
+
+int ovn_wait_briefly(int64_t network, struct error *err)
+{
+    return wait_for_marks(network, BRIEF_WAIT_MS, err);
 }
 
 int ovn_check_available(struct error *err)

@@ -14,6 +14,7 @@
 #include "server/core/base/settings.h"
 #include "server/cluster/noun.h"
 #include "server/services/instances/nics.h"
+#include "server/services/networks/ovn_wait.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -351,17 +352,33 @@ static int update_with_hosts(struct rpc_call *call, void *ud, ProtobufCMessage *
     if (asked) {
         apply_later(); /* for members that were away, and back to what is stored when this was refused */
     }
-    if (status == STATUS_OK) {
-        if (planning.told) {
-            guest_profile_changed(call, planning.id, &planning.now);
-        }
+    if (status != STATUS_OK || !planning.told) {
+        return status;
     }
-    return status;
+    guest_profile_changed(call, planning.id, &planning.now);
+    return ovn_wait_for_profile(planning.id, &planning.now, &planning.next, err);
+}
+
+static int wait_for_nics(struct rpc_call *call, void *ud, ProtobufCMessage **response, struct error *err)
+{
+    struct planning planning = {.work = ud};
+    if (daemon_read(the_daemon, DB_LOCAL, read_next, &planning, NULL, ERROR_IGNORED) != STATUS_OK) {
+        return STATUS_OK; /* The profile was deleted or renamed after the update. */
+    }
+    return ovn_wait_for_profile(planning.id, NULL, NULL, err);
+}
+
+/* A former leader may have stored the update, and died before OVN had it. */
+static int finish_update(struct rpc_call *call, void *work, const struct db_written *written, ProtobufCMessage **response,
+                         struct error *err)
+{
+    return written->replayed ? rpc_work(call, wait_for_nics, work) : STATUS_OK;
 }
 
 static int update_profile(struct rpc_call *call, const Covey__V1__UpdateProfileRequest *request, Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    static const struct change_kind update = {.step = "update", .write = update_write, .tell = updated, .detour = update_with_hosts};
+    static const struct change_kind update = {.step = "update", .write = update_write, .tell = updated, .then = finish_update,
+                                              .detour = update_with_hosts};
     struct work work = work_of(call, request->project, request->name);
     work.if_match = request->if_match;
     work.patch = request->update_mask != NULL;

@@ -10,6 +10,7 @@ TABLES = ("Logical_Router", "Logical_Router_Port", "Logical_Router_Static_Route"
           "Logical_Switch", "Logical_Switch_Port", "DHCP_Options", "DNS", "Port_Group", "ACL", "Address_Set",
           "Load_Balancer", "Load_Balancer_Health_Check", "HA_Chassis_Group", "HA_Chassis")
 WARNING = "OVN"
+WITH_ACL = {"security.acls": "web"}
 
 
 def snapshot(central):
@@ -76,16 +77,16 @@ def check_changes(cluster):
     wait_for_names(central, ["c1", "c2", "c3"])
     assert [len(row["ports"]) for row in central.rows("Port_Group")] == [2, 2, 2], "the ACL and two defaults"
     cluster.asked().lxc("config", "device", "unset", "c3", "eth0", "security.acls")
+    assert all(isinstance(row["ports"], str) for row in central.rows("Port_Group")), "one port is left in each"
     rest.post("/1.0/instances/c3", {"name": "renamed"})
     wait_for_names(central, ["c1", "c2", "renamed"])
-    assert all(isinstance(row["ports"], str) for row in central.rows("Port_Group")), "one port is left in each"
     rest.patch("/1.0/networks/first", {"config": {"ipv6.dhcp.stateful": "true", "ipv4.dhcp": "false"}})
     assert ["dhcpv6_stateless" in row["options"] for row in central.rows("DHCP_Options", 'cidr="fd11::/64"')] == [False]
     assert not central.rows("DHCP_Options", "cidr=10.11.0.0/24")
     rest.patch("/1.0/networks/first", {"config": {"ipv4.dhcp": "true"}})
     rest.patch("/1.0/networks/UPLINK", {"config": {"dns.nameservers": "192.0.2.53"}})
-    wait_until(lambda: [row["options"].get("dns_server") for row in central.rows("DHCP_Options") if "." in row["cidr"]]
-               == ["{192.0.2.53}"] * 2, SECONDS, "the uplink's DNS server in both networks")
+    assert [row["options"].get("dns_server") for row in central.rows("DHCP_Options") if "." in row["cidr"]] \
+        == ["{192.0.2.53}"] * 2
     for network, peer in (("first", "second"), ("second", "first")):
         rest.post(f"/1.0/networks/{network}/peers", {"name": peer, "target_network": peer})
     rest.post("/1.0/networks/first/forwards",
@@ -139,6 +140,45 @@ def check_crashes(cluster):
         wait_until(lambda: snapshot(central).keys() == before, SECONDS, "the rows from before")
 
 
+def nic_in_first(options=None):
+    return {"devices": {"eth0": {"type": "nic", "network": "first"} | (options or {})}}
+
+
+def check_unapplied_changes(cluster):
+    """OVN is away, so a request that changes a NIC, an ACL or the uplink says that it is not in effect."""
+    def not_in_effect(call, path, body):
+        refused(503, "The change was stored, but is not in effect yet", call, path, body)
+    rest = cluster.asked().rest
+    rest.post("/1.0/profiles", {"name": "web"} | nic_in_first())
+    rest.post("/1.0/instances", {"name": "heir", "source": {"type": "none"}, "profiles": ["default", "web"]})
+    tight = nic_in_first(WITH_ACL)
+    not_in_effect(rest.patch, "/1.0/instances/c1", tight)
+    late = rest.get("/1.0/instances/late")
+    not_in_effect(rest.put, "/1.0/instances/late", late | {"devices": late["devices"] | tight["devices"]})
+    not_in_effect(rest.patch, "/1.0/profiles/web", tight)
+    not_in_effect(rest.put, "/1.0/network-acls/web", {"ingress": [{"action": "drop", "source": "192.0.2.66"}]})
+    not_in_effect(rest.patch, "/1.0/networks/UPLINK", {"config": {"dns.nameservers": "192.0.2.54"}})
+    for path in ("/1.0/instances/c1", "/1.0/profiles/web"):
+        rest.patch(path, {"config": {"user.note": "needs no OVN"}, "devices": {"unused": {"type": "none"}}})
+    rest.patch("/1.0/instances/c2", {"devices": {"eth0": {"type": "none"}}})  # The removal of a NIC succeeds.
+
+
+def check_repeated_changes(cluster):
+    """The leader dies between the commit and OVN. Its successor answers the request when OVN has the change."""
+    def ports():
+        return len(cluster.central.rows("Port_Group", f"name={group}")[0]["ports"])
+    group = next(row["name"] for row in cluster.central.rows("Port_Group") if "_acl" in row["name"])
+    assert ports() == 3, "the changes from the outage"
+    seen = []
+    for path, body in (("profiles/web", nic_in_first()), ("networks/first", {"config": WITH_ACL}),
+                       ("instances/c2", nic_in_first())):
+        def change(rest, path=path, body=body):
+            rest.patch(f"/1.0/{path}", body)
+            seen.append(ports())
+        crash_leader(cluster, "ovn-before-transaction", change)
+    assert seen == [2, 3, 4], seen
+
+
 def check_outage(cluster):
     central, rest = cluster.central, cluster.asked().rest
     central.kill("nb")
@@ -148,9 +188,10 @@ def check_outage(cluster):
     rest.delete("/1.0/networks/first/peers/second")
     rest.delete("/1.0/networks/second/peers/first")
     rest.delete("/1.0/networks/second")
+    check_unapplied_changes(cluster)
     assert "nb.sock" in wait_until(lambda: ovn_warnings(cluster), SECONDS, "a warning")[0]["last_message"]
     central.start("nb")
-    wait_for_names(central, ["c1", "c2", "late"])
+    wait_for_names(central, ["c1", "heir", "late"])
     wait_until(lambda: not ovn_warnings(cluster), SECONDS, "the warning to be resolved")
     assert len(central.rows("Logical_Router")) == 2 and len(central.rows("Logical_Router_Port")) == 2
 
@@ -167,9 +208,11 @@ def ovn_northbound():
     check_new_leader_repairs(cluster)
     check_crashes(cluster)
     check_outage(cluster)
+    check_repeated_changes(cluster)
 
     # The next leader removes the rows of the last network, although the database has no OVN network any more.
-    cluster.asked().lxc("delete", "c1", "c2", "late")
+    cluster.asked().lxc("delete", "c1", "c2", "heir", "late")
+    cluster.asked().rest.delete("/1.0/profiles/web")
     wait_for_names(central, [])
     crash_leader(cluster, "ovn-before-transaction", lambda rest: rest.delete("/1.0/networks/first"))
     wait_until(lambda: snapshot(central) == foreign, SECONDS, "only the foreign rows")

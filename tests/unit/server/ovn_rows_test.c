@@ -253,7 +253,7 @@ static void a_waiter_gets_the_outcome_of_a_later_attempt(void **state)
     assert_null(failure);
     assert_true(ovn_marks_take(&marks, 0));
     ovn_marks_finish(&marks, "second", true, 0);
-    assert_true(ovn_marks_await(&marks, 0, ticket, &failure));
+    assert_true(ovn_marks_await(&marks, 1, ticket, &failure));
     assert_string_equal(failure, "second");
 
     assert_true(ovn_marks_take(&marks, OVN_RETRY_MS_MAX));
