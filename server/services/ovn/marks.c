@@ -80,6 +80,16 @@ bool ovn_marks_due(const struct ovn_marks *marks, int64_t now_ms)
     return most_urgent(marks, now_ms) != NULL;
 }
 
+size_t ovn_marks_backlog(const struct ovn_marks *marks, int64_t now_ms)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < marks->count; i++) {
+        const struct ovn_mark *mark = &marks->items[i];
+        count += mark->kind == MARK_NETWORK && mark->nic_count == 0 && mark->retry_ms <= now_ms;
+    }
+    return count;
+}
+
 bool ovn_marks_take(struct ovn_marks *marks, int64_t now_ms)
 {
     covey_assert(!marks->is_running);

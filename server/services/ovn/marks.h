@@ -44,6 +44,8 @@ void ovn_marks_add(struct ovn_marks *marks, struct ovn_mark mark);
 /* Moves the most urgent mark that is due to marks->running; false if there is none. */
 bool ovn_marks_take(struct ovn_marks *marks, int64_t now_ms);
 bool ovn_marks_due(const struct ovn_marks *marks, int64_t now_ms);
+/* The number of whole networks that are due for a comparison. */
+size_t ovn_marks_backlog(const struct ovn_marks *marks, int64_t now_ms);
 /* Ends the running mark. With a `failure` it is tried again later, and with `all_fail` so are all that need OVN. */
 void ovn_marks_finish(struct ovn_marks *marks, const char *failure, bool all_fail, int64_t now_ms);
 /* The failure of any mark, or NULL. */

@@ -127,6 +127,40 @@ static int write_record(struct sql *sql, void *ud, struct buf *result, struct er
                     "INSERT OR IGNORE INTO nodes_ovn (node_id, chassis, southbound) SELECT id, '', '' FROM nodes", "");
 }
 
+static int compare_network(struct job *job, struct error *err)
+{
+    const struct ovn_mark *mark = &job->mark;
+    struct ovn_session *session = job->session;
+    pthread_mutex_lock(&queue.lock);
+    const size_t backlog = ovn_marks_backlog(&queue.marks, time_mono_ms());
+    pthread_mutex_unlock(&queue.lock);
+    if (backlog >= OVN_INVENTORY_NETWORKS_MIN && mark->nic_count == 0 && !session->inventory.complete &&
+        ovn_take_inventory(session, job->usage.cluster, &job->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct ovn_scope scope = {job->usage.cluster, mark->id, mark->nics, mark->nic_count};
+    const int status = ovn_reconcile(session, scope, &job->networks, &job->arena, err);
+    if (backlog == 0) {
+        ovn_inventory_clear(&session->inventory);
+    }
+    return status;
+}
+
+/* Adds the networks of which OVN has rows. */
+static int resolve_audit(struct job *job, struct error *err)
+{
+    if (ovn_take_inventory(job->session, job->usage.cluster, &job->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct ovn_inventory *inventory = &job->session->inventory;
+    for (size_t i = 0; i < inventory->count; i++) {
+        if (i == 0 || inventory->rows[i].network != inventory->rows[i - 1].network) {
+            ovn_ids_add(&job->networks, inventory->rows[i].network, &job->arena);
+        }
+    }
+    return STATUS_OK;
+}
+
 static int run_job(struct job *job, struct error *err)
 {
     if (daemon_read(the_daemon, DB_LOCAL, read_job, job, NULL, err) != STATUS_OK) {
@@ -144,20 +178,12 @@ static int run_job(struct job *job, struct error *err)
         ovn_gateways_check();
     }
     if (mark->kind == MARK_NETWORK) {
-        const struct ovn_scope scope = {job->usage.cluster, mark->id, mark->nics, mark->nic_count};
-        return ovn_reconcile(job->session, scope, &job->networks, &job->arena, err);
+        return compare_network(job, err);
     }
     if (mark->kind == MARK_CLUSTER) {
         resolve_cluster(job);
     }
-    struct ovn_ids stored = {0};
-    const int status = mark->kind == MARK_AUDIT
-                           ? ovn_list_stored(job->session, job->usage.cluster, &stored, &job->arena, err)
-                           : STATUS_OK;
-    for (size_t i = 0; i < stored.count; i++) {
-        ovn_ids_add(&job->networks, stored.items[i], &job->arena);
-    }
-    return status;
+    return mark->kind == MARK_AUDIT ? resolve_audit(job, err) : STATUS_OK;
 }
 
 static int write_nothing(struct sql *sql, void *ud, struct buf *result, struct error *err)

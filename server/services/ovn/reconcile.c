@@ -31,6 +31,7 @@ void ovn_session_close(struct ovn_session *session)
 {
     ovsdb_close(session->db);
     session->db = NULL;
+    ovn_inventory_clear(&session->inventory);
 }
 
 static int transact(struct ovn_session *session, json_t *take_operations, json_t **results, struct arena *arena,
@@ -52,15 +53,20 @@ static int transact(struct ovn_session *session, json_t *take_operations, json_t
     return status;
 }
 
-int ovn_list_stored(struct ovn_session *session, const char *cluster, struct ovn_ids *out, struct arena *arena,
-                    struct error *err)
+/* One table at a time, which limits the size of the answers. */
+int ovn_take_inventory(struct ovn_session *session, const char *cluster, struct arena *arena, struct error *err)
 {
-    json_t *results = NULL;
-    if (transact(session, ovn_select_networks(cluster), &results, arena, err) != STATUS_OK) {
-        return (int)err->code;
+    ovn_inventory_clear(&session->inventory);
+    for (int i = 0; i < OVN_TABLE_COUNT; i++) {
+        const enum ovn_table table = (OVN_ADDRESS_SET + i) % OVN_TABLE_COUNT;
+        json_t *results = NULL;
+        if (transact(session, json_pack("[o]", ovn_select_table(cluster, table)), &results, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        ovn_inventory_add(&session->inventory, table, ovsdb_rows(results, 0));
+        json_decref(results);
     }
-    out->items = ovn_stored_networks(results, &out->count, arena);
-    json_decref(results);
+    ovn_inventory_complete(&session->inventory);
     return STATUS_OK;
 }
 
@@ -134,12 +140,12 @@ static void list_peers(const struct attempt *attempt, struct ovn_ids *peers, str
     }
 }
 
-/* ABORTED if another attempt is needed. */
-static int attempt_once(struct ovn_session *session, const struct ovn_scope *scope, struct ovn_ids *peers,
+/* ABORTED if another attempt is needed. With `listed`, the rows are found through the inventory. */
+static int attempt_once(struct ovn_session *session, const struct ovn_scope *scope, bool listed, struct ovn_ids *peers,
                         struct arena *arena, struct error *err)
 {
     struct attempt attempt = {.scope = scope, .arena = arena};
-    json_t *selects = ovn_select_scope(scope);
+    json_t *selects = listed ? ovn_inventory_select(&session->inventory, scope->network) : ovn_select_scope(scope);
     json_t *results = NULL;
     json_t *operations = NULL;
     int status = transact(session, json_incref(selects), &results, arena, err);
@@ -150,9 +156,14 @@ static int attempt_once(struct ovn_session *session, const struct ovn_scope *sco
     ovn_stored_init(&attempt.stored, selects, results);
     json_decref(selects);
     json_decref(results);
-    status = find_difference(&attempt, &operations, err);
-    if (status == STATUS_OK && operations == NULL) {
-        status = error_set(err, STATUS_ABORTED, "The change concerns the whole network");
+    const enum ovn_listing listing =
+        listed ? ovn_inventory_check(&session->inventory, scope->network, &attempt.stored) : LISTING_CURRENT;
+    if (listing != LISTING_OUTDATED) {
+        status = find_difference(&attempt, &operations, err);
+    }
+    if (status == STATUS_OK &&
+        (operations == NULL || (listing == LISTING_UNFENCED && json_array_size(operations) == 0))) {
+        status = error_set(err, STATUS_ABORTED, "The comparison needs more rows than it has read");
     } else if (json_array_size(operations) > 0) {
         log_debug("ovn.change", "network=%" PRId64 " nics=%zu operations=%zu", scope->network, scope->nic_count,
                   json_array_size(operations));
@@ -172,15 +183,20 @@ static int attempt_once(struct ovn_session *session, const struct ovn_scope *sco
 int ovn_reconcile(struct ovn_session *session, struct ovn_scope scope, struct ovn_ids *peers, struct arena *arena,
                   struct error *err)
 {
+    bool listed = scope.nic_count == 0 && session->inventory.complete;
     for (int attempts = 1;; attempts++) {
         *err = (struct error)ERROR_INIT;
-        const int status = attempt_once(session, &scope, peers, arena, err);
-        /* OVN refuses a port whose name still belongs to a NIC outside the scope. */
-        const bool refused_narrow = status == STATUS_FAILED_PRECONDITION && scope.nic_count > 0;
+        const int status = attempt_once(session, &scope, listed, peers, arena, err);
+        /* OVN refuses a name that belongs to a row which was not read, such as the port of another NIC. */
+        const bool refused_narrow = status == STATUS_FAILED_PRECONDITION && (scope.nic_count > 0 || listed);
         if ((status != STATUS_ABORTED && !refused_narrow) || attempts == ATTEMPTS_MAX) {
             return status;
         }
+        if (listed && ++session->inventory.misses == OVN_INVENTORY_NETWORKS_MIN) {
+            ovn_inventory_clear(&session->inventory);
+        }
         scope.nic_count = 0;
+        listed = false;
     }
 }
 

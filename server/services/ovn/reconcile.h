@@ -2,6 +2,7 @@
 #ifndef COVEY_SERVER_SERVICES_OVN_RECONCILE_H
 #define COVEY_SERVER_SERVICES_OVN_RECONCILE_H
 
+#include "inventory.h"
 #include "network.h"
 #include "server/lib/ovsdb/ovsdb.h"
 
@@ -16,7 +17,8 @@ void ovn_ids_add(struct ovn_ids *ids, int64_t id, struct arena *arena);
 /* A connection to the northbound database that is opened on demand. Zero-initialize it. */
 struct ovn_session {
     struct ovsdb *db;
-    bool unreachable; /* the last call failed for lack of a connection */
+    bool unreachable;               /* the last call failed for lack of a connection */
+    struct ovn_inventory inventory; /* comparisons of whole networks use it while it is complete */
 };
 void ovn_session_close(struct ovn_session *session);
 /* The northbound database, with the server's certificates. */
@@ -26,9 +28,8 @@ struct ovsdb_target ovn_northbound(struct arena *arena);
  * the change to `peers`. */
 int ovn_reconcile(struct ovn_session *session, struct ovn_scope scope, struct ovn_ids *peers, struct arena *arena,
                   struct error *err);
-/* The networks of which OVN has rows. */
-int ovn_list_stored(struct ovn_session *session, const char *cluster, struct ovn_ids *out, struct arena *arena,
-                    struct error *err);
+/* Replaces session->inventory. */
+int ovn_take_inventory(struct ovn_session *session, const char *cluster, struct arena *arena, struct error *err);
 
 /* ---- queue.c ---- */
 

@@ -177,6 +177,17 @@ json_t *ovn_select_scope(const struct ovn_scope *scope)
     return selects;
 }
 
+json_t *ovn_select_table(const char *cluster, enum ovn_table table)
+{
+    return ovsdb_select(tables[table].name, where_owned(&(struct ovn_scope){.cluster = cluster}, 0),
+                        "_uuid external_ids");
+}
+
+json_t *ovn_select_row(enum ovn_table table, const char *uuid)
+{
+    return select_complete(&tables[table], ovsdb_where("_uuid", ovsdb_uuid(uuid)));
+}
+
 void ovn_stored_init(struct ovn_stored *stored, const json_t *selects, const json_t *results)
 {
     for (int table = 0; table < OVN_TABLE_COUNT; table++) {
@@ -210,37 +221,17 @@ const char *ovn_stored_key(const json_t *row)
     return key != NULL ? key : "";
 }
 
-json_t *ovn_select_networks(const char *cluster)
+int64_t ovn_stored_network(const json_t *row)
 {
-    const struct ovn_scope scope = {.cluster = cluster};
-    json_t *selects = json_array();
-    for (const struct table *table = tables; table < tables + OVN_TABLE_COUNT; table++) {
-        if (table->root) {
-            json_array_append_new(selects, ovsdb_select(table->name, where_owned(&scope, 0), "external_ids"));
-        }
-    }
-    return selects;
+    const char *text = ovsdb_map_get(json_object_get(row, "external_ids"), ID_NETWORK);
+    int64_t id = 0;
+    return text != NULL && parse_i64(text, 1, INT64_MAX, &id) == 0 ? id : 0;
 }
 
-int64_t *ovn_stored_networks(const json_t *results, size_t *count, struct arena *arena)
+const char *ovn_stored_fence(const json_t *row)
 {
-    int64_t *ids = NULL;
-    json_t *seen = json_object();
-    *count = 0;
-    for (size_t i = 0; i < json_array_size(results); i++) {
-        const json_t *rows = ovsdb_rows(results, i);
-        for (size_t k = 0; k < json_array_size(rows); k++) {
-            const char *text = ovsdb_map_get(json_object_get(json_array_get(rows, k), "external_ids"), ID_NETWORK);
-            int64_t id = 0;
-            if (text != NULL && json_object_get(seen, text) == NULL && parse_i64(text, 1, INT64_MAX, &id) == 0) {
-                json_object_set_new(seen, text, json_true());
-                ids = arena_grow(arena, ids, *count, sizeof *ids);
-                ids[(*count)++] = id;
-            }
-        }
-    }
-    json_decref(seen);
-    return ids;
+    const char *value = ovsdb_map_get(json_object_get(row, "external_ids"), ID_CHANGE);
+    return value != NULL ? value : "";
 }
 
 /* ---- the difference ---- */
@@ -434,25 +425,28 @@ static void compare_table(struct comparison *comparison, enum ovn_table table)
 static void add_fence(struct comparison *comparison)
 {
     const char *table = tables[OVN_ADDRESS_SET].name;
-    json_t *expected = json_array();
+    json_t *sets = comparison->stored->tables[OVN_ADDRESS_SET];
+    json_t *operations = comparison->operations;
+    if (json_object_size(sets) == 0) {
+        json_array_insert_new(operations, 0,
+                              ovsdb_wait(table, where_owned(comparison->scope, 0), "external_ids", json_array(), 0));
+        return;
+    }
+    char value[OVN_FENCE_BYTES];
+    random_hex(value, OVN_FENCE_BYTES / 2);
     const char *uuid = NULL;
     json_t *row = NULL;
-    json_object_foreach(comparison->stored->tables[OVN_ADDRESS_SET], uuid, row)
+    json_object_foreach(sets, uuid, row)
     {
-        json_array_append_new(expected, json_pack("{s:O*}", "external_ids", json_object_get(row, "external_ids")));
+        json_t *where = ovsdb_where("_uuid", ovsdb_uuid(uuid));
+        json_t *expected = json_pack("[{s:O*}]", "external_ids", json_object_get(row, "external_ids"));
+        json_t *entry = ovsdb_map();
+        ovsdb_map_add(entry, ID_CHANGE, value);
+        json_array_insert_new(operations, 0, ovsdb_wait(table, json_incref(where), "external_ids", expected, 0));
+        json_array_append_new(
+            operations, ovsdb_mutate(table, json_incref(where), "external_ids", "delete", json_string(ID_CHANGE)));
+        json_array_append_new(operations, ovsdb_mutate(table, where, "external_ids", "insert", entry));
     }
-    json_t *operations = comparison->operations;
-    json_array_insert_new(operations, 0,
-                          ovsdb_wait(table, where_owned(comparison->scope, 0), "external_ids", expected, 0));
-
-    char value[17];
-    random_hex(value, 8);
-    json_t *entry = ovsdb_map();
-    ovsdb_map_add(entry, ID_CHANGE, value);
-    json_array_append_new(operations, ovsdb_mutate(table, where_owned(comparison->scope, 0), "external_ids", "delete",
-                                                   json_string(ID_CHANGE)));
-    json_array_append_new(operations,
-                          ovsdb_mutate(table, where_owned(comparison->scope, 0), "external_ids", "insert", entry));
 }
 
 json_t *ovn_rows_difference(const struct ovn_scope *scope, const struct ovn_stored *stored,

@@ -30,7 +30,10 @@ enum ovn_table {
     OVN_TABLE_COUNT,
 };
 
-enum { OVN_SCOPE_NICS_MAX = 32 }; /* with more changed NICs, the whole network is compared */
+enum {
+    OVN_SCOPE_NICS_MAX = 32, /* with more changed NICs, the whole network is compared */
+    OVN_FENCE_BYTES = 17,
+};
 
 /* What one transaction compares. */
 struct ovn_scope {
@@ -63,21 +66,24 @@ struct ovn_stored {
     json_t *tables[OVN_TABLE_COUNT]; /* UUID -> row */
 };
 
-/* The operations that read a scope. */
+/* The operations that read a scope. The server scans the tables for them. */
 json_t *ovn_select_scope(const struct ovn_scope *scope);
+/* One operation each: the UUIDs and external_ids of a cluster's rows in a table, and one complete row. */
+json_t *ovn_select_table(const char *cluster, enum ovn_table table);
+json_t *ovn_select_row(enum ovn_table table, const char *uuid);
 void ovn_stored_init(struct ovn_stored *stored, const json_t *selects, const json_t *results);
 void ovn_stored_clear(struct ovn_stored *stored);
 /* The key of a stored row; "" if it has none. */
 const char *ovn_stored_key(const json_t *row);
+/* The ID of its network; 0 if it has none. */
+int64_t ovn_stored_network(const json_t *row);
+/* The value in an address set that every transaction on its network replaces; "" in a new one. */
+const char *ovn_stored_fence(const json_t *row);
 
 /* The operations that turn `stored` into `wanted`: an empty array if they are equal. The transaction aborts if another
  * one of this kind has changed the network since `stored` was read. Returns NULL if the scope is too narrow, because
  * its NICs need rows of the network that do not exist. */
 json_t *ovn_rows_difference(const struct ovn_scope *scope, const struct ovn_stored *stored,
                             const struct ovn_rows *wanted);
-
-/* The operations that find the networks of which a cluster has rows, and the IDs in their results, each once. */
-json_t *ovn_select_networks(const char *cluster);
-int64_t *ovn_stored_networks(const json_t *results, size_t *count, struct arena *arena);
 
 #endif

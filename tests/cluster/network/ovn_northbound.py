@@ -1,10 +1,13 @@
 """The rows in OVN's northbound database, read with ovn-nbctl, while leaders die and OVN is away. No packets flow."""
 import contextlib
 import json
+import pathlib
 
 from harness import RestError, main, needs_covey, refused, test, wait_until
+from host_cluster import HostCluster
 from overlay_cluster import SECONDS
-from ovn_lab import OvnCluster
+from ovn_lab import UPLINK, UPLINK_KEYS, Central, OvnCluster
+from self_signed import self_signed
 
 TABLES = ("Logical_Router", "Logical_Router_Port", "Logical_Router_Static_Route", "Logical_Router_Policy", "NAT",
           "Logical_Switch", "Logical_Switch_Port", "DHCP_Options", "DNS", "Port_Group", "ACL", "Address_Set",
@@ -218,6 +221,70 @@ def ovn_northbound():
     wait_until(lambda: snapshot(central) == foreign, SECONDS, "only the foreign rows")
     wait_until(lambda: all(one["status"] == "resolved" for one in cluster.asked().rest.get("/1.0/warnings?recursion=1")
                            if one["type"] == "Network unavailable"), SECONDS, "the members' warnings to be resolved")
+
+
+@test(240)
+def ovn_many_networks():
+    """Comparing many networks does not make ovsdb-server scan its tables for each of them."""
+    count = 140
+    member, central = HostCluster(1, formed=False)[1], Central(options=["-vjsonrpc:file:dbg"])
+    rest = member.rest
+    rest.patch("/1.0", {"config": {"network.ovn.northbound_connection": central.northbound}})
+    rest.post("/1.0/networks", {"name": UPLINK, "type": "physical", "config": UPLINK_KEYS | {"parent": "eth0"}})
+    rest.post("/1.0/networks", {"name": "net", "type": "ovn", "config": config(11)})
+    member.admin("sql", "global", f"WITH n(i) AS (SELECT 101 UNION ALL SELECT i + 1 FROM n WHERE i < 99 + {count})"
+                 " INSERT INTO networks (id, project_id, name, type, state) SELECT i, project_id, name || i, type,"
+                 " state FROM n, networks WHERE name = 'net'")
+    member.admin("sql", "global", "INSERT INTO networks_config (network_id, key, value)"
+                 " SELECT n.id, key, iif(key GLOB 'volatile.*', '198.51.100.' || n.id, value)"
+                 " FROM networks AS n, networks_config WHERE n.id > 100 AND key <> 'volatile.network.ipv6.address'"
+                 " AND network_id = (SELECT id FROM networks WHERE name = 'net')")
+
+    with open(f"{central.dir}/nb.log", encoding="utf-8") as log:
+        def assert_few_scans():
+            scans = sum('"op":"select"' in line and '["external_ids","includes"' in line for line in log)
+            assert 0 < scans < count / 2, scans
+
+        def await_rows(table, *conditions):
+            wait_until(lambda: len(central.rows(table, *conditions)) == count, SECONDS, f"all rows of {table}", 0.5)
+        member.restart()
+        await_rows("Logical_Router")
+        assert_few_scans()
+
+        rest.patch(f"/1.0/networks/{UPLINK}", {"config": {"dns.nameservers": "192.0.2.53"}})
+        assert len(central.rows("DHCP_Options", 'options:dns_server="{192.0.2.53}"')) == count
+        assert_few_scans()
+
+        member.stop()
+        central.nbctl(*(word for row in central.rows("NAT", "logical_ip=10.11.0.0/24")
+                        for word in ("--", "set", "NAT", row["_uuid"], "logical_ip=10.99.0.0/24")))
+        member.start()
+        await_rows("NAT", "logical_ip=10.11.0.0/24")
+        assert_few_scans()
+    assert len(central.rows("NAT")) == 2 * count
+
+
+@test(120)
+def ovn_northbound_over_tls():
+    """Both sides verify each other, with the certificates in the server's keys. The network has a NAT address."""
+    member = HostCluster(1, formed=False)[1]
+    rest, server, client = member.rest, self_signed("server"), self_signed("client")
+    central = Central(launcher=member.inside, options=[
+        "--remote=pssl:6641:127.0.0.1", "-p", f"{server}.key", "-c", f"{server}.crt", "-C", f"{client}.crt"])
+    rest.post("/1.0/networks", {"name": UPLINK, "type": "physical",
+                                "config": UPLINK_KEYS | {"parent": "eth0", "ovn.ingress_mode": "routed"}})
+
+    def create(authority, identity):
+        files = {"ca_cert": f"{authority}.crt", "client_cert": f"{identity}.crt", "client_key": f"{identity}.key"}
+        rest.patch("/1.0", {"config": {"network.ovn.northbound_connection": "ssl:127.0.0.1:6641"} | {
+            f"network.ovn.{key}": pathlib.Path(path).read_text(encoding="ascii") for key, path in files.items()}})
+        rest.post("/1.0/networks",
+                  {"name": "net", "type": "ovn", "config": config(11) | {"ipv4.nat.address": "203.0.113.7"}})
+    refused(503, "certificate", create, client, client)
+    refused(503, "northbound database is not available", create, server, server)
+    create(server, client)
+    assert [row["external_ip"] for row in central.rows("NAT", "logical_ip=10.11.0.0/24")] == ["203.0.113.7"]
+    assert "PRIVATE KEY" not in member.log_tail(10 ** 6)
 
 
 if __name__ == "__main__":

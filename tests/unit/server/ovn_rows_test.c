@@ -1,6 +1,7 @@
 /* The pure parts of the OVN reconciler: matches, wanted rows, their difference to stored ones, and the marks. */
 #include "server/core/base/daemon.h"
 #include "server/lib/ovsdb/ovsdb_values.h"
+#include "server/services/ovn/inventory.h"
 #include "server/services/ovn/marks.h"
 #include "server/services/ovn/match.h"
 
@@ -212,6 +213,54 @@ static void a_nic_alone_needs_its_switch(void **state)
     ovn_stored_clear(&nothing);
 }
 
+/* ---- the inventory ---- */
+
+/* An array with the one address set of a network. */
+static json_t *address_sets(int id, const char *fence)
+{
+    json_t *ids = ovsdb_map();
+    ovsdb_map_add(ids, "covey-network", arena_printf(&arena, "%d", id));
+    if (fence != NULL) {
+        ovsdb_map_add(ids, "covey-change", fence);
+    }
+    const char *uuid = arena_printf(&arena, "%08d-0000-4000-8000-000000000000", id);
+    return json_pack("[{s:o,s:o}]", "_uuid", ovsdb_uuid(uuid), "external_ids", ids);
+}
+
+/* Takes over the rows that the server returns now. */
+static enum ovn_listing listing_of(const struct ovn_inventory *inventory, int64_t id, json_t *sets)
+{
+    struct ovn_stored stored;
+    json_t *selects = ovn_inventory_select(inventory, id);
+    json_t *results = json_pack("[{s:o}]", "rows", sets);
+    ovn_stored_init(&stored, selects, results);
+    const enum ovn_listing listing = ovn_inventory_check(inventory, id, &stored);
+    ovn_stored_clear(&stored);
+    json_decref(results);
+    json_decref(selects);
+    return listing;
+}
+
+static void the_fence_reveals_an_outdated_inventory(void **state)
+{
+    struct ovn_inventory inventory = {0};
+    for (int id = 9; id > 0; id -= 2) {
+        json_t *sets = address_sets(id, id == 1 ? NULL : "before");
+        ovn_inventory_add(&inventory, OVN_ADDRESS_SET, sets);
+        json_decref(sets);
+    }
+    ovn_inventory_complete(&inventory);
+    for (int id = 3; id <= 9; id += 2) {
+        assert_int_equal(listing_of(&inventory, id, address_sets(id, "before")), LISTING_CURRENT);
+        assert_int_equal(listing_of(&inventory, id, address_sets(id, "after")), LISTING_OUTDATED);
+        assert_int_equal(listing_of(&inventory, id + 1, json_array()), LISTING_UNFENCED);
+    }
+    assert_int_equal(listing_of(&inventory, 1, address_sets(1, NULL)), LISTING_CURRENT);
+    assert_int_equal(listing_of(&inventory, 1, address_sets(1, "after")), LISTING_OUTDATED);
+    assert_int_equal(listing_of(&inventory, 1, json_array()), LISTING_OUTDATED);
+    ovn_inventory_clear(&inventory);
+}
+
 /* ---- marks ---- */
 
 static void mark_nic(struct ovn_marks *marks, int64_t id, int64_t nic)
@@ -292,6 +341,7 @@ int main(void)
         TEST(internal_routes_stay_in_their_project),
         TEST(a_mark_that_times_out_starves_no_other),
         TEST(a_nic_alone_needs_its_switch),
+        TEST(the_fence_reveals_an_outdated_inventory),
         TEST(marks_merge_and_overtake_routine_ones),
         TEST(a_waiter_gets_the_outcome_of_a_later_attempt),
     };
