@@ -16,7 +16,8 @@ enum external_use { USE_ROUTER, USE_SUBNET, USE_NAT, USE_FORWARD, USE_BALANCER, 
 struct external_subnet {
     struct subnet subnet; /* without host bits */
     enum external_use use;
-    const struct ovn_network *network; /* NULL for the uplink's own gateway and forwards */
+    int64_t owner;                     /* the ID of its network; that of the uplink for its gateway and forwards */
+    const struct ovn_network *network; /* NULL unless the owner is being validated */
     int64_t nic;                       /* for USE_ROUTE */
     bool checked;                      /* it is being validated; the others are known to be valid */
 };
@@ -26,16 +27,46 @@ static size_t family_of(const struct subnet *subnet)
     return subnet->family == AF_INET ? FAMILY_IPV4 : FAMILY_IPV6;
 }
 
-static const struct ovn_uplink *uplink_of(const struct external_subnets *all)
-{
-    return &all->networks[0].uplink;
-}
-
 /* ---- loading ---- */
 
+static int compare_network_id(const void *key, const void *element)
+{
+    const int64_t a = *(const int64_t *)key;
+    const int64_t b = ((const struct ovn_network *)element)->id;
+    return (a > b) - (a < b);
+}
+
+static const struct ovn_network *find_network(const struct external_subnets *all, int64_t id)
+{
+    return all->network_count == 0
+               ? NULL
+               : bsearch(&id, all->networks, all->network_count, sizeof *all->networks, compare_network_id);
+}
+
+static int compare_router_id(const void *key, const void *element)
+{
+    const int64_t a = *(const int64_t *)key;
+    const int64_t b = ((const struct ovn_router *)element)->network;
+    return (a > b) - (a < b);
+}
+
+static bool is_on_uplink(const struct external_subnets *all, int64_t network)
+{
+    return network == all->uplink.id ||
+           bsearch(&network, all->routers, all->router_count, sizeof *all->routers, compare_router_id) != NULL;
+}
+
+/* Ignores an item without a subnet. */
 static void add(struct external_subnets *all, struct external_subnet item)
 {
+    if (item.subnet.family == 0) {
+        return;
+    }
+    if (item.use == USE_ROUTER) {
+        item.subnet.prefix = item.subnet.family == AF_INET ? 32 : 128;
+    }
     subnet_network(&item.subnet, &item.subnet);
+    item.network = find_network(all, item.owner);
     all->items = arena_grow(all->arena, all->items, all->count, sizeof *all->items);
     all->items[all->count++] = item;
 }
@@ -43,25 +74,18 @@ static void add(struct external_subnets *all, struct external_subnet item)
 void external_subnets_add_router(struct external_subnets *all, const struct ovn_network *network,
                                  const struct subnet *address)
 {
-    struct external_subnet item = {.subnet = *address, .use = USE_ROUTER, .network = network};
-    item.subnet.prefix = address->family == AF_INET ? 32 : 128;
-    if (address->family != 0) {
-        add(all, item);
-    }
+    add(all, (struct external_subnet){*address, USE_ROUTER, network->id});
 }
 
-static void add_own_keys(struct external_subnets *all, const struct ovn_network *network)
+/* A network that is being validated may have given up the router's stored address. */
+static void add_own_keys(struct external_subnets *all, const struct ovn_router *router)
 {
+    const struct ovn_network *network = find_network(all, router->network);
+    const struct subnet *addresses = network != NULL ? network->external : router->address;
     for (size_t family = 0; family < FAMILY_COUNT; family++) {
-        const char *nat_address = settings_get(&network->config, family_keys[family].nat_address);
-        struct external_subnet nat = {.use = USE_NAT, .network = network};
-        external_subnets_add_router(all, network, &network->external[family]);
-        if (network->internal[family].family != 0 && !network_flag(&network->config, family_keys[family].nat)) {
-            add(all, (struct external_subnet){network->internal[family], USE_SUBNET, network});
-        }
-        if (nat_address != NULL && address_parse(nat_address, &nat.subnet) == 0) {
-            add(all, nat);
-        }
+        add(all, (struct external_subnet){addresses[family], USE_ROUTER, router->network});
+        add(all, (struct external_subnet){router->subnet[family], USE_SUBNET, router->network});
+        add(all, (struct external_subnet){router->nat_address[family], USE_NAT, router->network});
     }
 }
 
@@ -79,28 +103,14 @@ static void add_routes(struct external_subnets *all, struct external_subnet item
     }
 }
 
-static int compare_network_id(const void *key, const void *element)
-{
-    const int64_t a = *(const int64_t *)key;
-    const int64_t b = ((const struct ovn_network *)element)->id;
-    return (a > b) - (a < b);
-}
-
-/* Returns NULL for a network that has another uplink. */
-static const struct ovn_network *find_network(const struct external_subnets *all, int64_t id)
-{
-    return bsearch(&id, all->networks, all->network_count, sizeof *all->networks, compare_network_id);
-}
-
 /* The query returns network IDs and listen addresses. */
 static int add_listen_addresses(struct sql *sql, struct external_subnets *all, const char *query, enum external_use use,
                                 struct error *err)
 {
     struct sql_stmt *rows = sql_query(sql, query, "");
     while (sql_next(rows)) {
-        struct external_subnet item = {.use = use, .network = find_network(all, sql_int(rows, 0))};
-        if ((item.network != NULL || sql_int(rows, 0) == uplink_of(all)->id) &&
-            address_parse(sql_text(rows, 1), &item.subnet) == 0) {
+        struct external_subnet item = {.use = use, .owner = sql_int(rows, 0)};
+        if (is_on_uplink(all, item.owner) && address_parse(sql_text(rows, 1), &item.subnet) == 0) {
             add(all, item);
         }
     }
@@ -114,9 +124,8 @@ static int add_nic_routes(struct sql *sql, struct external_subnets *all, struct 
                                       " WHERE options <> '{}' AND granted AND instr(options, '.routes.external')",
                                       "");
     while (sql_next(rows)) {
-        const struct external_subnet item = {
-            .use = USE_ROUTE, .network = find_network(all, sql_int(rows, 0)), .nic = sql_int(rows, 1)};
-        if (item.network != NULL) {
+        const struct external_subnet item = {.use = USE_ROUTE, .owner = sql_int(rows, 0), .nic = sql_int(rows, 1)};
+        if (is_on_uplink(all, item.owner)) {
             const struct settings options = ovn_nic_options_read(sql_text(rows, 2), all->arena);
             add_routes(all, item, &options);
         }
@@ -124,17 +133,16 @@ static int add_nic_routes(struct sql *sql, struct external_subnets *all, struct 
     return sql_done(rows, err);
 }
 
-int external_subnets_load(struct sql *sql, const struct ovn_network *networks, size_t count, struct arena *arena,
-                          struct external_subnets *out, struct error *err)
+/* `out` has its uplink and its routers, at least one. */
+static int load_items(struct sql *sql, struct external_subnets *out, struct error *err)
 {
     bool has_balancers = false;
-    covey_assert(count > 0);
-    *out = (struct external_subnets){.arena = arena, .networks = networks, .network_count = count};
+    covey_assert(out->router_count > 0);
     for (size_t family = 0; family < FAMILY_COUNT; family++) {
-        external_subnets_add_router(out, NULL, &uplink_of(out)->gateway[family]);
+        add(out, (struct external_subnet){out->uplink.gateway[family], USE_ROUTER, out->uplink.id});
     }
-    for (size_t i = 0; i < count; i++) {
-        add_own_keys(out, &networks[i]);
+    for (size_t i = 0; i < out->router_count; i++) {
+        add_own_keys(out, &out->routers[i]);
     }
     if (add_listen_addresses(sql, out, "SELECT network_id, listen_address FROM networks_forwards", USE_FORWARD, err) !=
             STATUS_OK ||
@@ -145,6 +153,18 @@ int external_subnets_load(struct sql *sql, const struct ovn_network *networks, s
         return (int)err->code;
     }
     return add_nic_routes(sql, out, err);
+}
+
+int external_subnets_load(struct sql *sql, const struct ovn_network *networks, size_t count, struct arena *arena,
+                          struct external_subnets *out, struct error *err)
+{
+    covey_assert(count > 0);
+    *out = (struct external_subnets){
+        .arena = arena, .uplink = networks[0].uplink, .networks = networks, .network_count = count};
+    if (ovn_routers_on_uplink(sql, out->uplink.name, arena, &out->routers, &out->router_count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return load_items(sql, out, err);
 }
 
 /* Two subnets either nest or are disjoint, so in this order each is directly followed by all that it contains. */
@@ -179,7 +199,7 @@ static bool skip_subnet(struct subnet *address, const struct subnet *subnet)
 
 static bool find_free_in_range(const struct external_subnets *all, struct subnet *address, const struct subnet *last)
 {
-    const struct subnet *gateway = &uplink_of(all)->gateway[family_of(address)];
+    const struct subnet *gateway = &all->uplink.gateway[family_of(address)];
     if (!subnet_usable(gateway, address) && !skip_subnet(address, address)) {
         return false;
     }
@@ -259,7 +279,7 @@ static bool may_overlap(const struct ovn_uplink *uplink, const struct external_s
 {
     const enum external_use first = a->use < b->use ? a->use : b->use;
     const bool has_route = a->use == USE_ROUTE || b->use == USE_ROUTE;
-    if (a->network == b->network && (first == USE_NAT || (first < USE_NAT && !has_route))) {
+    if (a->owner == b->owner && (first == USE_NAT || (first < USE_NAT && !has_route))) {
         return true; /* A network's NAT and listen addresses may be its router's, or lie in its own subnet. */
     }
     return uplink->routed && network_flag(&uplink->config, family_keys[family_of(&a->subnet)].anycast) &&
@@ -305,7 +325,7 @@ static int check_items(struct sql *sql, struct external_subnets *all, const stru
         const struct external_subnet *outer = &all->items[i];
         for (size_t k = i + 1; k < all->count && subnet_contains(&outer->subnet, &all->items[k].subnet); k++) {
             const struct external_subnet *inner = &all->items[k];
-            if ((outer->checked || inner->checked) && !may_overlap(uplink_of(all), outer, inner)) {
+            if ((outer->checked || inner->checked) && !may_overlap(&all->uplink, outer, inner)) {
                 *refused = outer->checked ? outer : inner;
                 return refuse_overlap(*refused, err);
             }
@@ -314,16 +334,14 @@ static int check_items(struct sql *sql, struct external_subnets *all, const stru
     return STATUS_OK;
 }
 
-int external_subnets_check(struct sql *sql, struct external_subnets *all, const struct ovn_network *network,
-                           struct error *err)
+int external_subnets_check(struct sql *sql, struct external_subnets *all, bool names_network, struct error *err)
 {
     const struct external_subnet *refused = NULL;
     for (size_t i = 0; i < all->count; i++) {
-        struct external_subnet *item = &all->items[i];
-        item->checked = network != NULL ? item->network == network : item->network != NULL;
+        all->items[i].checked = all->items[i].network != NULL;
     }
     const int status = check_items(sql, all, &refused, err);
-    if (status == STATUS_OK || network != NULL || refused == NULL || refused->network == NULL) {
+    if (status == STATUS_OK || !names_network || refused == NULL || refused->network == NULL) {
         return status;
     }
     return error_prefix(err, "Network \"%s\" in project \"%s\"", refused->network->name, refused->network->project);
@@ -331,38 +349,37 @@ int external_subnets_check(struct sql *sql, struct external_subnets *all, const 
 
 /* ---- additions ---- */
 
-/* Leaves out->network_count 0 if no OVN network has this uplink. */
-static int load_uplink(struct sql *sql, const char *uplink, struct arena *arena, struct external_subnets *out,
-                       struct error *err)
+static int load_for_network(struct sql *sql, int64_t id, struct arena *arena, struct external_subnets *out,
+                            struct error *err)
 {
-    struct ovn_network *networks = NULL;
-    size_t count = 0;
+    struct ovn_network *network = arena_alloc(arena, sizeof *network);
     *out = (struct external_subnets){.arena = arena};
-    if (ovn_networks_on_uplink(sql, uplink, arena, &networks, &count, err) != STATUS_OK) {
+    if (ovn_network_load(sql, id, arena, network, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return count > 0 ? external_subnets_load(sql, networks, count, arena, out, err) : STATUS_OK;
+    return external_subnets_load(sql, network, 1, arena, out, err);
 }
 
-static int load_uplink_of(struct sql *sql, int64_t network_id, struct arena *arena, struct external_subnets *out,
-                          struct error *err)
+/* Leaves out->router_count 0 if no OVN network has this uplink. */
+static int load_for_uplink(struct sql *sql, const char *name, struct arena *arena, struct external_subnets *out,
+                           struct error *err)
 {
-    struct ovn_network network;
     *out = (struct external_subnets){.arena = arena};
-    if (ovn_network_load(sql, network_id, arena, &network, err) != STATUS_OK) {
+    const int status = ovn_routers_on_uplink(sql, name, arena, &out->routers, &out->router_count, err);
+    if (status != STATUS_OK || out->router_count == 0) {
+        return status;
+    }
+    if (ovn_uplink_load(sql, name, arena, &out->uplink, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return load_uplink(sql, network.uplink.name, arena, out, err);
+    return load_items(sql, out, err);
 }
 
 static int check_listener(struct sql *sql, struct external_subnets *all, int64_t network_id,
                           const struct subnet *address, enum external_use use, struct error *err)
 {
     const struct external_subnet *refused = NULL;
-    if (all->network_count == 0) {
-        return STATUS_OK;
-    }
-    add(all, (struct external_subnet){*address, use, find_network(all, network_id), .checked = true});
+    add(all, (struct external_subnet){*address, use, network_id, .checked = true});
     return check_items(sql, all, &refused, err);
 }
 
@@ -370,7 +387,7 @@ int ovn_check_listen_address(struct sql *sql, int64_t network_id, const struct s
                              struct error *err)
 {
     struct external_subnets all;
-    if (load_uplink_of(sql, network_id, arena, &all, err) != STATUS_OK) {
+    if (load_for_network(sql, network_id, arena, &all, err) != STATUS_OK) {
         return (int)err->code;
     }
     return check_listener(sql, &all, network_id, address, USE_BALANCER, err);
@@ -380,9 +397,10 @@ int external_check_forward(struct sql *sql, const struct stored_network *network
                            struct arena *arena, struct error *err)
 {
     struct external_subnets all;
-    const char *uplink = network->driver->logical ? settings_get(&network->config, "network") : network->row.name;
-    if (load_uplink(sql, uplink, arena, &all, err) != STATUS_OK) {
-        return (int)err->code;
+    const int status = network->driver->logical ? load_for_network(sql, network->row.id, arena, &all, err)
+                                                : load_for_uplink(sql, network->row.name, arena, &all, err);
+    if (status != STATUS_OK || all.router_count == 0) {
+        return status;
     }
     return check_listener(sql, &all, network->row.id, address, USE_FORWARD, err);
 }
@@ -396,9 +414,8 @@ int external_check_routes(struct sql *sql, int64_t network_id, int64_t nic, cons
         settings_get(options, family_keys[FAMILY_IPV6].external_routes) == NULL) {
         return STATUS_OK;
     }
-    const int status = load_uplink_of(sql, network_id, arena, &all, err);
-    if (status != STATUS_OK || all.network_count == 0) {
-        return status;
+    if (load_for_network(sql, network_id, arena, &all, err) != STATUS_OK) {
+        return (int)err->code;
     }
     size_t kept = 0;
     for (size_t i = 0; i < all.count; i++) {
@@ -407,7 +424,7 @@ int external_check_routes(struct sql *sql, int64_t network_id, int64_t nic, cons
         }
     }
     all.count = kept;
-    const struct external_subnet route = {.use = USE_ROUTE, .network = find_network(&all, network_id), .checked = true};
+    const struct external_subnet route = {.use = USE_ROUTE, .owner = network_id, .checked = true};
     add_routes(&all, route, options);
     return check_items(sql, &all, &refused, err);
 }

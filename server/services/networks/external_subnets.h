@@ -10,22 +10,24 @@
 /* All that is in use on one uplink. */
 struct external_subnets {
     struct arena *arena;
-    const struct ovn_network *networks; /* ordered by ID */
-    size_t network_count;
+    struct ovn_uplink uplink;
+    struct ovn_router *routers;         /* of all its networks, ordered by ID */
+    const struct ovn_network *networks; /* those that are being validated, ordered by ID */
+    size_t router_count, network_count;
     struct external_subnet *items;
     size_t count;
 };
 
-/* `networks` are all those of an uplink, at least one, and must outlive the result. */
+/* `networks` are those of one uplink that are being validated, at least one, and must outlive the result. Of the other
+ * networks, only the addresses are read. */
 int external_subnets_load(struct sql *sql, const struct ovn_network *networks, size_t count, struct arena *arena,
                           struct external_subnets *out, struct error *err);
 /* Finds the first address in a list of ranges that nothing uses. Returns false if there is none. */
 bool external_subnets_find_free(struct external_subnets *all, const char *ranges, struct subnet *out);
 void external_subnets_add_router(struct external_subnets *all, const struct ovn_network *network,
                                  const struct subnet *address);
-/* Validates what one network uses. With NULL it validates all, and the error names the network. */
-int external_subnets_check(struct sql *sql, struct external_subnets *all, const struct ovn_network *network,
-                           struct error *err);
+/* Validates what the given networks use. With `names_network`, the error begins with the one that fails. */
+int external_subnets_check(struct sql *sql, struct external_subnets *all, bool names_network, struct error *err);
 
 /* These check a new listen address before its row is inserted: the first that of a load balancer, the second that of a
  * forward in any network, because the forwards of an uplink share its addresses with OVN networks. */

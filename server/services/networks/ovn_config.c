@@ -7,9 +7,11 @@
 #include "rules.h"
 #include "server/agent/network/ip_addresses.h"
 #include "server/core/base/restrictions.h"
+#include "server/model/ovn_names.h"
 #include "server/services/chassis/chassis.h"
 #include "server/services/ovn/ovn.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 /* ---- the uplink ---- */
@@ -102,21 +104,6 @@ int ovn_complete_mtu(struct settings *config, struct arena *arena, struct error 
 
 /* ---- routers ---- */
 
-/* The networks of one uplink. */
-struct routers {
-    struct ovn_network *networks;
-    size_t count;
-    struct ovn_network *changed; /* NULL if the uplink has changed, which concerns all */
-};
-
-static int name_network(const struct routers *routers, const struct ovn_network *network, struct error *err)
-{
-    if (routers->changed != NULL) {
-        return (int)err->code;
-    }
-    return error_prefix(err, "Network \"%s\" in project \"%s\"", network->name, network->project);
-}
-
 static bool has_valid_address(const struct ovn_network *network, size_t family)
 {
     const struct ovn_uplink *uplink = &network->uplink;
@@ -173,27 +160,18 @@ static int settle_router(struct sql *sql, struct external_subnets *all, struct o
     return STATUS_OK;
 }
 
-static int settle_routers(struct sql *sql, const struct routers *routers, struct arena *arena, struct error *err)
+/* Takes the addresses that the uplink no longer allows from the routers, and loads what is in use on the uplink. */
+static int load_usage(struct sql *sql, struct ovn_network *networks, size_t count, struct arena *arena,
+                      struct external_subnets *out, struct error *err)
 {
-    struct external_subnets all;
-    for (size_t i = 0; i < routers->count; i++) {
+    for (size_t i = 0; i < count; i++) {
         for (size_t family = 0; family < FAMILY_COUNT; family++) {
-            if (!has_valid_address(&routers->networks[i], family)) {
-                routers->networks[i].external[family] = (struct subnet){0};
+            if (!has_valid_address(&networks[i], family)) {
+                networks[i].external[family] = (struct subnet){0};
             }
         }
     }
-    if (external_subnets_load(sql, routers->networks, routers->count, arena, &all, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < routers->count; i++) {
-        struct ovn_network *network = &routers->networks[i];
-        if ((routers->changed == NULL || routers->changed == network) &&
-            settle_router(sql, &all, network, err) != STATUS_OK) {
-            return name_network(routers, network, err);
-        }
-    }
-    return external_subnets_check(sql, &all, routers->changed, err);
+    return external_subnets_load(sql, networks, count, arena, out, err);
 }
 
 /* ---- a changed network ---- */
@@ -217,19 +195,35 @@ static int check_router_addresses(struct ovn_network *network, const struct sett
     return STATUS_OK;
 }
 
-static int check_hwaddr(struct sql *sql, const struct routers *routers, struct error *err)
+/* Two derived addresses are not compared: they are hashes of 40 bits. */
+static bool has_hwaddr(const struct ovn_router *router, const struct ovn_network *network, const char *identity)
 {
-    const struct ovn_network *network = routers->changed;
+    char derived[sizeof "00:00:00:00:00:00"];
+    if (router->hwaddr != NULL) {
+        return strcasecmp(router->hwaddr, network->hwaddr) == 0;
+    }
+    if (settings_get(&network->config, "bridge.hwaddr") == NULL) {
+        return false;
+    }
+    ovn_router_hwaddr(identity, router->network, derived);
+    return strcasecmp(derived, network->hwaddr) == 0;
+}
+
+static int check_hwaddr(struct sql *sql, const struct external_subnets *all, const struct ovn_network *network,
+                        struct error *err)
+{
     int64_t users = 0;
+    char *identity = NULL;
     if (sql_get_int(sql, &users, err,
                     "SELECT count(*) FROM networks_addresses WHERE network_id = ?1 AND hwaddr = lower(?2) AND granted",
-                    "is", network->id, network->hwaddr) != STATUS_OK) {
+                    "is", network->id, network->hwaddr) != STATUS_OK ||
+        sql_get_text(sql, &identity, err, "SELECT uuid FROM ovn_identity", "") != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < routers->count; i++) {
-        const struct ovn_network *other = &routers->networks[i];
-        users += other != network && strcasecmp(other->hwaddr, network->hwaddr) == 0;
+    for (size_t i = 0; i < all->router_count; i++) {
+        users += all->routers[i].network != network->id && has_hwaddr(&all->routers[i], network, identity);
     }
+    free(identity);
     if (users > 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "bridge.hwaddr \"%s\" is already used by a NIC or by another router on the uplink",
@@ -257,27 +251,17 @@ static bool changes_addresses(const struct network_change *change)
     return change->before == NULL;
 }
 
-/* This reads all networks of the uplink. */
 static int settle_addresses(struct sql *sql, const struct network_change *change, struct arena *arena,
                             struct error *err)
 {
-    const struct settings *config = change->after;
-    struct routers routers = {0};
-    if (ovn_networks_on_uplink(sql, settings_get(config, "network"), arena, &routers.networks, &routers.count, err) !=
-        STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < routers.count; i++) {
-        if (routers.networks[i].id == change->id) {
-            routers.changed = &routers.networks[i];
-        }
-    }
-    if (routers.changed == NULL) {
-        return error_set(err, STATUS_NOT_FOUND, "Network not found");
-    }
-    if (check_router_addresses(routers.changed, change->before, err) != STATUS_OK ||
-        check_hwaddr(sql, &routers, err) != STATUS_OK || settle_routers(sql, &routers, arena, err) != STATUS_OK ||
-        forwards_check_network(sql, change->id, config, err) != STATUS_OK) {
+    struct ovn_network network;
+    struct external_subnets all;
+    if (ovn_network_load(sql, change->id, arena, &network, err) != STATUS_OK ||
+        check_router_addresses(&network, change->before, err) != STATUS_OK ||
+        load_usage(sql, &network, 1, arena, &all, err) != STATUS_OK ||
+        check_hwaddr(sql, &all, &network, err) != STATUS_OK || settle_router(sql, &all, &network, err) != STATUS_OK ||
+        external_subnets_check(sql, &all, false, err) != STATUS_OK ||
+        forwards_check_network(sql, change->id, change->after, err) != STATUS_OK) {
         return (int)err->code;
     }
     return addresses_renumber(sql, change->id, arena, err);
@@ -295,15 +279,23 @@ int ovn_settle(struct sql *sql, const struct network_change *change, struct aren
 
 int ovn_settle_uplink(struct sql *sql, const struct network_change *change, struct arena *arena, struct error *err)
 {
-    struct routers routers = {0};
-    if (ovn_networks_on_uplink(sql, change->name, arena, &routers.networks, &routers.count, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (routers.count == 0) {
-        return STATUS_OK;
+    struct ovn_network *networks = NULL;
+    size_t count = 0;
+    struct external_subnets all;
+    const int status = ovn_networks_on_uplink(sql, change->name, arena, &networks, &count, err);
+    if (status != STATUS_OK || count == 0) {
+        return status;
     }
     ovn_uplink_changed(change->id);
-    return settle_routers(sql, &routers, arena, err);
+    if (load_usage(sql, networks, count, arena, &all, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (settle_router(sql, &all, &networks[i], err) != STATUS_OK) {
+            return error_prefix(err, "Network \"%s\" in project \"%s\"", networks[i].name, networks[i].project);
+        }
+    }
+    return external_subnets_check(sql, &all, true, err);
 }
 
 /* ---- a changed project ---- */
@@ -321,7 +313,7 @@ static int check_project_uplink(struct sql *sql, int64_t project, const char *up
         external_subnets_load(sql, networks, count, arena, &all, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return external_subnets_check(sql, &all, NULL, err);
+    return external_subnets_check(sql, &all, true, err);
 }
 
 int ovn_check_project(struct sql *sql, int64_t project, struct arena *arena, struct error *err)

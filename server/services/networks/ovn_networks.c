@@ -13,8 +13,7 @@ int ovn_known(struct sql *sql, bool *known, struct error *err)
 
 /* ---- networks ---- */
 
-static int load_uplink(struct sql *sql, const char *name, struct arena *arena, struct ovn_uplink *out,
-                       struct error *err)
+int ovn_uplink_load(struct sql *sql, const char *name, struct arena *arena, struct ovn_uplink *out, struct error *err)
 {
     struct stored_network stored;
     if (network_load(sql, HOST_NETWORKS_PROJECT, name, &stored, arena, err) != STATUS_OK) {
@@ -67,7 +66,7 @@ static int load_details(struct sql *sql, struct ovn_network *networks, size_t co
         if (i > 0 && str_eq(networks[i - 1].uplink.name, network->uplink.name)) {
             network->uplink = networks[i - 1].uplink;
         } else {
-            status = load_uplink(sql, network->uplink.name, arena, &network->uplink, err);
+            status = ovn_uplink_load(sql, network->uplink.name, arena, &network->uplink, err);
         }
         parse_router(network, identity, arena);
     }
@@ -120,6 +119,52 @@ int ovn_network_load(struct sql *sql, int64_t id, struct arena *arena, struct ov
     }
     *out = *found;
     return STATUS_OK;
+}
+
+/* ---- routers ---- */
+
+/* The keys arrive in order, so a NAT flag follows its subnet. */
+static void read_router_key(struct ovn_router *router, const char *key, const char *value, struct arena *arena)
+{
+    if (str_eq(key, "bridge.hwaddr")) {
+        router->hwaddr = arena_strdup(arena, value);
+    }
+    for (size_t family = 0; family < FAMILY_COUNT; family++) {
+        const struct family_keys *keys = &family_keys[family];
+        struct subnet parsed;
+        bool has_nat = false;
+        if (str_eq(key, keys->address) && subnet_parse(value, &parsed) == 0) {
+            router->subnet[family] = parsed;
+        } else if (str_eq(key, keys->nat) && parse_bool(value, &has_nat) == 0 && has_nat) {
+            router->subnet[family] = (struct subnet){0};
+        } else if (str_eq(key, keys->nat_address) && address_parse(value, &parsed) == 0) {
+            router->nat_address[family] = parsed;
+        } else if (str_eq(key, keys->router_address) && address_parse(value, &parsed) == 0) {
+            router->address[family] = parsed;
+        }
+    }
+}
+
+int ovn_routers_on_uplink(struct sql *sql, const char *uplink, struct arena *arena, struct ovn_router **out,
+                          size_t *count, struct error *err)
+{
+    *out = NULL;
+    *count = 0;
+    struct sql_stmt *rows =
+        sql_query(sql,
+                  "SELECT n.id, c.key, c.value FROM networks AS n"
+                  " CROSS JOIN networks_config AS c ON c.network_id = n.id AND c.node_id IS NULL"
+                  " WHERE n.type = ?1 AND EXISTS (SELECT 1 FROM networks_config WHERE network_id = n.id"
+                  " AND node_id IS NULL AND key = 'network' AND value = ?2) ORDER BY n.id, c.key",
+                  "is", (int64_t)NETWORK_OVN, uplink);
+    while (sql_next(rows)) {
+        if (*count == 0 || (*out)[*count - 1].network != sql_int(rows, 0)) {
+            *out = arena_grow(arena, *out, *count, sizeof **out);
+            (*out)[(*count)++] = (struct ovn_router){.network = sql_int(rows, 0)};
+        }
+        read_router_key(&(*out)[*count - 1], sql_text(rows, 1), sql_text(rows, 2), arena);
+    }
+    return sql_done(rows, err);
 }
 
 /* ---- NICs ---- */

@@ -25,6 +25,8 @@ struct ovn_uplink {
     bool routed; /* ovn.ingress_mode is "routed" instead of "l2proxy" */
 };
 
+int ovn_uplink_load(struct sql *sql, const char *name, struct arena *arena, struct ovn_uplink *out, struct error *err);
+
 struct ovn_network {
     int64_t id, project_id;
     const char *name, *project;
@@ -40,6 +42,17 @@ int ovn_networks_on_uplink(struct sql *sql, const char *uplink, struct arena *ar
                            size_t *count, struct error *err);
 /* Loads an OVN network that must exist: NOT_FOUND `Network not found`. */
 int ovn_network_load(struct sql *sql, int64_t id, struct arena *arena, struct ovn_network *out, struct error *err);
+
+/* What the keys of a network make visible on its uplink. The family is 0 for an address that it lacks. */
+struct ovn_router {
+    int64_t network;
+    const char *hwaddr; /* bridge.hwaddr; NULL if the address is derived */
+    struct subnet address[FAMILY_COUNT], nat_address[FAMILY_COUNT];
+    struct subnet subnet[FAMILY_COUNT]; /* unless it is behind NAT */
+};
+/* Reads these for all networks of an uplink with one statement, in order of their IDs. */
+int ovn_routers_on_uplink(struct sql *sql, const char *uplink, struct arena *arena, struct ovn_router **out,
+                          size_t *count, struct error *err);
 
 /* Convert between a NIC's options and the column networks_addresses.options, which keeps those of routes and ACLs. */
 const char *ovn_nic_options_write(const struct settings *options, struct arena *arena);
