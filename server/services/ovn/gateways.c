@@ -114,21 +114,30 @@ static bool was_reached(const struct call *call)
            code != STATUS_UNKNOWN;
 }
 
+/* Writes only if the reason is new, because a failing member is called every few seconds. */
+static int store_warning(struct sql *sql, const struct call *call, bool warns, struct error *err)
+{
+    const struct warning warning = {.kind = WARNING_NETWORK_UNAVAILABLE,
+                                    .member = call->member,
+                                    .entity_member = call->member,
+                                    .message = call->err.text};
+    int64_t same = 0;
+    if (!warns) {
+        return warning_resolve(sql, &warning, time_unix_ns(), err);
+    }
+    const int status = sql_get_int(
+        sql, &same, err,
+        "SELECT count(*) FROM warnings WHERE type_code = ?1 AND node_id = ?2 AND status <> ?3 AND last_message = ?4",
+        "iiis", (int64_t)warning.kind, (int64_t)call->member, (int64_t)WARNING_RESOLVED, warning.message);
+    return status != STATUS_OK || same > 0 ? status : warning_raise(sql, &warning, time_unix_ns(), err);
+}
+
 /* A member that fails stays a gateway of last resort: it may still serve the uplinks that it had before. */
 static int store_call(struct sql *sql, const struct round *round, const struct call *call, struct error *err)
 {
     const int64_t member = (int64_t)call->member;
     const bool ready = call->err.code == STATUS_OK;
-    const struct warning warning = {.kind = WARNING_NETWORK_UNAVAILABLE,
-                                    .member = call->member,
-                                    .entity_member = call->member,
-                                    .message = call->err.text};
-    bool active = false;
-    if (warning_active(sql, &warning, &active, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const bool warns = !ready && call->candidate && round->usage.has_networks;
-    if (warns != active && (warns ? warning_raise : warning_resolve)(sql, &warning, time_unix_ns(), err) != STATUS_OK) {
+    if (store_warning(sql, call, !ready && call->candidate && round->usage.has_networks, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!round->usage.has_networks) {
