@@ -13,6 +13,8 @@
 
 enum { RETRY_MS = 15000, RETRY_STEP_MS = 250 };
 
+#define UPGRADE_FIRST "MAAS requires all cluster members to be upgraded first"
+
 static atomic_uint refreshes_pending; /* requests that the member's thread has not finished yet */
 static atomic_bool keys_checked;      /* an update that this member serves has passed check_keys() */
 
@@ -69,7 +71,7 @@ static int report_machine(struct rpc_call *call, const Covey__Internal__V1__Repo
         return error_set(err, STATUS_INVALID_ARGUMENT, "name: must be a host name");
     }
     if (!maas_has_tables()) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+        return error_set(err, STATUS_FAILED_PRECONDITION, UPGRADE_FIRST);
     }
     const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_machine, &in, NULL, err);
     if (status != STATUS_OK || in.stored != 0) {
@@ -144,7 +146,7 @@ static int check_keys(const struct settings *values, struct error *err)
         return STATUS_OK;
     }
     if (!maas_has_tables()) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+        return error_set(err, STATUS_FAILED_PRECONDITION, UPGRADE_FIRST);
     }
     if (check_connection(url, api_key, settings_get(values, "maas.machine"), err) != STATUS_OK) {
         err->code = STATUS_INVALID_ARGUMENT;

@@ -202,7 +202,8 @@ static int admit_zone(struct sql *sql, const struct zone_work *work, int64_t *ow
         return (int)err->code;
     }
     if (!known) {
-        return error_set(err, STATUS_UNAVAILABLE, "Network zones require all cluster members to be upgraded first");
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Network zones require all cluster members to be upgraded first");
     }
     if (!visible) {
         return error_set(err, STATUS_PERMISSION_DENIED,
