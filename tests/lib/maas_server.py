@@ -6,6 +6,7 @@ import itertools
 import json
 import re
 import socketserver
+import ssl
 import threading
 import time
 import urllib.parse
@@ -251,13 +252,18 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 class MaasServer(socketserver.ThreadingTCPServer):
-    """Listens on `host`, in the network namespace of the calling thread. `changed` is called after each change."""
+    """Listens on `host`, in the network namespace of the calling thread. `changed` is called after each change.
+    With `certificate`, the path of a .crt and a .key file without the ending, it serves HTTPS."""
 
     daemon_threads = True
 
-    def __init__(self, host, machines, domains=(), changed=lambda server: None):
+    def __init__(self, host, machines, domains=(), changed=lambda server: None, certificate=None):
         super().__init__((host, 0), Handler)
-        self.url = f"http://{host}:{self.server_address[1]}/MAAS"
+        if certificate:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(f"{certificate}.crt", f"{certificate}.key")
+            self.socket = context.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
+        self.url = f"{'https' if certificate else 'http'}://{host}:{self.server_address[1]}/MAAS"
         self.maas, self.changed = Maas(machines, domains), changed
         self.lock, self.resumed = threading.RLock(), threading.Event()
         self.faults, self.requests = [], []

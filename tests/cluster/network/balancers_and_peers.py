@@ -204,6 +204,20 @@ def check_network_commands(cluster):
     assert announced() == set()
 
 
+def check_project_share(cluster):
+    """The load balancers of all networks of a project count against its limit, and those of other projects do not."""
+    member = cluster[1]
+    cluster.create_network("full", subnets(4), "red")
+    member.admin("sql", "global", "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 999)"
+                 " INSERT INTO networks_load_balancers (network_id, listen_address, content)"
+                 " SELECT id, '2001:db8:200:1::' || i, '{}' FROM n, networks WHERE name = 'full'")
+    member.rest.post(f"{BALANCERS}?project=red", {"listen_address": "203.0.113.40"})
+    another = {"listen_address": "203.0.113.41"}
+    refused(503, "The project already has the maximum of 1000 load balancers", member.rest.post,
+            f"{BALANCERS}?project=red", another)
+    member.rest.post(f"{BALANCERS}?project=blue", another)
+
+
 @test(seconds=240)
 def balancers_and_peers():
     cluster = OvnCluster(1)
@@ -225,6 +239,7 @@ def balancers_and_peers():
         check_peer_deletion(cluster, blue, red)
         check_other_tenants(cluster, red, guest)
     check_network_commands(cluster)
+    check_project_share(cluster)
     for kind, source in (("load-balancer", f"{BALANCERS}/{LISTEN6}?project=blue"), ("peer", peers("blue", "to-red"))):
         for action in ("created", "updated", "deleted"):
             wanted = (f"network-{kind}-{action}", source)

@@ -1,6 +1,7 @@
 """Instances are devices in MAAS, which is played by tests/lib/maas_server.py."""
 import json
 import os
+import pathlib
 import pty
 import select
 import signal
@@ -14,6 +15,7 @@ from harness import ROOT, Member, free_network, main, needs_covey, program, refu
 from host_cluster import HostCluster, run_inside
 from maas_server import KEY, SECRET, TOKEN, MaasServer, Refusal
 from namespaces import NETWORK, inside
+from self_signed import self_signed
 
 MAAS_HOST = f"{NETWORK}.254"
 NIC = {"type": "nic", "nictype": "macvlan", "parent": "eth0", "name": "eth0", "maas.subnet.ipv4": "lan"}
@@ -368,7 +370,57 @@ def maas_failures():
     check_outage(cluster, server)
 
 
+def start_standalone(environment=None):
+    needs_covey("it knows covey's queue and errors")
+    member = Member(1, f"{free_network(1)}.1")
+    member.extra_environment = environment or {}
+    member.start().bootstrap({"maas.machine": "host1"})
+    member.rest.patch("/1.0/profiles/default", {"devices": {"eth0": NIC | {"parent": "lo"}}})
+    return member
+
+
+def connect(member, url):
+    member.rest.patch("/1.0", {"config": {"maas.api.url": url, "maas.api.key": KEY}})
+
+
+@test(240)
+def maas_hanging_device():
+    """MAAS never answers for the first device in the queue. The others are served after its request has timed out."""
+    member = start_standalone()
+    server = add_subnets(MaasServer("127.0.0.1", ["host1"]))
+    connect(member, server.url)
+    for name in ("stuck", "behind"):
+        create(member, name)
+    member.lxc("config", "unset", "maas.api.url")
+    member.lxc("delete", "stuck", "behind")
+    server.fail("hang", f"DELETE devices/{server.records()['stuck.maas']['id']}/")
+    connect(member, server.url)
+    expect(server, "behind.maas", None)
+    assert 'Failed to delete the device "stuck"' in "".join(warnings(member, REFUSED))
+    create(member, "new")
+    assert sorted(server.records()) == ["new.maas", "stuck.maas"]
+
+
 # --- the keys ---
+
+@test(120)
+def maas_https():
+    """The key is sent only to a server whose certificate is trusted, and is issued for the URL's host."""
+    right, misnamed, unknown = self_signed("right"), self_signed("misnamed", "127.0.0.2"), self_signed("unknown")
+    trusted = pathlib.Path(harness.CURRENT.dir, "trusted.crt")
+    trusted.write_bytes(b"".join(pathlib.Path(f"{one}.crt").read_bytes() for one in (right, misnamed)))
+    member = start_standalone({"SSL_CERT_FILE": str(trusted)})
+    for certificate, text in ((unknown, "certificate"), (misnamed, "subject name")):
+        server = MaasServer("127.0.0.1", ["host1"], certificate=certificate)
+        refused(400, text, connect, member, server.url)
+        assert not server.requests
+    server = add_subnets(MaasServer("127.0.0.1", ["host1"], certificate=right))
+    connect(member, server.url)
+    create(member, "c1")
+    assert server.records()["c1.maas"]["addresses"]["eth0"]
+    member.lxc("delete", "c1")
+    expect(server, "c1.maas", None)
+
 
 def check_takeover(member, server):
     """An existing device is taken over only if its parent is the member's machine. Returns its record."""
@@ -412,6 +464,9 @@ def maas_keys():
         ("maas.machine", "a&b", "must be a host name"))]
     assert member.rest.get("/1.0")["config"] == config
 
+    twin = NIC | {"parent": "lo", "hwaddr": "00:16:3e:00:00:08"}
+    refused(FAILS, "MAC address", create, member, "twins", {"eth0": twin, "eth1": twin | {"name": "eth1"}})
+    assert not server.records()
     record = check_takeover(member, server)
     member.lxc("config", "unset", "maas.machine")
     expect(server, "c1.maas", record | {"parent": socket.gethostname().split(".")[0]})
