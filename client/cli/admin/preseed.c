@@ -366,7 +366,8 @@ static int apply_network(struct apply *apply, const json_t *item, const char *pr
     return status;
 }
 
-static int apply_networks(struct apply *apply, const json_t *list, bool default_project, struct error *err)
+/* The networks of the first step can be uplinks. Those of the second may need an uplink or a project. */
+static int apply_networks(struct apply *apply, const json_t *list, bool first_step, struct error *err)
 {
     size_t index;
     const json_t *item;
@@ -376,7 +377,7 @@ static int apply_networks(struct apply *apply, const json_t *list, bool default_
         const char *project = *json_text(item, "project") ? json_text(item, "project") : "default";
         if (!status && !*json_text(item, "name"))
             status = error_set(err, STATUS_INVALID_ARGUMENT, "Failed to create local member network: it has no name");
-        if (!status && (strcmp(project, "default") == 0) == default_project)
+        if (!status && (str_eq(project, "default") && !str_eq(json_text(item, "type"), "ovn")) == first_step)
             status = apply_network(apply, item, project, err);
     }
     return status;
