@@ -6,6 +6,7 @@ A block runs on node1, unless a comment before it says otherwise:
   <!-- file user-data.yaml -->  is the content of a file in the home directory of node1
   <!-- first host -->           `covey cluster form` on node1, which keeps running until the next block has ended
   <!-- joining hosts -->        runs on node2 and node3, with the passphrase as input; node1's plan is then accepted
+  <!-- with OVN -->             is run by tests/cluster/network/ovn_guide.py instead
   <!-- not run: WHY -->         cannot run here
 The word TOKEN is replaced with the last token that a block printed. If lines of a block begin with `$ `, only those are
 commands."""
@@ -28,7 +29,8 @@ COUNT = 3
 BLOCK = re.compile(r"(?:^<!-- ([^\n]*) -->\n+)?^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 TOKEN = re.compile(r"^[A-Za-z0-9+/=]{60,}$", re.MULTILINE)
 AT_THE_END = "at the end, "
-KNOWN = re.compile(rf"({AT_THE_END})?on (node[123]|all)|first host|joining hosts|file [\w./-]+|not run: .{{5,}}")
+KNOWN = re.compile(rf"({AT_THE_END})?on (node[123]|all)|first host|joining hosts|file [\w./-]+|with OVN|"
+                   r"not run: .{5,}")
 # Prints the processes, mounts, interfaces, firewall tables, units and files of covey. The watchdog exits later.
 TRACES = r"""ps -eo args | grep -E 'covey|lxc|dnsmasq' | grep -vE 'grep|covey-watchdog'
 grep /var/lib/covey /proc/self/mountinfo
@@ -82,7 +84,7 @@ class Reader:
             command.ends(0)
 
     def block(self, place, mark, text):
-        if mark.startswith("not run"):
+        if mark.startswith("not run") or mark == "with OVN":
             return
         if mark.startswith(AT_THE_END):
             self.postponed.append((place, mark.removeprefix(AT_THE_END), text))
