@@ -306,8 +306,11 @@ int db__wal_hook(void *ud, sqlite3 *handle, const char *name, int pages)
     struct db *db = ud;
     if (pages >= DB_CHECKPOINT_PAGES) {
         int rc = sqlite3_wal_checkpoint_v2(handle, name, SQLITE_CHECKPOINT_PASSIVE, NULL, NULL);
-        if (rc != SQLITE_OK && rc != SQLITE_BUSY && rc != SQLITE_LOCKED)
-            core_panic(__FILE__, __LINE__, "database: checkpoint: %s", sqlite3_errstr(rc));
+        if (rc != SQLITE_OK && rc != SQLITE_BUSY && rc != SQLITE_LOCKED) {
+            struct error err = ERROR_INIT;
+            error_set(&err, sql__status(handle, rc), "checkpoint: %s", sqlite3_errstr(rc));
+            db__fail(db, __FILE__, __LINE__, &err);
+        }
     }
     pthread_mutex_lock(&db->lock);
     bool wake = pages > DB_WAL_PAGES_MAX && db->wal_pages <= DB_WAL_PAGES_MAX;

@@ -1,4 +1,5 @@
 """A member whose disk is full, or whose copy of the database cannot be read: the cluster goes on, and the member comes back by itself."""
+import contextlib
 import os
 import subprocess
 import time
@@ -71,6 +72,23 @@ def full_disk():
         victim.wait_ready()
         cluster.wait_online(60)
     cluster.assert_equal_state()
+
+
+@test(90)
+def full_disk_at_checkpoint():
+    """SQLite's write-ahead log still has space, but the database file cannot grow. The daemon waits and resumes."""
+    needs_covey("it ends there")
+    member = SmallDisks(1)[1]
+    wal = os.path.join(member.dir, "database", "global.sqlite-wal")
+    subprocess.run(["fallocate", "--keep-size", "--length", "16M", wal], check=True)
+    ballast = fill(member)
+    with contextlib.suppress(OSError, RestError):  # the write that meets the checkpoint
+        write(member, "large", 100)
+    wait_until(lambda: not member.alive() or logged(member, "daemon.no-space"), 30, "a member that waits for space")
+    assert member.alive() and logged(member, "checkpoint"), member.log_tail()
+    os.unlink(ballast)
+    member.wait_ready()
+    assert "/1.0/profiles/large0" in member.rest.get("/1.0/profiles")
 
 
 @test(120)
