@@ -1,21 +1,45 @@
 /* Clocks and RFC 3339 text (proleptic Gregorian, UTC out, any zone in). Thread: any. */
 #include "core.h"
+#include <fcntl.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
 #include <time.h>
+#include <unistd.h>
 
 enum { NS_PER_S = 1000000000, CLOCK_OFFSET_S_MAX = 1000000 };
 
-/* Test hook: a wall clock that is wrong by so many seconds, from the start on. CLOCK_REALTIME has no namespace, so a test cannot set it for one process. */
-static int64_t test_offset_s;
+/* Test hook: an offset of the wall clock, in seconds. CLOCK_REALTIME has no namespace, so a test cannot set it for one
+ * process. With "@FILE", the offset is the file's first eight bytes, which a test may change at any time. */
+static atomic_int_least64_t fixed_offset_s;
+static const atomic_int_least64_t *test_offset_s = &fixed_offset_s;
 static pthread_once_t test_once = PTHREAD_ONCE_INIT;
+
+static void map_test_offset(const char *path)
+{
+    struct stat file;
+    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return;
+    if (fstat(fd, &file) == 0 && file.st_size >= (off_t)sizeof *test_offset_s) {
+        const void *mapped = mmap(NULL, sizeof *test_offset_s, PROT_READ, MAP_SHARED, fd, 0);
+        if (mapped != MAP_FAILED)
+            test_offset_s = mapped;
+    }
+    close(fd);
+}
 
 static void read_test_offset(void)
 {
     const char *text = getenv("COVEY_TEST_CLOCK_OFFSET_S");
-    if (text && parse_i64(text, -CLOCK_OFFSET_S_MAX, CLOCK_OFFSET_S_MAX, &test_offset_s))
-        test_offset_s = 0;
+    int64_t seconds = 0;
+    if (text && text[0] == '@')
+        map_test_offset(text + 1);
+    else if (text && parse_i64(text, -CLOCK_OFFSET_S_MAX, CLOCK_OFFSET_S_MAX, &seconds) == 0)
+        fixed_offset_s = seconds;
 }
 
 int64_t time_unix_ns(void)
@@ -23,7 +47,7 @@ int64_t time_unix_ns(void)
     struct timespec now;
     pthread_once(&test_once, read_test_offset);
     clock_gettime(CLOCK_REALTIME, &now);
-    return ((int64_t)now.tv_sec + test_offset_s) * NS_PER_S + now.tv_nsec;
+    return ((int64_t)now.tv_sec + *test_offset_s) * NS_PER_S + now.tv_nsec;
 }
 
 int64_t time_mono_ms(void)
