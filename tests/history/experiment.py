@@ -17,8 +17,9 @@ LONG_HOLD_SECONDS = 13  # longer than the offline threshold, and than a member's
 LONG_HOLD_SHARE = 0.1
 CALM_SECONDS = 1
 SECONDS_PER_MIXED_FAULT = 400  # of the run's length, for each fault between two upgrades
-# No server can join while versions differ, and the released version cannot step its clock.
-AFTER_UPGRADE = ("leave", "replace", "clock")
+# No server can join while versions differ. Version 4c64193 cannot step its clock, and aborts if its disk fills up
+# during a checkpoint.
+AFTER_UPGRADE = ("leave", "replace", "clock", "full-disk")
 # Later rounds may add a fault of the second group to one of the first.
 LASTING = ("isolate", "split", "one-way", "loss", "delay", "clock", "voters")
 ADDED = ("kill", "pause")

@@ -202,6 +202,7 @@ def full_disk(lab, random, leader):
         log.seek(0, os.SEEK_END)
         text = ""
         for _ in range(PADDING_WRITES_MAX):
+            assert member.alive(), f"the daemon of {member.name} exited with {member.process.returncode}"
             _fill(ballast)
             with contextlib.suppress(RestError, OSError):  # the write only has to use up space
                 writer.rest.patch("/1.0/projects/default", {"description": random.randbytes(PADDING_BYTES // 2).hex()})
