@@ -238,6 +238,15 @@ static void no_leader(struct rpc_call *call, const struct error *last)
     server__finish_raw(call, NULL, err.code, &err);
 }
 
+/* Ends a write whose retry was denied, for example because this member has just been removed. The earlier attempt may have succeeded. */
+static void outcome_unknown(struct rpc_call *call, const struct error *last)
+{
+    struct error err;
+
+    error_set(&err, STATUS_UNKNOWN, "whether the request was carried out is not known: %s", last->text);
+    server__finish_raw(call, NULL, err.code, &err);
+}
+
 bool forward__retry(struct rpc_call *call, int status, const struct error *err, bool answered)
 {
     const struct method *method = call->method;
@@ -248,6 +257,10 @@ bool forward__retry(struct rpc_call *call, int status, const struct error *err, 
     /* The first member that got the call does the searching: another one in between gives its answer back. */
     if (!call->routed || call->forwarded > 0 || method->client_streaming || method->server_streaming)
         return false;
+    if (call->maybe_done && (status == STATUS_PERMISSION_DENIED || status == STATUS_UNAUTHENTICATED)) {
+        outcome_unknown(call, err);
+        return true;
+    }
     if (!err->not_leader && !broken && !unknown)
         return false;
     bool moved = err->not_leader && method->route == RPC_ROUTE_OPERATION; /* nothing was done */
@@ -399,8 +412,11 @@ void forward__dispatch(struct rpc_call *call)
     int rc = first_of_stream(call, &first, &err);
     if (rc == STATUS_OK)
         rc = rpc__policy.route(rpc__policy.ud, call, first != NULL ? first : call->request, call->attempt, call->last_error, &channel, &err);
-    if (rc == STATUS_UNAVAILABLE && call->maybe_done) {
-        no_leader(call, &err);
+    if (rc != STATUS_OK && call->maybe_done) {
+        if (rc == STATUS_UNAVAILABLE)
+            no_leader(call, &err);
+        else
+            outcome_unknown(call, &err);
         rpc_call_unref(call);
         return;
     }

@@ -259,10 +259,14 @@ static int not_seen(struct sql *sql, void *ud, struct buf *result, struct error 
 int op_create_checked(struct rpc_call *call, const struct op_spec *spec, int checks, Covey__V1__Operation **out, struct error *err)
 {
     if (checks != STATUS_OK) {
-        struct error ignored = ERROR_INIT;
-        bool seen = false;
-        if (daemon_write_call(call, "op", not_seen, NULL, NULL, &seen, &ignored) != STATUS_OK || !seen) {
+        struct error lookup = ERROR_INIT;
+        const int status = daemon_write_call(call, "op", not_seen, NULL, NULL, NULL, &lookup);
+        if (status == STATUS_NOT_FOUND || (status != STATUS_OK && err->not_leader)) {
             return checks;
+        }
+        if (status != STATUS_OK) { /* an earlier attempt may have been accepted, so the request must not be refused */
+            *err = lookup;
+            return status;
         }
     }
     return op_create(call, spec, out, err);

@@ -167,6 +167,37 @@ static void on_strange(int status, const ProtobufCMessage *response, const struc
     atomic_store(&strange, status);
 }
 
+/* A denial of the second attempt, as when this member has just been removed, says nothing about the first. */
+static void denied_after_an_unknown_outcome(void **state)
+{
+    const struct method *method = registry_method_by_name("covey.v1.Profiles", "CreateProfile");
+    const Covey__V1__CreateProfileRequest request = COVEY__V1__CREATE_PROFILE_REQUEST__INIT;
+    const int cases[][3] = { /* the first attempt, the second, and what the caller receives */
+        {STATUS_UNKNOWN, STATUS_PERMISSION_DENIED, STATUS_UNKNOWN},
+        {STATUS_UNKNOWN, STATUS_UNAUTHENTICATED, STATUS_UNKNOWN},
+        {STATUS_UNKNOWN, STATUS_ALREADY_EXISTS, STATUS_ALREADY_EXISTS},
+        {STATUS_UNAVAILABLE, STATUS_PERMISSION_DENIED, STATUS_PERMISSION_DENIED},
+    };
+    atomic_store(&w.route_to, as_member);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        atomic_store(&strange, STATUS_OK);
+        atomic_store(&w.keep, 2);
+        rpc_unary_async(w.to_local, method, &request.base, &(struct rpc_options){0}, on_strange, NULL);
+        for (int attempt = 0; attempt < 2; attempt++) {
+            struct rpc_call *kept = NULL;
+            struct error err = ERROR_INIT;
+            WAIT_FOR(kept != NULL || (kept = __atomic_exchange_n(&w.kept[0], NULL, __ATOMIC_SEQ_CST)) != NULL);
+            atomic_store(&w.kept_count, 0);
+            error_set(&err, (enum status)cases[i][attempt], "attempt %d", attempt);
+            err.not_leader = attempt == 0;
+            rpc_settle(kept, NULL, cases[i][attempt], &err);
+        }
+        WAIT_FOR(atomic_load(&strange) != STATUS_OK);
+        assert_int_equal(atomic_load(&strange), cases[i][2]);
+    }
+    atomic_store(&strange, STATUS_OK);
+}
+
 /* Every tenth is refused by its handler: each gets its own answer. */
 static void create_many(bool together, const char *const *metadata)
 {
@@ -438,6 +469,7 @@ int main(void)
         cmocka_unit_test_setup(not_leader_is_asked_again, reset),
         cmocka_unit_test_setup(without_leader_the_search_ends, reset),
         cmocka_unit_test_setup(broken_connection_is_tried_again, reset),
+        cmocka_unit_test_setup(denied_after_an_unknown_outcome, reset),
         cmocka_unit_test_setup(brief_calls_go_in_bunches, reset),
         cmocka_unit_test_setup(member_without_bunches, reset),
         cmocka_unit_test_setup(gateway_calls_go_together, reset),

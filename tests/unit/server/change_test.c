@@ -132,6 +132,18 @@ static int issue_token(struct rpc_call *call, const ProtobufCMessage *message, P
     return status;
 }
 
+/* A request that fails the checks before its operation. With the name "closed", the database is unavailable then. */
+static int refuse_operation(struct rpc_call *call, const ProtobufCMessage *message, ProtobufCMessage **response,
+                            struct error *err, void *ud)
+{
+    const struct op_spec spec = {.kind = &token_kind};
+    const int checks = error_set(err, STATUS_NOT_FOUND, "Instance not found");
+    if (str_eq(codec_get_string(message, "name"), "closed")) {
+        state_close_database(&member);
+    }
+    return op_create_checked(call, &spec, checks, &(Covey__V1__Operation *){NULL}, err);
+}
+
 static int delete_pool(struct rpc_call *call, const Covey__V1__DeleteStoragePoolRequest *request,
                        Covey__V1__Empty **response, struct error *err, void *ud)
 {
@@ -175,7 +187,8 @@ static void database_open(void)
 static int setup(void **state)
 {
     static const struct rpc_binding bindings[] = {{"CreateProfile", create_profile, .brief = true},
-                                                  {"RenameProfile", issue_token}};
+                                                  {"RenameProfile", issue_token},
+                                                  {"DeleteProfile", refuse_operation}};
     static const struct rpc_binding pools[] = {RPC_METHOD(Api_StoragePools, DeleteStoragePool, delete_pool)};
     static const struct rpc_binding networks[] = {{"UpdateNetwork", update_network}};
     static const struct rpc_policy policy = {.route = route, .here_now = here_now};
@@ -197,7 +210,7 @@ static int setup(void **state)
     rpc_set_policy(&policy);
     operations_init(&member);
     operations_lead(true);
-    rpc_bind("covey.v1.Profiles", bindings, 2, NULL);
+    rpc_bind("covey.v1.Profiles", bindings, 3, NULL);
     rpc_bind("covey.v1.StoragePools", pools, 1, NULL);
     rpc_bind("covey.v1.Networks", networks, 1, NULL);
     test.server = rpc_server_listen_unix(test.socket, -1, &err);
@@ -395,12 +408,34 @@ static void leader_lost(void **state)
     free(test.lost);
 }
 
+/* The checks of a repeated request may fail because its first attempt succeeded. Only the database can tell. */
+static void refusal_needs_the_database(void **state)
+{
+    const struct {
+        const char *name;
+        int status;
+    } cases[] = {{"open", STATUS_NOT_FOUND}, {"closed", STATUS_UNAVAILABLE}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        Covey__V1__DeleteProfileRequest request = COVEY__V1__DELETE_PROFILE_REQUEST__INIT;
+        ProtobufCMessage *response;
+        struct arena arena;
+        arena_init(&arena);
+        request.name = (char *)cases[i].name;
+        const int status = rpc_unary(test.channel, "covey.v1.Profiles", "DeleteProfile", &request.base, &response,
+                                     &arena, NULL, ERROR_IGNORED);
+        arena_clear(&arena);
+        assert_int_equal(status, cases[i].status);
+    }
+    database_open();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(refusals),    cmocka_unit_test(request_repeated), cmocka_unit_test(detour),
-        cmocka_unit_test(caller_gone), cmocka_unit_test(many_in_order),    cmocka_unit_test(waiting_takes_no_thread),
-        cmocka_unit_test(leader_lost),
+        cmocka_unit_test(refusals),      cmocka_unit_test(request_repeated),
+        cmocka_unit_test(detour),        cmocka_unit_test(caller_gone),
+        cmocka_unit_test(many_in_order), cmocka_unit_test(waiting_takes_no_thread),
+        cmocka_unit_test(leader_lost),   cmocka_unit_test(refusal_needs_the_database),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }
