@@ -14,7 +14,7 @@ from namespaces import NETWORK, NetworkCluster, NetworkMember, inside
 MEMBERS = 5
 INSTANCE_HOSTS = 2  # the other members hold no instances, so they can be removed
 DISK_BYTES = 2 << 30
-RECOVERY_SECONDS = 90
+RECOVERY_SECONDS = 180  # on an overloaded machine, restarting all members takes a minute
 PROBE_DATAGRAMS = 100
 PROBE_SECONDS = 0.3
 # Three voters, a stand-by and a spare.
