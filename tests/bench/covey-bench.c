@@ -10,7 +10,7 @@
  * succeeded.
  *
  * With --wait, a request includes waiting for the operation that it starts, and counts only if the operation succeeds.
- */
+ * The run then lasts until the operations that are under way at its end have finished. */
 #include "load.h"
 
 #include <err.h>
@@ -52,6 +52,8 @@ static struct {
     int address_count, connection_count;
     double seconds;
     bool wait;
+    int64_t end_ns;
+    int finished; /* connections that make no further request */
     int64_t errors, number;
     char last_error[256];
 } bench = {.method = "GET", .body = "", .connection_count = 1, .seconds = 5};
@@ -205,6 +207,11 @@ static void finish_request(struct connection *connection)
         const char *body = strstr(connection->reply, "\r\n\r\n");
         note_error(body ? body + 4 : connection->reply);
     }
+    if (bench.wait && load_now_ns() >= bench.end_ns) {
+        connection->reply_bytes = 0;
+        bench.finished++;
+        return;
+    }
     make_request(connection);
     watch(connection, EPOLLIN | EPOLLOUT);
 }
@@ -263,10 +270,12 @@ static int run(void)
             errx(2, "cannot connect, or the server refused the handshake");
     }
     load_begin();
-    int64_t started = load_now_ns(), end = started + (int64_t)(bench.seconds * 1e9);
+    int64_t started = load_now_ns();
+    bench.end_ns = started + (int64_t)(bench.seconds * 1e9);
     for (int i = 0; i < bench.connection_count; i++)
         connections[i].started_ns = started;
-    while (load_now_ns() < end && bench.errors <= ERRORS_MAX) {
+    while ((bench.wait ? bench.finished < bench.connection_count : load_now_ns() < bench.end_ns) &&
+           bench.errors <= ERRORS_MAX) {
         struct epoll_event events[64];
         int count = epoll_wait(bench.epoll_fd, events, 64, LOAD_STALL_MS_MAX);
         if (count == 0)

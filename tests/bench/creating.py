@@ -47,16 +47,13 @@ class Creator:
                    "--connections", str(CLIENTS), "--seconds", str(seconds)]
         spent = members_cpu(self.cluster)
         run = subprocess.run(command, capture_output=True, text=True, timeout=seconds + 60, check=False)
-        if run.returncode or run.stderr:
-            sys.exit(f"bench: creating instances failed: {run.stderr.strip() or 'none was created in time'}")
+        if run.returncode:
+            sys.exit(f"bench: no instance was created: {run.stderr.strip()}")
+        if run.stderr:
+            print(f"  {run.stderr.strip()}", file=sys.stderr)
         result = json.loads(run.stdout)
         self.created += result["requests"]
-        spent = members_cpu(self.cluster) - spent
-        harness.wait_until(self.is_idle, 60, "the end of the last creations", every=0.02)
-        return result["per_second"], spent / result["requests"]
-
-    def is_idle(self):
-        return not self.cluster[1].rest.get("/1.0/operations").get("running")
+        return result["per_second"], (members_cpu(self.cluster) - spent) / result["requests"]
 
     def write(self, seconds):
         result = loads.load(self.cluster, self.client, seconds, CLIENTS, *loads.LOADS[0][1:])
