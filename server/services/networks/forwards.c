@@ -1,6 +1,7 @@
 /* covey.v1.NetworkForwards. All handlers run on the leader. */
 #include "covey/v1/network_forward.rpc.h"
 #include "external_subnets.h"
+#include "ovn_wait.h"
 #include "rules.h"
 #include "server/cluster/members.h"
 #include "server/core/base/change.h"

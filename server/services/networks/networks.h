@@ -100,8 +100,6 @@ int network_verify(const struct settings *changed, struct error *err);
 int network_settle(struct sql *sql, int64_t id, const struct settings *before, struct arena *arena, struct error *err);
 
 /* ---- ovn_service.c: waiting for OVN after a commit ---- */
-/* Waits until OVN has a stored change of this network. An error says that the change is stored. Blocks. */
-int network_wait_for_ovn(int64_t id, struct error *err);
 /* Keeps an ID in the result of a write, where a repeated call finds it too. An empty result gives 0. */
 void network_remember_id(struct buf *result, int64_t id);
 int64_t network_remembered_id(const struct buf *result);

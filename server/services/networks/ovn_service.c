@@ -1,6 +1,7 @@
 /* Creates and deletes OVN networks, and reports their state. They have no part on the members, so each change is one
  * write, after which the handler waits for server/services/ovn. Runs on the leader, on worker threads. */
 #include "ovn_networks.h"
+#include "ovn_wait.h"
 
 #include "server/core/base/quota.h"
 #include "server/services/ovn/ovn.h"
@@ -261,14 +262,6 @@ int64_t network_remembered_id(const struct buf *result)
     char text[24];
     snprintf(text, sizeof text, "%.*s", (int)result->len, result->len > 0 ? result->data : "");
     return strtoll(text, NULL, 10);
-}
-
-int network_wait_for_ovn(int64_t id, struct error *err)
-{
-    if (ovn_wait(id, err) == STATUS_OK) {
-        return STATUS_OK;
-    }
-    return error_prefix(err, "The change was stored, but is not in effect yet");
 }
 
 int network_wait_after_commit(struct rpc_call *call, void *work, const struct db_written *written,

@@ -2,6 +2,7 @@
 #include "ovn_wait.h"
 
 #include "ovn_networks.h"
+#include "server/services/ovn/ovn.h"
 
 struct selection {
     /* Has the parameters `id` and NETWORK_OVN. Returns a network, and with `before` also the name of a device. */
@@ -39,7 +40,22 @@ static int read_networks(struct sql *sql, void *ud, struct error *err)
     return sql_done(rows, err);
 }
 
-static int wait_for(struct selection selection, struct error *err)
+typedef int (*wait_function)(int64_t network, struct error *err);
+
+static int wait_for_network(wait_function wait, int64_t network, struct error *err)
+{
+    if (wait(network, err) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    return error_prefix(err, "The change was stored, but is not in effect yet");
+}
+
+int network_wait_for_ovn(int64_t id, struct error *err)
+{
+    return wait_for_network(ovn_wait, id, err);
+}
+
+static int wait_for(wait_function wait, struct selection selection, struct error *err)
 {
     if (selection.before != NULL && devices_same(&selection.before->devices, &selection.after->devices)) {
         return STATUS_OK;
@@ -47,7 +63,7 @@ static int wait_for(struct selection selection, struct error *err)
     arena_init(&selection.arena);
     int status = daemon_read(the_daemon, DB_LOCAL, read_networks, &selection, NULL, err);
     for (size_t i = 0; i < selection.count && status == STATUS_OK; i++) {
-        status = network_wait_for_ovn(selection.networks[i], err);
+        status = wait_for_network(wait, selection.networks[i], err);
     }
     arena_clear(&selection.arena);
     return status;
@@ -55,7 +71,8 @@ static int wait_for(struct selection selection, struct error *err)
 
 int ovn_wait_for_project(int64_t project, struct error *err)
 {
-    return wait_for((struct selection){"SELECT id FROM networks WHERE project_id = ?1 AND type = ?2", project}, err);
+    static const char query[] = "SELECT id FROM networks WHERE project_id = ?1 AND type = ?2";
+    return wait_for(ovn_wait, (struct selection){query, project}, err);
 }
 
 int ovn_wait_for_uplink(int64_t uplink, struct error *err)
@@ -63,7 +80,7 @@ int ovn_wait_for_uplink(int64_t uplink, struct error *err)
     static const char query[] = "SELECT n.id FROM networks AS n JOIN networks_config ON network_id = n.id"
                                 " WHERE type = ?2 AND node_id IS NULL AND key = 'network'"
                                 " AND value = (SELECT name FROM networks WHERE id = ?1)";
-    return wait_for((struct selection){query, uplink}, err);
+    return wait_for(ovn_wait, (struct selection){query, uplink}, err);
 }
 
 #define SELECT_NICS(instances)                                                                                         \
@@ -72,11 +89,11 @@ int ovn_wait_for_uplink(int64_t uplink, struct error *err)
 
 int ovn_wait_for_instance(int64_t instance, const struct spec *before, const struct spec *after, struct error *err)
 {
-    return wait_for((struct selection){SELECT_NICS("?1"), instance, before, after}, err);
+    return wait_for(ovn_wait_briefly, (struct selection){SELECT_NICS("?1"), instance, before, after}, err);
 }
 
 int ovn_wait_for_profile(int64_t profile, const struct spec *before, const struct spec *after, struct error *err)
 {
     static const char query[] = SELECT_NICS("SELECT instance_id FROM instances_profiles WHERE profile_id = ?1");
-    return wait_for((struct selection){query, profile, before, after}, err);
+    return wait_for(ovn_wait_briefly, (struct selection){query, profile, before, after}, err);
 }

@@ -27,7 +27,7 @@ void ovn_uplink_changed(int64_t uplink);
 /* Waits until OVN has the changes of a network that were committed before the call. UNAVAILABLE if OVN cannot be
  * reached or refuses them; they are then applied later. Needs no OVN if no change is waiting. */
 int ovn_wait(int64_t network, struct error *err);
-/* The same with a short time limit, for what must go on without OVN: starts and deletions. */
+/* The same with a short time limit, for starts, deletions and changes of NICs. */
 int ovn_wait_briefly(int64_t network, struct error *err);
 /* Call before a network is created: UNAVAILABLE, with the reason, if the northbound database cannot be used. */
 int ovn_check_available(struct error *err);
