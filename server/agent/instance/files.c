@@ -2,10 +2,11 @@
  * and manages the pipes. */
 #include "files.h"
 
+#include "file_helpers.h"
 #include "instance.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/volumes.h"
-#include "server/agent/system/helper.h"
+#include "server/agent/system/limits.h"
 #include "server/agent/system/worker.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -20,13 +21,27 @@ enum { HEAD_BYTES_MAX = 4096 };
 struct host_file {
     struct host *host;
     const InstanceSpec *spec; /* borrowed */
-    char *path;
-    struct worker worker;
+    char *volume;
     struct instance *held; /* the stopped container that is being written to, or NULL */
     int root;              /* the root directory of a running container, or -1 */
     int64_t pid;           /* its init process */
-    int aside[2];          /* a second pipe to the helper, for the verdict on a write or for SFTP requests; or -1 */
+    struct file_helper *helper;
+    int stream, aside; /* this side of the pipes to the helper, or -1 */
 };
+
+/* What a command exchanges with the helper. */
+struct file_pipes {
+    enum { STREAM_NONE, STREAM_TO_HELPER, STREAM_FROM_HELPER } stream;
+    bool aside;
+};
+
+static void close_fd(int *fd)
+{
+    if (*fd >= 0) {
+        close(*fd);
+    }
+    *fd = -1;
+}
 
 /* Opens the root directory of a running container, or returns -1. If the pidfd shows that init is still alive
  * afterwards, its PID cannot have been reused. */
@@ -54,43 +69,127 @@ static int open_running_root(struct host *host, const InstanceSpec *spec, int64_
     return root;
 }
 
+static struct host_file *file_new(struct host *host, const InstanceSpec *spec)
+{
+    struct host_file *file = xmalloc(sizeof(*file));
+    *file = (struct host_file){.host = host, .spec = spec, .root = -1, .stream = -1, .aside = -1};
+    return file;
+}
+
 static void file_free(struct host_file *file)
 {
+    close_fd(&file->root);
+    close_fd(&file->stream);
+    close_fd(&file->aside);
     if (file->held) {
         instances__leave(file->host, file->held);
     }
-    const int fds[] = {file->root, file->aside[0], file->aside[1]};
-    for (size_t i = 0; i < sizeof(fds) / sizeof(fds[0]); i++) {
-        if (fds[i] >= 0) {
-            close(fds[i]);
-        }
-    }
-    free(file->path);
+    free(file->volume);
     free(file);
 }
 
-/* Builds the helper's arguments that locate the container's files. */
-static int locate_files(struct host_file *file, json_t **args, struct error *err)
+/* Finds the volume, and the root directory if the container is running. */
+static int find_root(struct host_file *file, struct error *err)
 {
-    char *volume = NULL, root[64] = "";
-    if (instances__check_spec(file->spec, err) != STATUS_OK ||
-        volumes__root(file->host, file->spec, &volume, err) != STATUS_OK) {
+    free(file->volume);
+    if (volumes__root(file->host, file->spec, &file->volume, err) != STATUS_OK) {
         return (int)err->code;
     }
     file->root = open_running_root(file->host, file->spec, &file->pid);
-    if (file->root >= 0) {
-        snprintf(root, sizeof(root), "/proc/%d/fd/%d", (int)getpid(), file->root);
-    }
-    *args = json_pack("{s:s, s:I, s:s, s:s}", "volume", volume, "size", (json_int_t)file->host->map.size, "root", root,
-                      "path", file->path);
-    free(volume);
-    return *args ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8");
+    return STATUS_OK;
 }
 
-static struct host_file *file_new(struct host *host, const InstanceSpec *spec, const char *path)
+/* With `holds`, keeps a stopped container from being moved or started until the transfer ends. */
+static int locate_files(struct host_file *file, bool holds, struct error *err)
 {
-    struct host_file *file = xcalloc(1, sizeof(*file));
-    *file = (struct host_file){.host = host, .spec = spec, .path = xstrdup(path), .root = -1, .aside = {-1, -1}};
+    int status = instances__check_spec(file->spec, err);
+    if (status == STATUS_OK) {
+        status = find_root(file, err);
+    }
+    if (status != STATUS_OK || file->root >= 0 || !holds) {
+        return status;
+    }
+    if (instances__visit(file->host, file->spec, &file->held, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return find_root(file, err); /* the container may have started before the visit began */
+}
+
+/* ---- starting a command ---- */
+
+static int open_stopped_root(const char *volume, int *root, struct error *err)
+{
+    const int flags = O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
+    const int directory = open(volume, flags);
+    if (directory < 0) {
+        return error_errno(err, errno, "Failed to open the volume");
+    }
+    *root = openat(directory, "rootfs", flags);
+    const int status =
+        *root >= 0 ? STATUS_OK : error_errno(err, errno, "Failed to open the root directory of the instance");
+    close(directory);
+    return status;
+}
+
+static int open_pipe(int *from, int *to, struct error *err)
+{
+    int ends[2];
+    if (pipe2(ends, O_CLOEXEC) < 0) {
+        return error_errno(err, errno, "Failed to create a pipe");
+    }
+    *from = ends[0];
+    *to = ends[1];
+    return STATUS_OK;
+}
+
+/* The caller closes the descriptors in `theirs`, after a failure too. */
+static int open_descriptors(struct host_file *file, struct file_pipes pipes, int theirs[FILE_FDS], struct error *err)
+{
+    theirs[FILE_FD_ROOT] = file->root;
+    file->root = -1;
+    if (theirs[FILE_FD_ROOT] < 0 && open_stopped_root(file->volume, &theirs[FILE_FD_ROOT], err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (pipes.stream == STREAM_NONE) {
+        return STATUS_OK;
+    }
+    const int status = pipes.stream == STREAM_TO_HELPER ? open_pipe(&theirs[FILE_FD_STREAM], &file->stream, err)
+                                                        : open_pipe(&file->stream, &theirs[FILE_FD_STREAM], err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (fcntl(file->stream, F_SETPIPE_SZ, TRANSFER_PIPE_BYTES) < 0) {
+        log_debug("file.pipe", "errno=%d", errno); /* the default size works, but is slower */
+    }
+    return pipes.aside ? open_pipe(&theirs[FILE_FD_ASIDE], &file->aside, err) : STATUS_OK;
+}
+
+/* Takes `request`, which is NULL if the path could not be encoded. The commands that have a second pipe change files
+ * for as long as a client wants, so they hold a stopped container. Returns NULL on failure. */
+static struct host_file *begin_command(struct host *host, const InstanceSpec *spec, json_t *request,
+                                       struct file_pipes pipes, struct error *err)
+{
+    if (request == NULL) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8");
+        return NULL;
+    }
+    struct host_file *file = file_new(host, spec);
+    struct file_command command = {.request = request,
+                                   .fds = {-1, -1, -1},
+                                   .timeout_ms =
+                                       pipes.stream == STREAM_NONE ? HELPER_QUICK_MS_MAX : HELPER_TRANSFER_MS_MAX};
+    const bool opened = locate_files(file, pipes.aside, err) == STATUS_OK &&
+                        open_descriptors(file, pipes, command.fds, err) == STATUS_OK;
+    command.volume = file->volume;
+    const int status = opened ? file_helper__begin(host, &command, &file->helper, err) : (int)err->code;
+    for (size_t i = 0; i < FILE_FDS; i++) {
+        close_fd(&command.fds[i]);
+    }
+    json_decref(request);
+    if (status != STATUS_OK) {
+        file_free(file);
+        return NULL;
+    }
     return file;
 }
 
@@ -139,70 +238,25 @@ static int end_without_header(struct host_file *file, struct error *err)
 int host_file_read(struct host *host, const InstanceSpec *spec, const char *path, struct host_file **out,
                    struct host_file_info *info, int *fd, struct error *err)
 {
-    struct host_file *file = file_new(host, spec, path);
-    json_t *args = NULL;
-    int status = locate_files(file, &args, err);
-    if (status == STATUS_OK) {
-        status = worker__start(&file->worker, host, "file-read", args, true, err);
+    json_t *request = json_pack("{s:s, s:s}", "command", "read", "path", path);
+    *out = begin_command(host, spec, request, (struct file_pipes){STREAM_FROM_HELPER, false}, err);
+    if (*out == NULL) {
+        return (int)err->code;
     }
-    if (status != STATUS_OK) {
-        file_free(file);
-        return status;
-    }
-    if (!read_head(file->worker.ours, info)) {
-        return end_without_header(file, err);
-    }
-    *fd = file->worker.ours;
-    *out = file;
-    return STATUS_OK;
+    *fd = (*out)->stream;
+    return read_head(*fd, info) ? STATUS_OK : end_without_header(*out, err);
 }
 
 /* ---- writing ---- */
 
-/* Builds the helper's arguments for changing files, with a second pipe. Keeps a stopped container from being moved or
- * started meanwhile. */
-static int prepare_changes(struct host_file *file, json_t **args, struct error *err)
-{
-    if (locate_files(file, args, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (file->root < 0) {
-        json_decref(*args);
-        /* The container may have started before the visit began, so its files are located again. */
-        if (instances__visit(file->host, file->spec, &file->held, err) != STATUS_OK ||
-            locate_files(file, args, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    if (pipe2(file->aside, O_CLOEXEC) < 0) {
-        const int status = error_errno(err, errno, "Failed to create a pipe");
-        json_decref(*args);
-        return status;
-    }
-    json_object_set_new(*args, "aside", json_sprintf("/proc/%d/fd/%d", (int)getpid(), file->aside[0]));
-    return STATUS_OK;
-}
-
 int host_file_write(struct host *host, const InstanceSpec *spec, const struct host_file_change *change,
                     struct host_file **out, struct error *err)
 {
-    struct host_file *file = file_new(host, spec, change->path);
-    json_t *args = NULL;
-    int status = prepare_changes(file, &args, err);
-    if (status == STATUS_OK) {
-        json_t *more =
-            json_pack("{s:s, s:s, s:I, s:I, s:I}", "type", change->type, "write", change->write, "uid",
-                      (json_int_t)change->uid, "gid", (json_int_t)change->gid, "mode", (json_int_t)change->mode);
-        json_object_update(args, more);
-        json_decref(more);
-        status = worker__start(&file->worker, host, "file-write", args, false, err);
-    }
-    if (status != STATUS_OK) {
-        file_free(file);
-        return status;
-    }
-    *out = file;
-    return STATUS_OK;
+    json_t *request = json_pack("{s:s, s:s, s:s, s:s, s:I, s:I, s:I}", "command", "write", "path", change->path, "type",
+                                change->type, "write", change->write, "uid", (json_int_t)change->uid, "gid",
+                                (json_int_t)change->gid, "mode", (json_int_t)change->mode);
+    *out = begin_command(host, spec, request, (struct file_pipes){STREAM_TO_HELPER, true}, err);
+    return *out != NULL ? STATUS_OK : (int)err->code;
 }
 
 bool host_file_pass(int to, const void *data, size_t len)
@@ -212,7 +266,7 @@ bool host_file_pass(int to, const void *data, size_t len)
 
 bool host_file_put(struct host_file *file, const void *data, size_t len)
 {
-    return host_file_pass(file->worker.ours, data, len);
+    return host_file_pass(file->stream, data, len);
 }
 
 bool host_file_rests(const struct host_file *file)
@@ -222,7 +276,7 @@ bool host_file_rests(const struct host_file *file)
 
 int host_file_pipe(const struct host_file *file)
 {
-    return file->worker.ours;
+    return file->stream;
 }
 
 /* ---- SFTP ---- */
@@ -230,25 +284,18 @@ int host_file_pipe(const struct host_file *file)
 int host_sftp_begin(struct host *host, const InstanceSpec *spec, struct host_file **out, int *from, int *to,
                     struct error *err)
 {
-    struct host_file *file = file_new(host, spec, "");
     struct host_file_info ready;
-    json_t *args = NULL;
-    int status = prepare_changes(file, &args, err);
-    if (status == STATUS_OK) {
-        status = worker__start(&file->worker, host, "sftp", args, true, err);
+    json_t *request = json_pack("{s:s}", "command", "sftp");
+    struct host_file *file = begin_command(host, spec, request, (struct file_pipes){STREAM_FROM_HELPER, true}, err);
+    if (file == NULL) {
+        return (int)err->code;
     }
-    if (status != STATUS_OK) {
-        file_free(file);
-        return status;
-    }
-    if (!read_head(file->worker.ours, &ready)) {
+    if (!read_head(file->stream, &ready)) {
         return end_without_header(file, err);
     }
-    close(file->aside[0]); /* so that writes fail once the helper exits */
-    file->aside[0] = -1;
-    *from = file->worker.ours;
-    *to = file->aside[1];
-    file->aside[1] = -1;
+    *from = file->stream;
+    *to = file->aside;
+    file->aside = -1;
     *out = file;
     return STATUS_OK;
 }
@@ -275,18 +322,14 @@ static int check_running(const struct host_file *file, struct error *err)
 
 int host_file_end(struct host_file *file, bool whole, struct error *err)
 {
-    bool writes = str_eq(file->worker.command, "file-write");
-    json_t *answer = NULL;
-    if (writes && whole && write(file->aside[1], "w", 1) != 1) { /* the pipe is empty, so this cannot block */
-        log_warn("file.verdict", "instance=%s errno=%d", file->spec->name, errno);
+    const bool commits = whole && file->aside >= 0;
+    if (commits) {
+        (void)host_file_pass(file->aside, "w", 1); /* fails only if the command has ended, and its result says why */
     }
-    if (writes) {
-        close(file->aside[1]);
-        file->aside[1] = -1;
-    }
-    int status = worker__end(&file->worker, &answer, err);
-    json_decref(answer);
-    if (status == STATUS_OK && writes && whole) {
+    close_fd(&file->aside);
+    close_fd(&file->stream);
+    int status = file_helper__end(file->helper, err);
+    if (status == STATUS_OK && commits) {
         status = check_running(file, err);
     }
     file_free(file);
@@ -295,12 +338,7 @@ int host_file_end(struct host_file *file, bool whole, struct error *err)
 
 int host_file_remove(struct host *host, const InstanceSpec *spec, const char *path, struct error *err)
 {
-    struct host_file *file = file_new(host, spec, path);
-    json_t *args = NULL;
-    int status = locate_files(file, &args, err);
-    if (status == STATUS_OK) {
-        status = host__helper(host, "file-remove", args, HELPER_QUICK_MS_MAX, NULL, err);
-    }
-    file_free(file);
-    return status;
+    json_t *request = json_pack("{s:s, s:s}", "command", "remove", "path", path);
+    struct host_file *file = begin_command(host, spec, request, (struct file_pipes){STREAM_NONE, false}, err);
+    return file != NULL ? host_file_end(file, false, err) : (int)err->code;
 }

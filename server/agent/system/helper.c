@@ -45,6 +45,16 @@ static int describe_failure(const char *name, const char *const argv[], const st
                      signo == SIGKILL ? ", as happens when the host's memory runs out" : "");
 }
 
+int host__answer_status(const json_t *answer, struct error *err)
+{
+    const char *text = json_string_value(json_object_get(answer, "error"));
+    const json_int_t code = json_integer_value(json_object_get(answer, "code"));
+    if (text == NULL) {
+        return STATUS_OK;
+    }
+    return error_set(err, code > 0 && code <= STATUS_UNAUTHENTICATED ? (enum status)code : STATUS_INTERNAL, "%s", text);
+}
+
 /* Parses a helper's response, and returns the error that it contains. */
 static int parse_response(const char *name, const char *const argv[], const struct process_result *result, json_t **out,
                           struct error *err)
@@ -55,10 +65,7 @@ static int parse_response(const char *name, const char *const argv[], const stru
         json_decref(answer);
         return describe_failure(name, argv, result, err);
     }
-    const char *text = json_string_value(json_object_get(answer, "error"));
-    if (text) {
-        json_int_t code = json_integer_value(json_object_get(answer, "code"));
-        error_set(err, code > 0 && code <= STATUS_UNAUTHENTICATED ? (enum status)code : STATUS_INTERNAL, "%s", text);
+    if (host__answer_status(answer, err) != STATUS_OK) {
         json_decref(answer);
         return (int)err->code;
     }

@@ -16,5 +16,7 @@ int host__helper(struct host *host, const char *command, json_t *in, int64_t tim
 /* The same for another program with this protocol. `name` appears in error messages. */
 int host__program(const char *name, const char *const argv[], const char *const env[], json_t *in, int64_t timeout_ms,
                   json_t **out, struct error *err);
+/* Returns the error that a helper's response contains, or STATUS_OK. */
+int host__answer_status(const json_t *answer, struct error *err);
 
 #endif

@@ -63,6 +63,13 @@ static int write_answer(json_t *out)
     return 0;
 }
 
+json_t *helper__error_answer(const struct error *err)
+{
+    json_t *text = json_string(err->text); /* NULL unless it is UTF-8, which file names need not be */
+    return json_pack("{s:o, s:i}", "error", text ? text : json_string("The error message is not valid UTF-8"), "code",
+                     err->code ? (int)err->code : STATUS_INTERNAL);
+}
+
 static int run_command(helper_command run)
 {
     struct error err = ERROR_INIT;
@@ -72,10 +79,7 @@ static int run_command(helper_command run)
         json_object_set_new(out, "ok", json_true());
     } else {
         json_decref(out);
-        out = json_object();
-        json_t *text = json_string(err.text); /* NULL unless it is UTF-8, which file names need not be */
-        json_object_set_new(out, "error", text ? text : json_string("The error message is not valid UTF-8"));
-        json_object_set_new(out, "code", json_integer(err.code ? err.code : STATUS_INTERNAL));
+        out = helper__error_answer(&err);
     }
     int rc = write_answer(out);
     json_decref(in);

@@ -23,6 +23,8 @@ struct helper_entry {
 void helper__prepare(const char *program);
 /* Runs the command that argv names, and returns the exit code of the process. */
 int helper__main(const char *program, int argc, char **argv, const struct helper_entry *commands, size_t count);
+/* Returns the answer of a command that has failed. */
+json_t *helper__error_answer(const struct error *err);
 
 /* Returns a string field, or "". */
 const char *helper__text(const json_t *in, const char *key);

@@ -42,10 +42,6 @@ static const struct helper_entry commands[] = {
     {"proxy", helper__proxy, false},
     {"tpm", helper__tpm, false},
     {"rsync", helper__rsync, true},
-    {"file-read", helper__file_read, true},
-    {"file-write", helper__file_write, true},
-    {"file-remove", helper__file_remove, true},
-    {"sftp", helper__sftp, true},
     {"remove-tree", helper__remove_tree, true},
     {"version", version, true},
 };
@@ -58,6 +54,8 @@ int main(int argc, char **argv)
             return 1;
         return helper__exec();
     }
+    if (argc == 2 && str_eq(argv[1], "serve-files"))
+        return helper__serve_files();
     if (argc == 8 && str_eq(argv[1], "serve-syscalls")) {
         syscall_rules = (struct syscall_rules){argv[2], argv[3], *argv[4] != '\0', *argv[5] != '\0', argv[6]};
         return helper__serve_syscalls(argv[7]);

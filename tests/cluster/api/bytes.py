@@ -65,16 +65,12 @@ def pieces(size):
 
 
 def writers(member):
-    """The helper processes that are receiving a file for one of the member's containers."""
-    return [pid for pid in member.children("covey-instance") if "file-write" in command_of(pid)]
-
-
-def command_of(pid):
-    try:
-        with open(f"/proc/{pid}/cmdline", encoding="utf-8") as file:
-            return file.read()
-    except OSError:
-        return ""
+    """The processes that run file commands: each is a grandchild of a helper that the daemon has started."""
+    pids = member.children("covey-instance")
+    for _ in range(2):
+        pids = pids and subprocess.run(["pgrep", "-P", ",".join(map(str, pids))], capture_output=True, text=True,
+                                       check=False).stdout.split()
+    return pids
 
 
 def has_open(path):

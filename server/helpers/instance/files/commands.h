@@ -4,10 +4,8 @@
 
 #include "server/helpers/common/command.h"
 
-int helper__file_read(const json_t *in, json_t *out, struct error *err);
-int helper__file_write(const json_t *in, json_t *out, struct error *err);
-int helper__file_remove(const json_t *in, json_t *out, struct error *err);
-int helper__sftp(const json_t *in, json_t *out, struct error *err);
+/* Speaks the protocol of serve.h, and returns the exit code of the process. */
+int helper__serve_files(void);
 int helper__shift(const json_t *in, json_t *out, struct error *err);
 
 #endif

@@ -17,13 +17,12 @@ struct file_work {
     const json_t *in;
     const char *path;
     struct confined root;
-    int stream; /* -1 if there is none */
-    /* A second pipe. A sender of a file writes one byte to it after the last data; closing it without one aborts the
-     * upload. For SFTP, it carries the requests. */
-    int aside;
-    int own_fds; /* this process's /proc/self/fd, for reopening descriptors */
+    int stream, aside; /* see serve.h; -1 if the command has none */
+    int own_fds;       /* this process's /proc/self/fd, for reopening descriptors */
 };
 
+/* Enters the container's root directory and runs the request's command. The process must exit afterwards. */
+int file__run(struct file_work *work, struct error *err);
 /* Opens the path with O_PATH, resolving it only inside the container. */
 int file__find(const char *path, int flags);
 /* Reopens the result of file__find for use, so that the file cannot have been replaced in between. */
@@ -32,11 +31,15 @@ int file__open_found(const struct file_work *work, int item, int flags);
 int file__find_parent(char *copy, const char **name, struct error *err);
 /* Whether it is a device that every container has and anybody may write to. Any other could be a disk of the host. */
 bool file__harmless_device(const struct stat *st);
+/* Waits until the open file is on disk. Pipes, devices and kernel files need nothing. */
+int file__flush(int file, struct error *err);
+/* The same for a directory and its entries. `directory` may have been opened with O_PATH. */
+int file__flush_directory(int directory, struct error *err);
 /* Appends the path's components, each after a "/", and resolves "." and "..". */
 void file__add_parts(struct buf *out, const char *path);
 /* The command `sftp`: serves requests until the input ends. */
 int file__serve(struct file_work *work, struct error *err);
-/* The command `file-write`. */
-int file__write(void *ud, struct confined_result *result, struct error *err);
+/* The command `write`. It also takes "type", "write", "uid", "gid" and "mode" (-1 for the default). */
+int file__write(struct file_work *work, struct error *err);
 
 #endif

@@ -1,4 +1,4 @@
-/* `file-write`: writes one file, link or directory of a container.
+/* `write`: writes one file, link or directory of a container.
  *
  * A file is replaced atomically. Its data goes to a draft in the same directory, which then takes its place with the
  * existing owner, permissions and extended attributes. Two kinds of file keep their inode:
@@ -23,6 +23,7 @@ enum {
     ATTRIBUTE_BYTES_MAX = 65536,
     NOBODY = 65534, /* how an ID that the container does not map appears */
     MEMORY_DEVICES = 1,
+    WRITEBACK_BYTES = 16 << 20, /* writing to disk starts after this much data, so that the last flush is short */
 };
 
 struct file_location {
@@ -48,7 +49,7 @@ struct draft {
 /* Copies from a pipe or a file until the end of the input. */
 static int copy_data(int from, int to, struct error *err)
 {
-    for (;;) {
+    for (int64_t unwritten = 0;;) {
         ssize_t n = splice(from, NULL, to, NULL, FILE_PIECE_BYTES, SPLICE_F_MOVE | SPLICE_F_MORE);
         if (n < 0 && errno == EINVAL) { /* splice is not supported, or the target is in append mode */
             char data[65536];
@@ -66,6 +67,11 @@ static int copy_data(int from, int to, struct error *err)
         }
         if (n == 0) {
             return STATUS_OK;
+        }
+        unwritten += n > 0 ? n : 0;
+        if (unwritten >= WRITEBACK_BYTES) {
+            (void)sync_file_range(to, 0, 0, SYNC_FILE_RANGE_WRITE); /* the flush reports errors */
+            unwritten = 0;
         }
     }
 }
@@ -286,7 +292,11 @@ static int rename_draft(const struct file_work *work, const struct file_location
     if (renameat(place->parent, draft->name, place->parent, place->name) < 0) {
         return error_errno(err, errno, "Failed to replace \"%.200s\"", work->path);
     }
-    return STATUS_OK;
+    /* The file is flushed after it has got its name, because its link count must be on disk too. */
+    if (file__flush(draft->fd, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return file__flush_directory(place->parent, err);
 }
 
 /* Copies the draft's data into the file. Concurrent writers take turns, so their data is never mixed. */
@@ -313,6 +323,9 @@ static int fill_target(const struct file_work *work, const struct target *target
     if (status == STATUS_OK && ftruncate(file, st.st_size) < 0) {
         status = error_errno(err, errno, "Failed to write the file");
     }
+    if (status == STATUS_OK) {
+        status = file__flush(file, err);
+    }
     close(file);
     return status;
 }
@@ -329,8 +342,9 @@ static int commit_draft(const struct file_work *work, const struct file_location
         }
     } else if (status == STATUS_OK && target.kind == REPLACED && match_target(work, &target, draft->fd)) {
         /* Sync before the old file is replaced, so that a power failure leaves one of the two. */
-        status = fdatasync(draft->fd) < 0 ? error_errno(err, errno, "Failed to write the file")
-                                          : rename_draft(work, place, draft, err);
+        if (file__flush(draft->fd, err) || rename_draft(work, place, draft, err)) {
+            status = (int)err->code;
+        }
     } else if (status == STATUS_OK) {
         status = fill_target(work, &target, draft->fd, err);
     }
@@ -352,6 +366,9 @@ static int write_through(const struct file_work *work, const struct target *targ
         return error_errno(err, errno, "Failed to open \"%.200s\"", work->path);
     }
     int status = copy_data(work->stream, file, err);
+    if (status == STATUS_OK) {
+        status = file__flush(file, err);
+    }
     close(file);
     return status;
 }
@@ -366,8 +383,8 @@ static int append_to_file(const struct file_work *work, struct error *err)
         status = error_errno(err, errno, "Failed to open \"%.200s\"", work->path);
     } else if (lseek(file, 0, SEEK_END) < 0) {
         status = error_errno(err, errno, "Failed to write the file");
-    } else {
-        status = copy_data(work->stream, file, err);
+    } else if (copy_data(work->stream, file, err) || file__flush(file, err)) {
+        status = (int)err->code;
     }
     if (file >= 0) {
         close(file);
@@ -430,7 +447,9 @@ static int write_link(const struct file_work *work, struct error *err)
     const char *name;
     int parent = file__find_parent(copy, &name, err), status = parent < 0 ? (int)err->code : STATUS_OK;
     if (status == STATUS_OK && symlinkat(target, parent, name) == 0) {
-        status = set_owner(work, parent, name, 0, err);
+        if (set_owner(work, parent, name, 0, err) || file__flush_directory(parent, err)) {
+            status = (int)err->code;
+        }
     } else if (status == STATUS_OK) {
         int failed = errno;
         ssize_t n = failed == EEXIST ? readlinkat(parent, name, known, sizeof(known)) : -1;
@@ -444,6 +463,20 @@ static int write_link(const struct file_work *work, struct error *err)
     return status;
 }
 
+static int create_directory(const struct file_work *work, int parent, const char *name, struct error *err)
+{
+    const int directory = mkdirat(parent, name, FILE_FOLDER_MODE) == 0
+                              ? openat(parent, name, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+                              : -1;
+    if (directory < 0) {
+        return error_errno(err, errno, "Failed to create the directory \"%.200s\"", work->path);
+    }
+    const bool created = set_owner(work, parent, name, FILE_FOLDER_MODE, err) == STATUS_OK &&
+                         file__flush_directory(directory, err) == STATUS_OK;
+    close(directory);
+    return created ? file__flush_directory(parent, err) : (int)err->code;
+}
+
 static int write_folder(const struct file_work *work, struct error *err)
 {
     int there = file__find(work->path, O_DIRECTORY);
@@ -455,9 +488,7 @@ static int write_folder(const struct file_work *work, struct error *err)
     const char *name;
     int parent = file__find_parent(copy, &name, err), status = parent < 0 ? (int)err->code : STATUS_OK;
     if (status == STATUS_OK) {
-        status = mkdirat(parent, name, FILE_FOLDER_MODE) == 0
-                     ? set_owner(work, parent, name, FILE_FOLDER_MODE, err)
-                     : error_errno(err, errno, "Failed to create the directory \"%.200s\"", work->path);
+        status = create_directory(work, parent, name, err);
     }
     if (parent >= 0) {
         close(parent);
@@ -466,11 +497,9 @@ static int write_folder(const struct file_work *work, struct error *err)
     return status;
 }
 
-int file__write(void *ud, struct confined_result *result, struct error *err)
+int file__write(struct file_work *work, struct error *err)
 {
-    const struct file_work *work = ud;
     const char *type = helper__text(work->in, "type");
-    (void)result;
     if (str_eq(type, "symlink")) {
         return write_link(work, err);
     }

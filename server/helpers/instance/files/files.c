@@ -1,10 +1,9 @@
-/* `file-read`, `file-write` (file_write.c) and `file-remove` act on one file of a running or stopped container. A child
- * does the work as the container's root, inside the container's root directory (../../common/confine.c). So no link
- * leads out of the container, and owners appear as the container sees them.
+/* The commands `read`, `write` (file_write.c) and `remove` act on one file of a running or stopped container. They run
+ * as the container's root, inside the container's root directory (../../common/confine.c). So no link leads out of the
+ * container, and owners appear as the container sees them. A change is on disk before its command succeeds.
  *
- * The data passes through the pipe in the field "stream". A file's type is checked before it is opened, through the
+ * The data passes through the pipe `stream`. A file's type is checked before it is opened, through the
  * same descriptor, so the container's devices, sockets and pipes are never opened for reading. */
-#include "commands.h"
 #include "file_work.h"
 #include "server/helpers/common/splice.h"
 
@@ -13,50 +12,16 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <linux/openat2.h>
-#include <poll.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/time.h>
 #include <unistd.h>
 
 enum {
     NAMES_BYTES_MAX = 8 << 20,    /* for the entries of one directory */
     SMALL_BYTES_MAX = 64 << 10,   /* such a file is read before its size is sent */
     UNSIZED_BYTES_MAX = 64 << 20, /* for a kernel file, which reports the size 0 */
-    WATCH_S = 1,
-    ENDED_S_MAX = 60, /* the time for writing the last data after the other side has closed */
 };
-
-/* ---- the other side ---- */
-
-static int watched = -1;
-
-/* A file system of the container can block forever, so this process exits when the client stops waiting. */
-static void check_client(int signo)
-{
-    static int ended_s;
-    struct pollfd fd = {watched, 0, 0};
-    (void)signo;
-    if (poll(&fd, 1, 0) > 0 && (fd.revents & (POLLERR | POLLHUP))) {
-        ended_s += WATCH_S;
-        if ((fd.revents & POLLERR) || ended_s > ENDED_S_MAX) {
-            _exit(1); /* the child dies with this process */
-        }
-    }
-}
-
-static int watch_stream(int stream, struct error *err)
-{
-    const struct itimerval every = {{WATCH_S, 0}, {WATCH_S, 0}};
-    const struct sigaction action = {.sa_handler = check_client, .sa_flags = SA_RESTART};
-    watched = stream;
-    if (sigaction(SIGALRM, &action, NULL) < 0 || setitimer(ITIMER_REAL, &every, NULL) < 0) {
-        return error_errno(err, errno, "Failed to watch the transfer");
-    }
-    return STATUS_OK;
-}
 
 /* ---- inside the container ---- */
 
@@ -65,6 +30,9 @@ static int enter_container(struct file_work *work, struct error *err)
     work->own_fds = open("/proc/self/fd", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (work->own_fds < 0) {
         return error_errno(err, errno, "Failed to open /proc/self/fd");
+    }
+    if (fchdir(work->root.folder) < 0) {
+        return error_errno(err, errno, "Failed to enter the root directory of the instance");
     }
     return helper__enter_root(&work->root, err);
 }
@@ -101,6 +69,27 @@ int file__find_parent(char *copy, const char **name, struct error *err)
         error_errno(err, errno, "Failed to open the directory \"%.200s\"", slash ? copy : "/");
     }
     return parent;
+}
+
+int file__flush(int file, struct error *err)
+{
+    return fsync(file) == 0 || errno == EINVAL ? STATUS_OK
+                                               : error_errno(err, errno, "Failed to write the file to disk");
+}
+
+int file__flush_directory(int directory, struct error *err)
+{
+    const int readable = openat(directory, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (readable < 0 && errno == EACCES) { /* its owner is not mapped, and lets others only write to it */
+        sync();
+        return STATUS_OK;
+    }
+    if (readable < 0) {
+        return error_errno(err, errno, "Failed to write the directory to disk");
+    }
+    const int status = file__flush(readable, err);
+    close(readable);
+    return status;
 }
 
 /* ---- reading ---- */
@@ -242,14 +231,9 @@ static int read_regular(const struct file_work *work, int item, const struct sta
     return status;
 }
 
-static int read_item(void *ud, struct confined_result *result, struct error *err)
+static int read_item(struct file_work *work, struct error *err)
 {
-    struct file_work *work = ud;
     struct stat st;
-    (void)result;
-    if (enter_container(work, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     int item = file__find(work->path, O_NOFOLLOW);
     if (item < 0 || fstat(item, &st) < 0) {
         return error_errno(err, errno, "Failed to open \"%.200s\"", work->path);
@@ -269,19 +253,16 @@ static int read_item(void *ud, struct confined_result *result, struct error *err
 
 /* ---- removing ---- */
 
-static int remove_item(void *ud, struct confined_result *result, struct error *err)
+static int remove_item(struct file_work *work, struct error *err)
 {
-    struct file_work *work = ud;
-    (void)result;
-    if (enter_container(work, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     char *copy = xstrdup(work->path);
     const char *name;
     int parent = file__find_parent(copy, &name, err), status = parent < 0 ? (int)err->code : STATUS_OK;
     if (status == STATUS_OK && unlinkat(parent, name, 0) < 0 &&
         (errno != EISDIR || unlinkat(parent, name, AT_REMOVEDIR) < 0)) {
         status = error_errno(err, errno, "Failed to remove \"%.200s\"", work->path);
+    } else if (status == STATUS_OK) {
+        status = file__flush_directory(parent, err);
     }
     if (parent >= 0) {
         close(parent);
@@ -292,96 +273,29 @@ static int remove_item(void *ud, struct confined_result *result, struct error *e
 
 /* ---- commands ---- */
 
-/* Opens the current root directory of a running container ("root"), or that of a stopped container's volume, with the
- * container's UID/GID map. */
-static int open_root(const json_t *in, struct confined *out, struct error *err)
-{
-    const char *running = helper__text(in, "root");
-    int status = helper__open_volume(helper__text(in, "volume"), helper__number(in, "size", 0), out, err);
-    if (status != STATUS_OK) {
-        return status;
-    }
-    int folder = *running ? open(running, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-                          : openat(out->folder, "rootfs", O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    if (folder < 0) {
-        error_errno(err, errno, "Failed to open the root directory of the instance");
-        helper__close_volume(out);
-        return (int)err->code;
-    }
-    close(out->folder);
-    out->folder = folder;
-    return STATUS_OK;
-}
-
-static int write_item(void *ud, struct confined_result *result, struct error *err)
-{
-    return enter_container(ud, err) != STATUS_OK ? (int)err->code : file__write(ud, result, err);
-}
-
-/* First reports that it is listening, so that the daemon can close its copies of this side's descriptors. */
-static int serve_files(void *ud, struct confined_result *result, struct error *err)
+/* First reports that it is listening, so that the daemon learns of earlier failures before it accepts the session. */
+static int serve_sftp(struct file_work *work, struct error *err)
 {
     static const char ready[] = "{\"type\":\"sftp\"}\n";
-    struct file_work *work = ud;
-    (void)result;
-    if (enter_container(work, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     if (write(work->stream, ready, sizeof(ready) - 1) != (ssize_t)sizeof(ready) - 1) {
         return error_errno(err, errno, "The transfer was interrupted");
     }
     return file__serve(work, err);
 }
 
-static int run_file_command(const json_t *in, int stream_flags, helper_confined_work work, struct error *err)
+int file__run(struct file_work *work, struct error *err)
 {
-    struct file_work mine = {.in = in, .path = helper__text(in, "path"), .stream = -1, .aside = -1, .own_fds = -1};
-    struct confined_result result = {0};
-    const char *stream = helper__text(in, "stream"), *aside = helper__text(in, "aside");
-    if (*aside && (mine.aside = open(aside, O_RDONLY | O_CLOEXEC)) < 0) {
-        return error_errno(err, errno, "Failed to open the transfer");
+    static const struct {
+        const char *name;
+        int (*run)(struct file_work *work, struct error *err);
+    } commands[] = {{"read", read_item}, {"write", file__write}, {"remove", remove_item}, {"sftp", serve_sftp}};
+    if (enter_container(work, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    if (*stream) {
-        mine.stream = open(stream, stream_flags | O_CLOEXEC);
-        if (mine.stream < 0) {
-            return error_errno(err, errno, "Failed to open the transfer");
-        }
-        if (watch_stream(mine.stream, err) != STATUS_OK) {
-            return (int)err->code;
+    for (size_t i = 0; i < sizeof commands / sizeof *commands; i++) {
+        if (str_eq(helper__text(work->in, "command"), commands[i].name)) {
+            return commands[i].run(work, err);
         }
     }
-    int status = open_root(in, &mine.root, err);
-    if (status != STATUS_OK) {
-        return status;
-    }
-    status = helper__confined(&mine.root, work, &mine, &result, err);
-    helper__close_volume(&mine.root);
-    return status;
-}
-
-/* All commands take "volume", "size" (helper__open_volume), "root" (for a running container) and "path". */
-int helper__file_read(const json_t *in, json_t *out, struct error *err)
-{
-    (void)out;
-    return run_file_command(in, O_WRONLY, read_item, err);
-}
-
-/* Also takes "type", "write", "uid", "gid", "mode" (-1 for the default) and "aside" (see struct file_work). */
-int helper__file_write(const json_t *in, json_t *out, struct error *err)
-{
-    (void)out;
-    return run_file_command(in, O_RDONLY, write_item, err);
-}
-
-int helper__file_remove(const json_t *in, json_t *out, struct error *err)
-{
-    (void)out;
-    return run_file_command(in, O_RDONLY, remove_item, err);
-}
-
-/* The client's requests come from the pipe "aside", and the answers go to "stream". */
-int helper__sftp(const json_t *in, json_t *out, struct error *err)
-{
-    (void)out;
-    return run_file_command(in, O_WRONLY, serve_files, err);
+    return error_set(err, STATUS_INVALID_ARGUMENT, "Unknown file command");
 }

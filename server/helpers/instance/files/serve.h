@@ -1,0 +1,20 @@
+/* The protocol of `covey-instance serve-files`, whose standard input is a SOCK_SEQPACKET socket. Each message is one
+ * JSON object, and each gets one answer as described in ../../README.md. An error with "last" also ends the helper.
+ *
+ * The first message has "ids", the container's UID/GID map. Each further one has "command" (files.c) and "path", and
+ * carries the descriptors that the command needs, in the order below. The helper exits when the socket is closed. */
+#ifndef COVEY_HELPERS_INSTANCE_FILES_SERVE_H
+#define COVEY_HELPERS_INSTANCE_FILES_SERVE_H
+
+enum { FILE_MESSAGE_BYTES_MAX = 128 << 10 }; /* enough for the largest UID/GID map */
+
+enum file_descriptor {
+    FILE_FD_ROOT,   /* the container's root directory */
+    FILE_FD_STREAM, /* a pipe with the data */
+    /* A second pipe. A sender of a file writes one byte to it after the last data; closing it without one aborts the
+     * upload. For SFTP, it carries the requests. */
+    FILE_FD_ASIDE,
+    FILE_FDS
+};
+
+#endif
