@@ -2,6 +2,7 @@
  * the answer is given when the whole body was received. The first message says what the bytes are for (path, parameters and headers, as for any other method);
  * the others have them in their field `data`.
  * Images (POST /1.0/images) have a header of their own and may be two files, by multipart.
+ * A small file of an instance travels in the first message, so its call is opened only when all of it is here.
  * A large file of an instance goes into a pipe when the daemon gives one (passage.h); the call then says where it belongs, and whether all of it came.
  *
  * Threads: the connection's, except for the call's two callbacks; what they share is under the upload's lock. */
@@ -15,6 +16,7 @@
 #include <string.h>
 
 enum { UPLOAD_FORM_BUFFER = 32 << 10, FORM_HELD_BYTES = 4, UPLOAD_PROPERTIES_MAX = 256 };
+enum { SMALL_FILE_BYTES_MAX = 32 << 10 }; /* less than an untrusted client may have in memory with any other request */
 
 struct chunk {
     struct chunk *next;
@@ -27,7 +29,8 @@ enum way { WAY_OPEN, WAY_CALL, WAY_PIPE }; /* of the bytes; open: the daemon has
 
 struct upload {
     atomic_int refs; /* the request, the call's end, its messages */
-    struct rpc_call *call;
+    struct rpc_call *call;   /* NULL while the file may be a small one */
+    ProtobufCMessage *first; /* in the request's arena; NULL for images */
     enum way way;
     struct passage *passage;        /* NULL: never asked for, or over */
     struct MHD_PostProcessor *form; /* NULL: one file */
@@ -176,16 +179,14 @@ static int send_header(struct request *r, struct upload *u, bool split, struct e
 }
 
 /* Of all others: what path, parameters and headers say, and in field `file` what they say about the file. */
-static int send_request(struct request *r, struct upload *u, struct error *err)
+static int bind_request(struct request *r, struct upload *u, struct error *err)
 {
-    ProtobufCMessage *message = NULL;
-    if (bind_message(r, &message, err) != STATUS_OK)
+    if (bind_message(r, &u->first, err) != STATUS_OK)
         return err->code;
-    const ProtobufCFieldDescriptor *file = protobuf_c_message_descriptor_get_field_by_name(message->descriptor, "file");
-    if (file != NULL && file->descriptor == &covey__v1__file_attributes__descriptor &&
-        attributes_read(r, (Covey__V1__FileAttributes **)((char *)message + file->offset), err) != STATUS_OK)
-        return err->code;
-    return rpc_try_send(u->call, message, err);
+    const ProtobufCFieldDescriptor *file = protobuf_c_message_descriptor_get_field_by_name(u->first->descriptor, "file");
+    if (file == NULL || file->descriptor != &covey__v1__file_attributes__descriptor)
+        return STATUS_OK;
+    return attributes_read(r, (Covey__V1__FileAttributes **)((char *)u->first + file->offset), err);
 }
 
 /* ---- data ---- */
@@ -226,7 +227,57 @@ static void end_passage(struct upload *u)
     u->passage = NULL;
 }
 
-/* Whether the bytes have a way. Those of a small file, which are all there, do not wait for a pipe. */
+/* Opens the call and sends its first message. Returns false if the request has got its answer instead. */
+static bool open_call(struct request *r, struct upload *u, bool asks_for_pipe)
+{
+    struct error err = ERROR_INIT;
+    const struct method *method = r->match.route->method;
+    struct call_metadata metadata;
+    struct rpc_options options = request_options(r, &metadata);
+    options.timeout_ms = -1;
+    if (asks_for_pipe) {
+        u->way = WAY_OPEN;
+        u->passage = passage_open(&metadata, on_told, u);
+    }
+    u->call = rpc_open(gateway_channel(), method->service, method->name, NULL, &options, &err);
+    if (u->call == NULL) {
+        answer_status(r, &err);
+        return false;
+    }
+    atomic_fetch_add(&u->refs, 2);
+    rpc_on_message(u->call, on_message, u);
+    rpc_call_on_done(u->call, on_done, u);
+    if ((u->first == NULL ? send_header(r, u, u->form != NULL, &err) : rpc_try_send(u->call, u->first, &err)) != STATUS_OK) {
+        rpc_cancel(u->call);
+        if (err.code == STATUS_INVALID_ARGUMENT) /* ours; others are the call's, which says them at its end */
+            answer_status(r, &err);
+    }
+    return r->http == 0;
+}
+
+static void drop_first_chunk(struct upload *u)
+{
+    struct chunk *chunk = u->head;
+    u->pending -= chunk->data.len;
+    u->head = chunk->next;
+    if (u->head == NULL)
+        u->tail = &u->head;
+    buf_free(&chunk->data);
+    free(chunk);
+}
+
+static bool send_small_file(struct request *r, struct upload *u)
+{
+    _Static_assert((int)SMALL_FILE_BYTES_MAX <= (int)GATEWAY_UPLOAD_CHUNK_BYTES, "a small file is one chunk");
+    if (u->head == NULL)
+        return open_call(r, u, false);
+    ((Covey__V1__WriteInstanceFileRequest *)u->first)->data = (ProtobufCBinaryData){u->head->data.len, (uint8_t *)u->head->data.data};
+    const bool opened = open_call(r, u, false);
+    drop_first_chunk(u);
+    return opened;
+}
+
+/* Whether the bytes have a way. Those of a file that is all there do not wait for a pipe. */
 static bool way_is_clear(struct upload *u, bool all)
 {
     if (u->way != WAY_OPEN)
@@ -278,15 +329,9 @@ static bool flush(struct upload *u, bool all)
     if (!way_is_clear(u, all))
         return false;
     while (u->head != NULL && (all || u->head->next != NULL || u->head->data.len >= GATEWAY_UPLOAD_CHUNK_BYTES)) {
-        struct chunk *chunk = u->head;
-        if (send_chunk(u, chunk) == STATUS_RESOURCE_EXHAUSTED)
+        if (send_chunk(u, u->head) == STATUS_RESOURCE_EXHAUSTED)
             return false;
-        u->pending -= chunk->data.len; /* sent, or the call is over and nobody wants it */
-        u->head = chunk->next;
-        if (u->head == NULL)
-            u->tail = &u->head;
-        buf_free(&chunk->data);
-        free(chunk);
+        drop_first_chunk(u); /* sent, or the call is over and nobody wants it */
     }
     return true;
 }
@@ -373,6 +418,8 @@ static size_t body(struct request *r, const char *data, size_t len)
     struct upload *u = r->state;
     if (u->form_error != NULL || is_done(u)) /* refused: the rest is read, so that the client gets its answer */
         return len;
+    if (u->call == NULL && u->pending + len > SMALL_FILE_BYTES_MAX && !open_call(r, u, true))
+        return len;
     if (u->pending >= GATEWAY_UPLOAD_CHUNK_BYTES && !flush(u, false) && u->pending >= GATEWAY_UPLOAD_PENDING_MAX) {
         wait_for_room(r, u);
         return 0;
@@ -398,50 +445,20 @@ static bool begin(struct request *r)
 {
     struct error err = ERROR_INIT;
     const struct method *method = r->match.route->method;
-    bool image = is_image(method), split = image && request_is_type(r, "multipart/form-data");
-    struct call_metadata metadata;
-    struct rpc_options options = request_options(r, &metadata);
-    options.timeout_ms = -1;
-    struct MHD_PostProcessor *form = NULL;
     struct upload *u = xcalloc(1, sizeof(*u));
-    u->way = WAY_CALL;
-    if (split) {
-        form = MHD_create_post_processor(r->connection, UPLOAD_FORM_BUFFER, on_form, u);
-        if (form == NULL) {
-            free(u);
-            answer_error(r, 400, "Invalid multipart image");
-            return true;
-        }
-    }
-    u->form = form;
     pthread_mutex_init(&u->lock, NULL);
-    if (may_have_pipe(method)) {
-        u->way = WAY_OPEN;
-        u->passage = passage_open(&metadata, on_told, u);
-    }
-    u->call = rpc_open(gateway_channel(), method->service, method->name, NULL, &options, &err);
-    if (u->call == NULL) {
-        passage_close(u->passage);
-        pthread_mutex_destroy(&u->lock);
-        if (form != NULL)
-            MHD_destroy_post_processor(form);
-        free(u);
-        answer_status(r, &err);
-        return true;
-    }
-    atomic_init(&u->refs, 3);
+    atomic_init(&u->refs, 1);
+    u->way = WAY_CALL;
     u->tail = &u->head;
-    pthread_mutex_lock(&u->lock);
     u->request = r;
-    pthread_mutex_unlock(&u->lock);
     r->state = u;
-    rpc_on_message(u->call, on_message, u);
-    rpc_call_on_done(u->call, on_done, u);
-    if ((image ? send_header(r, u, split, &err) : send_request(r, u, &err)) != STATUS_OK) {
-        rpc_cancel(u->call);
-        if (err.code == STATUS_INVALID_ARGUMENT) /* ours; others are the call's, which says them at its end */
-            answer_status(r, &err);
-    }
+    if (is_image(method) && request_is_type(r, "multipart/form-data") &&
+        (u->form = MHD_create_post_processor(r->connection, UPLOAD_FORM_BUFFER, on_form, u)) == NULL)
+        answer_error(r, 400, "Invalid multipart image");
+    else if (!is_image(method) && bind_request(r, u, &err) != STATUS_OK)
+        answer_status(r, &err);
+    else if (!may_have_pipe(method))
+        open_call(r, u, false);
     return true;
 }
 
@@ -462,6 +479,8 @@ static enum MHD_Result run(struct request *r)
         answer_error(r, 400, u->form_error);
         return answer_send(r);
     }
+    if (u->call == NULL && !send_small_file(r, u))
+        return answer_send(r);
     if (!u->sent_all) {
         if (!flush(u, true)) {
             wait_for_room(r, u);
@@ -499,7 +518,8 @@ static void end(struct request *r)
     watch_remove(r);
     if (u->form != NULL)
         MHD_destroy_post_processor(u->form);
-    rpc_cancel(u->call); /* nothing happens when it has ended. Before the pipe's end, which is not the file's */
+    if (u->call != NULL)
+        rpc_cancel(u->call); /* nothing happens when it has ended. Before the pipe's end, which is not the file's */
     end_passage(u);
     pthread_mutex_lock(&u->lock);
     u->request = NULL;

@@ -164,8 +164,8 @@ int write_instance_file(struct rpc_call *call, const Covey__V1__WriteInstanceFil
     }
     bool taken = host_file_put(file, request->data.data, request->data.len);
     if (taken) {
-        (void)gateway_has_pipe(call, host_file_pipe(file),
-                               true); /* the gateway may still send a small file through the call */
+        /* The gateway may still send the rest through the call. */
+        (void)gateway_has_pipe(call, host_file_pipe(file), true);
     }
     int status = receive_content(call, file, &taken, err);
     struct error why = ERROR_INIT;

@@ -417,9 +417,12 @@ static int on_file_write(struct rpc_call *call, const ProtobufCMessage *request,
 {
     ProtobufCMessage *message;
     int rc = rpc_recv(call, &message, rpc_arena(call), err);
-    if (rc == STATUS_OK)
+    if (rc == STATUS_OK) {
+        Covey__V1__WriteInstanceFileRequest *first = (Covey__V1__WriteInstanceFileRequest *)message;
+        atomic_store(&w.uploaded, (long long)first->data.len);
+        first->data.len = 0;
         world_note(call, message);
-    atomic_store(&w.uploaded, 0);
+    }
     while (rc == STATUS_OK && (rc = rpc_recv(call, &message, rpc_arena(call), err)) == STATUS_OK)
         atomic_fetch_add(&w.uploaded, (long long)((const Covey__V1__WriteInstanceFileRequest *)message)->data.len);
     return rc == STATUS_OUT_OF_RANGE ? STATUS_OK : rc;
