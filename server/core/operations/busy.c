@@ -1,6 +1,7 @@
 /* Per-object locks for operations; see busy.h. */
 #include "busy.h"
 
+#include "busy_hook.h"
 #include "proto/core/core.h"
 #include <pthread.h>
 #include <stdio.h>
@@ -22,6 +23,8 @@ static struct {
     pthread_cond_t changed;
     struct busy *by_key;
 } table = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static void (*hooks[NOUNS])(int64_t id, const char *action);
 
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 
@@ -82,7 +85,16 @@ int busy_enter(enum busy_noun noun, int64_t id, const char *action, const char *
         busy->count++;
     }
     pthread_mutex_unlock(&table.lock);
+    if (status == STATUS_OK && hooks[noun] != NULL) {
+        hooks[noun](id, action);
+    }
     return status;
+}
+
+void busy_on_enter(enum busy_noun noun, void (*fn)(int64_t id, const char *action))
+{
+    covey_assert(hooks[noun] == NULL);
+    hooks[noun] = fn;
 }
 
 void busy_leave(enum busy_noun noun, int64_t id)

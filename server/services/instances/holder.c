@@ -2,10 +2,25 @@
 #include "holder.h"
 
 #include "covey/internal/v1/instance.rpc.h"
+#include "covey/v1/instance.pb-c.h"
 #include "instance.h"
+#include "location_leases.h"
 #include "server/cluster/cluster.h"
 #include "server/core/base/ask.h"
 #include "server/core/base/project.h"
+
+/* On the leader. Sets *id if it grants a lease. An operation may have ended just before, so the caller reads the
+ * instance again. */
+static int grant_lease(const Covey__Internal__V1__LocateInstanceRequest *request, struct arena *arena, int64_t *id,
+                       struct error *err)
+{
+    struct instance *instance = NULL;
+    if (instance_find(request->project, request->name, arena, &instance, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *id = location_lease_grant(instance) ? instance->id : 0;
+    return STATUS_OK;
+}
 
 /* On the leader. */
 static int locate_instance(struct rpc_call *call, const Covey__Internal__V1__LocateInstanceRequest *request,
@@ -13,7 +28,9 @@ static int locate_instance(struct rpc_call *call, const Covey__Internal__V1__Loc
 {
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
-    if (instance_find(request->project, request->name, rpc_arena(call), &instance, &spec, err) != STATUS_OK ||
+    int64_t leased = 0;
+    if ((request->lease && grant_lease(request, rpc_arena(call), &leased, err) != STATUS_OK) ||
+        instance_find(request->project, request->name, rpc_arena(call), &instance, &spec, err) != STATUS_OK ||
         instance_reachable(instance, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -22,6 +39,7 @@ static int locate_instance(struct rpc_call *call, const Covey__Internal__V1__Loc
     out->member = instance->member;
     out->spec = spec;
     out->moves = busy_with(BUSY_INSTANCE, instance->id, "migrate");
+    out->lease_ms = instance->id == leased && !instance->ephemeral ? LOCATION_LEASE_MS : 0;
     *response = out;
     return STATUS_OK;
 }
@@ -36,21 +54,45 @@ static bool serves_holder_calls(uint64_t member)
     return takes;
 }
 
-static int request_location(struct rpc_call *call, const char *project, const char *name, ProtobufCMessage **response,
-                            struct error *err)
+static int request_location(struct rpc_call *call, const char *project, const char *name, bool lease,
+                            struct leased_location *out, struct error *err)
 {
     Covey__Internal__V1__LocateInstanceRequest question = COVEY__INTERNAL__V1__LOCATE_INSTANCE_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
     question.project = (char *)project;
     question.name = (char *)name;
-    return ask_cluster(call, "covey.internal.v1.Instances", "LocateInstance", &question.base, response, rpc_arena(call),
-                       err);
+    question.lease = lease;
+    const int64_t asked_ms = time_mono_ms();
+    if (ask_cluster(call, "covey.internal.v1.Instances", "LocateInstance", &question.base, &response, rpc_arena(call),
+                    err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    out->answer = (const Covey__Internal__V1__LocateInstanceResponse *)response;
+    out->until_ms = asked_ms + out->answer->lease_ms;
+    if (out->answer->lease_ms > 0) {
+        location_lease_keep(out);
+    }
+    return STATUS_OK;
+}
+
+/* Only file writes use leases. Other calls need more of the instance than its location, or do not come in series. */
+static int find_location(struct rpc_call *call, const ProtobufCMessage *request, struct leased_location *out,
+                         struct error *err)
+{
+    const char *project = project_or_default(codec_get_string(request, "project"));
+    const char *name = codec_get_string(request, "name");
+    const bool lease = request->descriptor == &covey__v1__write_instance_file_request__descriptor &&
+                       rpc_sees(rpc_caller(call), project);
+    if (lease && location_lease_find(project, name, rpc_arena(call), out)) {
+        return STATUS_OK;
+    }
+    return request_location(call, project, name, lease, out, err);
 }
 
 static int find_holder(struct rpc_call *call, const ProtobufCMessage *request, uint64_t *member, struct error *err)
 {
-    ProtobufCMessage *response = NULL;
-    int status = request_location(call, project_or_default(codec_get_string(request, "project")),
-                                  codec_get_string(request, "name"), &response, err);
+    struct leased_location *location = arena_alloc(rpc_arena(call), sizeof *location);
+    int status = find_location(call, request, location, err);
     if (status == STATUS_UNIMPLEMENTED) { /* an older leader runs the call itself */
         uint64_t leader = daemon_leader_id(the_daemon);
         *member = leader != 0 ? leader : attach_known_leader();
@@ -59,18 +101,18 @@ static int find_holder(struct rpc_call *call, const ProtobufCMessage *request, u
     if (status != STATUS_OK) {
         return status;
     }
-    uint64_t holder = ((const Covey__Internal__V1__LocateInstanceResponse *)response)->member;
-    rpc_call_set_object(call, response);
+    const uint64_t holder = location->answer->member;
+    rpc_call_set_object(call, location);
     *member = serves_holder_calls(holder) ? holder : 0;
     return STATUS_OK;
 }
 
 Covey__Internal__V1__InstanceSpec *instance_located(const struct rpc_call *call, uint64_t *member)
 {
-    const Covey__Internal__V1__LocateInstanceResponse *found = rpc_call_object(call);
+    const struct leased_location *found = rpc_call_object(call);
     covey_assert(found != NULL);
-    *member = found->member;
-    return found->spec;
+    *member = found->answer->member;
+    return found->answer->spec;
 }
 
 int instance_held_here(const struct rpc_call *call, Covey__Internal__V1__InstanceSpec **spec, struct error *err)
@@ -85,16 +127,25 @@ int instance_held_here(const struct rpc_call *call, Covey__Internal__V1__Instanc
 
 int instance_stays(struct rpc_call *call, const Covey__Internal__V1__InstanceSpec *spec, struct error *err)
 {
-    ProtobufCMessage *response = NULL;
-    if (request_location(call, spec->project, spec->name, &response, err) != STATUS_OK) {
+    struct leased_location location = *(const struct leased_location *)rpc_call_object(call);
+    if (time_mono_ms() >= location.until_ms &&
+        request_location(call, spec->project, spec->name, false, &location, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const Covey__Internal__V1__LocateInstanceResponse *now =
-        (const Covey__Internal__V1__LocateInstanceResponse *)response;
+    const Covey__Internal__V1__LocateInstanceResponse *now = location.answer;
     return !now->moves && now->member == daemon_id(the_daemon) && str_eq(now->spec->volume, spec->volume)
                ? STATUS_OK
                : error_set(err, STATUS_UNAVAILABLE,
                            "The instance is being moved: try again when the move has finished");
+}
+
+static void emit_here(const struct rpc_call *call, const Covey__Internal__V1__TellInstanceEventRequest *event)
+{
+    struct arena arena;
+    arena_init(&arena);
+    events_lifecycle(event->action, instance_url(&arena, "instances", event->project, event->name), event->project,
+                     rpc_caller(call), event->context, event->location);
+    arena_clear(&arena);
 }
 
 void instance_tell(const struct rpc_call *call, const Covey__Internal__V1__InstanceSpec *spec, const char *action,
@@ -109,7 +160,9 @@ void instance_tell(const struct rpc_call *call, const Covey__Internal__V1__Insta
     event.action = (char *)action;
     event.context = (char *)(context != NULL ? context : "");
     event.location = location;
-    if (tell_cluster(call, "covey.internal.v1.Instances", "TellInstanceEvent", &event.base, &err) != STATUS_OK) {
+    if (daemon_leads(the_daemon)) {
+        emit_here(call, &event);
+    } else if (tell_cluster(call, "covey.internal.v1.Instances", "TellInstanceEvent", &event.base, &err) != STATUS_OK) {
         log_warn("instance.event", "action=%s instance=%s error=\"%s\"", action, spec->name, err.text);
     }
 }
@@ -118,18 +171,18 @@ void instance_tell(const struct rpc_call *call, const Covey__Internal__V1__Insta
 static int emit_event(struct rpc_call *call, const Covey__Internal__V1__TellInstanceEventRequest *request,
                       Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    const char *url = instance_url(rpc_arena(call), "instances", request->project, request->name);
-    events_lifecycle(request->action, url, request->project, rpc_caller(call), request->context, request->location);
+    emit_here(call, request);
     return STATUS_OK;
 }
 
 static const struct rpc_binding bindings[] = {
     RPC_METHOD(Internal_Instances, LocateInstance, locate_instance),
-    RPC_METHOD(Internal_Instances, TellInstanceEvent, emit_event),
+    RPC_METHOD(Internal_Instances, TellInstanceEvent, emit_event, .brief = true),
 };
 
 void instance_holder_bind(void)
 {
+    location_leases_enforce();
     holder_register("covey.v1.Instances", find_holder);
     rpc_bind("covey.internal.v1.Instances", bindings, sizeof bindings / sizeof *bindings, NULL);
 }

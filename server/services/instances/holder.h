@@ -11,7 +11,8 @@
 Covey__Internal__V1__InstanceSpec *instance_located(const struct rpc_call *call, uint64_t *member);
 /* The same for calls that only the holder can serve. Fails if that is another member. */
 int instance_held_here(const struct rpc_call *call, Covey__Internal__V1__InstanceSpec **spec, struct error *err);
-/* Asks the leader. UNAVAILABLE if the instance has, or is about to get, another root volume. */
+/* Asks the leader, unless the call's lease is still valid. UNAVAILABLE if the instance has, or is about to get, another
+ * root volume. */
 int instance_stays(struct rpc_call *call, const Covey__Internal__V1__InstanceSpec *spec, struct error *err);
 /* Has the leader emit a lifecycle event for the instance. `context` is a JSON object or NULL. A failure is only logged.
  */

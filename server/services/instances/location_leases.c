@@ -1,0 +1,130 @@
+/* See location_leases.h. Operations that change a location hold the instance's lock. No lease is granted while the lock
+ * is held, and an operation waits for earlier leases when it has taken the lock. A failover takes no lock, but waits
+ * for seconds itself. */
+#include "location_leases.h"
+
+#include "server/cluster/cluster.h"
+#include "server/core/operations/busy_hook.h"
+#include <pthread.h>
+#include <unistd.h>
+
+enum {
+    LEASE_API_LEVEL = 4, /* a leader below this level would not wait for its predecessor's leases */
+    LEASE_WAIT_MS = LOCATION_LEASE_MS + LOCATION_LEASE_MS / 10, /* allows for clock drift and rounding */
+    GRANTED_SLOTS = 1024, /* instances that share a slot also wait for each other's leases */
+    KEPT_MAX = 16,
+};
+
+/* ---- on the leader ---- */
+
+static struct {
+    pthread_mutex_t lock; /* protects the other fields */
+    int64_t until_ms[GRANTED_SLOTS];
+    uint64_t term;
+    int64_t inherited_until_ms; /* the end of the leases that may have been granted before `term` */
+} granted = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static bool all_members_know_leases(void)
+{
+    const struct view *view = view_get();
+    const bool known = view->message->api_extensions >= LEASE_API_LEVEL;
+    view_unref(view);
+    return known;
+}
+
+bool location_lease_grant(const struct instance *instance)
+{
+    /* Stopping an ephemeral instance deletes it, and stops do not wait. */
+    if (instance->phase != PHASE_CREATED || instance->ephemeral || !all_members_know_leases()) {
+        return false;
+    }
+    pthread_mutex_lock(&granted.lock);
+    const bool grants = !instance_busy(instance->id);
+    if (grants) {
+        granted.until_ms[instance->id % GRANTED_SLOTS] = time_mono_ms() + LEASE_WAIT_MS;
+    }
+    pthread_mutex_unlock(&granted.lock);
+    return grants;
+}
+
+static bool keeps_location(const char *action)
+{
+    static const char *const actions[] = {"create", "start", "stop", "restart", "freeze", "unfreeze", "snapshot"};
+    for (size_t i = 0; i < sizeof actions / sizeof *actions; i++) {
+        if (str_eq(action, actions[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void wait_for_leases(int64_t id, const char *action)
+{
+    const uint64_t term = daemon_leading_term(the_daemon);
+    pthread_mutex_lock(&granted.lock);
+    if (term != granted.term) {
+        granted.term = term;
+        granted.inherited_until_ms = time_mono_ms() + LEASE_WAIT_MS;
+    }
+    const int64_t own_ms = granted.until_ms[id % GRANTED_SLOTS];
+    const int64_t until_ms = own_ms > granted.inherited_until_ms ? own_ms : granted.inherited_until_ms;
+    pthread_mutex_unlock(&granted.lock);
+    for (int64_t left_ms; !keeps_location(action) && (left_ms = until_ms - time_mono_ms()) > 0;) {
+        usleep((useconds_t)left_ms * 1000);
+    }
+}
+
+void location_leases_enforce(void)
+{
+    busy_on_enter(BUSY_INSTANCE, wait_for_leases);
+}
+
+/* ---- on the member that has asked ---- */
+
+static struct {
+    pthread_mutex_t lock; /* protects `leases` */
+    struct kept_lease {
+        struct leased_location location; /* the answer is NULL until the slot is first used */
+        struct arena arena;
+    } leases[KEPT_MAX];
+} kept = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static struct leased_location copy_location(const struct leased_location *location, struct arena *arena)
+{
+    const ProtobufCMessage *answer = codec_copy(&location->answer->base, arena);
+    return (struct leased_location){(const Covey__Internal__V1__LocateInstanceResponse *)answer, location->until_ms};
+}
+
+void location_lease_keep(const struct leased_location *location)
+{
+    pthread_mutex_lock(&kept.lock);
+    struct kept_lease *oldest = &kept.leases[0];
+    for (size_t i = 1; i < KEPT_MAX; i++) {
+        if (kept.leases[i].location.until_ms < oldest->location.until_ms) {
+            oldest = &kept.leases[i];
+        }
+    }
+    if (oldest->location.answer != NULL) {
+        arena_clear(&oldest->arena);
+    }
+    arena_init(&oldest->arena);
+    oldest->location = copy_location(location, &oldest->arena);
+    pthread_mutex_unlock(&kept.lock);
+}
+
+bool location_lease_find(const char *project, const char *name, struct arena *arena, struct leased_location *out)
+{
+    bool found = false;
+    pthread_mutex_lock(&kept.lock);
+    const int64_t now_ms = time_mono_ms();
+    for (size_t i = 0; i < KEPT_MAX && !found; i++) {
+        const struct leased_location *location = &kept.leases[i].location;
+        found = now_ms < location->until_ms && str_eq(location->answer->spec->project, project) &&
+                str_eq(location->answer->spec->name, name);
+        if (found) {
+            *out = copy_location(location, arena);
+        }
+    }
+    pthread_mutex_unlock(&kept.lock);
+    return found;
+}
