@@ -122,11 +122,11 @@ static int fill_locked(struct op *op, const Covey__V1__InstanceSource *from, con
 }
 
 /* The commit that created the operation has confirmed this leader since the request arrived, so the read needs
- * no further round to the voters. */
+ * no further round to the voters. A download may have taken minutes, after which that no longer holds. */
 static int find_new_instance(struct op *op, const Covey__V1__CreateInstanceRequest *request, struct instance **instance,
                              Covey__Internal__V1__InstanceSpec **spec, struct error *err)
 {
-    db_thread_confirmed(!op_taken_up(op));
+    db_thread_confirmed(!op_taken_up(op) && source_find(request->source)->download == NULL);
     const int status = instance_find(request->project, request->name, op_arena(op), instance, spec, err);
     db_thread_confirmed(false);
     return status;
