@@ -9,6 +9,7 @@
 #include "defer.h"
 #include "hold.h"
 #include "rpc_private.h"
+#include "turns.h"
 #include <grpc/support/alloc.h>
 #include <stdlib.h>
 #include <string.h>
@@ -516,7 +517,8 @@ static void start_one(struct call_batch *batch, size_t index, const call_t *mess
     }
     grpc_slice bytes = grpc_slice_from_static_buffer(message->request.data, message->request.len);
     call->payload = grpc_raw_byte_buffer_create(&bytes, 1);
-    if (!forward__at_once(call) && !forward__brief(call))
+    /* A call without a turn waits alone, so that the batch's other calls are answered. */
+    if (!turns__take(call) || (!forward__at_once(call) && !forward__brief(call)))
         call_batch__send_back(call);
 }
 

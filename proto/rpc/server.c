@@ -3,6 +3,7 @@
  * Threads: queue threads take new calls in (caller, access) and hand them to a pool. What may fail:
  * listening; a call, by its status. */
 #include "rpc_private.h"
+#include "turns.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -281,6 +282,8 @@ static void accept_call(struct rpc_call *call)
         server__admit_caller(call, &err);
     if (err.code != STATUS_OK)
         server__fail(call, err.code, &err);
+    else if (!turns__take(call))
+        turns__wait(call);
     else if (forward__at_once(call) || forward__brief(call))
         return;
     else if (!confirms(call->method) || !rpc__policy.confirm(rpc__policy.ud, call, submit_call))
