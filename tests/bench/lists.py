@@ -1,14 +1,13 @@
 """The full instance list, a list filtered by name, and the leader's memory, at 5,000 and 50,000 records.
 
 The cost of a list is the CPU time of all three members, for a client with TLS. The records are those of records.py."""
-import ctypes
 import statistics
 import time
 import urllib.parse
 
 import harness
 import records
-from loads import begin_test, end_test, family, three_voters, trusted_client
+from loads import begin_test, cpu_of, end_test, family, private_mib, three_voters, trusted_client
 
 FULL = "/1.0/instances?recursion=1"
 BY_NAME = FULL + "&filter=" + urllib.parse.quote("name eq r77")
@@ -21,32 +20,24 @@ def add_options(parser):
     parser.add_argument("--records", type=int, nargs="+", default=[5000, 50_000], help="sizes of the part lists")
 
 
-def cpu_clock(pid):
-    """The clock of a process's CPU time. /proc counts in ticks, which are longer than a filtered list."""
-    clock = ctypes.c_int()
-    if ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)) != 0:
-        raise OSError(f"process {pid} has no CPU clock")
-    return clock.value
-
-
 def list_cost(cluster, client, path, requests=1):
     """CPU seconds of all members and elapsed seconds for one request; the medians of ROUNDS."""
-    clocks = [cpu_clock(pid) for member in cluster for pid in family(member)]
+    pids = [pid for member in cluster for pid in family(member)]
     rounds = []
     for _ in range(ROUNDS):
-        spent, started = sum(map(time.clock_gettime, clocks)), time.monotonic()
+        spent, started = cpu_of(pids), time.monotonic()
         for _ in range(requests):
             reply = client.request("GET", path)
             assert reply.code == 200, reply.body[:300]
-        rounds.append((sum(map(time.clock_gettime, clocks)) - spent, time.monotonic() - started))
+        rounds.append((cpu_of(pids) - spent, time.monotonic() - started))
     return tuple(statistics.median(column) / requests for column in zip(*rounds))
 
 
-def memory_mib(member, file, prefix):
+def peak_mib(member):
     total = 0
     for pid in family(member):
-        with open(f"/proc/{pid}/{file}", encoding="ascii") as lines:
-            total += sum(int(line.split()[1]) for line in lines if line.startswith(prefix))
+        with open(f"/proc/{pid}/status", encoding="ascii") as lines:
+            total += sum(int(line.split()[1]) for line in lines if line.startswith("VmHWM"))
     return total / 1024
 
 
@@ -67,8 +58,8 @@ def measure_size(cluster, certificate, count):
             "CPU per record through another member": (1e6 * forwarded / count, "µs"),
             "CPU when filtered by name": (1e3 * filtered, "ms"),
             "the same as a share of the full list": (100 * filtered / cpu, "%"),
-            "leader's private memory afterwards": (memory_mib(leader, "smaps_rollup", "Private_"), "MiB"),
-            "leader's peak resident memory": (memory_mib(leader, "status", "VmHWM"), "MiB")}
+            "leader's private memory afterwards": (private_mib(leader), "MiB"),
+            "leader's peak resident memory": (peak_mib(leader), "MiB")}
     return {f"list of {count:,}: {name}": (*row, False) for name, row in rows.items()}
 
 

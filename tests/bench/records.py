@@ -3,7 +3,7 @@
 The records look like stopped containers that were created from an image, and are spread over all members. They have no
 volumes, so they can be listed and counted but not started. Works with released versions too."""
 
-BATCH = 2500  # records per write; the rows of one write may have 7 MiB
+BATCH = 1000  # records per write; larger writes can cost a busy machine its leader
 SETTINGS = {  # SQL expressions; `i` is the instance's row
     "image.architecture": "'x86_64'",
     "image.description": "'Debian bookworm amd64 (20260101_05:24)'",
