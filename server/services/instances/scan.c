@@ -315,15 +315,25 @@ static int by_id(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
+/* The index of names is case-sensitive. This query extends the prefixes that occur in it by one letter at a time, in
+ * both cases, and so takes a few lookups per letter however many instances there are. */
+static const char name_in_any_case[] =
+    "WITH RECURSIVE prefixes(project, prefix) AS ("
+    "SELECT id, '' FROM projects WHERE ?1 IN (0, id)"
+    " UNION SELECT project, prefix || substr(word, length(prefix) + 1, 1)"
+    " FROM prefixes, (SELECT lower(?2) AS word UNION ALL SELECT upper(?2))"
+    " WHERE EXISTS (SELECT 1 FROM instances WHERE project_id = project"
+    " AND name >= prefix || substr(word, length(prefix) + 1, 1)"
+    " AND name < prefix || substr(word, length(prefix) + 1, 1) || char(127)))"
+    " SELECT i.id, i.name, p.name FROM prefixes CROSS JOIN instances i ON i.project_id = project AND i.name = prefix"
+    " CROSS JOIN projects p ON p.id = project WHERE length(prefix) = length(?2)";
+
 /* The columns are the ID, the name and, at least if the filter has no project, the project's name. */
 static struct sql_stmt *query_names(struct sql *sql, const struct instance_scan *scan, int64_t project)
 {
     const struct instance_filter *filter = &scan->filter;
     if (scan->name_in_any_case != NULL) {
-        return sql_query(sql,
-                         "SELECT i.id, i.name, p.name FROM projects p CROSS JOIN instances i ON i.project_id = p.id"
-                         " WHERE ?1 IN (0, p.id) AND i.name = ?2 COLLATE NOCASE",
-                         "is", project, scan->name_in_any_case);
+        return sql_query(sql, name_in_any_case, "is", project, scan->name_in_any_case);
     }
     if (filter->name != NULL) {
         return sql_query(sql, "SELECT id, name FROM instances WHERE project_id = ?1 AND name = ?2", "is", project,
