@@ -4,23 +4,60 @@
 #include "rpc_private.h"
 #include <stdlib.h>
 
-int rpc_finish_packed(struct rpc_call *call, struct buf *packed, ProtobufCMessage **response, struct error *err)
+static struct rpc_range *ranges_of(const struct rpc_parts *parts, size_t *count)
 {
-    const size_t size = packed->len;
-    char *data = buf_take(packed);
+    *count = parts->ranges.len / sizeof(struct rpc_range);
+    return (struct rpc_range *)parts->ranges.data;
+}
+
+void rpc_parts_add(struct rpc_parts *parts, struct rpc_range range)
+{
+    size_t count = 0;
+    struct rpc_range *ranges = ranges_of(parts, &count);
+    covey_assert(range.offset + range.len <= parts->bytes.len);
+    if (count > 0 && ranges[count - 1].offset + ranges[count - 1].len == range.offset) {
+        ranges[count - 1].len += range.len;
+    } else if (range.len > 0) {
+        buf_add(&parts->ranges, &range, sizeof range);
+    }
+}
+
+void rpc_parts_free(struct rpc_parts *parts)
+{
+    buf_free(&parts->bytes);
+    buf_free(&parts->ranges);
+}
+
+static grpc_byte_buffer *take_parts(struct rpc_parts *parts)
+{
+    size_t count = 0;
+    const struct rpc_range *ranges = ranges_of(parts, &count);
+    const size_t size = parts->bytes.len;
+    const grpc_slice whole = grpc_slice_new(buf_take(&parts->bytes), size, free);
+    grpc_byte_buffer *buffer = grpc_raw_byte_buffer_create(NULL, 0);
+    for (size_t i = 0; i < count; i++) {
+        grpc_slice_buffer_add_indexed(&buffer->data.raw.slice_buffer,
+                                      grpc_slice_sub(whole, ranges[i].offset, ranges[i].offset + ranges[i].len));
+    }
+    grpc_slice_unref(whole);
+    return buffer;
+}
+
+int rpc_finish_packed(struct rpc_call *call, struct rpc_parts *parts, ProtobufCMessage **response, struct error *err)
+{
+    grpc_byte_buffer *buffer = take_parts(parts);
+    const size_t size = grpc_byte_buffer_length(buffer);
     if (size > CODEC_ANSWER_MAX) {
-        free(data);
+        grpc_byte_buffer_destroy(buffer);
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "message of %zu bytes is larger than the limit of %d", size,
                          CODEC_ANSWER_MAX);
     }
     if (call->endpoint == NULL) { /* rpc_here() */
-        *response = codec_unpack_answer(call->method->output, (const uint8_t *)data, size, &call->arena, err);
-        free(data);
+        *response = rpc__unpack(call->method->output, buffer, true, &call->arena, err);
+        grpc_byte_buffer_destroy(buffer);
         return *response != NULL ? STATUS_OK : (int)err->code;
     }
-    grpc_slice slice = grpc_slice_new(data, size, free);
-    server__finish_raw(call, grpc_raw_byte_buffer_create(&slice, 1), STATUS_OK, ERROR_IGNORED);
-    grpc_slice_unref(slice);
+    server__finish_raw(call, buffer, STATUS_OK, ERROR_IGNORED);
     rpc_call_unref(call);
     return RPC_LATER;
 }

@@ -4,9 +4,22 @@
 
 #include "rpc.h"
 
-/* For the handler of a unary method, which returns the result: responds with the message that is packed in `packed`.
- * Takes the buffer's data in every case. Sets `*response` if the caller is rpc_here(). */
-int rpc_finish_packed(struct rpc_call *call, struct buf *packed, ProtobufCMessage **response, struct error *err);
+struct rpc_range {
+    size_t offset, len;
+};
+
+/* A packed message whose parts lie in a buffer in any order. Zero-initialize it. */
+struct rpc_parts {
+    struct buf bytes;
+    struct buf ranges; /* private */
+};
+/* Makes this range of `bytes` the next part of the message. */
+void rpc_parts_add(struct rpc_parts *parts, struct rpc_range range);
+void rpc_parts_free(struct rpc_parts *parts);
+
+/* For the handler of a unary method, which returns the result: responds with the message, without copying it. May take
+ * the bytes; the caller frees `parts` in every case. Sets `*response` if the call came from rpc_here(). */
+int rpc_finish_packed(struct rpc_call *call, struct rpc_parts *parts, ProtobufCMessage **response, struct error *err);
 
 /* A response that has not been unpacked or validated. */
 struct rpc_packed;

@@ -12,6 +12,7 @@
 #include "server/core/base/filter.h"
 #include "server/core/base/project.h"
 #include "server/cluster/cluster.h"
+#include "server/cluster/reported.h"
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,12 +21,13 @@ struct listed { /* an instance of the answer */
     struct instance_summary summary;
     uint64_t member;
     bool ready;
-    ProtobufCBinaryData settings, snapshots; /* packed */
+    struct rpc_range settings, snapshots;    /* packed, in the listing's bytes */
     Covey__V1__InstanceState *state;         /* as its member reported it; NULL = not asked, or no answer */
 };
 
 struct listing {
     struct arena arena;
+    struct rpc_parts packed;
     struct buf scratch;
     struct listed **items;
     size_t count;
@@ -156,11 +158,19 @@ static void set_unreachable(struct listed *one)
 
 static void add_status(struct listing *in)
 {
+    enum { SLOTS = 256 };
+    uint64_t online[SLOTS] = {0}; /* members that were found online, by their ID; 0 is no member */
     for (size_t i = 0; i < in->count; i++) {
         struct listed *one = in->items[i];
-        const int64_t code = instance_status(the_daemon, one->member, one->summary.project, one->summary.name, NULL);
+        uint64_t *slot = &online[one->member % SLOTS];
+        if (*slot != one->member && !member_online(the_daemon, one->member)) {
+            set_unreachable(one);
+            continue;
+        }
+        *slot = one->member;
+        const int64_t code = instance_reported_status(one->member, one->summary.project, one->summary.name, NULL);
         one->summary.code = shown_code(one->ready, code);
-        if (code == CODE_ERROR && !member_online(the_daemon, one->member)) {
+        if (code == CODE_ERROR && !member_online(the_daemon, one->member)) { /* while its report was awaited */
             set_unreachable(one);
         }
     }
@@ -188,9 +198,9 @@ static void add_states(struct listing *in)
 
 /* ---- inside the transaction ---- */
 
-static ProtobufCBinaryData keep_scratch(struct listing *in)
+static struct rpc_range packed_since(const struct listing *in, size_t offset)
 {
-    return (ProtobufCBinaryData){in->scratch.len, arena_memdup(&in->arena, in->scratch.data, in->scratch.len)};
+    return (struct rpc_range){offset, in->packed.bytes.len - offset};
 }
 
 /* Instances come in the order of their IDs, so one query passes all those that have no snapshots. */
@@ -218,11 +228,11 @@ static int read_snapshots(struct listing *in, int64_t id, struct listed *out, st
     struct arena arena;
     arena_init(&arena);
     const int status = snapshots_load(in->sql, &(struct snapshot_filter){.instance = id, .operation = ""}, &arena, &snapshots, &count, err);
-    in->scratch.len = 0;
+    const size_t offset = in->packed.bytes.len;
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        record_add_snapshot(&in->scratch, snapshot_show(&snapshots[i], &arena));
+        record_add_snapshot(&in->packed.bytes, snapshot_show(&snapshots[i], &arena));
     }
-    out->snapshots = keep_scratch(in);
+    out->snapshots = packed_since(in, offset);
     arena_clear(&arena);
     return status;
 }
@@ -239,9 +249,9 @@ static int add_instance(struct listing *in, const struct instance *instance, str
     in->items = arena_grow(&in->arena, in->items, in->count, sizeof *in->items);
     in->items[in->count++] = one;
     if (in->settings) {
-        in->scratch.len = 0;
-        record_add_settings(&in->scratch, instance);
-        one->settings = keep_scratch(in);
+        const size_t offset = in->packed.bytes.len;
+        record_add_settings(&in->packed.bytes, instance);
+        one->settings = packed_since(in, offset);
     }
     return in->full ? read_snapshots(in, instance->id, one, err) : STATUS_OK;
 }
@@ -287,12 +297,12 @@ static int read_list(struct sql *sql, void *ud, struct error *err)
 
 /* ---- the answer ---- */
 
-/* Appends the fields that follow the settings to the scratch buffer. */
+/* Appends the fields between the settings and the snapshots to the scratch buffer. */
 static void pack_rest(struct listing *in, const struct listed *one, bool full)
 {
     record_add_summary(&in->scratch, &one->summary);
     if (full && (one->state != NULL || one->summary.unreachable)) {
-        record_add_full(&in->scratch, one->state, &one->snapshots);
+        record_add_full(&in->scratch, one->state, one->snapshots.len);
     } else if (full) {
         Covey__V1__InstanceState stopped = COVEY__V1__INSTANCE_STATE__INIT;
         Covey__V1__MemoryState memory = COVEY__V1__MEMORY_STATE__INIT;
@@ -301,34 +311,34 @@ static void pack_rest(struct listing *in, const struct listed *one, bool full)
         stopped.status = (char *)instance_code_name(one->summary.code);
         stopped.memory = &memory;
         stopped.cpu = &cpu;
-        record_add_full(&in->scratch, &stopped, &one->snapshots);
+        record_add_full(&in->scratch, &stopped, one->snapshots.len);
     }
 }
 
 static Covey__V1__Instance *show_listed(struct listing *in, const struct listed *one, bool full, struct arena *arena)
 {
     in->scratch.len = 0;
-    buf_add(&in->scratch, one->settings.data, one->settings.len);
+    buf_add(&in->scratch, in->packed.bytes.data + one->settings.offset, one->settings.len);
     pack_rest(in, one, full);
+    buf_add(&in->scratch, in->packed.bytes.data + one->snapshots.offset, full ? one->snapshots.len : 0);
     return record_unpack(&in->scratch, arena);
 }
 
-static void pack_list(struct listing *in, struct buf *packed)
+static void pack_list(struct listing *in)
 {
-    enum { REST_BYTES = 128 }; /* an estimate, so that the buffer rarely has to grow */
-    size_t size = 0;
-    for (size_t i = 0; i < in->count; i++) {
-        size += in->items[i]->settings.len + in->items[i]->snapshots.len + REST_BYTES;
-    }
-    (void)buf_grow(packed, size);
-    packed->len = 0;
+    struct buf *bytes = &in->packed.bytes;
     for (size_t i = 0; i < in->count; i++) {
         const struct listed *one = in->items[i];
         in->scratch.len = 0;
         pack_rest(in, one, in->full);
-        record_begin_in_list(packed, one->settings.len + in->scratch.len);
-        buf_add(packed, one->settings.data, one->settings.len);
-        buf_add(packed, in->scratch.data, in->scratch.len);
+        size_t offset = bytes->len;
+        record_begin_in_list(bytes, one->settings.len + in->scratch.len + one->snapshots.len);
+        rpc_parts_add(&in->packed, packed_since(in, offset));
+        rpc_parts_add(&in->packed, one->settings);
+        offset = bytes->len;
+        buf_add(bytes, in->scratch.data, in->scratch.len);
+        rpc_parts_add(&in->packed, packed_since(in, offset));
+        rpc_parts_add(&in->packed, one->snapshots);
     }
 }
 
@@ -370,15 +380,16 @@ static void filter_and_sort(struct listing *in)
 static void listing_clear(struct listing *in)
 {
     arena_clear(&in->arena);
+    rpc_parts_free(&in->packed);
     buf_free(&in->scratch);
     filter_free(in->filter);
 }
 
 /* ---- handlers ---- */
 
-/* Fills `urls` without recursion, and else `packed` with the whole response. */
+/* Returns like a handler. Without recursion it adds the URLs to `*response`. */
 static int make_list(struct rpc_call *call, const Covey__V1__ListInstancesRequest *request, struct listing *in,
-                     Covey__V1__ListInstancesResponse *urls, struct buf *packed, struct error *err)
+                     Covey__V1__ListInstancesResponse **response, struct error *err)
 {
     struct instance_scan scan = {.filter.project = request->all_projects ? NULL : project_or_default(request->project),
                                  .specs = in->settings,
@@ -396,9 +407,10 @@ static int make_list(struct rpc_call *call, const Covey__V1__ListInstancesReques
         add_states(in);
     }
     if (request->recursion != 0) {
-        pack_list(in, packed);
-        return STATUS_OK;
+        pack_list(in);
+        return rpc_finish_packed(call, &in->packed, (ProtobufCMessage **)response, err);
     }
+    Covey__V1__ListInstancesResponse *urls = *response;
     urls->urls = arena_alloc(rpc_arena(call), (in->count + 1) * sizeof *urls->urls);
     for (size_t i = 0; i < in->count; i++) {
         const struct instance_summary *summary = &in->items[i]->summary;
@@ -423,11 +435,10 @@ int list_instances(struct rpc_call *call, const Covey__V1__ListInstancesRequest 
                          .full = request->recursion > 1,
                          .caller = rpc_caller(call),
                          .filter_text = request->filter};
-    struct buf packed = {0};
     arena_init(&in.arena);
-    const int status = make_list(call, request, &in, *response, &packed, err);
+    const int status = make_list(call, request, &in, response, err);
     listing_clear(&in);
-    return status != STATUS_OK || request->recursion == 0 ? status : rpc_finish_packed(call, &packed, (ProtobufCMessage **)response, err);
+    return status;
 }
 
 struct finding {

@@ -199,14 +199,13 @@ void record_add_summary(struct buf *out, const struct instance_summary *summary)
     add_text(out, FIELD_PROJECT, summary->project);
 }
 
-void record_add_full(struct buf *out, const Covey__V1__InstanceState *state, const ProtobufCBinaryData *snapshots)
+void record_add_full(struct buf *out, const Covey__V1__InstanceState *state, size_t snapshots_size)
 {
     const size_t size = state != NULL ? protobuf_c_message_get_packed_size(&state->base) : 0;
-    add_header(out, FIELD_FULL, (state != NULL ? field_size(size) : 0) + snapshots->len);
+    add_header(out, FIELD_FULL, (state != NULL ? field_size(size) : 0) + snapshots_size);
     if (state != NULL) {
         add_message(out, FULL_STATE, &state->base, size);
     }
-    buf_add(out, snapshots->data, snapshots->len);
 }
 
 void record_add_snapshot(struct buf *out, const Covey__V1__InstanceSnapshot *snapshot)

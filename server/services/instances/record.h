@@ -16,10 +16,10 @@ struct instance_summary {
 void record_add_settings(struct buf *out, const struct instance *instance);
 /* The fields from `name` to `project`. */
 void record_add_summary(struct buf *out, const struct instance_summary *summary);
-/* The field `full`. `state` may be NULL; `snapshots` is the result of record_add_snapshot(). */
-void record_add_full(struct buf *out, const Covey__V1__InstanceState *state, const ProtobufCBinaryData *snapshots);
-
+/* The field `full`, up to its snapshots, which take `snapshots_size` bytes. `state` may be NULL. */
+void record_add_full(struct buf *out, const Covey__V1__InstanceState *state, size_t snapshots_size);
 void record_add_snapshot(struct buf *out, const Covey__V1__InstanceSnapshot *snapshot);
+
 /* Begins one of the `instances` of a packed ListInstancesResponse. A record of `size` bytes must follow. */
 void record_begin_in_list(struct buf *list, size_t size);
 Covey__V1__Instance *record_unpack(const struct buf *record, struct arena *arena);

@@ -76,7 +76,8 @@ static void lengths(void **state)
         settings_set(&devices_add(&one.own.devices, "device", &arena)->options, "key", text, &arena);
         record_add_settings(&record, &one);
         record_add_snapshot(&snapshots, &snapshot);
-        record_add_full(&record, &live, &(ProtobufCBinaryData){snapshots.len, (uint8_t *)snapshots.data});
+        record_add_full(&record, &live, snapshots.len);
+        buf_add(&record, snapshots.data, snapshots.len);
         assert_true(strlen(json_of(&record, &arena)) > 5 * len);
         buf_free(&record);
         buf_free(&snapshots);
