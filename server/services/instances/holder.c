@@ -38,8 +38,9 @@ static int locate_instance(struct rpc_call *call, const Covey__Internal__V1__Loc
     covey__internal__v1__locate_instance_response__init(out);
     out->member = instance->member;
     out->spec = spec;
-    out->moves = busy_with(BUSY_INSTANCE, instance->id, "migrate");
-    out->lease_ms = instance->id == leased && !instance->ephemeral ? LOCATION_LEASE_MS : 0;
+    /* The root of an unfinished or failed creation, or of a deletion, may be discarded like the old root of a move. */
+    out->moves = instance->phase != PHASE_CREATED || busy_with(BUSY_INSTANCE, instance->id, "migrate");
+    out->lease_ms = instance->id == leased && !instance->ephemeral && !out->moves ? LOCATION_LEASE_MS : 0;
     *response = out;
     return STATUS_OK;
 }
@@ -136,7 +137,7 @@ int instance_stays(struct rpc_call *call, const Covey__Internal__V1__InstanceSpe
     return !now->moves && now->member == daemon_id(the_daemon) && str_eq(now->spec->volume, spec->volume)
                ? STATUS_OK
                : error_set(err, STATUS_UNAVAILABLE,
-                           "The instance is being moved: try again when the move has finished");
+                           "The instance is being moved, created or deleted: try again afterwards");
 }
 
 static void emit_here(const struct rpc_call *call, const Covey__Internal__V1__TellInstanceEventRequest *event)
