@@ -279,6 +279,10 @@ static bool match_target(const struct file_work *work, const struct target *targ
 static int rename_draft(const struct file_work *work, const struct file_location *place, struct draft *draft,
                         struct error *err)
 {
+    /* The content is flushed before it gets the name, so that a power failure leaves the whole file or none of it. */
+    if (file__flush(draft->fd, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (!*draft->name) {
         char number[16];
         snprintf(number, sizeof(number), "%d", draft->fd);
@@ -292,7 +296,7 @@ static int rename_draft(const struct file_work *work, const struct file_location
     if (renameat(place->parent, draft->name, place->parent, place->name) < 0) {
         return error_errno(err, errno, "Failed to replace \"%.200s\"", work->path);
     }
-    /* The file is flushed after it has got its name, because its link count must be on disk too. */
+    /* Without a journal, flushing the directory would not write the file's new link count. */
     if (file__flush(draft->fd, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -341,10 +345,7 @@ static int commit_draft(const struct file_work *work, const struct file_location
             status = (int)err->code;
         }
     } else if (status == STATUS_OK && target.kind == REPLACED && match_target(work, &target, draft->fd)) {
-        /* Sync before the old file is replaced, so that a power failure leaves one of the two. */
-        if (file__flush(draft->fd, err) || rename_draft(work, place, draft, err)) {
-            status = (int)err->code;
-        }
+        status = rename_draft(work, place, draft, err);
     } else if (status == STATUS_OK) {
         status = fill_target(work, &target, draft->fd, err);
     }

@@ -77,12 +77,24 @@ int file__flush(int file, struct error *err)
                                                : error_errno(err, errno, "Failed to write the file to disk");
 }
 
+/* syncfs needs an open file, so this creates one without a name. If it cannot, only a flush of everything is left. */
+static int flush_file_system(int directory, struct error *err)
+{
+    const int file = openat(directory, ".", O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600);
+    if (file < 0) {
+        sync();
+        return STATUS_OK;
+    }
+    const int status = syncfs(file) == 0 ? STATUS_OK : error_errno(err, errno, "Failed to write the directory to disk");
+    close(file);
+    return status;
+}
+
 int file__flush_directory(int directory, struct error *err)
 {
     const int readable = openat(directory, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (readable < 0 && errno == EACCES) { /* its owner is not mapped, and lets others only write to it */
-        sync();
-        return STATUS_OK;
+        return flush_file_system(directory, err);
     }
     if (readable < 0) {
         return error_errno(err, errno, "Failed to write the directory to disk");
