@@ -58,14 +58,27 @@ static bool keeps_location(const char *action)
     return false;
 }
 
-static void wait_for_leases(int64_t id, const char *action)
+static void notice_term(struct daemon *daemon)
 {
-    const uint64_t term = daemon_leading_term(the_daemon);
+    const uint64_t term = daemon_leading_term(daemon);
     pthread_mutex_lock(&granted.lock);
     if (term != granted.term) {
         granted.term = term;
         granted.inherited_until_ms = time_mono_ms() + LEASE_WAIT_MS;
     }
+    pthread_mutex_unlock(&granted.lock);
+}
+
+int location_leases_lead(struct daemon *daemon, struct error *err)
+{
+    notice_term(daemon);
+    return STATUS_OK;
+}
+
+static void wait_for_leases(int64_t id, const char *action)
+{
+    notice_term(the_daemon); /* an operation may run before the controller has noticed the election */
+    pthread_mutex_lock(&granted.lock);
     const int64_t own_ms = granted.until_ms[id % GRANTED_SLOTS];
     const int64_t until_ms = own_ms > granted.inherited_until_ms ? own_ms : granted.inherited_until_ms;
     pthread_mutex_unlock(&granted.lock);

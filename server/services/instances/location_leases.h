@@ -14,6 +14,8 @@ enum { LOCATION_LEASE_MS = 100 }; /* a rename, move or deletion right after a fi
 bool location_lease_grant(const struct instance *instance);
 /* At startup: makes operations wait for leases. */
 void location_leases_enforce(void);
+/* When this member has become leader: starts the wait for the leases of its predecessor. Never fails. */
+int location_leases_lead(struct daemon *daemon, struct error *err);
 
 /* ---- on the member that has asked ---- */
 

@@ -1,6 +1,7 @@
 /* covey.v1.Instances: the bindings and what its handlers share. Handlers run on the leader, on worker threads. */
 #include "handlers.h"
 #include "holder.h"
+#include "location_leases.h"
 #include "migration.h"
 #include "refresh.h"
 
@@ -118,4 +119,4 @@ static void bind(struct daemon *daemon)
     rpc_bind("covey.v1.Instances", bindings, sizeof bindings / sizeof *bindings, NULL);
 }
 
-const struct noun instances_noun = {.bind = bind, .ready = instances_autostart};
+const struct noun instances_noun = {.bind = bind, .ready = instances_autostart, .lead = location_leases_lead};
