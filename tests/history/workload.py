@@ -199,7 +199,8 @@ class Owner(Client):
 
     def live(self, name, keep):
         home, away = self.random.sample([member.name for member in self.workload.lab.instance_hosts], 2)
-        steps = [("create", home), ("push-file",), ("start", None, "Running"), ("describe", self.workload.unique("v")),
+        # The start comes first, because version 4c64193 accepts files for an instance whose creation has failed.
+        steps = [("create", home), ("start", None, "Running"), ("push-file",), ("describe", self.workload.unique("v")),
                  ("stop", None, "Stopped"), ("snapshot",), ("move", away)]
         if not all(self.step(name, *step) for step in steps):
             return
