@@ -437,7 +437,8 @@ def removal_while_writing():
         writer.start()
         time.sleep(0.3)
         rest[turn % len(rest)].rest.delete(f"/1.0/cluster/members/{victim.name}")
-        time.sleep(0.3)
+        enough = len(writer.acknowledged) + 20
+        wait_until(lambda: len(writer.acknowledged) > enough or writer.errors, 30, "writes after the removal")
         writer.finish()
         assert len(writer.acknowledged) > 20 and not writer.errors, (len(writer.acknowledged), writer.errors[:3])
         for member in rest:
