@@ -124,4 +124,20 @@ def instance_owners_after_crash():
     assert_one_owner(volume_of(cluster[2], "moved"))
 
 
+@test(60)
+def unfinished_instance_takes_no_files():
+    """A file in the root of a failed creation would be acknowledged and then removed with that root."""
+    needs_covey("changes covey's database")
+    cluster = Cluster(1)
+    cluster.import_image()
+    member = cluster[1]
+    create(member.rest, "c1")
+    path = "/1.0/instances/c1/files?path=/root/file"
+    member.admin("sql", "global", "UPDATE instances SET phase = 1")
+    refused(503, "created or deleted", member.rest.post, path, b"early")
+    member.admin("sql", "global", "UPDATE instances SET phase = 0")
+    member.rest.post(path, b"in time")
+    assert member.rest.request("GET", path).body == b"in time"
+
+
 main()
