@@ -15,6 +15,7 @@ enum {
     QUEUED_MAX = 16384,     /* beyond this, every object is described; a burst of changes must stay below it */
     READ_AT_ONCE = 512,     /* objects per transaction, which limits the memory of a round */
     DESCRIBED_AT_ONCE = 32, /* per call to a member */
+    BATCH_BYTES = 4 << 20,  /* of their texts; well below the limit of a message */
     BATCH_PAUSE_MS = 50,    /* leaves disk bandwidth for other work */
     COMMIT_MS = 1000,       /* an event may be queued inside its write, which has ended by then */
     SETTLE_MS = 10000,      /* a new leader has more urgent work */
@@ -283,7 +284,8 @@ static int read_rows(struct sql *sql, void *ud, struct error *err)
 
 /* ---- sending ---- */
 
-/* Sends the descriptions to their members, at most DESCRIBED_AT_ONCE per call. */
+/* Sends the descriptions to their members in batches. One that exceeds the size of a batch is sent alone, so that no
+ * other fails with it. */
 static void send_descriptions(struct description_batch *in)
 {
     for (size_t first = 0; first < in->description_count && daemon_leads(the_daemon); first++) {
@@ -293,9 +295,14 @@ static void send_descriptions(struct description_batch *in)
         struct error err = ERROR_INIT;
         struct arena arena;
         ProtobufCMessage *answer = NULL;
+        size_t bytes = 0;
         list.volumes = volumes;
         for (size_t i = first; i < in->description_count && list.n_volumes < DESCRIBED_AT_ONCE; i++) {
             if (in->descriptions[i].what != NULL && in->descriptions[i].member == member) {
+                bytes += strlen(in->descriptions[i].what->text);
+                if (bytes > BATCH_BYTES && list.n_volumes > 0) {
+                    break;
+                }
                 volumes[list.n_volumes++] = in->descriptions[i].what;
                 in->descriptions[i].what = NULL;
             }
