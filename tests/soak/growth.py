@@ -19,8 +19,8 @@ RESOURCES = {
     "memory": Resource("MiB", 3, True),
     "disk use": Resource("MiB", 3, True),
     "files": Resource("", 4, True),  # segments of the Raft log
-    "descriptors": Resource("", 4, False),  # a database reader that is opened on demand has two
-    "threads": Resource("", 4, False),
+    "descriptors": Resource("", 16, False),  # database readers open on demand, and an exec keeps one for a minute
+    "threads": Resource("", 8, False),
     "processes": Resource("", 0, False),
     "mounts": Resource("", 0, False),
 }
