@@ -14,4 +14,10 @@ int LLVMFuzzerInitialize(int *argc, char ***argv);
 /* A decoder that refuses says why. */
 #define must_tell(err) must((err).code != STATUS_OK && (err).text[0] != '\0')
 
+/* The input up to its first null byte. The caller frees it. */
+static inline char *fuzz_text(const uint8_t *data, size_t len)
+{
+    return xasprintf("%.*s", (int)len, (const char *)data);
+}
+
 #endif

@@ -5,13 +5,11 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-static char path[64];
 static int file = -1;
 
 int LLVMFuzzerInitialize(int *argc, char ***argv)
 {
-    snprintf(path, sizeof(path), "/tmp/covey-fuzz-archive-%d", (int)getpid());
-    file = open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    file = memfd_create("archive", MFD_CLOEXEC);
     must(file >= 0);
     return 0;
 }

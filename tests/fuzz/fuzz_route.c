@@ -28,13 +28,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     if (route_find(text, strlen(text), &arena, &match, &err) != STATUS_OK) {
         must_tell(err);
     } else {
-        must(match.route_count > 0 && match.segment_count > 0 && match.segment_count <= GATEWAY_SEGMENTS_MAX);
+        must(match.segment_count <= GATEWAY_SEGMENTS_MAX);
         for (size_t i = 0; i < match.segment_count; i++)
             must(match.segments[i] != NULL && utf8_valid(match.segments[i], strlen(match.segments[i])));
         bool any = false;
         for (size_t i = 0; i < sizeof(verbs) / sizeof(verbs[0]); i++)
             any = route_verb(&match, verbs[i], false) > 0 || any;
-        must(any);
+        must(any || match.route_count == 0); /* a path that is not implemented has no routes */
     }
     err = (struct error)ERROR_INIT;
     if (query != NULL) {

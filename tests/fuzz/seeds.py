@@ -249,3 +249,92 @@ DEVICE = {"system_id": "abc123", "fqdn": "c1.maas", "interface_set": [INTERFACE]
 SPACES = [{"subnets": [{"id": 3, "name": "lan", "cidr": "192.0.2.0/24", "vlan": {"id": 5}}]}]
 for i, answer in enumerate((INTERFACE, DEVICE, [DEVICE], {"capabilities": []}, "key s3cr3t", SPACES)):
     put("maas", str(i), json.dumps(answer))
+
+
+def put_all(target, inputs):
+    for i, data in enumerate(inputs):
+        put(target, str(i), data)
+
+
+def backup(*files):
+    out = io.BytesIO()
+    with tarfile.open(fileobj=out, mode="w", format=tarfile.USTAR_FORMAT) as tar:
+        for name, content in files:
+            info = tarfile.TarInfo(f"backup/{name}")
+            info.size = len(content)
+            tar.addfile(info, io.BytesIO(content.encode()))
+    return out.getvalue().rstrip(b"\0") + bytes(1536)
+
+
+def time_zone(rule):
+    def block(time):
+        return (b"TZif2" + bytes(15) + struct.pack("!6I", 0, 0, 0, 1, 2, 9) + time + b"\1"
+                + struct.pack("!iBBiBB", 3600, 0, 0, 7200, 1, 4) + b"CET\0CEST\0")
+    return block(struct.pack("!i", 1000)) + block(struct.pack("!q", 1000)) + f"\n{rule}\n".encode()
+
+
+def scriptlet_frames(*frames):
+    return b"".join(struct.pack("=I", len(frame)) + frame for frame in frames)
+
+
+put_all("backup_index", [
+    backup(("index.yaml", "name: c\nsnapshots: [a, b]\n"), ("snapshots/a/f", "a"), ("snapshots/b/f", "b"),
+           ("container/backup.yaml", "container: {name: c, expanded_config: {}}\nsnapshots: [{name: a}]\n")),
+    backup(("index.yaml", "optimized: true\noptimized_header: true\n"
+            "config: {version: 2, instance: {name: c}, volumes: [{type: container, snapshots: []}]}\n"),
+           ("optimized_header.yaml", "subvolumes: [{path: /}]\n"))])
+put_all("command_line", ["list -c config:limits.cpu:CPU:8 devices:eth0.name --format=csv", "exec c1 -tn -- sh -c x",
+                         "help cluster ls", "init --auto --network-port 1 --quiet=false", "storage volum"])
+put_all("config_value", [
+    "true", "12", "10GiB", "50%", "25ms/100ms", "0-3,5", "10Mbit", "300iops", "1d 12H", "*/5 1-3 * jan mon, @daily",
+    "10.0.0.1/24", "fd00::1/64,fd00::2", "10.0.0.2-10.0.0.9", "[::1]:8443", "00:16:3e:00:00:01", "tcp:0.0.0.0:80-82,90",
+    "both 1000 1000\nuid 10-19 20-29", "zstd -3 --long", "Europe/Berlin", "example.test", "https://example.test/a",
+    "{{ creation_date|date:'2006-01-02' }}-%d", "lxc.cap.drop = a", "c2-m4", "0660", "2030-01-01T00:00:00Z"])
+put_all("device", [options.replace(" ", "\n") for options in (
+    "type=disk path=/ pool=p size=1GiB limits.read=1MB", "type=disk path=/a source=tmpfs: size=1MiB",
+    "type=nic nictype=bridged parent=br0 hwaddr=00:16:3e:00:00:01 ipv4.routes=10.0.0.0/24 vlan.tagged=1,2",
+    "type=nic nictype=routed ipv4.address=10.0.0.1,10.0.0.2", "type=unix-char path=/dev/x major=1 minor=3 mode=0600",
+    "type=proxy listen=tcp:10.0.0.1:80-81 connect=tcp:10.0.0.2:90,91 nat=true",
+    "type=proxy listen=unix:@a connect=unix:/b bind=instance", "type=usb vendorid=1a2b", "type=gpu pci=0000:01:00.0")])
+put("discovery", "answer", f"covey-form! 1 8444 {'ab' * 16} node1")
+put("form_preseed", "cluster", """passphrase: twenty characters or more
+timeout: 60
+hosts:
+- {name: node1, address: "192.0.2.11:8443"}
+- {name: node2, disk: /dev/x, wipe: true}
+- {name: node3, storage_config: {size: 100GiB}}
+network: {config: {ipv4.address: 10.42.0.1/20}}
+config: {images.auto_update_interval: 12}
+""")
+put("form_preseed", "disks", "hosts: [{name: a}]\nstorage: {driver: lvm, disks: {path: /dev/a*, min_size: 5GiB}}\n")
+put_all("migration", [
+    encode("covey.internal.v1.lxd.Header",
+           'form: 0 ids {users: true host: 100000 inside: 0 size: 65536} snapshot_names: "s" rsync {xattrs: true} '
+           'snapshots {name: "s" config {key: "a" value: "b"} profiles: "p" architecture: 2 created_at: 1700000000 '
+           'devices {name: "root" options {key: "type" value: "disk"}}} index: 1'),
+    encode("covey.internal.v1.lxd.Outcome", 'success: false message: "no"'),
+    json.dumps({"config": {"Volume": {"config": {"size": "1GiB"}, "subvolumes": ["a"]},
+                           "VolumeSnapshots": [{"name": "s", "description": "d", "config": {}}]}})])
+put("multipart", "two", 'multipart/form-data; boundary="b"\n--b\r\nA: b\r\n\r\none\r\n--b\r\n\r\ntwo\r\n--b--\r\n')
+put_all("network_rules", map(json.dumps, [
+    {"name": "a", "ingress": [{"action": "allow", "source": "10.0.0.0/8, @internal,@n/p,other", "protocol": "tcp",
+                               "destination": "10.0.0.1-10.0.0.9", "destination_port": "80,90-99"}],
+     "egress": [{"action": "drop", "destination": "fd00::/8", "protocol": "icmp6", "icmp_type": "1"}]},
+    {"listen_address": "192.0.2.1", "config": {"target_address": "10.0.0.3"},
+     "ports": [{"protocol": "udp", "listen_port": "80, 90-91", "target_port": "1-3", "target_address": "10.0.0.2"}]},
+    {"listen_address": "192.0.2.1", "backends": [{"name": "b", "target_address": "10.0.0.2", "target_port": "8"}],
+     "ports": [{"protocol": "tcp", "listen_port": "80-82", "target_backend": ["b"]}]}]))
+PROXY_2 = b"\r\n\r\n\0\r\nQUIT\n"
+put_all("proxy_header", ["PROXY TCP4 192.0.2.1 192.0.2.2 1234 8443\r\nGET", "PROXY TCP6 2001:db8::1 ::1 1 2\r\n",
+                         "PROXY UNKNOWN\r\n", PROXY_2 + b"\x21\x11\0\x0c" + bytes(range(12)),
+                         PROXY_2 + b"\x21\x21\0\x24" + bytes(range(36)), PROXY_2 + b"\x20\0\0\0"])
+put_all("scriptlet_frames", [scriptlet_frames(b"L\1line\0", b"Q" + bytes([i]) + b"\1a\0", b"D" + bytes([i]) + b"a\0b\0")
+                             for i in range(4)])
+put("sftp", "all", struct.pack("!II4sIQ5IQI3s", 1, 4, b"/etc", 15, 9, 0, 0, 0o644, 1, 2, 0, 3, b"abc"))
+ITEMS = {"meta": {"ftype": "lxd.tar.xz", "path": "a/m", "size": 1, "combined_squashfs_sha256": "ab" * 32},
+         "root": {"ftype": "squashfs", "path": "a/r", "size": "2"}}
+WHOLE = {"whole": {"ftype": "lxd_combined.tar.gz", "path": "w", "size": 3.0, "sha256": "cd" * 32}}
+put("simplestreams", "debian", json.dumps({"products": {"p": {
+    "aliases": "debian/12, debian/bookworm", "arch": "amd64", "os": "Debian", "requirements": {"cgroup": "v2"},
+    "versions": {"20240131_07:42": {"items": ITEMS, "label": "x"}, "20240131.10": {"items": WHOLE}}}}}))
+put_all("timezone", [time_zone("CET-1CEST,M3.5.0,M10.5.0/3"), time_zone("<+0545>-5:45"), time_zone("")])

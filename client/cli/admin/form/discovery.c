@@ -132,17 +132,22 @@ static size_t send_queries(struct pollfd sockets[SOCKETS_MAX])
 }
 
 /* Answers of every protocol version are accepted, so that the session can report a mismatch. */
-static bool read_answer(int fd, struct discovery_answer *answer)
+bool discovery_parse_answer(const char *text, struct discovery_answer *answer)
 {
-    char text[QUERY_BYTES + 1] = {0}, port[6];
+    char port[6];
     int64_t number;
-    socklen_t size = sizeof answer->address;
-    if (recvfrom(fd, text, QUERY_BYTES, 0, &answer->address.any, &size) < 0 ||
-        sscanf(text, ANSWER "%*[0-9] %5s %32[0-9a-f] %63s", port, answer->run_id, answer->name) != 3 ||
+    if (sscanf(text, ANSWER "%*[0-9] %5s %32[0-9a-f] %63s", port, answer->run_id, answer->name) != 3 ||
         parse_i64(port, 1, UINT16_MAX, &number))
         return false;
     ip_set_port(&answer->address, (unsigned)number);
     return true;
+}
+
+static bool read_answer(int fd, struct discovery_answer *answer)
+{
+    char text[QUERY_BYTES + 1] = {0};
+    socklen_t size = sizeof answer->address;
+    return recvfrom(fd, text, QUERY_BYTES, 0, &answer->address.any, &size) >= 0 && discovery_parse_answer(text, answer);
 }
 
 /* Keeps the first answer of each run. IPv4 replaces IPv6, so that all dual-stack hosts choose the same family. */

@@ -24,6 +24,8 @@ bool discovery_listen(int fds[DISCOVERY_FAMILIES]);
 void discovery_answer(int fd, const char *run_id, const char *name);
 void discovery_close(int fds[DISCOVERY_FAMILIES]);
 
+/* Parses an answer's text. answer->address must be the sender's, and gets the announced port. */
+bool discovery_parse_answer(const char *text, struct discovery_answer *answer);
 /* Sends a query on every interface and waits up to `wait_ms` for answers. Returns their number, one for each run. */
 size_t discovery_query(int64_t wait_ms, struct discovery_answer answers[DISCOVERY_ANSWERS_MAX]);
 
