@@ -314,7 +314,9 @@ int host_image_delete(struct host *host, const char *fingerprint, struct error *
     own_folders__pin(host);
     for (int i = 0; i < 2 && !rc; i++) { /* the main name first: a rest without it is nothing */
         char *path = image_path(host, fingerprint, i);
-        if (unlink(path) < 0 && errno != ENOENT)
+        if (unlink(path) == 0)
+            host__sync_removal(path);
+        else if (errno != ENOENT)
             rc = error_errno(err, errno, "Failed to remove the image");
         free(path);
     }

@@ -1,6 +1,7 @@
 /* See files.h. */
 #include "files.h"
 
+#include "proto/core/core.h"
 #include "server/agent/system/limits.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -18,6 +19,13 @@ int host__sync_dir(const char *path, struct error *err)
     }
     close(fd);
     return STATUS_OK;
+}
+
+void host__sync_removal(const char *path)
+{
+    struct error err = ERROR_INIT;
+    if (file_sync_parent(path, &err) != STATUS_OK)
+        log_warn("removal.sync", "path=%s text=\"%s\"", path, err.text);
 }
 
 int host__check_space(int fd, int64_t *unchecked, size_t len, const char *what, struct error *err)

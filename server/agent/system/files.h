@@ -7,6 +7,9 @@
 #include <stdint.h>
 
 int host__sync_dir(const char *path, struct error *err);
+/* Writes the removal of `path` to disk, so that a power loss cannot bring back data that the database no longer lists.
+ * A failure is only logged, because the removal has happened. */
+void host__sync_removal(const char *path);
 /* Call this before writing `len` more bytes to `fd`. Fails with RESOURCE_EXHAUSTED "No space left for WHAT" when the
  * disk is nearly full, because the database is on it too. *unchecked starts at 0. */
 int host__check_space(int fd, int64_t *unchecked, size_t len, const char *what, struct error *err);

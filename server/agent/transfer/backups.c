@@ -31,7 +31,9 @@ static char *index_path(const struct host *host, const char *id)
 
 static void remove_file(char *path)
 {
-    if (unlink(path) < 0 && errno != ENOENT) {
+    if (unlink(path) == 0) {
+        host__sync_removal(path);
+    } else if (errno != ENOENT) {
         log_warn("backup.remove", "path=%s errno=%d", path, errno);
     }
     free(path);

@@ -53,7 +53,7 @@ static int write_atomically(const char *path, const void *data, size_t len, stru
         done += n > 0 ? (size_t)n : 0;
     }
     ok = ok && fsync(file) == 0 && rename(half, path) == 0;
-    int status = ok ? STATUS_OK : error_errno(err, errno, "Failed to write %.200s", path);
+    int status = ok ? file_sync_parent(path, err) : error_errno(err, errno, "Failed to write %.200s", path);
     if (file >= 0) {
         close(file);
     }
@@ -266,8 +266,9 @@ static int remove_template(void *ud, json_t *out, struct error *err)
 {
     const char *name = ud;
     int status = enter_templates(err);
-    if (status == STATUS_OK && unlink(name) < 0) {
-        status = error_errno(err, errno, "Failed to remove the template");
+    if (status == STATUS_OK) {
+        status =
+            unlink(name) == 0 ? file_sync_parent(name, err) : error_errno(err, errno, "Failed to remove the template");
     }
     return status == STATUS_NOT_FOUND ? not_found(name, err) : status;
 }

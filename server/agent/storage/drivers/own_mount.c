@@ -89,7 +89,7 @@ int own_mount__copy_rest(const char *from, const char *to, struct error *err)
 {
     char *source = xasprintf("%s/", from), *target = xasprintf("%s/", to);
     static const char *const marks[] = {"--exclude=/" OWN_MARK, "--exclude=/" CEPH_MARK}; /* each volume has its own */
-    int status = RUN(NULL, err, "rsync", "-aHAX", "--exclude=/rootfs", marks[0], marks[1], source, target);
+    int status = RUN(NULL, err, "rsync", "-aHAX", "--fsync", "--exclude=/rootfs", marks[0], marks[1], source, target);
     free(source);
     free(target);
     return status;
