@@ -130,8 +130,25 @@ def stock_debian():
 
 
 @scenario(2 * HOUR)
-def power_loss():
+def power_loss_restart():
     run(script("restart"))
+
+
+@scenario(1200)
+def ci_power_loss():
+    steps = ("push a new file", "create a snapshot", "create a backup")
+    in_machine(USER_MODE, script("power_loss.py"), "dir", *(f"--after={step}" for step in steps))
+
+
+@scenario(HOUR)
+def power_loss_dir():
+    in_machine(USER_MODE, script("power_loss.py"), "dir", "--clients=3", "--random=20")
+
+
+@scenario(HOUR)
+def power_loss_lvm():
+    pool = ("lvm", "size=2GiB", "volume.size=64MiB")
+    in_machine(USER_MODE, script("power_loss.py"), *pool, "--clients=2", "--random=10")
 
 
 @scenario(HOUR)
