@@ -377,11 +377,11 @@ int volumes__drop(struct host *host, const char *path, struct error *err)
         return status;
     }
     if (rename(path, gone) == 0) {
-        if (!str_prefix(strrchr(path, '/') + 1, VOLUME_UNFINISHED)) {
-            host__sync_removal(path);
-            links__tidy(host, path);
-        }
         removal__wake(host);
+        if (!str_prefix(strrchr(path, '/') + 1, VOLUME_UNFINISHED)) {
+            links__tidy(host, path);
+            host__sync_removal(path);
+        }
     } else if (errno != ENOENT)
         status = error_errno(err, errno, "Failed to remove the volume");
     free(gone);

@@ -31,9 +31,7 @@ static char *index_path(const struct host *host, const char *id)
 
 static void remove_file(char *path)
 {
-    if (unlink(path) == 0) {
-        host__sync_removal(path);
-    } else if (errno != ENOENT) {
+    if (unlink(path) < 0 && errno != ENOENT) {
         log_warn("backup.remove", "path=%s errno=%d", path, errno);
     }
     free(path);
@@ -87,9 +85,15 @@ void host_backup_remove(struct host *host, const char *id)
 {
     if (host__name_ok(id)) {
         own_folders__pin(host);
+        char *finished = backups__path(host, id, true);
+        const bool was_finished = access(finished, F_OK) == 0; /* the next start removes the other files anyway */
         remove_file(backups__path(host, id, false));
-        remove_file(backups__path(host, id, true));
+        remove_file(xstrdup(finished));
         remove_file(index_path(host, id));
+        if (was_finished) {
+            host__sync_removal(finished);
+        }
+        free(finished);
         own_folders__unpin(host);
         backup_streams__forget(host, id);
     }

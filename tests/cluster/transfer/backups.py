@@ -308,7 +308,7 @@ def backups():
     assert now["location"] == other.name and now["created_at"] == was["created_at"], now
     for key in ("user.colour", "volatile.base_image", "volatile.cloud-init.instance-id"):
         assert now["config"][key] == was["config"][key], key
-    assert files(one) == files(other) == []
+    wait_until(lambda: files(one) == files(other) == [], 20, "the removal of the uploads")
     for name in ("c1", "c2"):
         one.lxc("start", name)
         assert look(one, name) == seen, (look(one, name), seen)
