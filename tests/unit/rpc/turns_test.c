@@ -1,5 +1,4 @@
-/* Fair admission of restricted clients. No case depends on the machine's speed: the limit is checked against the time
- * that has really passed. */
+/* Fair admission of restricted clients. The limit is checked against the time that has really passed. */
 #include "world.h"
 
 #include "proto/rpc/turns.h"
@@ -73,6 +72,26 @@ static void ended_calls_pass_their_turn_on(void **state)
     rpc_channel_unref(client);
 }
 
+/* A call that the daemon makes for a running call must overtake the client's queue. */
+static void nested_calls_take_no_turn(void **state)
+{
+    struct error err = ERROR_INIT;
+    struct rpc_channel *client = world_tls(&w.client_id);
+    atomic_store(&w.keep, KEPT_MAX);
+    for (int i = 0; i < KEPT_MAX; i++) {
+        rpc_unary_free(start_create(client));
+    }
+    WAIT_FOR(atomic_load(&w.kept_count) > TURNS_PER_QUEUE * (int)rpc__queue_count() && w.kept[0] != NULL);
+    const struct rpc_options nested = {.on_behalf_of = w.kept[0]};
+    OK(get(w.to_local, "x", &nested, NULL, &err));
+    const int started = atomic_load(&w.kept_count);
+    WAIT_FOR(atomic_load(&w.kept_count) == KEPT_MAX);
+    finish_kept();
+    WAIT_FOR(atomic_load(&succeeded) == KEPT_MAX);
+    rpc_channel_unref(client);
+    assert_true(started < KEPT_MAX);
+}
+
 static void cancelled_calls_leave_the_queue(void **state)
 {
     struct error err = ERROR_INIT;
@@ -99,6 +118,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(slow_calls_take_turns, reset),
         cmocka_unit_test_setup(ended_calls_pass_their_turn_on, reset),
+        cmocka_unit_test_setup(nested_calls_take_no_turn, reset),
         cmocka_unit_test_setup(cancelled_calls_leave_the_queue, reset),
     };
     return cmocka_run_group_tests(tests, world_setup, world_teardown);
