@@ -52,7 +52,7 @@ void server__run_local(struct rpc_call *call)
         return;
     }
     if (call->request != NULL && scope__check(call, call->request, &err) != STATUS_OK) { /* of streams: the first message */
-        server__fail(call, err.code, &err);
+        rpc_settle(call, NULL, err.code, &err);
         return;
     }
     if (rpc__policy.admit != NULL && !rpc__is_grpc_service(call->method)) {
