@@ -168,6 +168,7 @@ int write_instance_file(struct rpc_call *call, const Covey__V1__WriteInstanceFil
         (void)gateway_has_pipe(call, host_file_pipe(file), true);
     }
     int status = receive_content(call, file, &taken, err);
+    taken = taken || str_eq(change.type, "directory"); /* whose content is ignored */
     struct error why = ERROR_INIT;
     if (host_file_end(file, status == STATUS_OK && taken, &why) != STATUS_OK && status == STATUS_OK) {
         *err = why;

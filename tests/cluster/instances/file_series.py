@@ -47,6 +47,16 @@ def references(group):
     return paths
 
 
+def alive(group):
+    """True until every process of the group has closed its descriptors, which a zombie has."""
+    for pid in filter(str.isdigit, os.listdir("/proc")):
+        with contextlib.suppress(OSError), open(f"/proc/{pid}/stat", encoding="utf-8", errors="replace") as file:
+            state, _, its_group = file.read().rpartition(")")[2].split()[:3]
+            if int(its_group) == group and state != "Z":
+                return True
+    return False
+
+
 def check_idle_helper(holder):
     """An idle helper keeps no volume busy, is replaced if it dies, and exits."""
     push(holder, "c1", "/first")
@@ -54,7 +64,7 @@ def check_idle_helper(holder):
         assert not [path for path in references(group) if "storage-pools" in path], references(group)
         with contextlib.suppress(ProcessLookupError):
             os.killpg(group, signal.SIGKILL)
-        wait_until(lambda: not references(group), 30, "the death of the helper")
+        wait_until(lambda: not alive(group), 30, "the death of the helper")
     push(holder, "c1", "/second")
     wait_until(lambda: not holder.children("covey-instance"), 30, "the exit of the idle helper")
 
