@@ -81,7 +81,7 @@ static void nested_calls_take_no_turn(void **state)
     for (int i = 0; i < KEPT_MAX; i++) {
         rpc_unary_free(start_create(client));
     }
-    WAIT_FOR(atomic_load(&w.kept_count) > TURNS_PER_QUEUE * (int)rpc__queue_count() && w.kept[0] != NULL);
+    WAIT_FOR(atomic_load(&w.kept_count) >= TURNS_PER_QUEUE * (int)rpc__queue_count() && w.kept[0] != NULL);
     const struct rpc_options nested = {.on_behalf_of = w.kept[0]};
     OK(get(w.to_local, "x", &nested, NULL, &err));
     const int started = atomic_load(&w.kept_count);
