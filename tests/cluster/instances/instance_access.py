@@ -92,12 +92,15 @@ def check_writers(cluster):
 
 def check_console(cluster):
     """One console client at a time, through any member: window size, input, output, and takeover."""
+    def wait_for_size(size):
+        """A session has the console once its size is set. Earlier output reaches only the log."""
+        wait_until(lambda: shell(cluster[1], "stty size < /dev/console") == f"{size}\n", 30, f"the size {size}")
     first = Console(cluster[3].rest, "c1", width=100, height=30)
+    wait_for_size("30 100")
     shell(cluster[1], "echo from inside > /dev/console")
     first.read_until(b"from inside")
-    wait_until(lambda: shell(cluster[1], "stty size < /dev/console") == "30 100\n", 10, "the console's size")
     first.resize(90, 20)
-    wait_until(lambda: shell(cluster[1], "stty size < /dev/console") == "20 90\n", 10, "the console's new size")
+    wait_for_size("20 90")
     shell(cluster[1], "(read line; echo $line > /root/heard) < /dev/console > /dev/null 2>&1 &")
     first.streams["0"].send(b"from outside\n")
     wait_until(lambda: pull(cluster[2], "/root/heard") == b"from outside\n", 10, "what was typed")
@@ -113,6 +116,7 @@ def check_console(cluster):
     first.read_all("0", 20)
     first.result(20)
     first.close()
+    wait_for_size("24 80")
     shell(cluster[1], "echo to the second > /dev/console")
     second.read_until(b"to the second")
 
@@ -120,7 +124,8 @@ def check_console(cluster):
     cluster[2].restart()
     second.close()
     wait_until(lambda: cluster[1].rest.get("/1.0/instances/c1")["status"] == "Running", 20, "c1 running")
-    third = Console(cluster[3].rest, "c1")
+    third = Console(cluster[3].rest, "c1", width=110)
+    wait_for_size("24 110")
     shell(cluster[1], "echo after the restart > /dev/console")
     third.read_until(b"after the restart")
     third.streams["control"].close()
