@@ -3,7 +3,7 @@
  * A member that leads tells its watchers what a write told as soon as the write is settled; all others wait for the leader's word on their Attach
  * streams, so that the order is the same everywhere. Whoever leads next has the events of all changes from its own copy of the log, and each member
  * says how far it has come. One mutex holds ring and watchers; hooks run without it. Events of a member that does not lead (a join's operation) go
- * to its own watchers only, without a number. */
+ * to its own watchers only, without a number of their own. */
 #include "events_private.h"
 #include "server/core/base/state.h"
 
@@ -229,7 +229,7 @@ static void aside_clear_locked(void)
     events.aside_count = 0;
 }
 
-/* Who watches a server that joins a cluster watches the cluster from then on. */
+/* Who watches a server that joins a cluster watches the cluster from then on. A resumed stream ends, because its history does. */
 static void on_open(void)
 {
     bool clustered = daemon_clustered(events.daemon);
@@ -237,11 +237,10 @@ static void on_open(void)
     ring_reset(&events.ring);
     events.brought = events.goal = 0;
     aside_clear_locked();
-    struct watcher *all = events.clustered ? watchers__take_locked() : NULL;
-    watchers__renumber_locked();
+    struct watcher *ended = events.clustered ? watchers__take_locked() : watchers__take_resumed_locked();
     events.clustered = clustered;
     pthread_mutex_unlock(&events.lock);
-    watchers__end(all, STATUS_UNAVAILABLE, missed);
+    watchers__end(ended, STATUS_UNAVAILABLE, missed);
 }
 
 static void on_leads(bool leads, uint64_t term, uint64_t index, bool everywhere)

@@ -40,8 +40,8 @@ bool watchers__any_locked(void);
 void watchers__tell_locked(const Covey__V1__Event *event, struct watcher **slow);
 /* Those that waited for a place in the order hear that they have it, behind `last`. */
 void watchers__greet_locked(uint64_t last, struct watcher **slow);
-void watchers__renumber_locked(void); /* the former numbers of events mean nothing any more */
 struct watcher *watchers__take_locked(void); /* all, for watchers__end() */
+struct watcher *watchers__take_resumed_locked(void); /* only those that began with `from` */
 void watchers__end(struct watcher *watcher, enum status code, const char *why);
 void watchers__end_slow(struct watcher *slow);
 

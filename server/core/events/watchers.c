@@ -20,7 +20,7 @@ struct watcher { /* the list and the call's done hook each hold a reference */
     char **projects;
     bool listed;
     bool stands;    /* the first message was sent; false while this member has no position in the event order */
-    uint64_t after; /* it has received the events up to this number */
+    uint64_t after; /* it resumed after this number; 0 for a new stream */
     struct watcher *prev, *next;
 };
 
@@ -84,10 +84,22 @@ static void on_watch_done(struct rpc_call *call, void *ud)
     watcher_unref(watcher);
 }
 
-/* A guest learns nothing about the cluster, not even its own name and project. */
+/* The number from which a watcher that has received everything so far can resume. It may be ahead of this member. */
+static uint64_t position_locked(const struct watcher *watcher)
+{
+    uint64_t last = 0;
+    events__place_locked(&last);
+    return watcher->after > last ? watcher->after : last;
+}
+
+/* An event that is local to this member carries the stream's position, because resuming from 0 would skip events.
+ * A guest learns nothing about the cluster, not even its own name and project. */
 static int send_event(const struct watcher *watcher, const Covey__V1__Event *event, struct error *err)
 {
     Covey__V1__Event plain = *event;
+    if (plain.number == 0) {
+        plain.number = position_locked(watcher);
+    }
     if (watcher->instance != NULL) {
         plain.project = plain.instance = plain.location = "";
     }
@@ -124,11 +136,11 @@ struct watcher *watchers__take_locked(void)
     return all;
 }
 
-/* The first message confirms that the watch is established. */
+/* The first message confirms that the watch is established, and has the number after which the stream starts. */
 static int send_greeting(struct watcher *watcher, uint64_t last, struct error *err)
 {
     Covey__V1__Event hello = COVEY__V1__EVENT__INIT;
-    hello.number = last;
+    hello.number = watcher->after != 0 ? watcher->after : last;
     watcher->stands = true;
     return rpc_try_send(watcher->call, &hello.base, err);
 }
@@ -169,11 +181,18 @@ bool watchers__any_locked(void)
     return watchers.first != NULL;
 }
 
-void watchers__renumber_locked(void)
+struct watcher *watchers__take_resumed_locked(void)
 {
-    for (struct watcher *watcher = watchers.first; watcher != NULL; watcher = watcher->next) {
-        watcher->after = 0;
+    struct watcher *resumed = NULL, *next;
+    for (struct watcher *watcher = watchers.first; watcher != NULL; watcher = next) {
+        next = watcher->next;
+        if (watcher->after != 0) {
+            watcher_remove_locked(watcher);
+            watcher->next = resumed;
+            resumed = watcher;
+        }
     }
+    return resumed;
 }
 
 /* ---- permissions ---- */
@@ -250,6 +269,11 @@ static struct watcher *watcher_create(struct rpc_call *call, const Covey__V1__Wa
     return watcher;
 }
 
+static int refuse_resume(uint64_t from, struct error *err)
+{
+    return error_set(err, STATUS_OUT_OF_RANGE, "events after number %" PRIu64 " are no longer available", from);
+}
+
 /* Sends the stored events after `from` and registers the watcher under one lock, so that no event is missed. */
 static int start_locked(struct watcher *watcher, uint64_t from, struct error *err)
 {
@@ -265,7 +289,7 @@ static int start_locked(struct watcher *watcher, uint64_t from, struct error *er
     int status = STATUS_OK;
     watcher->after = from;
     if (from != 0 && (!placed || !events__kept_locked(from, &arena, &list, &count))) {
-        status = error_set(err, STATUS_OUT_OF_RANGE, "events after number %" PRIu64 " are no longer available", from);
+        status = refuse_resume(from, err);
     }
     if (status == STATUS_OK && placed) {
         status = send_greeting(watcher, last, err);
@@ -309,6 +333,11 @@ static int watch_events(struct rpc_call *call, const Covey__V1__WatchRequest *re
     unsigned types = 0;
     if (event_types_parse(request->type, &types, err) != STATUS_OK) {
         return err->code;
+    }
+    /* A member may lag behind its client. A standalone server cannot, so a later number is from another history. */
+    uint64_t start = 0;
+    if (!daemon_clustered(the_daemon) && !events_follow(request->from, &start)) {
+        return refuse_resume(request->from, err);
     }
     return watcher_start(watcher_create(call, request, types), request->from, err);
 }
