@@ -38,9 +38,9 @@ static void finish_committed(struct running_change *running, struct db_written *
     struct error err = ERROR_INIT;
     ProtobufCMessage *response = NULL;
     if (!kind->then_blocks) {
-        int status =
-            kind->then != NULL ? kind->then(running->call, running->work, written, &response, &err) : STATUS_OK;
-        rpc_settle(running->call, response, status, &err);
+        struct rpc_call *call = running->call; /* after RPC_LATER, `running` may already be freed */
+        int status = kind->then != NULL ? kind->then(call, running->work, written, &response, &err) : STATUS_OK;
+        rpc_settle(call, response, status, &err);
         return;
     }
     const struct buf *result = written->result;
