@@ -150,7 +150,10 @@ bool gateway_stop(void)
     http_quiesce();
     websocket_close_all();
     tunnels_close_all();
-    bool idle = http_wait_idle(GATEWAY_DRAIN_MS);
+    int64_t end_ms = time_mono_ms() + GATEWAY_DRAIN_MS;
+    http_wait_idle(GATEWAY_DRAIN_MS);
+    http_refuse_requests(true); /* open connections may have begun more since then */
+    bool idle = http_wait_idle(end_ms - time_mono_ms());
     if (!idle) {
         watch_cancel_all();
         idle = http_wait_idle(GATEWAY_CANCEL_MS);

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 static atomic_uint active;
+static atomic_bool refusing; /* read after a request is counted in `active`, so the stop either sees the request or refuses it */
 static atomic_size_t bodies_bytes; /* of requests that wait for the rest, or for their answer */
 static pthread_mutex_t idle_lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t idle_changed = PTHREAD_COND_INITIALIZER;
@@ -410,6 +411,8 @@ enum MHD_Result request_on_data(void *cls, struct MHD_Connection *connection, co
     (void)version;
     covey_assert(r != NULL);
     if (!r->begun) {
+        if (atomic_load(&refusing))
+            return MHD_NO;
         const union MHD_ConnectionInfo *info = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
         r->peer = info->socket_context;
         if (!cors_ready(r)) /* before any handler: uploads reach the daemon while their body arrives */
@@ -433,6 +436,11 @@ enum MHD_Result request_on_data(void *cls, struct MHD_Connection *connection, co
     if (r->http != 0)
         return answer_send(r);
     return r->handler != NULL ? r->handler->run(r) : send_options(r);
+}
+
+void http_refuse_requests(bool refuse)
+{
+    atomic_store(&refusing, refuse);
 }
 
 bool http_wait_idle(int64_t timeout_ms)

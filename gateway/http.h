@@ -10,6 +10,7 @@ int http_start(const struct gateway_options *options, struct error *err);
 void http_take_tls(int fd, const char *address, bool metrics);
 void http_quiesce(void); /* no new connections; removes the local sockets */
 bool http_wait_idle(int64_t timeout_ms); /* until no request is active */
+void http_refuse_requests(bool refuse); /* a request that begins from now on closes its connection */
 void http_stop(void);    /* only when no request is suspended */
 
 /* ---- listen.c ---- */

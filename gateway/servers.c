@@ -124,6 +124,7 @@ int http_start(const struct gateway_options *options, struct error *err)
     char *folder = xasprintf("%s/" GATEWAY_GUEST_FOLDER, options->dir), *guests = xasprintf("%s/sock", folder);
     char *path = xasprintf("%s/unix.socket", options->dir);
     atomic_store(&draining, false);
+    http_refuse_requests(false);
     atomic_store(&tls_open, 0);
     MHD_set_panic_func(on_panic, NULL);
     certificates_init(options->dir);
