@@ -511,6 +511,14 @@ static int wait_stopped(struct host *host, const char *key, int64_t known, int64
     return rc;
 }
 
+/* The leader marks a final stop by the power state that it will record. Other stops belong to a restart, a move or a shutdown. */
+static void record_stop(struct host *host, const char *key, const InstanceSpec *spec)
+{
+    if (str_eq(config__get(spec, "volatile.last_state.power"), "STOPPED"))
+        exit_reason__record_final_stop(host, key);
+    exit_reason__record_stop(host, key);
+}
+
 int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRequest *request, struct rpc_call *call, struct error *err)
 {
     struct instance *one = NULL;
@@ -524,7 +532,7 @@ int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRe
     int64_t pid = 0;
     int status = instances__look(host, one, &pid);
     if (!instances__alive(status) && status != INSTANCE_ERROR) {
-        exit_reason__record_stop(host, one->key); /* it may have exited just now, after a clean stop that timed out */
+        record_stop(host, one->key, request->spec); /* it may have exited just now, after a clean stop that timed out */
         registry__lock(host);
         one->halted = false;
         instances__release(host, one);
@@ -536,7 +544,7 @@ int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRe
         instances__leave(host, one);
         return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is frozen");
     }
-    exit_reason__record_stop(host, one->key);
+    record_stop(host, one->key, request->spec);
     if (force)
         return stop_by_force(host, one, err);
     char *key = xstrdup(one->key);

@@ -1,10 +1,12 @@
 /* See exit_reason.h. A container that shuts itself down stays stopped. While no stop has been requested, run.json in
  * its run-time directory records the host's boot and the container's cgroups, which remain if its monitor is killed.
- * The next daemon can therefore tell why the container stopped. */
+ * The next daemon can therefore tell why the container stopped. A final stop leaves the link final-stop, whose target
+ * is the host's run. A link needs no data block, so it can be made on a full disk. */
 #include "exit_reason.h"
 
 #include "proto/core/passing.h"
 #include "server/agent/system/host_context.h"
+#include "statuses.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,12 +16,27 @@
 enum {
     RUN_BYTES_MAX = 64 << 10,
     STAT_BYTES_MAX = 4096,
+    HOST_RUN_BYTES_MAX = 128,
     START_FIELD = 20 /* counted after the name in /proc/PID/stat */
 };
 
 static char *run_path(const struct host *host, const char *key)
 {
     return xasprintf("%s/containers/%s/run.json", host->state_dir, key);
+}
+
+static char *final_stop_path(const struct host *host, const char *key)
+{
+    return xasprintf("%s/containers/%s/final-stop", host->state_dir, key);
+}
+
+/* Frees the path. */
+static void remove_record(char *path)
+{
+    if (unlink(path) < 0 && errno != ENOENT) {
+        log_warn("host.run", "path=%s errno=%d", path, errno);
+    }
+    free(path);
 }
 
 static char *first_line(const char *path, size_t size_max)
@@ -64,6 +81,7 @@ void exit_reason__record_running(const struct host *host, const char *key, const
     char *path = run_path(host, key), *run = host_run();
     json_t *record = json_pack("{s:s, s:O?}", "host", run, "groups", (json_t *)groups);
     char *text = record != NULL ? json_dumps(record, JSON_COMPACT) : NULL;
+    remove_record(final_stop_path(host, key));
     if (text != NULL && file_write_passing(path, text, strlen(text), 0600, &err) != STATUS_OK) {
         log_warn("host.run", "instance=%s text=\"%s\"", key, err.text);
     }
@@ -75,11 +93,38 @@ void exit_reason__record_running(const struct host *host, const char *key, const
 
 void exit_reason__record_stop(const struct host *host, const char *key)
 {
-    char *path = run_path(host, key);
-    if (unlink(path) < 0 && errno != ENOENT) {
+    remove_record(run_path(host, key));
+}
+
+static bool has_final_stop(const struct host *host, const char *key)
+{
+    char *path = final_stop_path(host, key), *run = host_run(), target[HOST_RUN_BYTES_MAX] = "";
+    const bool found = readlink(path, target, sizeof target - 1) > 0 && str_eq(target, run);
+    free(run);
+    free(path);
+    return found;
+}
+
+void exit_reason__record_final_stop(const struct host *host, const char *key)
+{
+    if (has_final_stop(host, key)) {
+        return;
+    }
+    char *path = final_stop_path(host, key), *run = host_run();
+    remove_record(xstrdup(path)); /* of an earlier run of the host */
+    if (symlink(run, path) < 0 && errno != ENOENT) {
         log_warn("host.run", "path=%s errno=%d", path, errno);
     }
+    free(run);
     free(path);
+}
+
+bool host_has_final_stop(const struct host *host, const char *project, const char *name)
+{
+    char *key = host_container_name(project, name);
+    const bool found = has_final_stop(host, key);
+    free(key);
+    return found;
 }
 
 /* A monitor that saw the container exit has removed the container's cgroups. */

@@ -6,6 +6,8 @@
 
 /* Returns the statuses of all containers that this host knows, allocated in `arena`. */
 void host_instances(struct host *host, struct arena *arena, InstanceStatus ***out, size_t *count);
+/* Whether a user's stop has reached the container since it last ran. The database may not have recorded it. */
+bool host_has_final_stop(const struct host *host, const char *project, const char *name);
 /* Returns liblxc's name for a container. The caller frees it. */
 char *host_container_name(const char *project, const char *name);
 

@@ -232,9 +232,20 @@ static int do_freeze(const struct change *change, const struct instance *instanc
                                       : status;
 }
 
+/* Tells the host that the instance is to stay stopped, in case its daemon restarts before the stop is recorded. */
+static void mark_final_stop(Covey__Internal__V1__InstanceSpec *spec)
+{
+    for (size_t i = 0; i < spec->n_config; i++) {
+        if (strcmp(spec->config[i]->key, "volatile.last_state.power") == 0) {
+            spec->config[i]->value = "STOPPED";
+        }
+    }
+}
+
 static int stop_and_tell(struct op *op, const struct change *change, const struct instance *instance,
                          Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, struct error *err)
 {
+    mark_final_stop(spec);
     if (do_stop(op, change, instance, spec, arena, err) != STATUS_OK ||
         instance_record_stop(op, instance, instance->ephemeral, err) != STATUS_OK) {
         return (int)err->code;

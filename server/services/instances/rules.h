@@ -11,7 +11,7 @@ int object_name_check(const char *what, const char *name, struct error *err);
 struct autostart_facts {               /* of a stopped instance, when its member's daemon starts */
     const char *autostart;             /* boot.autostart; NULL: not set */
     const char *origin, *location;     /* where an evacuation has found it, NULL: none; where it is */
-    bool ran;                          /* by its record */
+    bool ran;                          /* by its record, and no user's stop has reached it since */
     bool started_here;                 /* on this member, at some time */
     bool halted;                       /* as its host knows: nobody had asked it to end */
 };

@@ -56,7 +56,7 @@ static int64_t number_of(const Covey__V1__Instance *instance, const char *key)
 }
 
 /* `own`: as this member knows it, NULL = not at all. */
-static bool wants_start(const Covey__V1__Instance *instance, const Covey__Internal__V1__InstanceStatus *own)
+static bool wants_start(const struct host *host, const Covey__V1__Instance *instance, const Covey__Internal__V1__InstanceStatus *own)
 {
     if (instance->status_code != CODE_STOPPED || instance->n_profiles + instance->n_config == 0) {
         return false;
@@ -65,7 +65,8 @@ static bool wants_start(const Covey__V1__Instance *instance, const Covey__Intern
         .autostart = config_of(instance, "boot.autostart"),
         .origin = config_of(instance, "volatile.evacuate.origin"),
         .location = instance->location,
-        .ran = str_eq(config_of(instance, "volatile.last_state.power"), "RUNNING"),
+        .ran = str_eq(config_of(instance, "volatile.last_state.power"), "RUNNING") &&
+               !host_has_final_stop(host, instance->project, instance->name),
         .started_here = own != NULL && own->started,
         .halted = own != NULL && own->halted,
     };
@@ -147,7 +148,7 @@ static bool autostart_list(struct daemon *daemon, struct arena *arena, Covey__V1
         if (one->status_code == CODE_ERROR && (own == NULL || own->status_code != CODE_ERROR)) {
             return false; /* the leader has not heard from this member yet: the error is its ignorance, not the host's finding */
         }
-        if (wants_start(one, own)) {
+        if (wants_start(daemon->host, one, own)) {
             (*out)[(*count)++] = one;
         }
     }
