@@ -109,6 +109,10 @@ def run(seed, seconds, upgrade_from=None, names=tuple(FAULTS)):
     experiment = Experiment(seed, os.environ["COVEY_PREFIX"], upgrade_from)
     try:
         experiment.run(*schedule(seed, seconds, names), seconds)
-    finally:
-        verify(experiment.recorder.path)
+    except Exception:
+        # The remaining faults cannot be applied, so only anomalies of safety say anything.
+        anomalies = checker.check_safety(record.load(experiment.recorder.path))
+        print("The run ends early, with the error below.", checker.describe(anomalies) if anomalies else "", sep="\n")
+        raise
+    verify(experiment.recorder.path)
     experiment.lab.assert_equal_state(RECOVERY_SECONDS)

@@ -4,6 +4,7 @@ import contextlib
 import errno
 import os
 import signal
+import socket
 import subprocess
 import tempfile
 
@@ -17,7 +18,9 @@ DELAYS_MS = (30, 80, 150)
 CLOCK_STEPS_S = (-86400, -900, -20, 20, 900, 86400)  # 900 s is longer than request IDs are kept
 DISK_SLACK_BYTES = 16 << 20
 PADDING_BYTES = 60000
-PADDING_WRITES_MAX = 600  # more than the log segments that Raft allocates in advance
+PADDING_WRITES = 10  # between two probes
+STALLED_ENTRIES = 200  # a member that is this far behind has stopped applying the log
+JOIN_ATTEMPTS = 3
 FAULTS = {}
 
 
@@ -127,6 +130,11 @@ def loss(lab, random, leader):
     lab.on_switch("nft", "delete", "table", "bridge", "loss")
 
 
+def _listens(path):
+    with socket.socket(socket.AF_UNIX) as client:
+        return client.connect_ex(path) == 0
+
+
 @contextlib.contextmanager
 def _wirefilter(lab, member, milliseconds):
     """Leads the member's link through a program that delays it: port, bridge1, tap0, wirefilter, tap1, bridge0."""
@@ -140,7 +148,7 @@ def _wirefilter(lab, member, milliseconds):
         link set tap0 master bridge1 up
         link set tap1 master bridge0 up\n""")
     programs = [start("vde_switch", "--hub", "--tap", "tap0", "--sock", hub)]
-    wait_until(lambda: os.path.exists(f"{hub}/ctl"), VERIFY_SECONDS, "vde_switch listens", every=0.02)
+    wait_until(lambda: _listens(f"{hub}/ctl"), VERIFY_SECONDS, "vde_switch listens", every=0.02)
     programs.append(start("wirefilter", "-v", f"{hub}:tap://tap1", "-d", f"{milliseconds}+{milliseconds // 3}"))
     lab.on_switch("ip", "link", "set", f"port{member.index}", "master", "bridge1")
     yield
@@ -169,7 +177,8 @@ def delay(lab, random, leader):
 
 def _step_clock(member, seconds):
     member.set_clock(seconds)
-    lowest, highest = member.clock_offset()
+    # Another fault of the round may just have restarted the daemon.
+    lowest, highest = wait_until(member.clock_offset, RECOVERY_SECONDS, f"{member.name} reads its clock")
     assert lowest - 1 < seconds < highest + 1, f"the clock of {member.name} is off by {lowest:.0f} s, not {seconds} s"
 
 
@@ -191,9 +200,16 @@ def _fill(path):
                 raise
 
 
+def _stalled(lab, member):
+    """Whether the member has fallen far behind the leader."""
+    ahead, own = lab.leader(RECOVERY_SECONDS).applied_index(), member.applied_index()
+    return own is not None and ahead is not None and ahead - own >= STALLED_ENTRIES
+
+
 @fault
 def full_disk(lab, random, leader):
-    """Raft allocates its files in advance, so large writes follow until the daemon runs out of space."""
+    """Raft allocates its files in advance, so large writes follow until the daemon runs out of space. If SQLite is the
+    first to need space, the daemon restarts and waits. If Raft is, it retries, and the member falls behind."""
     member = _victim(random, leader, _voters(lab))
     writer, ballast = _others(lab, member)[0], os.path.join(member.dir, "ballast")
     disk = os.statvfs(member.dir)
@@ -201,16 +217,19 @@ def full_disk(lab, random, leader):
     with open(member.logfile, encoding="utf-8", errors="replace") as log:
         log.seek(0, os.SEEK_END)
         text = ""
-        for _ in range(PADDING_WRITES_MAX):
-            assert member.alive(), f"the daemon of {member.name} exited with {member.process.returncode}"
-            _fill(ballast)
-            with contextlib.suppress(RestError, OSError):  # the write only has to use up space
-                writer.rest.patch("/1.0/projects/default", {"description": random.randbytes(PADDING_BYTES // 2).hex()})
-            text += log.read()
-            if "daemon.no-space" in text:
-                break
-        else:
-            raise AssertionError(f"{member.name} did not run out of disk space")
+
+        def out_of_space():
+            nonlocal text
+            for _ in range(PADDING_WRITES):
+                assert member.alive(), f"the daemon of {member.name} exited with {member.process.returncode}"
+                _fill(ballast)
+                with contextlib.suppress(RestError, OSError):  # the write only has to use up space
+                    writer.rest.patch("/1.0/projects/default", {"description": os.urandom(PADDING_BYTES // 2).hex()})
+                text += log.read()
+                if "daemon.no-space" in text:
+                    return True
+            return _stalled(lab, member)
+        wait_until(out_of_space, RECOVERY_SECONDS, f"{member.name} runs out of disk space", every=0)
     yield _names([member], leader)
     os.unlink(ballast)
     member.resize_disk(DISK_BYTES)
@@ -229,8 +248,19 @@ def _remove(lab, random, member, query):
 
 
 def _join(lab, random, member):
-    member.wait_ready()
-    member.join(random.choice(_others(lab, member)), "token")
+    """An overloaded cluster may change its leader during a join, which then fails or loses its response."""
+    for attempt in range(1, JOIN_ATTEMPTS + 1):
+        member.wait_ready(RECOVERY_SECONDS)
+        if attempt > 1 and member.rest.get("/1.0/cluster")["enabled"]:
+            return
+        try:
+            member.join(random.choice(_others(lab, member)), "token")
+            return
+        except (AssertionError, RestError, OSError) as failure:
+            if attempt == JOIN_ATTEMPTS:
+                raise
+            print(f"{member.name} failed to join, and tries again: {failure}", flush=True)
+            lab.leader(RECOVERY_SECONDS)
 
 
 @fault
@@ -278,7 +308,7 @@ def upgrade(lab, random, leader):
     if simulated:
         member.extra_environment["COVEY_TEST_SCHEMA_LEVEL_BUMP"] = "1"
     member.prefix, member.upgraded = lab.last_prefix, True
-    member.start()
+    member.start(wait=False).wait_ready(RECOVERY_SECONDS)
     program = os.readlink(f"/proc/{member.process.pid}/exe")
     assert program.startswith(lab.last_prefix + os.sep), f"{member.name} runs {program}"
     if all(one.upgraded for one in lab):

@@ -63,10 +63,23 @@ class LabMember(NetworkMember):
         with open(self.clock_file, "r+b") as file:
             file.write(struct.pack("q", offset_seconds))
 
+    def _ask(self, method):
+        """The daemon's response, or None if the call fails."""
+        result = self.covey("rpc", method, "{}", check=False)
+        return None if result.returncode else json.loads(result.stdout)
+
+    def applied_index(self):
+        """The last entry of the log that the daemon has applied, or None if it does not respond."""
+        answer = self._ask("covey.internal.v1.Admin/Status")
+        return None if answer is None else int(answer["applied_index"])
+
     def clock_offset(self):
-        """The lowest and the highest offset that the daemon's own reading of its clock allows."""
+        """The lowest and the highest offset that the daemon's own reading of its clock allows, or None if it does not
+        respond."""
         before = time.time()
-        answer = json.loads(self.covey("rpc", "covey.v1.Diagnosis/ExamineMember", "{}").stdout)
+        answer = self._ask("covey.v1.Diagnosis/ExamineMember")
+        if answer is None:
+            return None
         reading = int(answer["clock_ns"]) / 1e9
         return reading - time.time(), reading - before
 
