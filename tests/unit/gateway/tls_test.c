@@ -432,7 +432,7 @@ static void more_connections_than_there_may_be(void **state)
     close(writer);
     pthread_join(greeter, &code);
     assert_int_equal((intptr_t)code, 0);
-    assert_int_equal((intptr_t)greet(NULL), 0);
+    WAIT_FOR(greet(NULL) == NULL); /* connections are refused until the surplus has been closed */
     for (int i = 0; i < MANY; i++)
         close(fds[i]);
 }
