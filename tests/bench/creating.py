@@ -80,6 +80,7 @@ def rows_of(name, rate, writes, share, spent):
 
 
 def part_creating(kind, options):
+    """creating empty instances compared with plain writes, in a new cluster and beside --instances others; no peer"""
     if kind == "lxd":
         return {}
     loads.begin_test(kind, "creating")
@@ -127,6 +128,7 @@ def stop_instances(member):
 
 
 def part_launches(kind, _options):
+    """concurrent launches with the stock client"""
     loads.begin_test(kind, "launches")
     try:
         cluster = harness.Cluster(0, formed=False)
