@@ -124,6 +124,24 @@ static bool is_special(const struct subnet *address)
                                       : byte[0] == 0xff || (memcmp(byte, zeros, sizeof zeros) == 0 && byte[15] <= 1);
 }
 
+/* An address that a router can forward to. BGP cannot carry an IPv6 link-local address as the only next hop. */
+static bool is_next_hop(const char *value, int family)
+{
+    struct subnet address, link_local;
+    return address_parse(value, &address) == 0 && address.family == family && !is_special(&address) &&
+           subnet_parse("fe80::/10", &link_local) == 0 && !subnet_contains(&link_local, &address);
+}
+
+static bool is_next_hop4(const char *value)
+{
+    return is_next_hop(value, AF_INET);
+}
+
+static bool is_next_hop6(const char *value)
+{
+    return is_next_hop(value, AF_INET6);
+}
+
 /* The bridge's own address, which cannot be the network or broadcast address. */
 static bool is_own_cidr(const char *value, int family)
 {
@@ -306,6 +324,10 @@ static const struct value_type bridge_ipv6 = {VALUE_STRING, "none, auto or an ad
                                               is_cidr6};
 static const struct value_type ipv4_address = {VALUE_STRING, "an IPv4 address", is_ipv4};
 static const struct value_type ipv6_address = {VALUE_STRING, "an IPv6 address", is_ipv6};
+static const struct value_type next_hop4 = {VALUE_STRING, "an IPv4 unicast address other than a loopback address",
+                                            is_next_hop4};
+static const struct value_type next_hop6 = {
+    VALUE_STRING, "an IPv6 unicast address other than a loopback or link-local address", is_next_hop6};
 static const struct value_type ipv4_ranges = {VALUE_STRING, "comma-separated ranges like 10.20.0.10-10.20.0.99",
                                               are_ranges4};
 static const struct value_type ipv6_ranges = {VALUE_STRING, "comma-separated ranges like fd42::10-fd42::99",
@@ -479,10 +501,10 @@ static const struct config_key rows[] = {
      .only = "bridge physical"},
     {"bgp.peers.*.holdtime", &hold_time, "180", KEY_LIVE, "Hold time of the session, in seconds.",
      .only = "bridge physical"},
-    {"bgp.ipv4.nexthop", &ipv4_address, NULL, KEY_LIVE,
+    {"bgp.ipv4.nexthop", &next_hop4, NULL, KEY_LIVE,
      "Next hop of the IPv4 prefixes that the member announces. Default: its address towards the peer.",
      .only = "bridge", .local = true},
-    {"bgp.ipv6.nexthop", &ipv6_address, NULL, KEY_LIVE,
+    {"bgp.ipv6.nexthop", &next_hop6, NULL, KEY_LIVE,
      "Next hop of the IPv6 prefixes that the member announces. Default: its address towards the peer.",
      .only = "bridge", .local = true},
     USER_KEYS,

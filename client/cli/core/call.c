@@ -73,6 +73,8 @@ static void name_missing(const struct cli *cli, const char *method, const json_t
     const char *slash = strchr(object, '/'), *name = json_text(request, member ? "target" : label);
     if (!*name && (!slash || !strstr(slash, member ? "member" : label)))
         return;
+    if (!*name && strcmp(label, "networkzone") == 0) /* in a request about a record, `name` is the record's */
+        name = json_text(request, "zone");
     for (size_t i = 0; i < sizeof(keys) / sizeof(*keys) && !*name; i++)
         name = json_text(request, keys[i]);
     const bool new = cli->command != NULL && (strcmp(cli->command->path, "launch") == 0 || strcmp(cli->command->path, "init") == 0);

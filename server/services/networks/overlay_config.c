@@ -177,7 +177,7 @@ int overlay_tunnel_address(const char *configured, const char *cluster_address, 
     if (address_parse(host, out) != 0 || !is_unicast(out)) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "An overlay cannot use the cluster address \"%.64s\", which is a host name or a loopback or "
-                         "link-local address: set overlay.address for this member",
+                         "link-local address: set the network's key overlay.address for this member",
                          cluster_address);
     }
     return STATUS_OK;

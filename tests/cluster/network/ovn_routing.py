@@ -91,7 +91,7 @@ def check_dhcpv6(cluster, web):
     lxc = cluster[1].lxc
     (leased,) = [one["address"] for one in cluster[1].rest.get("/1.0/networks/public/leases")
                  if one["hostname"] == "web" and ":" in one["address"]]
-    for value in (1, 0):  # The image's DHCP script has removed the link-local address.
+    for value in (1, 0):  # Restarting IPv6 makes the kernel ask for a router advertisement.
         web.run("sysctl", "-w", f"net.ipv6.conf.eth0.disable_ipv6={value}")
     wait_until(lambda: lease6(web) == (leased, OUTSIDE6), SECONDS, "the address that the leases show")
     wait_until(lambda: web.run("ip", "-6", "route", "show", "default"), 2 * SECONDS, "a router advertisement")
