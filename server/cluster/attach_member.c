@@ -438,6 +438,11 @@ static void *reporter_main(void *ud)
             return NULL;
         }
         follow_leader(daemon, daemon_clustered(daemon) && daemon_leads(daemon) ? daemon_id(daemon) : 0);
+        if (daemon_leads(daemon)) {
+            pthread_mutex_lock(&own.lock);
+            own.known_leader = 0; /* it would be outdated when this member stops leading */
+            pthread_mutex_unlock(&own.lock);
+        }
         if (!daemon_clustered(daemon) || daemon_leads(daemon) || leave_is_removed()) {
             seen = state_wait_change(seen, REST_MS);
             continue;

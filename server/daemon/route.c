@@ -82,6 +82,14 @@ static int description_check(const ProtobufCMessage *request, struct error *err)
                ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Description is longer than %d bytes", DESCRIPTION_BYTES_MAX);
 }
 
+static bool is_member(uint64_t id)
+{
+    const struct view *view = view_get();
+    const bool found = view_member_by_id(view, id) != NULL;
+    view_unref(view);
+    return found;
+}
+
 /* Waits until somebody is known to lead: this member (0), or another one's id. `last` is what the member that was asked before said. */
 static int wait_leader(struct daemon *daemon, struct rpc_call *call, const struct error *last, uint64_t *leader, struct error *err)
 {
@@ -104,7 +112,7 @@ static int wait_leader(struct daemon *daemon, struct rpc_call *call, const struc
         if (id == 0) { /* no replica: hearsay, the newest first */
             id = last != NULL && last->not_leader && last->leader != 0 ? last->leader : attach_known_leader();
         }
-        if (id != 0 && id != self) {
+        if (id != 0 && id != self && is_member(id)) { /* the last known leader may have been removed since */
             *leader = id;
             return STATUS_OK;
         }
