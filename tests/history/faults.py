@@ -201,9 +201,10 @@ def _fill(path):
 
 
 def _stalled(lab, member):
-    """Whether the member has fallen far behind the leader."""
-    ahead, own = lab.leader(RECOVERY_SECONDS).applied_index(), member.applied_index()
-    return own is not None and ahead is not None and ahead - own >= STALLED_ENTRIES
+    """Whether the member has fallen far behind another one. A member without disk space cannot name the leader."""
+    ahead = max(other.applied_index() or 0 for other in _others(lab, member))
+    own = member.applied_index()
+    return own is not None and ahead - own >= STALLED_ENTRIES
 
 
 @fault
