@@ -7,6 +7,7 @@
 #include "server/agent/registry/statuses.h"
 #include "server/cluster/members.h"
 #include "server/core/base/ask.h"
+#include "server/core/base/phase.h"
 #include "server/services/pools/rules.h"
 #include "watchdog.h"
 #include <stdio.h>
@@ -411,7 +412,8 @@ static int64_t next_gap(int status)
 
 static void *renew_main(void *ud)
 {
-    int64_t gap_ms = 0;
+    /* A call before the daemon's socket exists would fail, and so would other calls until gRPC reconnects. */
+    int64_t gap_ms = daemon_phase() == DAEMON_STARTING ? RETRY_MS : 0;
     bool failing = false;
     while (background_pause(gap_ms)) {
         struct error err = ERROR_INIT;

@@ -175,7 +175,7 @@ static int agent_self(struct daemon *daemon, const char *method, const PoolSpec 
     if (self == NULL) {
         return err->code;
     }
-    struct rpc_options options = {.timeout_ms = JOIN_STEP_MS};
+    struct rpc_options options = {.timeout_ms = JOIN_STEP_MS, .wait_for_ready = true};
     int status = rpc_unary(self, "covey.internal.v1.Agent", method, &pool->base, response, arena, &options, err);
     rpc_channel_unref(self);
     return status;
