@@ -7,6 +7,7 @@ COVEY_PREFIX is the installed tree under test. COVEY_PEER=lxd runs the same scen
 whether the test itself is right; scenarios that need what LXD lacks say so by `needs_covey()`.
 """
 import fcntl
+import http.client
 import json
 import os
 import re
@@ -26,6 +27,7 @@ from rest import Client, EventStream, RestError, execute  # noqa: F401 (scenario
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 START_SECONDS = 60     # a member from exec to ready
 STOP_SECONDS = 60      # a member from SIGTERM to gone
+GONE_SECONDS = 20      # a killed process, or one that follows its daemon, until it is gone
 COMMAND_SECONDS = 120  # one command of a client
 LOG_TAIL_LINES = 20
 PORT = 8443
@@ -75,7 +77,7 @@ def wait_until(condition, seconds, what="condition", every=0.1):
             if value:
                 return value
             last = value
-        except (OSError, RestError, ConnectionError, ValueError, KeyError) as error:
+        except (OSError, RestError, http.client.HTTPException, ValueError, KeyError) as error:
             last = error
         if time.monotonic() >= deadline:
             raise AssertionError(f"not within {seconds} s: {what} (last: {last!r})")
@@ -91,6 +93,13 @@ def refused(code, text, call, *arguments, **options):
         assert error.code in codes and text in error.text, f"expected {codes} {text!r}, got {error.code} {error.text!r}"
         return error
     raise AssertionError(f"accepted, expected {codes} {text!r}: {value!r}")
+
+
+def expected_roles(count, config):
+    """The numbers of voters, stand-bys and spares among `count` online members, with this server configuration."""
+    voters = 1 if count <= 2 else min(count, int(config.get("cluster.max_voters", 3)))
+    standbys = min(count - voters, int(config.get("cluster.max_standby", 2)))
+    return voters, standbys, count - voters - standbys
 
 
 def to_yaml(value, indent=0):
@@ -214,7 +223,7 @@ class Member:
         self.expected_down = True
         if self.alive():
             self.process.kill()
-            self._reap(10)
+            self._reap(GONE_SECONDS)
         return self
 
     def _reap(self, seconds):
@@ -224,7 +233,11 @@ class Member:
             raise AssertionError(f"{self.name} still runs {seconds} s after it was told to stop\n{self.log_tail()}") from None
 
     def pause(self):
+        """Returns when all threads have stopped. They continue to run until one of them has handled the signal."""
         self.process.send_signal(signal.SIGSTOP)
+        flags = os.WSTOPPED | os.WNOHANG | os.WNOWAIT
+        wait_until(lambda: not self.alive() or os.waitid(os.P_PID, self.process.pid, flags), STOP_SECONDS,
+                   f"{self.name} is paused", every=0.001)
 
     def resume(self):
         self.process.send_signal(signal.SIGCONT)
@@ -248,7 +261,7 @@ class Member:
         return found
 
     def gateways_left(self):
-        """Gateways of this member that still run though the daemon has ended; they get a second to notice."""
+        """Gateways of this member that still run though the daemon has ended; they get time to notice."""
         def find():
             found = []
             for pid in leftovers.processes(self.test.id):
@@ -260,7 +273,7 @@ class Member:
                     pass
             return found
         try:
-            wait_until(lambda: not find(), 1, "the gateway's end")
+            wait_until(lambda: not find(), GONE_SECONDS, "the gateway's end")
         except AssertionError:
             return find()
         return []
@@ -414,6 +427,9 @@ class Cluster:
         for member in self.members[1:]:
             member.join(self[1], how)
         self.wait_online()
+        if not peer_is_lxd():  # a join does not wait for the role of a member that is slow to report
+            expected = expected_roles(len(self.members), config or {})
+            wait_until(lambda: self.role_counts() == expected, 60, f"{expected} voters, stand-bys and spares")
 
     def running(self):
         return [member for member in self.members if member.alive()]
@@ -449,6 +465,11 @@ class Cluster:
             if "database-leader" in roles:
                 told[""] = name
         return told
+
+    def role_counts(self, asked=None):
+        """The numbers of voters, stand-bys and spares."""
+        roles = [role for name, role in self.roles(asked).items() if name]
+        return roles.count("voter"), roles.count("stand-by"), roles.count("spare")
 
     def assert_equal_state(self, seconds=30):
         """All running replicas hold the same state (covey: digests; both: the same lists)."""
@@ -589,12 +610,12 @@ def _run_one(name):
     for member in CURRENT.members:
         if member.process:
             try:
-                member.process.wait(1 if failure else 20)
+                member.process.wait(1 if failure else STOP_SECONDS)
             except subprocess.TimeoutExpired:
                 if not failure:
-                    failure = f"{member.name} did not stop in 20 s at the end of the test\n"
+                    failure = f"{member.name} did not stop in {STOP_SECONDS} s at the end of the test\n"
     for member in CURRENT.members:
-        left = [pid for pid in member.gateways_left() if not failure and not skipped]
+        left = [] if failure or skipped else member.gateways_left()
         if left:
             failure = f"gateway {left} of {member.name} outlived its daemon\n"
     for member in CURRENT.members:

@@ -5,7 +5,7 @@ import re
 import time
 
 import leftovers
-from harness import RestError, wait_until
+from harness import RestError, expected_roles, wait_until
 from world import SETTLE_SECONDS, listing, private_kib
 
 EVACUATION_SECONDS = 120
@@ -95,16 +95,6 @@ def rows(member, query):
     return table[1:]
 
 
-def expected_roles(count, voters, standbys):
-    if count == 1:
-        return (1, 0, 0)
-    if count == 2:
-        return (1, min(1, standbys), 1 - min(1, standbys))
-    voters = min(count, voters)
-    standbys = min(count - voters, standbys)
-    return (voters, standbys, count - voters - standbys)
-
-
 def membership(world):
     members = world.cluster.members
     names, addresses = sorted(one.name for one in members), sorted(one.address for one in members)
@@ -158,7 +148,7 @@ def wait_zero(query, seconds):
 
 def roles(world):
     config = world.cluster.members[0].rest.get("/1.0")["config"]
-    wanted = expected_roles(len(world.cluster.members), int(config.get("cluster.max_voters", 3)), int(config.get("cluster.max_standby", 2)))
+    wanted = expected_roles(len(world.cluster.members), config)
 
     def counted():
         for member in world.cluster.members:
