@@ -145,6 +145,17 @@ static int update_limits(struct host *host, const char *key, const InstanceSpec 
     return status;
 }
 
+static bool has_limits(const struct host *host, const InstanceSpec *spec)
+{
+    char *key = instances__key(spec->project, spec->name);
+    json_t *wanted = compute_limits(host, spec, ERROR_IGNORED), *applied = read_limits(host, key);
+    const bool same = json_equal(wanted, applied);
+    json_decref(wanted);
+    json_decref(applied);
+    free(key);
+    return same;
+}
+
 int instances__apply(struct host *host, const InstanceSpec *spec, bool running_only, struct error *err)
 {
     struct instance *one = NULL;
@@ -157,6 +168,9 @@ int instances__apply(struct host *host, const InstanceSpec *spec, bool running_o
         return err->code;
     if (!runs)
         return STATUS_OK;
+    /* Changes on this member wait for the sweep, so the sweep must not wait for a busy container without need. */
+    if (running_only && has_limits(host, spec))
+        return kernel_modules_need(config__get(spec, "linux.kernel_modules"), true, err);
     int status = instances__enter(host, spec, false, &one, err);
     if (status)
         return status == STATUS_NOT_FOUND ? STATUS_OK : status; /* removed meanwhile */

@@ -1,6 +1,7 @@
 /* See apply.h. */
 #include "apply.h"
 
+#include "apply_order.h"
 #include "ovn_nics.h"
 #include "rules.h"
 #include "server/cluster/members.h"
@@ -278,13 +279,31 @@ struct apply_round {
     const struct device_set *known; /* devices that need no validation; NULL: none needs it */
 };
 
-static void apply_for_member(void *ud, size_t index, struct arena *arena)
+static void apply_for_member(struct apply_round *round, size_t index, struct arena *arena)
 {
-    struct apply_round *round = ud;
     struct member_work *work = &round->members[index];
     work->err = (struct error)ERROR_INIT;
     work->status =
         apply_on_member(work->member, work->specs, work->count, round->running_only, NULL, arena, &work->err);
+}
+
+/* apply_release() ends the change. */
+static void change_member(void *ud, size_t index, struct arena *arena)
+{
+    struct apply_round *round = ud;
+    apply_order_begin_change(round->members[index].member);
+    apply_for_member(round, index, arena);
+}
+
+static void sweep_member(void *ud, size_t index, struct arena *arena)
+{
+    struct apply_round *round = ud;
+    if (!apply_order_enter(round->members[index].member)) {
+        apply_later();
+        return;
+    }
+    apply_for_member(round, index, arena);
+    apply_order_leave(round->members[index].member);
 }
 
 static int by_member(const void *a, const void *b)
@@ -375,7 +394,11 @@ void apply_release(struct held_instances *held)
     for (size_t i = 0; i < held->count; i++) {
         instance_leave(held->ids[i]);
     }
+    for (size_t i = 0; i < held->member_count; i++) {
+        apply_order_end_change(held->members[i]);
+    }
     free(held->ids);
+    free(held->members);
     *held = (struct held_instances){0};
 }
 
@@ -391,7 +414,11 @@ int apply_profile(int64_t profile, const struct spec *now, const struct spec *ne
         status = daemon_read(the_daemon, DB_LINEARIZABLE, read_users, &users, NULL, err);
     }
     if (status == STATUS_OK && (status = group_by_member(&round, users.list, users.count, err)) == STATUS_OK) {
-        members_each(round.count, apply_for_member, &round);
+        members_each(round.count, change_member, &round);
+        held->members = xcalloc(round.count + 1, sizeof *held->members);
+        for (size_t i = 0; i < round.count; i++) {
+            held->members[held->member_count++] = round.members[i].member;
+        }
     }
     for (size_t i = 0; i < round.count && status == STATUS_OK; i++) {
         if (round.members[i].status != STATUS_OK && !is_unreachable(round.members[i].status)) {
@@ -454,12 +481,13 @@ void apply_sweep(void)
     struct apply_round round = {.running_only = true};
     arena_init(&round.arena);
     struct instance_list users = {.arena = &round.arena};
+    apply_order_begin_sweep();
     const bool read = daemon_read(the_daemon, DB_LINEARIZABLE, read_users, &users, NULL, &err) == STATUS_OK;
     if (read && any_starting(&users)) {
         apply_later();
     }
     if (read && group_by_member(&round, users.list, users.count, &err) == STATUS_OK) {
-        members_each(round.count, apply_for_member, &round);
+        members_each(round.count, sweep_member, &round);
         last.changes = now;
         last.term = term;
         last.missed_count = 0;

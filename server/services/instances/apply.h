@@ -9,7 +9,7 @@
 /* Whether hosts must validate or apply the change. */
 bool apply_needed(const struct spec *before, const struct spec *after);
 /* Applies `expanded` to one instance, which the caller has locked. If its host refuses, the former limits stay. The
- * volatile keys that the host has chosen are added to `keys`. */
+ * volatile keys that the host has chosen are added to `keys`. For a running instance, see apply_order.h. */
 int apply_instance(const struct instance *instance, const struct spec *expanded, struct settings *keys,
                    struct arena *arena, struct error *err);
 /* Whether this change alters the devices of a running instance. */
@@ -19,10 +19,12 @@ bool apply_follows(const struct spec *before, const struct spec *after);
 int apply_devices(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct settings *keys,
                   struct arena *arena, struct error *err);
 /* The instances whose root disk a profile resizes. They are locked, so that none is moved, copied or backed up
- * meanwhile. */
+ * meanwhile. Also the members on which the change is under way (apply_order.h). */
 struct held_instances {
     int64_t *ids;
     size_t count;
+    uint64_t *members;
+    size_t member_count;
 };
 /* Applies the change from `now` to `next` to all instances that use the profile. Fails if a host refuses it, or if an
  * instance whose root changes size stays busy. Afterwards the caller calls apply_release() and apply_later(), whether

@@ -1,6 +1,7 @@
 /* Restores an instance's root and configuration from a snapshot. A running instance is stopped and started again. Every
  * step can be repeated, because the snapshot does not change. */
 #include "admission.h"
+#include "apply_order.h"
 #include "destination.h"
 #include "nics.h"
 #include "snapshots.h"
@@ -171,10 +172,9 @@ static int restore_root(struct restoring *in, struct error *err)
 }
 
 /* An instance that was running is started again even if the restore fails. */
-static int restore_locked(struct restoring *in, struct error *err)
+static int restore_allowed(struct restoring *in, struct error *err)
 {
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_allowed, in, NULL, err) != STATUS_OK ||
-        stop_instance(in, err) != STATUS_OK) {
+    if (stop_instance(in, err) != STATUS_OK) {
         return err->code;
     }
     int status = restore_root(in, err);
@@ -191,6 +191,18 @@ static int restore_locked(struct restoring *in, struct error *err)
         *err = started;
         return start;
     }
+    return status;
+}
+
+static int restore_locked(struct restoring *in, struct error *err)
+{
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_allowed, in, NULL, err) != STATUS_OK) {
+        return err->code;
+    }
+    const uint64_t member = in->instance->member;
+    apply_order_begin_change(member); /* the snapshot has its own limits */
+    const int status = restore_allowed(in, err);
+    apply_order_end_change(member);
     return status;
 }
 

@@ -4,6 +4,7 @@
 #include "handlers.h"
 #include "admission.h"
 #include "apply.h"
+#include "apply_order.h"
 #include "nics.h"
 #include "server/core/base/change.h"
 #include "server/core/base/project.h"
@@ -24,6 +25,7 @@ struct work {
     const Covey__V1__UpdateInstanceRequest *request;
     const char *project;
     bool admin, running;
+    uint64_t changing; /* the member on which the change has begun (apply_order.h), or 0 */
     struct settings decided;           /* by its host */
     struct settings hwaddrs;           /* of new NICs, as outside systems were told */
     bool followed;                     /* it has the new devices already */
@@ -265,6 +267,8 @@ static int ask_host(struct work *work, int64_t *held, struct error *err)
     if (work->running && check_live(before, next, work->arena, err) != STATUS_OK) {
         return err->code;
     }
+    work->changing = in.plan.instance->member;
+    apply_order_begin_change(work->changing);
     if (apply_needed(before, next) &&
         apply_instance(in.plan.instance, next, &work->decided, work->arena, err) != STATUS_OK) {
         return err->code;
@@ -512,6 +516,9 @@ int update_instance(struct rpc_call *call, const Covey__V1__UpdateInstanceReques
     int status = ask_host(&work, &held, err);
     if (status == STATUS_OK) {
         status = store_change(call, &work, instance, out, err);
+    }
+    if (work.changing != 0) {
+        apply_order_end_change(work.changing);
     }
     if (status != STATUS_OK && held != 0) {
         apply_later(); /* the host may have what was not stored, also when its answer did not come in time */
