@@ -211,6 +211,16 @@ static void limits_lowered(void **state)
     assert_int_equal(count(members, 7, ROLE_STANDBY, -1), 0);
 }
 
+/* One voter is offline and another one is stopping. The two members that remain must be a majority. */
+static void two_voters_with_one_successor(void **state)
+{
+    struct role_member members[4] = {leader_of(0), {.id = 2, .role = ROLE_VOTER}, {.id = 3, .role = ROLE_VOTER},
+        {.id = 4, .role = ROLE_STANDBY, .online = true, .ready = true}};
+    settle(members, 4, 3, 2);
+    assert_int_equal(count(members, 4, ROLE_VOTER, -1), 3);
+    assert_true(has_quorum(members, 4));
+}
+
 static void domains_come_first(void **state)
 {
     struct role_member members[4] = {leader_of(1), {.id = 2, .role = ROLE_STANDBY, .online = true, .ready = true, .domain = 1},
@@ -271,6 +281,7 @@ static void durations(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(growing), cmocka_unit_test(every_state), cmocka_unit_test(every_state_with_the_unready), cmocka_unit_test(shrunk_to_two),
-        cmocka_unit_test(limits_lowered), cmocka_unit_test(domains_come_first), cmocka_unit_test(successor_of_the_same_domain), cmocka_unit_test(names), cmocka_unit_test(durations)};
+        cmocka_unit_test(limits_lowered), cmocka_unit_test(two_voters_with_one_successor),
+        cmocka_unit_test(domains_come_first), cmocka_unit_test(successor_of_the_same_domain), cmocka_unit_test(names), cmocka_unit_test(durations)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
