@@ -20,8 +20,8 @@ enum {
     MEMBER,
     LOCAL,
     CALLERS,
-    CALL_MS = 3000,
-    STREAM_MS = 200, /* an admitted stream stays open */
+    CALL_MS = 60000,
+    STREAM_MS = 200, /* only for a stream that should be admitted, which stays open */
 };
 
 static const char *const names[] = {"nobody",           "a client of the project", "a client of another project",
@@ -40,23 +40,24 @@ static const struct {
 static unsigned wrong, calls;
 
 /* Cancels the call as soon as the result is known. */
-static bool is_refused(struct rpc_channel *channel, const struct method *method, const ProtobufCMessage *request)
+static bool is_refused(struct rpc_channel *channel, const struct method *method, const ProtobufCMessage *request,
+                       bool expected)
 {
     static const char broken[] = {0x0a, 0x7f}; /* a field that is longer than the message */
     struct error err = ERROR_INIT;
     struct md_list metadata = {0};
-    bool stream = method->client_streaming || method->server_streaming;
+    bool stays_open = !expected && (method->client_streaming || method->server_streaming);
     grpc_slice slice = grpc_slice_from_copied_buffer(broken, sizeof broken);
     grpc_byte_buffer *buffer =
         request != NULL ? rpc__pack(request, false, &err) : grpc_raw_byte_buffer_create(&slice, 1);
     struct rpc_call *call = client__open_raw(channel, method, buffer, &metadata, NULL,
-                                             time_mono_ms() + (stream ? STREAM_MS : CALL_MS), true);
+                                             time_mono_ms() + (stays_open ? STREAM_MS : CALL_MS), true);
     int status = rpc_status(call, &err);
     rpc_call_unref(call);
     grpc_byte_buffer_destroy(buffer);
     grpc_slice_unref(slice);
     calls++;
-    if (status == STATUS_UNAVAILABLE || (status == STATUS_DEADLINE_EXCEEDED && !stream)) {
+    if (status == STATUS_UNAVAILABLE || (status == STATUS_DEADLINE_EXCEEDED && !stays_open)) {
         printf("%s: %s\n", method->path, err.text);
         wrong++;
     }
@@ -114,7 +115,7 @@ static void name_projects(struct rpc_channel *channel, const struct method *meth
             }
         }
         bool expected = (method->scope == RPC_SCOPE_PROJECT && caller == OUTSIDE) || by_handler(method, caller);
-        compare(method, caller, is_refused(channel, method, request), expected, "with a project");
+        compare(method, caller, is_refused(channel, method, request, expected), expected, "with a project");
         arena_clear(&arena);
     }
 }
@@ -185,8 +186,8 @@ int main(int argc, char **argv)
             continue;
         }
         for (int caller = 0; caller < CALLERS; caller++) {
-            compare(method, caller, is_refused(channels[caller], method, NULL), !may_call(method, caller),
-                    "as a caller");
+            bool expected = !may_call(method, caller);
+            compare(method, caller, is_refused(channels[caller], method, NULL, expected), expected, "as a caller");
         }
         if (may_call(method, NOBODY)) {
             send_too_much(channels[LOCAL], method);

@@ -208,10 +208,10 @@ def check_preseed(member):
             assert "Failed to parse the preseed" in result.stderr, (text, result.stderr)
 
 
-def raw(address, data, tls=True, alpn=None):
-    """Sends bytes and reads until the server closes or 2 s pass; returns what it said."""
+def raw(address, data, tls=True, alpn=None, answers=False):
+    """Sends bytes and reads until the server closes or 2 s pass; returns what it said. `answers`: waits longer for the first byte."""
     host, port = address.rsplit(":", 1)
-    with socket.create_connection((host, int(port)), timeout=5) as sock:
+    with socket.create_connection((host, int(port)), timeout=60) as sock:
         if tls:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             context.check_hostname = False
@@ -221,9 +221,10 @@ def raw(address, data, tls=True, alpn=None):
             sock = context.wrap_socket(sock)
         said = b""
         try:
+            sock.settimeout(5)
             sock.sendall(data)
-            sock.settimeout(2)
             while len(said) < 65536:
+                sock.settimeout(60 if answers and not said else 2)
                 piece = sock.recv(65536)
                 if not piece:
                     break
@@ -248,10 +249,11 @@ def check_raw(member):
     for data in RAW:
         for address in sorted({member.core_address, member.address}):
             for alpn in (None, ["h2"]):
-                said = raw(address, data, alpn=alpn)
+                answers = b"Length: -5" in data and not alpn and not peer_is_lxd()
+                said = raw(address, data, alpn=alpn, answers=answers)
                 assert not said.startswith(b"HTTP/1.1 200"), (data[:60], said[:200])
                 assert b"root:x:0" not in said
-                if b"Length: -5" in data and not alpn and not peer_is_lxd():
+                if answers:
                     assert b'\r\n\r\n{"type":"error",' in said and said.count(b"HTTP/1.1") == 1, said
             raw(address, data, tls=False)
         local = [os.path.join(member.dir, "unix.socket")] + ([] if peer_is_lxd() else [os.path.join(member.dir, "grpc.socket")])

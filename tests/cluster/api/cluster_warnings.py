@@ -65,6 +65,7 @@ def warnings_outlive_the_leader():
     victim.kill()
     raised = one_with(asked, OFFLINE, "new", 3 * THRESHOLD_SECONDS)
     message = asked.members()[victim.name]["message"]
+    wait_until(lambda: cluster.roles(asked)[victim.name] != "voter", 30, "the victim's vote reassigned")
     leader.stop()
     assert cluster.leader() is not leader
     for _ in range(10):
@@ -195,8 +196,8 @@ def warnings_api():
     cluster[1].lxc("warning", "delete", uuid)
     assert rest.get("/1.0/warnings") == []
     refused(404, "Warning not found", rest.delete, path)
-    actions = [one["metadata"]["action"] for one in events.events if one["metadata"]["source"] == path]
     wait_until(lambda: [one["metadata"]["action"] for one in events.events if one["metadata"]["source"] == path][-1:] == ["warning-deleted"], 10, "the event")
+    actions = [one["metadata"]["action"] for one in events.events if one["metadata"]["source"] == path]
     assert actions[:2] == ["warning-acknowledged", "warning-reset"], actions
     cluster[3].start()
     cluster.wait_online()

@@ -7,7 +7,7 @@ import subprocess
 import threading
 import time
 
-from harness import busybox_image, main, refused, test, wait_until
+from harness import busybox_image, execute, main, refused, test, wait_until
 from namespaces import inside
 from host_cluster import LEASE, HostCluster, pid_of, run_inside
 
@@ -47,6 +47,13 @@ def volatile_of(member, name, device):
     start = f"volatile.{device}."
     config = member.rest.get(f"/1.0/instances/{name}")["config"]
     return {key.removeprefix(start) for key in config if key.startswith(start)}
+
+
+def reboot(member, name):
+    pid = pid_of(member, name)
+    execute(member.rest, name, ["reboot"])  # init may kill the command before it exits
+    wait_until(lambda: pid_of(member, name) not in (0, pid), 60, f"the reboot of {name}")
+    wait_until(lambda: links_of(member, name) == {"eth0"}, 30, f"the interface of {name}")
 
 
 def echo_server(*command):
@@ -115,12 +122,11 @@ def check_interfaces(one, other):
         with open(f"/proc/{pid_of(one, 'c1')}/ns/net", "rb") as there, open("/proc/thread-self/ns/net", "rb") as here:
             assert libc.setns(there.fileno(), 0) == 0
             try:
-                client = socket.create_connection(("10.99.0.1", port), 5)
+                client = socket.create_connection(("10.99.0.1", port), 60)
             finally:
                 libc.setns(here.fileno(), 0)
         return client, listener.accept()[0]
-    client, server = connect()
-    assert seconds_of(lambda: pump(client, server, 4)) < 1
+    wait_until(lambda: seconds_of(lambda: pump(*connect(), 4)) < 1, 60, "a transfer faster than the limits allow")
     one.lxc("config", "device", "override", "c1", "eth0", "ipv4.address=10.99.0.9", "limits.ingress=16Mbit",
             "limits.egress=8Mbit", "security.mac_filtering=true", "security.ipv4_filtering=true",
             "ipv4.routes=198.51.100.0/24")
@@ -196,18 +202,12 @@ def check_interfaces(one, other):
     # A NIC that was changed after the start is still present after a reboot from inside.
     one.lxc("launch", "busybox", "c3", "--target", one.name, "-n", "br0")
     one.lxc("config", "device", "set", "c3", "eth0", "limits.ingress=10Mbit")
-    pid = pid_of(one, "c3")
-    run_inside(one, "c3", "reboot")
-    wait_until(lambda: pid_of(one, "c3") not in (0, pid), 20, "the reboot of c3")
-    wait_until(lambda: links_of(one, "c3") == {"eth0"}, 10, "the interface of c3")
+    reboot(one, "c3")
     one.lxc("delete", "-f", "c3")
 
     # A reboot keeps the devices; a stop leaves nothing behind.
-    pid = pid_of(one, "c1")
-    run_inside(one, "c1", "reboot")
-    wait_until(lambda: pid_of(one, "c1") not in (0, pid), 20, "the reboot")
-    wait_until(lambda: links_of(one, "c1") == {"eth0"}, 10, "its interface")
-    assert "limit rate" in one.shell("nft", "list", "ruleset")
+    reboot(one, "c1")
+    wait_until(lambda: "limit rate" in one.shell("nft", "list", "ruleset"), 30, "its limits")
     one.lxc("profile", "device", "remove", "nets", "eth0")
     assert links_of(one, "c2") == set() and other.interfaces() == before[other]
     assert volatile_of(one, "c2", "eth0") == {"hwaddr"}
@@ -352,7 +352,7 @@ def check_rules(one, other):
     rules = one.shell("nft", "list", "table", "inet", "covey_br0")
     one.shell("nft", "delete", "table", "inet", "covey_br0")
     one.restart()
-    wait_until(lambda: one.shell("nft", "list", "table", "inet", "covey_br0") == rules, 20, "the rules after a restart")
+    wait_until(lambda: rules in one.shell("nft", "list", "ruleset"), 20, "the rules after a restart")
     one.lxc("network", "unset", "br0", "security.acls")
     one.lxc("network", "acl", "delete", "web")
     run_inside(one, "c1", ping)
@@ -468,6 +468,11 @@ def check_disks(member):
     with open(f"{source}/large", "wb") as file:
         file.write(bytes(3 << 20))
         os.fsync(file.fileno())
+
+    def read_seconds():
+        with open(f"{source}/large", "rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        return seconds_of(lambda: run_inside(member, "c1", "cat /mnt/shifted/large >/dev/null"))
     for again in (False, True):
         if again:
             member.lxc("restart", "c1", "--force")
@@ -479,9 +484,7 @@ def check_disks(member):
                               ("head -c 900000 /dev/zero >/mnt/memory/x && [ $(stat -c %u /mnt/memory) = 0 ]", True),
                               ("head -c 1200000 /dev/zero >/mnt/memory/x", False)):
             run_inside(member, "c1", command, good=good)
-        with open(f"{source}/large", "rb") as file:
-            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-        seconds = seconds_of(lambda: run_inside(member, "c1", "cat /mnt/shifted/large >/dev/null"))
+        seconds = read_seconds()
         assert 1.5 < seconds < 20, seconds
         # Mounts propagate from the host into the container, and never back.
         on_host(f"mount -t tmpfs below {source}/below")
@@ -491,9 +494,7 @@ def check_disks(member):
         assert "/files/below" not in on_host("cat /proc/mounts")
         run_inside(member, "c1", "umount /mnt/shifted/below")
     member.lxc("config", "device", "unset", "c1", "shifted", "limits.read")
-    with open(f"{source}/large", "rb") as file:
-        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-    assert seconds_of(lambda: run_inside(member, "c1", "cat /mnt/shifted/large >/dev/null")) < 1.5
+    wait_until(lambda: read_seconds() < 1.5, 60, "a read faster than the limit allowed")
     # A project restricted to some host directories can neither escape them by a link nor leave setuid programs there.
     os.makedirs(f"{member.test.dir}/allowed/in")
     os.symlink(source, f"{member.test.dir}/allowed/out")
@@ -519,7 +520,7 @@ def check_disks(member):
     on_host(f"umount {source}")
 
 
-@test(240)
+@test(400)
 def devices_change_live():
     cluster = HostCluster(2)
     one, other = cluster

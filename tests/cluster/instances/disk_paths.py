@@ -2,7 +2,7 @@
 import os
 
 from host_cluster import pid_of, run_inside
-from harness import Cluster, main, refused, test, wait_until
+from harness import Cluster, execute, main, refused, test, wait_until
 
 
 def disk(member, name, path, links=()):
@@ -28,7 +28,7 @@ def marks(member, *directories):
 def reboot(member):
     """Checks from inside, because liblxc mounts the disks that the container had at its start."""
     pid = pid_of(member, "c1")
-    run_inside(member, "c1", "reboot")
+    execute(member.rest, "c1", ["reboot"])  # init may kill the command before it exits
     wait_until(lambda: pid_of(member, "c1") not in (0, pid), 60, "the reboot")
 
 

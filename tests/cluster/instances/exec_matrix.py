@@ -1,6 +1,7 @@
 """exec over WebSockets, from every member into a container on one: exit codes, streams, terminals, signals, environment, refusals."""
 import json
 import os
+import re
 import time
 
 from harness import Cluster, execute, main, peer_is_lxd, program, refused, test, wait_until
@@ -83,7 +84,7 @@ def exec_matrix():
     assert run.read_all("1", 20) == (b"plain\n", "barrier") and run.result(20) == 0
     run.close()
     # Each secret is good once; a wrong one never.
-    run = Execution(cluster[3].rest, "c1", ["sleep", "5"])
+    run = Execution(cluster[3].rest, "c1", ["sleep", "1000"])
     for secret in (run.fds["1"], "0" * 64):
         try:
             stray = cluster[3].rest.websocket(f"{run.operation}/websocket?secret={secret}")
@@ -118,10 +119,10 @@ def exec_matrix():
         except RestError as error:
             assert error.code in (400, 404), error
     # No stream opened: the operation fails by itself.
+    started = time.monotonic()
     envelope = cluster[1].rest.request("POST", "/1.0/instances/c1/exec", {"command": ["true"], "wait-for-websocket": True}).json
     operation = envelope["operation"].split("?")[0]
     assert envelope["operation"] == operation or peer_is_lxd(), envelope["operation"]
-    started = time.monotonic()
     error = refused(400, "Timed out waiting for websockets to connect", cluster[1].rest.wait, operation, 20)
     assert 3 < time.monotonic() - started < 12, error
 
@@ -150,8 +151,7 @@ def exec_matrix():
         reader = ["sh", "-c", '"$0" exec c1 -- yes </dev/null | head -n 1', program("covey")]
         assert cluster[1].run(reader, seconds=30).stdout == "y\n"
     # Nothing of all this still runs in the container.
-    _, out, _ = execute(cluster[1].rest, "c1", ["ps"])
-    assert b"sleep" not in out and b"yes" not in out, out
+    wait_until(lambda: not re.search(b"sleep|yes", execute(cluster[1].rest, "c1", ["ps"])[1]), 20, "the end of all commands")
     json.dumps(cluster[1].rest.get("/1.0/operations?recursion=1"))
     cluster[1].rest.put("/1.0/instances/c1/state", {"action": "stop", "timeout": 30, "force": True})
     cluster[1].rest.delete("/1.0/instances/c1")

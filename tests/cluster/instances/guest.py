@@ -160,7 +160,11 @@ def hears_changes(guest):
         stop(process)
     upgrade = ("GET /1.0/events HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
                "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: " + "A" * 22 + "==")
-    answer = run(guest.command(upgrade, 1))
+    process = subprocess.Popen(guest.command(upgrade, 60), stdout=subprocess.PIPE, start_new_session=True)
+    answer = b""
+    while b"keepalive" not in answer and (part := process.stdout.read1()):
+        answer += part
+    stop(process)
     assert b" 101 " in answer.splitlines()[0] and b"keepalive" in answer, answer
 
 

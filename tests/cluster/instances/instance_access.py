@@ -3,6 +3,7 @@ import concurrent.futures
 import glob
 import os
 import pty
+import select
 import socket
 import struct
 import subprocess
@@ -154,7 +155,8 @@ def attach(member, command, environment):
         def read_on():
             nonlocal seen
             shell(member, "echo hello terminal > /dev/console")
-            seen += os.read(ours, 65536)
+            while select.select([ours], [], [], 0.2)[0]:  # nothing arrives until the client has the console
+                seen += os.read(ours, 65536)
             return b"hello terminal" in seen
 
         def let_go():  # the stock client examines only the first byte of each read, so send the keys separately

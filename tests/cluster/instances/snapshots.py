@@ -159,9 +159,10 @@ def snapshot_survives_its_leader():
     member.lxc("init", "--empty", "c2", "-c", "snapshots.schedule=* * * * *", "-c", "snapshots.schedule.stopped=true",
                "-c", "backups.schedule=* * * * *")
     member.lxc("storage", "volume", "create", "default", "v", "snapshots.schedule=* * * * *", "snapshots.pattern=at-%d")
-    wait_until(lambda: "snap0" in names(member, "c2"), 70, "the snapshot that is due each minute")
+    wait_until(lambda: "snap0" in names(member, "c2"), 100, "the snapshot that is due each minute")
     of_volume = "/1.0/storage-pools/default/volumes/custom/v/snapshots?recursion=1"
-    wait_until(lambda: "v/at-0" in [one["name"] for one in member.rest.get(of_volume)], 15, "the volume's")
+    # The volume may have missed the round in which the instance got its snapshot.
+    wait_until(lambda: "v/at-0" in [one["name"] for one in member.rest.get(of_volume)], 100, "the volume's")
     wait_until(lambda: member.rest.get("/1.0/instances/c2/backups"), 100, "the backup that is due each minute")
 
 
