@@ -102,6 +102,7 @@ def check_console(cluster):
     first.read_until(b"from inside")
     first.resize(90, 20)
     wait_for_size("20 90")
+    push(cluster[1], "/root/heard")  # the wait below reads it
     shell(cluster[1], "(read line; echo $line > /root/heard) < /dev/console > /dev/null 2>&1 &")
     first.streams["0"].send(b"from outside\n")
     wait_until(lambda: pull(cluster[2], "/root/heard") == b"from outside\n", 10, "what was typed")
