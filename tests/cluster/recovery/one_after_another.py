@@ -1,24 +1,49 @@
 """An operation that waits for another on the same instance works with the state that the first one left."""
+import contextlib
+import fcntl
 import os
 
-from harness import Cluster, RestError, main, needs_covey, refused, test, wait_until
+from harness import Cluster, RestError, main, needs_covey, program, refused, test, wait_until
 
-SLOW_BYTES = 60 << 20  # enough data that a copy takes a while
-ROUNDS = 5             # waiting operations run in any order
+ROUNDS = 5  # waiting operations run in any order
 
 
-def slow_instance(cluster, name):
-    """A stopped instance on node1, large enough that other operations queue while it is copied."""
-    one = cluster[1]
-    one.lxc("init", "busybox", name, "--target", "node1")
-    reply = one.rest.request("POST", f"/1.0/instances/{name}/files?path=/root/big", os.urandom(SLOW_BYTES))
+class Gate:
+    """Holds the helper programs that read a volume on one member. Their operation has the instances' locks by then."""
+
+    def __init__(self, member):
+        tools = os.path.join(member.test.dir, "tools")
+        self.lock, self.reached = f"{tools}/lock", f"{tools}/reached"
+        os.mkdir(tools)
+        for name, command in (("covey-archive", "pack"), ("covey-instance", "rsync")):
+            with open(f"{tools}/{name}", "w", encoding="utf-8") as file:
+                file.write(f'#!/bin/sh\n[ "$1" = {command} ] && : >{self.reached} && flock {self.lock} true\n'
+                           f'exec {program(name)} "$@"\n')
+            os.chmod(f"{tools}/{name}", 0o755)
+        member.extra_environment = {"COVEY_LIBEXEC": tools}
+
+    @contextlib.contextmanager
+    def holding(self, member, path, body):
+        """Starts an operation and yields it when it has reached the gate. It continues after the block."""
+        with open(self.lock, "w", encoding="utf-8") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(self.reached)
+            operation = member.rest.post(path, body, wait=False)
+            wait_until(lambda: os.path.exists(self.reached), 60, "the transfer's start", every=0.01)
+            yield operation
+
+
+def create(member, name):
+    """Creates a stopped instance with one file of its own on node1."""
+    member.lxc("init", "busybox", name, "--target", "node1")
+    reply = member.rest.request("POST", f"/1.0/instances/{name}/files?path=/root/data", name.encode())
     assert reply.code == 200, reply.body
 
 
-def busy(member, description):
-    """Waits until an operation with this description has started."""
-    running = member.rest.get("/1.0/operations?recursion=1").get("running", [])
-    return any(one["description"] == description for one in running)
+def assert_waiting(member, operation):
+    found = member.rest.get(f"/1.0/operations/{operation['id']}/wait?timeout=1")
+    assert found["status"] == "Running", found
 
 
 def ended(member, operations):
@@ -36,9 +61,13 @@ def ended(member, operations):
 @test(180)
 def one_after_another():
     needs_covey("LXD refuses some of these at once")
-    cluster = Cluster(2)
+    cluster = Cluster(0, formed=False)
+    one = cluster.add(start=False)
+    gate = Gate(one)
+    one.start()
+    cluster.add()
+    cluster.form()
     cluster.import_image()
-    one = cluster[1]
 
     def begin(method, path, body=None):
         return one.rest.call(method, path, body, wait=False)
@@ -46,31 +75,32 @@ def one_after_another():
     # A copy is refreshed while its source moves to another pool.
     for target in ("?target=node1", "?target=node2", ""):
         one.rest.post("/1.0/storage-pools" + target, {"name": "second", "driver": "dir"})
-    slow_instance(cluster, "c1")
+    create(one, "c1")
     one.lxc("init", "busybox", "c2", "--target", "node2")
-    moving = begin("POST", "/1.0/instances/c1", {"name": "c1", "migration": True, "live": False, "pool": "second"})
-    wait_until(lambda: busy(one, "Migrating instance"), 10, "the move's begin", every=0.01)
-    source = {"type": "copy", "source": "c1", "refresh": True}
-    refreshing = begin("POST", "/1.0/instances", {"name": "c2", "source": source})
+    move = {"name": "c1", "migration": True, "live": False, "pool": "second"}
+    refresh = {"name": "c2", "source": {"type": "copy", "source": "c1", "refresh": True}}
+    with gate.holding(one, "/1.0/instances/c1", move) as moving:
+        refreshing = begin("POST", "/1.0/instances", refresh)
+        assert_waiting(one, refreshing)
     assert ended(one, [moving, refreshing]) == ["", ""]
-    assert one.rest.get("/1.0/instances/c2/files?path=/root") == ["big"]
+    assert one.rest.get("/1.0/instances/c2/files?path=/root") == ["data"]
 
     # A snapshot is requested while a refresh is creating one with the same name.
     one.lxc("snapshot", "c1", "same")
-    refreshing = begin("POST", "/1.0/instances", {"name": "c2", "source": source})
-    wait_until(lambda: busy(one, "Refreshing instance"), 10, "the copy's begin", every=0.01)
-    snapshot = begin("POST", "/1.0/instances/c2/snapshots", {"name": "same"})
+    with gate.holding(one, "/1.0/instances", refresh) as refreshing:
+        snapshot = begin("POST", "/1.0/instances/c2/snapshots", {"name": "same"})
+        assert_waiting(one, snapshot)
     assert ended(one, [refreshing, snapshot]) == ['Snapshot "same" was taken meanwhile', ""]
 
     # Snapshots are requested, and the instance is deleted while they wait.
     for number in range(ROUNDS):
         name = f"gone{number}"
-        slow_instance(cluster, name)
-        copying = begin("POST", "/1.0/instances?target=node2",
-                        {"name": f"copy{number}", "source": {"type": "copy", "source": name}})
-        wait_until(lambda: busy(one, "Creating instance"), 10, "the copy's begin", every=0.01)
-        snapshots = [begin("POST", f"/1.0/instances/{name}/snapshots", {"name": snapshot}) for snapshot in ("a", "b")]
-        deleting = begin("DELETE", f"/1.0/instances/{name}")
+        create(one, name)
+        copy = {"name": f"copy{number}", "source": {"type": "copy", "source": name}}
+        with gate.holding(one, "/1.0/instances?target=node2", copy) as copying:
+            snapshots = [begin("POST", f"/1.0/instances/{name}/snapshots", {"name": each}) for each in ("a", "b")]
+            deleting = begin("DELETE", f"/1.0/instances/{name}")
+            assert_waiting(one, deleting)
         errors = ended(one, [copying, deleting, *snapshots])
         assert errors[:2] == ["", ""], errors
         assert set(errors[2:]) <= {"", "The instance was deleted meanwhile"}, errors
