@@ -38,7 +38,7 @@ def shown(member, other):
 
 
 def blocked(member, seconds=READY_SECONDS):
-    """The member refuses at once, and says why."""
+    """The member refuses at once, and says why. The leader records its level a moment later, and then lists it as blocked."""
     def said():
         begun = time.monotonic()
         try:
@@ -48,6 +48,8 @@ def blocked(member, seconds=READY_SECONDS):
             return WAITING in text and time.monotonic() - begun < 2
         return False
     wait_until(said, seconds, f"{member.name} blocked")
+    if not peer_is_lxd():  # there a blocked member lists nothing
+        wait_until(lambda: shown(member, member)[0] == "Blocked", seconds, f"{member.name} listed as blocked")
 
 
 def serves(cluster, *members):
@@ -103,7 +105,7 @@ def upgrade():
     result = second.admin("waitready", "--timeout=5", check=False)
     assert result.returncode == 1 and "LXD still not running after 5s timeout" in result.stderr, result
     serves(cluster, first)
-    assert shown(first, second) == ("Blocked", NEWER), shown(first, second)
+    wait_until(lambda: shown(first, second) == ("Blocked", NEWER), READY_SECONDS, "node1 shows node2 blocked")
     assert shown(first, first) == ("Online", OLDER), shown(first, first)
     change(first, api=1)
     all_ready(cluster)
@@ -320,9 +322,9 @@ def blocked_member_keeps_containers():
             {"name": "c2", "source": {"type": "image", "alias": "busybox"}})
     refused(400, WAITING, cluster[1].rest.put, "/1.0/instances/c1/state", {"action": "stop", "force": True, "timeout": 5})
     os.kill(pid, 0)
-    other = next(member for member in (cluster[1], cluster[2]) if member is not cluster.leader())
+    other, survivor = (cluster[2], cluster[1]) if cluster.leader() is cluster[1] else (cluster[1], cluster[2])
     other.kill()
-    serves(cluster, cluster.leader())  # two of three voters, one of them blocked
+    serves(cluster, survivor)  # two of three voters, one of them blocked
     for member in (cluster[1], cluster[2]):
         change(member, kill=not member.alive(), api=1)
     all_ready(cluster)
