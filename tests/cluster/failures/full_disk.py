@@ -60,12 +60,17 @@ def full_disk():
     with open(busybox_image(), "rb") as image:  # never the last of a disk that the database needs, too
         refused(503, "No space left for the image", cluster[1].rest.post, "/1.0/images", image.read(), headers={"Content-Type": "application/octet-stream"})
     assert not any(os.listdir(os.path.join(member.dir, "images")) for member in cluster)
+    victim = None
     for name in ("leader", "follower"):
         wait_until(lambda: list(cluster.roles().values()).count("voter") == 3, 60, "three voters")
-        victim = next(one for one in cluster if (one is cluster.leader()) == (name == "leader"))
-        other = next(one for one in cluster if one is not victim and one is not cluster.leader())
+        leader = cluster.leader()
+        victim = leader if name == "leader" else next(one for one in cluster if one not in (leader, victim))
+        other = next(one for one in cluster if one not in (leader, victim))
         ballast = fill(victim)
-        write(other, name)
+        for batch in range(3):  # SQLite needs no space while it reuses its write-ahead log of 4 MiB
+            write(other, f"{name}{batch}-")
+            if logged(victim, "daemon.no-space"):
+                break
         wait_until(lambda: logged(victim, "daemon.no-space"), 30, "a member that waits for room")
         told_soon(victim)
         os.unlink(ballast)

@@ -131,8 +131,8 @@ def member_without_vote_cut_off():
     three_voters(cluster)
     spare = cluster[next(number for number in (1, 2, 3, 4) if cluster.roles()[f"node{number}"] != "voter")]
     leader = cluster.leader()
-    cluster.cut(spare)
     cut_at = time.monotonic()
+    cluster.cut(spare)
     time.sleep(3)
     assert leader.members()[spare.name]["status"] == "Online", "before the threshold"
     wait_until(lambda: leader.members()[spare.name]["status"] == "Offline", 40, "Offline")

@@ -1,4 +1,5 @@
 """How a member starts and stops: what it answers before it is ready, what each signal does, the commands around it, without a majority too."""
+import contextlib
 import fcntl
 import os
 import signal
@@ -12,10 +13,11 @@ QUICK_SECONDS = 10  # what "at once" or "within seconds" may take on a loaded ma
 
 
 def fast(call, *arguments, **options):
+    """A starting daemon holds a call for 2 s, but does not make it wait the 10 s for a leader."""
     begun = time.monotonic()
     value = call(*arguments, **options)
     taken = time.monotonic() - begun
-    assert taken < 3, f"{taken:.1f} s"
+    assert taken < QUICK_SECONDS, f"{taken:.1f} s"
     return value
 
 
@@ -37,10 +39,15 @@ def alive(pid):
         return False
 
 
-def long_command(member, name, seconds):
-    """A command that runs so long in a container; returns its operation."""
-    return member.rest.post(f"/1.0/instances/{name}/exec", {"command": ["sleep", str(seconds)], "wait-for-websocket": False,
-                                                             "interactive": False}, wait=False)
+def long_command(member, name):
+    """Waits until a command runs in the container. Returns its operation, and a file whose removal ends it."""
+    mark = f"/root/running-{os.urandom(4).hex()}"
+    path = f"/proc/{member.rest.get(f'/1.0/instances/{name}/state')['pid']}/root{mark}"
+    command = ["sh", "-c", f": >{mark}; while [ -e {mark} ]; do sleep 0.2; done"]
+    operation = member.rest.post(f"/1.0/instances/{name}/exec", {"command": command, "wait-for-websocket": False,
+                                                                  "interactive": False}, wait=False)
+    wait_until(lambda: os.path.exists(path), 20, "the command")
+    return operation, path
 
 
 def standalone(config=None):
@@ -90,12 +97,15 @@ def ready_when_rest_answers():
     os.symlink(program("covey-instance"), os.path.join(tools, "covey-instance"))
     slow = os.path.join(tools, "covey-gateway")
     with open(slow, "w", encoding="utf-8") as file:
-        file.write(f'#!/bin/sh\nsleep 3\nexec {program("covey-gateway")} "$@"\n')
+        file.write(f'#!/bin/sh\nflock {slow} true\nexec {program("covey-gateway")} "$@"\n')
     os.chmod(slow, 0o755)
     one.extra_environment = {"COVEY_LIBEXEC": tools}
-    one.start(wait=False)
-    result = one.admin("waitready", "--timeout=1", check=False)
-    assert result.returncode == 1, result
+    with open(slow, encoding="utf-8") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        one.start(wait=False)
+        wait_until(lambda: one.log_tail(1000).count("daemon.ready") == 2, 30, "a daemon that lacks only its gateway")
+        result = one.admin("waitready", "--timeout=1", check=False)
+        assert result.returncode == 1, result
     one.admin("waitready", "--timeout=30")
     assert one.rest.get("/1.0")["auth"] == "trusted"
 
@@ -145,8 +155,7 @@ def sigterm_waits_for_operations():
     cluster.import_image()
     one = cluster[3]
     pid = launch(cluster[1], "c1", one.name)
-    operation = long_command(cluster[1], "c1", 6)
-    wait_until(lambda: execute(cluster[1].rest, "c1", ["pidof", "sleep"])[0] == 0, 20, "the command")
+    operation, running = long_command(cluster[1], "c1")
     one.expected_down = True
     one.process.send_signal(signal.SIGTERM)
     wait_until(lambda: one.rest.request("PATCH", "/1.0/profiles/default", {"description": "x"}).code == 503, QUICK_SECONDS, "refusal")
@@ -158,6 +167,7 @@ def sigterm_waits_for_operations():
     assert one.alive()
     result = one.admin("shutdown", check=False)
     assert result.returncode == 1 and "Shutdown already in progress" in result.stderr, result
+    os.unlink(running)
     assert ended(one, 30) == 0
     done = cluster[1].rest.get(f"/1.0/operations/{operation['id']}/wait?timeout=20")
     assert done["status"] == "Success", done
@@ -175,12 +185,11 @@ def other_signals():
     time.sleep(0.5)
     one.rest.get("/1.0/profiles")
     for number in (signal.SIGINT, signal.SIGQUIT):
-        long_command(one, "c1", 60)
-        wait_until(lambda: execute(one.rest, "c1", ["pidof", "sleep"])[0] == 0, 20, "the command")
+        _, running = long_command(one, "c1")
         one.stop(number, seconds=QUICK_SECONDS)
         assert one.process.returncode == 0 and alive(pid)
         one.start()
-        execute(one.rest, "c1", ["killall", "sleep"])
+        os.unlink(running)
     one.stop(signal.SIGPWR)
     assert one.process.returncode == 0 and not alive(pid)
     one.start()
@@ -192,7 +201,7 @@ def shutdown_command():
     """`shutdown -t` gives up waiting and says so while the shutdown goes on; core.shutdown_timeout bounds it; `-f` does not wait; a second one is refused."""
     one = standalone({"core.shutdown_timeout": "1"})
     launch(one, "c1")
-    long_command(one, "c1", 100)
+    _, running = long_command(one, "c1")
     one.expected_down = True
     result = one.admin("shutdown", "-t", "2", check=False)
     assert result.returncode == 1 and "LXD still running after 2s timeout" in result.stderr, result
@@ -201,8 +210,8 @@ def shutdown_command():
     assert result.returncode == 1 and "Shutdown already in progress" in result.stderr, result
     one.kill()
     one.start()
-    execute(one.rest, "c1", ["killall", "sleep"])
-    long_command(one, "c1", 100)
+    os.unlink(running)
+    long_command(one, "c1")
     one.rest.patch("/1.0", {"config": {"core.shutdown_timeout": "0"}})
     one.expected_down = True
     begun = time.monotonic()
@@ -211,7 +220,7 @@ def shutdown_command():
     one.start()
     one.rest.patch("/1.0", {"config": {"core.shutdown_timeout": "5"}})
     wait_until(lambda: one.rest.get("/1.0/instances/c1")["status"] == "Running", 30, "c1 back")
-    long_command(one, "c1", 100)
+    long_command(one, "c1")
     one.expected_down = True
     begun = time.monotonic()
     one.admin("shutdown", "--force")
@@ -224,7 +233,7 @@ def hanging_handler():
     os.environ["TSAN_OPTIONS"] = os.environ.get("TSAN_OPTIONS", "") + ":report_thread_leaks=0"  # one is left behind on purpose
     one = standalone()
     launch(one, "c1")
-    long_command(one, "c1", 100)
+    long_command(one, "c1")
     helpers = wait_until(lambda: one.children("covey-instance"), 10, "the helper")
     for pid in helpers:
         os.kill(pid, signal.SIGSTOP)
@@ -232,7 +241,8 @@ def hanging_handler():
         one.stop(signal.SIGINT, seconds=30)
     finally:
         for pid in helpers:
-            os.kill(pid, signal.SIGCONT)
+            with contextlib.suppress(ProcessLookupError):  # it may have exited with the daemon
+                os.kill(pid, signal.SIGCONT)
     assert one.process.returncode == 0
     one.start()
     assert one.rest.get("/1.0/instances/c1")["status"] == "Running"

@@ -52,6 +52,7 @@ def evacuate_in_place():
     assert len(info["load_averages"]) == 3 and info["total_ram"] > info["free_ram"] > 0 and info["uptime"] > 0 and info["processes"] > 0, info
     events = other.events()
     change(other, source, "evacuate", "stop")
+    events.wait_for(lambda event: event["metadata"].get("action") == "cluster-member-evacuated", 10, "the event")
     told = [event["metadata"].get("source") or str(event["metadata"].get("metadata")) for event in events.matching(lambda event: True)]
     assert told.index("/1.0/instances/c1") < next(at for at, text in enumerate(told) if 'Stopping "e1"' in text), told  # at once
     for member in cluster:
@@ -119,6 +120,7 @@ def evacuate_and_restore():
     home = where(third)
     events = second.events()
     change(second, first, "evacuate")
+    events.wait_for(lambda event: event["metadata"].get("action") == "cluster-member-evacuated", 10, "the event")
     now = where(third)
     assert {name: one[1] for name, one in now.items()} == {name: "Stopped" if name in ("host-path", "host-path-migrate", "off", "profile") else "Running" for name in now}, now
     stayed = sorted(name for name, one in now.items() if one[0] == first.name)
@@ -130,7 +132,6 @@ def evacuate_and_restore():
     steps = [text.split('"')[0].strip() + " " + text.split('"')[1] for text in dict.fromkeys(told)]
     assert steps == ["Stopping by-default", "Migrating by-default", "Starting by-default", "Stopping ephemeral", "Migrating ephemeral", "Starting ephemeral",
                      "Stopping host-path", "Migrating host-path-migrate", "Migrating off", "Stopping profile"], told
-    events.wait_for(lambda event: event["metadata"].get("action") == "cluster-member-evacuated", 10, "the event")
 
     # A second one leaves: what came from the first keeps its origin, and finds it under a new name.
     rest.post("/1.0/cluster/members/node1", {"server_name": "first"})

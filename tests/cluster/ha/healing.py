@@ -1,4 +1,5 @@
 """cluster.healing_threshold (spec/placement.md 9): a dead member counts as evacuated, but only when its host is silent, too."""
+import contextlib
 import os
 import signal
 
@@ -47,7 +48,8 @@ def healing_dead_member():
     assert [one["location"] for one in asked.rest.get("/1.0/instances?recursion=1")] == [victim.name]  # its pool is on that host
 
     for pid in leftovers.processes(victim.dir):  # as if the host had been switched off
-        os.kill(pid, signal.SIGKILL)
+        with contextlib.suppress(ProcessLookupError):  # it exited with another one
+            os.kill(pid, signal.SIGKILL)
     cluster.heal()
     victim.start()
     wait_until(lambda: [line for line in log_lines(cluster, "instances.autostart") if "this member is evacuated" in line], 30, "the autostart's look")

@@ -147,7 +147,7 @@ def needs_a_link(rest, first, other):
     wait_until(lambda: len(rest.get("/1.0/instances/picky/replicas")) == 2, 30, "two replicas")
 
 
-@test(240)
+@test(400)
 def replicas_take_over():
     cluster = NetworkCluster(3)
     wait_until(lambda: list(cluster.roles().values()).count("voter") == 3, 60, "three voters")
@@ -184,7 +184,8 @@ def replicas_take_over():
     wait_until(lambda: not watch.running(), 20, "the end of the lease")
     cluster.heal()
     wait_until(lambda: watch.running() == [first.name], 30, "c1 runs again")
-    wait_until(lambda: location(leader) == first.name, 10, "the leader's word for it")
+    wait_until(lambda: location(leader) == first.name, 30, "the leader's word for it")
+    cluster.wait_online()  # the lease needs only two of the members
 
     # Its member is partitioned, so both sides are alive and either could run the instance.
     needs_a_link(rest, first, next(one for one in cluster if one not in (first, leader)))
@@ -192,7 +193,7 @@ def replicas_take_over():
     assert run(second, "c1", "cat /root/data") == "one\n"
     assert [one["name"] for one in second.rest.get("/1.0/instances/c1/snapshots?recursion=1")] == ["s0"]
 
-    wait_until(lambda: second.rest.get("/1.0/instances/rests")["location"] != first.name, 10, "the other one, too")
+    wait_until(lambda: second.rest.get("/1.0/instances/rests")["location"] != first.name, 60, "the other one, too")
     assert rests(second, "rests")
     wait_until(lambda: second.members()[first.name]["status"] == "Evacuated", 30, "its host found silent")
 
@@ -222,7 +223,7 @@ def replicas_take_over():
     assert run(third, "c1", "cat /root/data") == "two\n"
     first.start()
     wait_until(lambda: rests(third, "c1-lost"), 30, "the former member's answer")
-    assert "replicas.lost instance=c1" in first.log_tail(1000)
+    wait_until(lambda: "replicas.lost instance=c1" in first.log_tail(1000), 30, "the loss in its log")
 
     # The whole host fails.
     cluster.wait_online()

@@ -144,6 +144,7 @@ def roles_change_on_logs_of_different_length():
     wait_until(lambda: sorted(v for k, v in cluster.roles().items() if k) == ["voter"] * 5, 60, "five voters")
     leader = cluster.leader()
     late, *others = [member for member in cluster if member is not leader]
+    wait_until(lambda: late.admin("cluster", "show").stdout.count("role: voter") == 5, 30, "five voters in its local database")
     late.kill()
     for number in range(20):
         leader.rest.post("/1.0/profiles", {"name": f"p{number}"})

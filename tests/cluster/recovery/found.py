@@ -114,8 +114,10 @@ def volumes_found_again():
     first.lxc("stop", "-f", "c1")
     first.lxc("snapshot", "c1", "s1")
     kept = first.rest.get("/1.0/instances/c1/snapshots")
-    first.admin("sql", "global", "UPDATE instances_snapshots SET operation = 'of-then';"
-                                 " UPDATE instances SET phase = 1, operation = 'of-then' WHERE name = 'c1'")
+    # Each statement is a transaction of its own. In this order, no sweep acts before the last one.
+    first.admin("sql", "global", "UPDATE instances SET phase = 1, operation = '' WHERE name = 'c1';"
+                                 " UPDATE instances_snapshots SET operation = 'of-then';"
+                                 " UPDATE instances SET operation = 'of-then' WHERE name = 'c1'")
     wait_until(lambda: "of-then" not in first.admin("sql", "global", "SELECT operation FROM instances").stdout, 20,
                "the sweep")
     wait_until(lambda: "0" in first.admin("sql", "global", "SELECT phase FROM instances WHERE name = 'c1'").stdout, 20,

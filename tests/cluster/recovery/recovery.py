@@ -40,7 +40,8 @@ def recovered():
     """Three voters, all killed, the first of them recovered and started; a profile "before" is from before."""
     cluster = Cluster(3, config=FAST)
     cluster[1].rest.post("/1.0/profiles", {"name": "before"})
-    wait_until(lambda: cluster[1].admin("cluster", "list-database").stdout.count(":8443") == 3, 30, "three voters")
+    wait_until(lambda: all(member.admin("cluster", "list-database").stdout.count(":8443") == 3 for member in cluster), 30,
+               "three voters in every local database")
     for member in cluster:
         member.kill()
     cluster[1].admin("cluster", "recover-from-quorum-loss", "-q")
@@ -130,7 +131,8 @@ def lost_members_wait_for_a_slow_answer():
         cluster[1].resume()
     for member in cluster.members[1:]:
         wait_until(lambda: logged(member, "epoch.asked "), 30, f"{member.name} has an answer")
-        assert logged(member, "epoch.follow "), member.log_tail()
+        assert not logged(member, " newest=0 "), member.log_tail()
+        wait_until(lambda: logged(member, "epoch.follow "), 30, f"{member.name} follows")
     cluster.wait_online(60)
     for member in cluster:
         assert "after" in {one["name"] for one in member.rest.get("/1.0/profiles?recursion=1")}, member.name
