@@ -39,6 +39,7 @@ int run_admin_waitready(struct cli *cli, struct error *err)
     int status = deadline_of(cli, &seconds, &deadline, err);
     if (status)
         return status;
+    struct error reason = ERROR_INIT;
     for (;;) {
         struct error last = ERROR_INIT;
         struct covey_client *client;
@@ -50,8 +51,10 @@ int run_admin_waitready(struct cli *cli, struct error *err)
             *err = last; /* waiting will not help */
             return (int)last.code;
         }
+        if (reason.code == STATUS_OK || last.code != STATUS_DEADLINE_EXCEEDED || left >= READY_CALL_MS)
+            reason = last; /* a call that -t has cut short says less than the answer before it */
         if (time_mono_ms() + READY_INTERVAL_MS >= deadline)
-            return error_set(err, STATUS_DEADLINE_EXCEEDED, "LXD still not running after %llds timeout (%s)", (long long)seconds, last.text);
+            return error_set(err, STATUS_DEADLINE_EXCEEDED, "LXD still not running after %llds timeout (%s)", (long long)seconds, reason.text);
         pause_ms(READY_INTERVAL_MS);
     }
 }
