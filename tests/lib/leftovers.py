@@ -73,6 +73,9 @@ def power_off(member):
     """Its daemon, its watchdog and its containers are gone at once."""
     member.process.send_signal(signal.SIGSTOP)
     while found := processes(member.dir) - {member.process.pid}:  # the watchdog puts another in the place of one that was killed
+        for pid in found:  # a monitor that saw its container exit would clean up, as after a shutdown from inside
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGSTOP)
         for pid in found:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)

@@ -1,8 +1,4 @@
 """cluster.healing_threshold (spec/placement.md 9): a dead member counts as evacuated, but only when its host is silent, too."""
-import contextlib
-import os
-import signal
-
 import leftovers
 from harness import main, refused, test, wait_until
 from namespaces import NetworkCluster
@@ -47,9 +43,7 @@ def healing_dead_member():
     events.wait_for(lambda event: event["metadata"].get("description") == "Healing cluster" and event["metadata"].get("status") == "Success", 10, "its end")
     assert [one["location"] for one in asked.rest.get("/1.0/instances?recursion=1")] == [victim.name]  # its pool is on that host
 
-    for pid in leftovers.processes(victim.dir):  # as if the host had been switched off
-        with contextlib.suppress(ProcessLookupError):  # it exited with another one
-            os.kill(pid, signal.SIGKILL)
+    leftovers.power_off(victim)
     cluster.heal()
     victim.start()
     wait_until(lambda: [line for line in log_lines(cluster, "instances.autostart") if "this member is evacuated" in line], 30, "the autostart's look")
