@@ -51,8 +51,13 @@ await inBrowser(async (open) => {
     await sees(page, "The cluster has no leader");
     await row(page, "healthy").waitFor();
     await host("start", leader);
-    await host("start", third);
     await row(page, "stranded").getByText("Running").waitFor();
+    // The new leader does not know a member's instances until that member reports, which causes no event.
+    await row(page, "healthy")
+      .getByText(/Error|Offline/)
+      .waitFor();
+    await host("start", third);
+    await row(page, "healthy").getByText("Stopped").waitFor();
 
     // Changes that are made while the page's own member is down appear when it returns.
     await host("kill", serving);
@@ -60,7 +65,7 @@ await inBrowser(async (open) => {
     await host("covey", third, "init", "busybox", "newcomer", "--target", third);
     await host("start", serving);
     await row(page, "newcomer").waitFor();
-    await page.getByRole("alert").waitFor({ state: "detached" });
+    await page.getByRole("alert").first().waitFor({ state: "detached" });
     await follow(page, "Activity");
     await sees(page, /instances\/newcomer|Events may be missing/);
     await page.close();

@@ -2,7 +2,7 @@
 import { ApiError, apiUrl, forEachLimited, get, messageOf, segments } from "./api";
 import { type TimelineEntry, type TrackedOperation, lastEvent, lastFinished, streamEpoch } from "./events";
 import type { Resource } from "./resource";
-import { members, outage } from "./session";
+import { identity, isOffline, members, outage } from "./session";
 import { Store } from "./store";
 import type { Instance } from "./types";
 
@@ -43,6 +43,7 @@ const stale = new Map<string, InstanceName>();
 let listStale = false;
 let timer = 0;
 let retryTimer = 0;
+let recheckTimer = 0;
 let refreshing = false;
 
 function put(key: string, instance?: Instance): void {
@@ -84,6 +85,19 @@ async function loadOne(name: InstanceName): Promise<void> {
   }
 }
 
+/** After a leader change, a member's instances have the status "Error" until it reports, which causes no event. */
+function recheckErrors(): void {
+  recheckTimer = 0;
+  if (!identity.value?.trusted) {
+    return;
+  }
+  for (const instance of instances.value.value?.values() ?? []) {
+    if (instance.status === "Error" && !isOffline(instance.location)) {
+      markStale(instance);
+    }
+  }
+}
+
 /** One refresh runs at a time, so that an older response never overwrites a newer one. */
 async function refresh(): Promise<void> {
   const names = [...stale.values()];
@@ -94,6 +108,7 @@ async function refresh(): Promise<void> {
   await (whole ? loadList() : forEachLimited(names, loadOne));
   refreshing = false;
   timer = 0;
+  recheckTimer ||= setTimeout(recheckErrors, RETRY_MS);
   if (listStale || stale.size > 0) {
     schedule();
   }
