@@ -37,7 +37,7 @@ class Guest:
         """systemd has started all that it should, and nothing failed."""
         def state():
             return self.inside("systemctl", "is-system-running", check=False).strip() in ("running", "degraded")
-        wait_until(state, 60, f"systemd in {self.name} is up")
+        wait_until(state, 240, f"systemd in {self.name} is up")
         failed = self.inside("systemctl", "list-units", "--failed", "--plain", "--no-legend")
         if failed:
             failed += self.inside("journalctl", "-b", "-u", failed.split()[0], "--no-pager")

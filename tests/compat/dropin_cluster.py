@@ -30,6 +30,7 @@ def dropin_cluster():
         assert result.returncode == 1 and "The LXD daemon is running, please stop it first." in result.stderr, result
     result = run(one, "cluster", "remove-raft-node", check=False)
     assert "Missing required arguments" in result.stderr, result
+    cluster.assert_equal_state()  # each member edits its own copy of the member list
     for member in cluster:
         member.kill()
     assert run(one, "cluster", "show").stdout.count("role: voter") == 3

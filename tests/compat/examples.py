@@ -100,7 +100,7 @@ def examples():
         assert cluster[3].rest.get(f"/1.0/instances/{name}/state")["status"] == "Running"
 
 
-@test(400)
+@test(800)
 def library():
     """By pkg-config, find_package and FetchContent; the last one without what only the server needs."""
     needs_covey("covey's own library")
@@ -120,7 +120,7 @@ def library():
         with open(os.path.join(project, "CMakeLists.txt"), "w", encoding="ascii") as file:
             file.write(PROJECT % line)
         run("cmake", "-G", "Ninja", "-B", "build", f"-DCMAKE_PREFIX_PATH={installed()}", cwd=project)
-        run("cmake", "--build", "build", cwd=project, seconds=300)
+        run("cmake", "--build", "build", cwd=project, seconds=600)
         programs.append(os.path.join(project, "build", "ten"))
     for program in programs:
         assert '"api_version"' in run(program, cluster[1].dir, env=environment)

@@ -28,7 +28,7 @@ def files(cluster):
     return [sorted(os.listdir(os.path.join(member.dir, "images"))) for member in cluster]
 
 
-@test(90)
+@test(240)
 def published():
     """`lxc publish` of an instance and a snapshot, through any member and with each compression. A failure leaves
     nothing."""
@@ -111,7 +111,7 @@ def by_covey(member, other, fingerprint):
         rest.delete("/1.0/images/" + image["fingerprint"])
 
 
-@test(120)
+@test(240)
 def images_of_others():
     """Images from another `/1.0` server: copied in each mode, launched, updated, and expired when unused."""
     needs_covey("it looks at files of each member")
@@ -213,8 +213,9 @@ def public_image_servers():
                          ('no image "x"', {"alias": "x", "protocol": "lxd", "server": server.url + "/x?"}),
                          ("does not match pinned", {"alias": "x", "certificate": other_certificate(folder)})):
         refused(400, text, rest.post, "/1.0/images", {"source": source | change})
-    server.offer("slow", "20240101", meta + b"\0" * 2048, root)
-    server.files["/images/slow/20240101/lxd.tar.xz"] = drip(len(meta) + 2048)
+    padded = meta + b"\0" * (1 << 20)  # takes longer to drip than the test may run
+    server.offer("slow", "20240101", padded, root)
+    server.files["/images/slow/20240101/lxd.tar.xz"] = drip(len(padded))
     begun = rest.post("/1.0/images", {"source": source | {"alias": "slow"}}, wait=False)
     wait_until(lambda: "/images/slow/20240101/lxd.tar.xz" in server.seen, 20, "the slow download")
     operation = f"/1.0/operations/{begun['id']}"

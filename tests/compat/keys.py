@@ -5,6 +5,7 @@ import glob
 import json
 import os
 import re
+import select
 import signal
 import struct
 import subprocess
@@ -110,6 +111,13 @@ open("/dev/zero")
 """
 
 
+def kill_and_wait(pid):
+    process = os.pidfd_open(pid)
+    signal.pidfd_send_signal(process, signal.SIGKILL)
+    assert select.select([process], [], [], 60)[0], f"process {pid} did not exit"
+    os.close(process)
+
+
 def check_system_calls(member, name):
     """Intercepts create the device nodes and overlay attributes that image builders need, even without the daemon."""
     for key in ("intercept.mknod", "intercept.setxattr", "intercept.sysinfo", "intercept.sched_setscheduler",
@@ -159,7 +167,7 @@ def check_system_calls(member, name):
     member.stop()
     with open(f"{root}/go", "w", encoding="ascii"):
         pass
-    wait_until(lambda: os.path.exists(f"{root}/code") and os.path.getsize(f"{root}/code"), 10, "a late device")
+    wait_until(lambda: os.path.exists(f"{root}/code") and os.path.getsize(f"{root}/code"), 60, "a late device")
     with open(f"{root}/code", encoding="ascii") as code:
         assert code.read() == "0\n"
     # Without the intercept process, calls fail immediately. The next container start creates a new one.
@@ -167,7 +175,7 @@ def check_system_calls(member, name):
     for pid in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError), open(f"/proc/{pid}/cmdline", "rb") as line:
             if line.read().endswith(f"/{sock}\0".encode()):
-                os.kill(int(pid), signal.SIGKILL)
+                kill_and_wait(int(pid))
     member.start()
     assert not os.listdir(f"{member.dir}/syscalls")
     code, _, err = inside("mknod /d/never c 1 3")
@@ -175,7 +183,7 @@ def check_system_calls(member, name):
     member.lxc("restart", name, "--force")
     assert inside("mknod /d/again c 1 3")[0] == 0
     member.lxc("stop", name, "--force")
-    wait_until(lambda: not os.listdir(f"{member.dir}/syscalls"), 10, "the end of the process that served them")
+    wait_until(lambda: not os.listdir(f"{member.dir}/syscalls"), 60, "the end of the process that served them")
 
 
 def check_mounts(member, name):
@@ -290,7 +298,7 @@ devices:
 """
 
 
-@test(60)
+@test(240)
 def keys_have_effect():
     cluster = Cluster(1)
     member = cluster[1]

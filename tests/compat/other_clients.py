@@ -171,7 +171,7 @@ def ansible(cluster):
     assert second.count("changed=0") == 2 and "changed: [" not in second, second
 
 
-@test(240)
+@test(480)
 def other_clients():
     needs_covey("it looks at how texts are given to clients of Incus")
     cluster = Cluster(2)

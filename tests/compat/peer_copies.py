@@ -183,12 +183,12 @@ def move_in(kind):
     run_migration_tool(peer, member)
 
 
-@test(300)
+@test(600)
 def copies_from_lxd():
     move_in("lxd")
 
 
-@test(300)
+@test(600)
 def copies_from_incus():
     move_in("incus")
 

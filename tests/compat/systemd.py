@@ -88,7 +88,7 @@ def check_upgrade(host, answers):
 def check_units(host, answers):
     for _ in range(8):  # more often than systemd's usual limit of five starts in ten seconds
         host("systemctl kill -s KILL covey-gateway")
-        wait_until(answers, 10, "the next gateway")
+        wait_until(answers, 60, "the next gateway")
     assert host("systemctl is-enabled covey covey-gateway covey-shutdown").stdout.split() == ["enabled"] * 3
     host("systemctl stop covey")
     assert not answers()

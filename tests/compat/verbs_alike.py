@@ -3,7 +3,7 @@ import os
 import re
 
 import harness
-from harness import Cluster, client_certificate, main, needs_covey, test
+from harness import Cluster, client_certificate, main, needs_covey, test, wait_until
 
 # Each line is run by lxc with X = qa, then by covey with X = qb; what follows `<` stands on standard input.
 COMMANDS = """
@@ -401,6 +401,14 @@ def unknown_verbs(member):
     return unknown
 
 
+def has_booted(member, name):
+    """Whether init has collected the boot script and is alone, so that `info` shows steady figures."""
+    path = f"/1.0/instances/{name}/state"
+    with open(f"/proc/{member.rest.get(path)['pid']}/stat", encoding="ascii") as file:
+        faults_of_children = int(file.read().rpartition(")")[2].split()[8])
+    return faults_of_children > 0 and member.rest.get(path)["processes"] == 1
+
+
 @test(480)
 def verbs_alike():
     needs_covey("it compares two clients")
@@ -418,6 +426,7 @@ def verbs_alike():
     different += compare(member, FORWARDS, in_turn=True)
     for name in ("rqa", "rqb"):
         member.covey("launch", "bb", name)
+        wait_until(lambda: has_booted(member, name), 60, f"the boot of {name}")
     pulled = os.path.join(harness.CURRENT.dir, "pulled")
     different += compare(member, RUNNING.replace("PULLED", pulled))
     by_lxc, by_covey = (tree(f"{pulled}-{name}") for name in ("qa", "qb"))

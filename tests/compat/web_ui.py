@@ -41,6 +41,10 @@ class Host:
     def start(self, name):
         self.members[name].start()
 
+    def power_off(self, instance):
+        """The shutdown may kill the command, so its exit code is ignored. -n avoids syncing the host's disks."""
+        self.cluster[1].covey("exec", instance, "--", "poweroff", "-n", "-f", check=False)
+
     def certificate(self, name, projects):
         """Trusts a new certificate, and returns its path without the extension."""
         base = client_certificate(name)

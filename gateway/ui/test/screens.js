@@ -4,6 +4,7 @@ import { Buffer } from "node:buffer";
 import { readFileSync } from "node:fs";
 
 import {
+  acceptFailedRequests,
   act,
   api,
   button,
@@ -173,6 +174,7 @@ async function instanceList(page) {
   await covey("exec", "web1", "--", "udhcpc", "-qn", "-s", "/usr/share/udhcpc/default.script");
   await row(page, "web1").getByText("10.99.0.").waitFor();
   await field(page, "Search instances").fill("stopped");
+  await sees(page, "4 instances");
   await field(page, "Select all").check();
   await sees(page, "4 of 4 instances");
   await button(page, "Start").click();
@@ -187,15 +189,13 @@ async function instanceList(page) {
   await page.locator("dialog").getByRole("alert").waitFor();
   await page.keyboard.press("Escape");
   assert.equal((await api("/instances/db1")).status, "Running");
-  await covey("exec", "db1", "--", "poweroff");
+  await host("power_off", "db1");
   await row(page, "db1").getByText("Stopped").waitFor();
 
   await field(page, "Search instances").fill("batch");
-  await expectingFailedRequests(async () => {
-    // a usage sample can overlap the deletion
-    await act(page, page, "Delete");
-    await sees(page, "No instance matches");
-  });
+  acceptFailedRequests(/\/instances\/batch\d(\/state)?\?/); // a usage sample or a reload can overlap the deletion
+  await act(page, page, "Delete");
+  await sees(page, "No instance matches");
   assert.equal((await api("/instances")).length, 3);
 }
 

@@ -12,6 +12,7 @@ const FAILED_REQUEST = /^(Failed to load resource|WebSocket connection to)/;
 
 const replies = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 const problems = [];
+const unreliableUrls = [];
 let failuresExpected = false;
 
 /** Calls a method of `Host` in web_ui.py. */
@@ -38,6 +39,11 @@ export async function expectingFailedRequests(work) {
   failuresExpected = true;
   await work();
   failuresExpected = false;
+}
+
+/** Accepts failed requests to matching URLs from now on, for responses that can arrive at any later time. */
+export function acceptFailedRequests(pattern) {
+  unreliableUrls.push(pattern);
 }
 
 export async function screenshot(page, name) {
@@ -91,8 +97,10 @@ export async function inBrowser(test) {
     page.on("pageerror", (error) => problems.push(error.stack));
     page.on("dialog", (dialog) => problems.push(`a script opened a dialog: ${dialog.message()}`));
     page.on("console", (message) => {
-      if (message.type() === "error" && !(failuresExpected && FAILED_REQUEST.test(message.text()))) {
-        problems.push(`${message.text()} (${message.location().url})`);
+      const source = message.location().url;
+      const mayFail = failuresExpected || unreliableUrls.some((pattern) => pattern.test(source));
+      if (message.type() === "error" && !(mayFail && FAILED_REQUEST.test(message.text()))) {
+        problems.push(`${message.text()} (${source})`);
       }
     });
     await page.goto(url);
