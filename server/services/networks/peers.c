@@ -4,6 +4,7 @@
 
 #include "balancers.h"
 #include "covey/v1/network_peer.rpc.h"
+#include "ovn_wait.h"
 #include "rules.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
@@ -255,6 +256,26 @@ static int begin_write(struct sql *sql, struct peer_work *work, struct buf *resu
     return STATUS_OK;
 }
 
+/* Connecting or disconnecting changes the routers of both networks. The target's ID follows the network's own in the
+ * write's result, so that the response waits for both, also in a repeated call. */
+static void mark_both_networks(int64_t own, int64_t target, struct buf *result)
+{
+    ovn_network_changed(own);
+    ovn_network_changed(target);
+    buf_puts(result, " ");
+    network_remember_id(result, target);
+}
+
+/* Returns 0 if the write has connected or disconnected nothing. */
+static int64_t marked_target(const struct buf *result)
+{
+    char *space = result->len > 0 ? memchr(result->data, ' ', result->len) : NULL;
+    if (space == NULL) {
+        return 0;
+    }
+    return network_remembered_id(&(struct buf){.data = space, .len = result->len - (size_t)(space - result->data)});
+}
+
 static void emit_event(struct rpc_call *call, const char *action, const struct peer_work *work)
 {
     const char *source = project_url(work->arena, path_of(work, work->name), work->network.project);
@@ -333,7 +354,8 @@ static int insert_peer(struct sql *sql, const struct peer_work *work, const char
     " WHERE network_id = ?1 AND target_network_project = ?2 AND target_network_name = ?3"
 
 /* Connects the networks if the target has a peer that names this one. */
-static int link_if_mutual(struct sql *sql, const struct peer_work *work, const char *target_project, struct error *err)
+static int link_if_mutual(struct sql *sql, const struct peer_work *work, const char *target_project, struct buf *result,
+                          struct error *err)
 {
     const struct stored_network *own = &work->network;
     const char *target_name = work->creation->target_network;
@@ -358,8 +380,7 @@ static int link_if_mutual(struct sql *sql, const struct peer_work *work, const c
     if (check_subnets(sql, target, &config, err) != STATUS_OK) {
         return error_prefix(err, "Target network \"%s\"", target_name);
     }
-    ovn_network_changed(own->row.id);
-    ovn_network_changed(target);
+    mark_both_networks(own->row.id, target, result);
     return STATUS_OK;
 }
 
@@ -380,7 +401,7 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (insert_peer(sql, work, target_project, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return link_if_mutual(sql, work, target_project, err);
+    return link_if_mutual(sql, work, target_project, result, err);
 }
 
 static void emit_created(struct rpc_call *call, const void *work, const struct buf *result)
@@ -388,14 +409,19 @@ static void emit_created(struct rpc_call *call, const void *work, const struct b
     emit_event(call, "network-peer-created", work);
 }
 
+static int finish_creation(struct rpc_call *call, void *work, const struct db_written *written,
+                           ProtobufCMessage **response, struct error *err)
+{
+    const int64_t target = marked_target(written->result);
+    const int status = network_wait_after_commit(call, work, written, response, err);
+    return status == STATUS_OK && target != 0 ? network_wait_for_ovn(target, err) : status;
+}
+
 static int create_peer(struct rpc_call *call, const Covey__V1__CreateNetworkPeerRequest *request,
                        Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    static const struct change_kind kind = {.step = "create",
-                                            .write = create_write,
-                                            .tell = emit_created,
-                                            .then = network_wait_after_commit,
-                                            .then_blocks = true};
+    static const struct change_kind kind = {
+        .step = "create", .write = create_write, .tell = emit_created, .then = finish_creation, .then_blocks = true};
     struct peer_work work = work_for(call, request->project, request->network, request->name);
     work.creation = request;
     if (check_creation(request, err) != STATUS_OK) {
@@ -462,8 +488,7 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (target == 0) {
         return STATUS_OK;
     }
-    ovn_network_changed(id);
-    ovn_network_changed(target);
+    mark_both_networks(id, target, result);
     return sql_exec(
         sql, err, "UPDATE networks_peers SET target_network_id = NULL WHERE network_id = ?1 AND target_network_id = ?2",
         "ii", target, id);
@@ -474,14 +499,21 @@ static void emit_deleted(struct rpc_call *call, const void *work, const struct b
     emit_event(call, "network-peer-deleted", work);
 }
 
+static int finish_deletion(struct rpc_call *call, void *work, const struct db_written *written,
+                           ProtobufCMessage **response, struct error *err)
+{
+    const int64_t target = marked_target(written->result);
+    if (target != 0) {
+        ovn_wait_briefly(target, ERROR_IGNORED); /* OVN follows when it is back. */
+    }
+    return network_settle_after_deletion(call, work, written, response, err);
+}
+
 static int delete_peer(struct rpc_call *call, const Covey__V1__DeleteNetworkPeerRequest *request,
                        Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    static const struct change_kind kind = {.step = "delete",
-                                            .write = delete_write,
-                                            .tell = emit_deleted,
-                                            .then = network_settle_after_deletion,
-                                            .then_blocks = true};
+    static const struct change_kind kind = {
+        .step = "delete", .write = delete_write, .tell = emit_deleted, .then = finish_deletion, .then_blocks = true};
     const struct peer_work work = work_for(call, request->project, request->network, request->name);
     return change_start(call, &kind, &work, sizeof work, err);
 }
