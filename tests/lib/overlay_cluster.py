@@ -74,13 +74,17 @@ class Place:
                           f"a connection from {self.ipv4} to {address or target.ipv4}")
 
     def resolve(self, name, ipv6=False):
-        """The addresses that the gateway returns for a name."""
+        """The addresses in the gateway's first answer. Like any resolver, it repeats a query that gets none."""
         labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split(".")) + b"\0"
         query = struct.pack("!6H", 1, 0x0100, 1, 0, 0, 0) + labels + struct.pack("!2H", 28 if ipv6 else 1, 1)
-        with self.socket(socket.SOCK_DGRAM, self.gateway(), 2) as client:
-            client.connect((self.gateway(), 53))
-            client.send(query)
-            answer = client.recv(1500)
+        gateway = self.gateway()
+
+        def ask():
+            with self.socket(socket.SOCK_DGRAM, gateway, 2) as client:
+                client.connect((gateway, 53))
+                client.send(query)
+                return client.recv(1500)
+        answer = wait_until(ask, SECONDS, f"an answer from {gateway} about {name}")
         family, size = (socket.AF_INET6, 16) if ipv6 else (socket.AF_INET, 4)
         records, fixed = answer[len(query):], 12  # a compressed name, type, class, TTL and length
         return [socket.inet_ntop(family, records[i * (fixed + size) + fixed:][:size])

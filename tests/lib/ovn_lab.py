@@ -9,6 +9,7 @@
 The three bridges are in the namespace `cluster.outside`, which is the uplink's gateway. Every process has the test's ID
 in its environment, so the harness removes it.
 """
+import contextlib
 import json
 import os
 import shutil
@@ -64,6 +65,12 @@ def expect(source, target, outcome, address=None, port=PORT, target_port=PORT):
     wait_until(lambda: attempt() == outcome, SECONDS, f"{outcome} from {source.ipv4} to {address} port {port}")
 
 
+def ping(source, address):
+    """Waits for an answer. BusyBox sends only one request, which a chassis may drop while it installs its flows."""
+    script = f"busybox ping -c1 -W2 {address} >/dev/null 2>&1 && echo answered || :"
+    wait_until(lambda: source.run("sh", "-c", script), SECONDS, f"an answer from {address} to {source.ipv4}")
+
+
 class Programs:
     """Programs of OVN or Open vSwitch that share one directory for their sockets, databases and logs."""
 
@@ -97,11 +104,18 @@ class Programs:
     def start(self, *names):
         """Starts these programs, or all that are not running."""
         for name in names or [one for one in self.commands if one not in self.processes]:
+            with contextlib.suppress(FileNotFoundError):  # A killed program leaves its PID file.
+                os.unlink(f"{self.dir}/{name}.pid")
             self.processes[name] = subprocess.Popen([*self.launcher, *self.commands[name]], env=self._environment(),
                                                     stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
                                                     stderr=subprocess.DEVNULL)
-            ready = f"{self.dir}/{name}.{'sock' if name in SCHEMAS else 'pid'}"
-            wait_until(lambda path=ready: os.path.exists(path), SECONDS, f"{name} in {self.dir} to start", every=0.02)
+            wait_until(lambda name=name: self._has_started(name), SECONDS, f"{name} in {self.dir} to start", every=0.02)
+
+    def _has_started(self, name):
+        if name not in SCHEMAS:
+            return os.path.exists(f"{self.dir}/{name}.pid")
+        with socket.socket(socket.AF_UNIX) as client:
+            return client.connect_ex(f"{self.dir}/{name}.sock") == 0
 
     def kill(self, *names):
         """Kills these programs, or all."""

@@ -29,6 +29,12 @@ def set_address(member, address):
     member.rest.patch("/1.0", {"config": {"core.dns_address": address}})
 
 
+def await_server(cluster, member):
+    """A server that has just started opens its port and gets its first copy of the zone in the background."""
+    wait_until(lambda: status(cluster.outside, member.host, *key_option(ZONE), ZONE, "soa") == "NOERROR", SECONDS,
+               f"{member.name} to serve {ZONE}")
+
+
 def await_nsd(cluster, expected, *question):
     wait_until(lambda: short(cluster.outside, OUTSIDE, *question) == expected, SECONDS,
                f"nsd to answer {question} with {expected}", 0.3)
@@ -103,6 +109,7 @@ def check_failures(cluster, leader):
     second.start()
     leader.wait_ready()
     cluster.wait_online(SECONDS)
+    await_server(cluster, leader)
     assert fetch(cluster, leader) == after
     leader.rest.put("/1.0/instances/Web/state", {"action": "stop", "force": True})
     leader.rest.delete("/1.0/instances/Web")
@@ -193,6 +200,9 @@ def check_large_zone(cluster, member):
     with concurrent.futures.ThreadPoolExecutor(threads) as pool:
         list(pool.map(create, (range(start, count, threads) for start in range(threads))))
     set_address(member, member.host)
+    await_server(cluster, member)
+    # An earlier copy answers if the leader needs more than three seconds to build the zone.
+    wait_until(lambda: sum(record[2] == "A" for record in fetch(cluster, member)[1]) == count, SECONDS, "all records")
     serial, records = fetch(cluster, member)
     assert serial > old_serial
     assert sorted(record for record in records if record[2] == "A") == sorted(

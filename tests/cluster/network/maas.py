@@ -133,6 +133,7 @@ def check_launch(cluster, server):
     (address,) = record["addresses"]["eth0"]
     assert record["parent"] == "host2" and record["macs"] == {"eth0": mac_of(first, "c1")}, record
     has_address(first, "c1", address)
+    wait_until(lambda: "nameserver" in run_inside(first, "c1", "cat /etc/resolv.conf"), 90, "the name server of c1")
     assert address in run_inside(first, "c1", "nslookup -type=a c1.maas")
 
     first.lxc("stop", "-f", "c1")
@@ -299,19 +300,23 @@ def check_lost_answers(member, server):
 
 
 def check_killed_leaders(cluster, server):
+    """The instance's member stays up, because a resumed operation fails if that takes more than moments to return."""
     def crash(point, method, path, body=None):
-        leader = cluster.leader()
+        while (leader := cluster.leader()) is home:
+            home.restart()
+            cluster.wait_online(90)
         other = next(one for one in cluster if one is not leader)
         leader.crash_at(point)
-        operation = other.rest.call(method, path, body(other) if body else None, wait=False)
+        operation = other.rest.call(method, path, body, wait=False)
         leader.revive()
         other.rest.wait(f"/1.0/operations/{operation['id']}")
         return other
 
-    crash("maas:created", "POST", "/1.0/instances", lambda _: {"name": "one", "source": {"type": "none"}})
+    home = cluster[3]  # the last to succeed a leader
+    crash("maas:created", "POST", f"/1.0/instances?target={home.name}", {"name": "one", "source": {"type": "none"}})
     (record,) = server.records().values()
     assert len(record["addresses"]["eth0"]) == 1, record
-    crash("maas:applied", "POST", "/1.0/instances/one", lambda _: {"name": "two"})
+    crash("maas:applied", "POST", "/1.0/instances/one", {"name": "two"})
     assert server.records() == {"two.maas": record}
     member = crash("maas:deleted", "DELETE", "/1.0/instances/two")
     wait_until(lambda: "two" not in member.admin("sql", "global", "SELECT hostname FROM maas_devices").stdout, 90,

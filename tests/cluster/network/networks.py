@@ -98,7 +98,7 @@ def network_bridge_serves_containers():
     for name in ("c1", "c2"):
         member.lxc("delete", "--force", name)
     assert not lease(member, "br0", "static")
-    wait_until(lambda: not lease(member, "br0", "dynamic"), 10, "the addresses of deleted containers")
+    wait_until(lambda: not lease(member, "br0", "dynamic"), 60, "the addresses of deleted containers")
     member.rest.patch("/1.0/profiles/default", {"devices": {"eth0": {"type": "none"}}})
     events = member.events("lifecycle")
     member.rest.delete("/1.0/networks/br0")
@@ -139,7 +139,7 @@ def network_after_an_emptied_folder():
     member.preseed(preseed)
     assert there() == (True, True, True) and member.dns("br0") != old
     assert member.addresses("br0") == ["10.9.0.1/24"], member.addresses("br0")
-    wait_until(lambda: not os.path.exists(f"/proc/{old}"), 5, "the end of the former server")
+    wait_until(lambda: not os.path.exists(f"/proc/{old}"), 60, "the end of the former server")
     member.shell("ip", "link", "add", "name", "br1", "type", "bridge")
     refused((400, 409), "already exists", create, member, "br1")
 

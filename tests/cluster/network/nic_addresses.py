@@ -1,4 +1,7 @@
 """Addresses and interface names belong to one NIC at a time, and can be handed from one to another."""
+import os
+import signal
+
 from harness import busybox_image, main, refused, test, wait_until
 from host_cluster import HostCluster, LEASE, pid_of, run_inside
 
@@ -18,6 +21,14 @@ def start(member, name, project="default"):
 def has_address(member, name, address):
     return wait_until(lambda: f"{address}/" in run_inside(member, name, f"{LEASE} >/dev/null 2>&1; ip -4 addr"), 60,
                       f"{address} in {name}")
+
+
+def reboot(member, name):
+    """Signals BusyBox's init as `reboot` does. Init could terminate that command before it has exited."""
+    wait_until(lambda: run_inside(member, name, "pidof udhcpc || :"), 60, f"the init of {name} to handle signals")
+    pid = pid_of(member, name)
+    os.kill(pid, signal.SIGTERM)
+    wait_until(lambda: pid_of(member, name) not in (0, pid), 60, f"the reboot of {name}")
 
 
 def check_copies(member):
@@ -148,9 +159,7 @@ def check_handover(member):
         assert "dev br0" in member.shell("ip", "route", "show", "198.51.100.0/24")
         assert "10.96.0.5" in member.shell("ip", "neigh", "show", "proxy")
         run_inside(member, "c2", "[ -e /sys/class/net/far ]")
-    pid = pid_of(member, "c1")
-    run_inside(member, "c1", "reboot")
-    wait_until(lambda: pid_of(member, "c1") not in (0, pid), 60, "the reboot")
+    reboot(member, "c1")
     wait_until(lambda: "far" not in run_inside(member, "c1", "ls /sys/class/net"), 60, "the NICs after the reboot")
     assert_kept()
     has_address(member, "c1", "10.99.0.13")
@@ -164,9 +173,7 @@ def check_handover(member):
 
     # An instance keeps its chosen host_name over a reboot.
     member.lxc("restart", "-f", "c2")
-    pid = pid_of(member, "c2")
-    run_inside(member, "c2", "reboot")
-    wait_until(lambda: pid_of(member, "c2") not in (0, pid), 60, "the reboot")
+    reboot(member, "c2")
     wait_until(lambda: "dev handed" in member.shell("ip", "route", "show", "10.96.0.5"), 60, "the route")
     member.lxc("stop", "-f", "c2")
     assert "handed" not in member.interfaces()

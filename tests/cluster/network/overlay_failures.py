@@ -27,6 +27,7 @@ def assert_works(cluster, instances):
 
 
 def check_without_daemons(cluster, instances):
+    assert_works(cluster, instances)  # A start waits only until its own member knows the NIC.
     for member in cluster:
         member.kill()
     assert_works(cluster, instances)

@@ -104,6 +104,7 @@ def check_life_cycle(cluster, member, other):
     assert cluster.instance("b").lease("eth1").startswith("10.51.0.")
     reaches_other(reboot())
     wait_for_ports(member, 2)
+    wait_until(lambda: ": eth1" in cluster.instance("b").run("ip", "link", "show", "up"), SECONDS, "the added NIC")
     assert cluster.instance("b").lease("eth1").startswith("10.51.0.")
     member.lxc("config", "device", "remove", "b", "eth1")
     assert member.chassis.ports() == plugged
@@ -117,7 +118,8 @@ def check_life_cycle(cluster, member, other):
     assert member.chassis.ports() == plugged
 
     os.kill(pid_of(member, "b"), signal.SIGKILL)
-    wait_for_ports(member, 0)
+    wait_for_ports(member, 0)  # The instance counts as running until all its devices are released.
+    wait_until(lambda: member.rest.get("/1.0/instances/b")["status"] == "Stopped", SECONDS, "the end of the instance")
 
     act(member, "b", "start")
     member.chassis.kill("db")

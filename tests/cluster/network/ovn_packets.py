@@ -6,7 +6,7 @@ import socket
 import harness
 from harness import main, needs_covey, test, wait_until
 from overlay_cluster import PORT, SECONDS
-from ovn_lab import OUTSIDE, OvnCluster, expect
+from ovn_lab import OUTSIDE, OvnCluster, expect, ping
 
 BLUE = {"ipv4.address": "10.50.0.1/24", "ipv4.nat": "true", "ipv6.address": "fd50::1/64", "ipv6.nat": "true"}
 GREEN = {"ipv4.address": "10.60.0.1/24", "ipv4.nat": "true", "ipv6.address": "2001:db8:200:1::1/64"}  # IPv6 without NAT
@@ -25,6 +25,10 @@ def resolve(place, *question):
     return place.run("sh", "-c", '"$@" || :', "sh", *command).split()
 
 
+def expect_answer(place, expected, *question):
+    wait_until(lambda: resolve(place, *question) == [expected], SECONDS, f"{expected} as the answer to {question}")
+
+
 def learn_ipv6(place):
     place.ipv6 = wait_until(lambda: [one for one in place.addresses() if ":" in one], SECONDS, "an IPv6 address")[0]
 
@@ -40,14 +44,16 @@ def check_basics(cluster, router, one, two):
     for place in (one, two):
         expect(place, cluster.outside, router["volatile.network.ipv4.address"])
     expect(one, cluster.outside, router["volatile.network.ipv6.address"], cluster.outside.ipv6)
-    wait_until(lambda: resolve(one, "two.lxd") == [two.ipv4], SECONDS, "the name of two")
-    assert resolve(one, "TWO.lxd", "AAAA") == [two.ipv6] and resolve(two, "-x", one.ipv4) == ["one.lxd."]
+    expect_answer(one, two.ipv4, "two.lxd")
+    expect_answer(one, two.ipv6, "TWO.lxd", "AAAA")
+    expect_answer(two, "one.lxd.", "-x", one.ipv4)
 
 
 def check_port_security_and_routes(cluster, router, one, two):
     """A NIC can use only its own addresses and those that are routed to it."""
-    def source_seen(address, target=two):
-        with target.socket(socket.SOCK_DGRAM, address, 1) as server, one.socket(socket.SOCK_DGRAM, address) as client:
+    def source_seen(address, target=two, seconds=1):
+        with target.socket(socket.SOCK_DGRAM, address, seconds) as server, \
+                one.socket(socket.SOCK_DGRAM, address) as client:
             server.bind(("0.0.0.0", PORT))
             client.bind((address, 0))
             client.sendto(b"x", (target.ipv4, PORT))
@@ -57,7 +63,7 @@ def check_port_security_and_routes(cluster, router, one, two):
                 return None
     for address in ("10.70.0.9", EXTERNAL):
         one.run("ip", "addr", "add", f"{address}/32", "dev", "lo")
-    assert source_seen(one.ipv4) == one.ipv4 and source_seen("10.70.0.9") is None
+    assert source_seen(one.ipv4, seconds=SECONDS) == one.ipv4 and source_seen("10.70.0.9") is None
     cluster.asked().lxc("config", "device", "set", "one", "eth0", "ipv4.routes=10.70.0.0/24",
                         "ipv4.routes.external=203.0.113.32/30")
     one = cluster.instance("one")
@@ -145,8 +151,9 @@ def check_acls(cluster, one, two, far):
         expect(source, target, outcome, **to_port(port))
     expect(cluster.outside, two, OUTSIDE, FORWARD, port=80)
     expect(one, two, one.ipv4, FORWARD, port=80)
-    assert two.lease() == two.ipv4 and resolve(two, "one.lxd") == [one.ipv4]
-    two.run("busybox", "ping", "-c1", f"-w{SECONDS}", "10.50.0.1")
+    assert two.lease() == two.ipv4
+    expect_answer(two, one.ipv4, "one.lxd")
+    ping(two, "10.50.0.1")
     entries = wait_until(lambda: lxc("network", "acl", "show-log", "web").stdout.splitlines(), SECONDS, "the ACL's log")
     assert {(entry["src"], entry["dst_port"], entry["action"]) for entry in map(json.loads, entries)} \
         <= {(one.ipv4, "81", "allow"), (one.ipv6, "81", "allow")}, entries
@@ -166,7 +173,8 @@ def check_move(cluster, router, one, two):
     assert moved.ipv4 == two.ipv4
     expect(one, moved, one.ipv4)
     expect(moved, cluster.outside, router["volatile.network.ipv4.address"])
-    assert resolve(one, "moved.lxd") == [two.ipv4] and two.ipv4 not in resolve(one, "two.lxd")
+    expect_answer(one, two.ipv4, "moved.lxd")
+    assert two.ipv4 not in resolve(one, "two.lxd")
     lxc("delete", "-f", "moved")
 
 

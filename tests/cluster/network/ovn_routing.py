@@ -7,7 +7,7 @@ import struct
 from bgp_router import CLUSTER_ASN, PEER, Router
 from harness import main, needs_covey, refused, test, wait_until
 from overlay_cluster import OUTSIDE as SERVICES, PORT, SECONDS
-from ovn_lab import OUTSIDE, OUTSIDE6, ROUTES, ROUTES6, UPLINK, OvnCluster, expect
+from ovn_lab import OUTSIDE, OUTSIDE6, ROUTES, ROUTES6, UPLINK, OvnCluster, expect, ping
 
 PUBLIC = {"ipv4.address": "203.0.113.17/28", "ipv6.address": "2001:db8:200:1::1/64", "ipv6.dhcp.stateful": "true"}
 PRIVATE = {"ipv4.address": "10.60.0.1/24", "ipv4.nat": "true", "ipv4.nat.address": "203.0.113.9",
@@ -110,7 +110,7 @@ def check_routed_uplink(cluster, router, web, tenant):
     """The outside reaches the networks only by the routes that BGP has brought."""
     rest, outside = cluster[1].rest, cluster.outside
     public, private = (rest.get(f"/1.0/networks/{path}")["config"] for path in ("public", "private?project=red"))
-    outside.run("busybox", "ping", "-c1", f"-w{SECONDS // 2}", public["volatile.network.ipv4.address"])
+    ping(outside, public["volatile.network.ipv4.address"])
     assert outside.attempt(web) is None, "the router does not answer ARP for its instances"
     for prefix in (ROUTES, ROUTES6):
         outside.run("ip", "route", "del", prefix)
@@ -172,7 +172,7 @@ def check_peers(cluster, web, tenant):
 
     lxc("network", "peer", "delete", "public", "to-red")
     cluster.settle()
-    assert web.attempt(tenant, seconds=1) is None
+    expect(web, tenant, None)  # The datapath drops its cached flows a little after the chassis has its new rules.
 
 
 @test(600)
