@@ -1,4 +1,5 @@
 """Changes that reach an instance while it starts, runs or is backed up; creating it running; deleting its project."""
+import contextlib
 import os
 from concurrent.futures import ThreadPoolExecutor, wait
 
@@ -7,6 +8,15 @@ from harness import Cluster, main, needs_covey, refused, test, wait_until
 ROOT_DISK = {"type": "disk", "path": "/", "pool": "default"}
 IMAGE = {"type": "image", "alias": "busybox"}
 URL = "/1.0/instances/c"
+
+
+@contextlib.contextmanager
+def awaited(rest, operation):
+    """Waits for the operation while the block runs, because a finished operation is kept for only five seconds."""
+    with ThreadPoolExecutor() as pool:
+        result = pool.submit(rest.wait, f"/1.0/operations/{operation['id']}")
+        yield
+        result.result()
 
 
 class Gate:
@@ -26,13 +36,12 @@ class Gate:
         os.unlink(self.reached)
         start = rest.put(f"{URL}/state", {"action": "start"}, wait=False)
         wait_until(lambda: os.path.exists(self.reached), 60, "the start")
-        with ThreadPoolExecutor() as pool:
+        with awaited(rest, start), ThreadPoolExecutor() as pool:
             sent = [pool.submit(change) for change in changes]
             wait(sent, timeout=0.5)
             os.unlink(self.closed)
             for one in sent:
                 one.result()
-        rest.wait(f"/1.0/operations/{start['id']}")
 
 
 def tmpfs(name):
@@ -51,8 +60,8 @@ def changes_during_a_start(member, gate):
     for method, change in (("PUT", {"restore": "s"}), ("PATCH", tmpfs("own"))):
         rest.put(f"{URL}/state", {"action": "stop", "force": True})
         start = rest.put(f"{URL}/state", {"action": "start"}, wait=False)
-        rest.call(method, URL, change)
-        rest.wait(f"/1.0/operations/{start['id']}")
+        with awaited(rest, start):
+            rest.call(method, URL, change)
         assert rest.get(URL)["status"] == "Running"
     assert mounted(member) == {"own"}
     gate.start_with(rest, lambda: rest.patch("/1.0/profiles/a", tmpfs("a")),

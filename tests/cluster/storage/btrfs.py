@@ -1,9 +1,11 @@
 """btrfs pools: created by a preseed, across daemon and host restarts, full, resized and deleted."""
+import contextlib
+import ctypes
 import http.client
 import os
+import select
 import subprocess
 import tarfile
-import time
 
 from harness import PASSWORD, Cluster, RestError, execute, main, refused, test, volumes_in, wait_until
 
@@ -222,10 +224,12 @@ def btrfs_pools():
 
     # A full pool gives a clear error and keeps its data. A new instance is created completely or not at all.
     run(second, "c3", "dd if=/dev/zero of=/root/big bs=64k; sync", 0)
-    result = first.lxc("launch", "busybox", "c4", "--target", "node2", check=False)
+    result = first.lxc("init", "busybox", "c4", "--target", "node2", check=False)
     if result.returncode:
-        assert "No space left" in result.stderr, result.stderr
         refused(404, "", first.rest.get, "/1.0/instances/c4")
+    else:  # btrfs frees the space of deleted volumes in the background
+        result = first.lxc("start", "c4", check=False)
+    assert result.returncode == 0 or "No space left" in result.stderr, result.stderr
     assert run(second, "c1", "cat /root/note") == "kept\n"
 
     refused((400, 500), "currently in use", first.rest.delete, "/1.0/storage-pools/fast")
@@ -241,6 +245,21 @@ def btrfs_pools():
             assert f"{member.dir}/" not in mounts.read()
 
 
+@contextlib.contextmanager
+def opening_blocks(directory):
+    """Blocks every process that opens the directory. Yields a descriptor that is readable once one has tried."""
+    close_on_exec, class_content, mark_add, open_permission, on_directory = 0x1, 0x4, 0x1, 0x10000, 0x40000000
+    libc = ctypes.CDLL(None, use_errno=True)
+    group = libc.fanotify_init(close_on_exec | class_content, os.O_RDONLY)
+    assert group >= 0, os.strerror(ctypes.get_errno())
+    try:
+        events = ctypes.c_uint64(open_permission | on_directory)
+        assert libc.fanotify_mark(group, mark_add, events, -1, directory.encode()) == 0, os.strerror(ctypes.get_errno())
+        yield group
+    finally:
+        os.close(group)
+
+
 @test(120)
 def removal_does_not_wait():
     """An instance is deleted once its name is gone. Its files are removed later, even if the daemon dies first."""
@@ -250,19 +269,13 @@ def removal_does_not_wait():
     first.lxc("init", "busybox", "c1")
     folder = f"{first.dir}/storage-pools/default/containers"
     (volume,) = volumes_in(folder)
-    top = f"{folder}/{volume}/rootfs/many"
-    for i in range(200):
-        os.makedirs(f"{top}/{i}")
-        for k in range(250):
-            os.mknod(f"{top}/{i}/{k}")
-    begun = time.monotonic()
-    first.rest.delete("/1.0/instances/c1")
-    took = time.monotonic() - begun
-    left = volumes_in(folder)
-    first.kill()
-    first.start()
-    assert took < 1, took
+    with opening_blocks(f"{folder}/{volume}/rootfs/bin") as attempts:
+        first.rest.delete("/1.0/instances/c1")
+        assert select.select([attempts], [], [], 60)[0], "the removal has not begun"
+        left = volumes_in(folder)
+        first.kill()
     assert len(left) == 1 and left[0].startswith(".tmp-gone-"), left
+    first.start()
     wait_until(lambda: not volumes_in(folder), 60, "the end of the removal")
 
 

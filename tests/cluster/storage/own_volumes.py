@@ -82,7 +82,12 @@ def dies_again(member):
     rest = f"{member.dir}/images/.rest"
     with open(rest, "w", encoding="ascii"):
         member.start()
-    member.lxc("config", "set", "user.colour=red")
+
+    def changed():
+        result = member.lxc("config", "set", "user.colour=red", check=False)
+        assert result.returncode == 0 or "are being moved" in result.stderr, result.stderr
+        return result.returncode == 0
+    wait_until(changed, 60, "a change between two attempts to move the images")
     member.kill()
     os.unlink(rest)
 
@@ -134,6 +139,7 @@ def own_volumes():
     one.lxc("image", "export", "busybox", f"{one.dir}/exported")
     one.lxc("image", "delete", "mine")
     assert files(one, "images") == images
+    wait_until(lambda: files(one, "backups") == backups, 30, "the removal of the upload")
 
     # Both on one volume, then back in the state directory. The volumes end up unchanged.
     one.lxc("storage", "volume", "create", "default", "shared")

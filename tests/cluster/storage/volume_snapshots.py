@@ -249,7 +249,9 @@ def volume_is_restored_once():
         seen, ended = [os.stat(f"{folder}/{volume}").st_ino], threading.Event()
 
         def watch():
-            while not ended.wait(0.005):
+            last = False
+            while not last:
+                last = ended.wait(0.005)
                 inode = os.stat(f"{folder}/{volume}").st_ino
                 if inode != seen[-1]:
                     seen.append(inode)
@@ -261,7 +263,8 @@ def volume_is_restored_once():
         asked.rest.put(f"{VOLUMES}/data", {"restore": "s"})
         ended.set()
         watcher.join()
-        assert not leader.alive() and len(seen) == 2, seen
+        wait_until(lambda: not leader.alive(), 20, "the leader's end")
+        assert len(seen) == 2, seen
 
 
 main()

@@ -1,4 +1,5 @@
 """Creating, exporting and importing backups in LXD's format. A crash leaves nothing incomplete."""
+import concurrent.futures
 import gzip
 import http.client
 import io
@@ -340,12 +341,19 @@ def import_that_lost_its_file():
         file.write("volume:imported")
     leader.expected_down = True
     third.pause()  # no other leader before the file is lost
-    torn = holder.rest.call("POST", pool, data, headers={**BINARY, "X-LXD-name": "torn"}, wait=False)["id"]
-    wait_until(lambda: not leader.alive(), 20, "the leader's end", every=0.01)
-    holder.kill()
+    with concurrent.futures.ThreadPoolExecutor() as threads:  # the leader may die before it has responded
+        threads.submit(holder.rest.request, "POST", pool, data, headers={**BINARY, "X-LXD-name": "torn"})
+        wait_until(lambda: not leader.alive(), 20, "the leader's end", every=0.01)
+        holder.kill()
     third.resume()
-    holder.start()
+    holder.start(wait=False)
+
+    def imports():
+        lists = third.rest.get("/1.0/operations?recursion=1").values()
+        return [one["id"] for listed in lists for one in listed if f"{pool}/torn" in str(one["resources"])]
+    (torn,) = wait_until(imports, 60, "the import under the next leader")
     refused(400, "does not have the backup's file any more", third.rest.wait, f"/1.0/operations/{torn}")
+    holder.wait_ready()
     leader.start()
     wait_until(lambda: len(third.rest.get(pool)) == 2, 20, "the end of the empty volume")
 

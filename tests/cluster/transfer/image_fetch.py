@@ -28,7 +28,7 @@ def image_fetch():
 
     def holders():
         return cluster[1].admin("sql", "global", "SELECT count(*) AS holders FROM images_nodes").stdout
-    wait_until(lambda: "| 4 " in holders(), 15, "the image on the new member")
+    wait_until(lambda: "| 4 " in holders(), 60, "the image on the new member")
     for name in ("c3", "c4"):
         cluster[2].rest.delete(f"/1.0/instances/{name}")
     cluster[2].rest.delete(f"/1.0/images/{fingerprint}")

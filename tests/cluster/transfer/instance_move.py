@@ -64,7 +64,8 @@ def moves_are_always_consistent(cluster):
         events = client.events("lifecycle")
         client.rest.post(f"/1.0/instances/busy?target={target}",
                          {"migration": True, "live": False, "allow_inconsistent": allowed})
-        events.wait_for(lambda one: one["metadata"]["action"] == "instance-started", 30)
+        for action in ("instance-updated", "instance-started"):  # the first start's event may also arrive here
+            events.wait_for(lambda one, action=action: one["metadata"]["action"] == action, 30)
         actions = [one["metadata"]["action"] for one in events.events]
         events.close()
         assert actions.index("instance-shutdown") < actions.index("instance-updated"), actions

@@ -131,6 +131,8 @@ def full_disk(one, alone):
                         ("storage", "volume", "copy", "here:default/large", "there:small/large")):
             result = one.lxc(*command, "--mode", mode, check=False, seconds=30)
             assert result.returncode and "No space left" in result.stderr, (mode, command, result.stderr)
+            # The source reports the failure before the target has cleaned up.
+            wait_until(lambda: not alone.rest.get("/1.0/operations").get("running"), 30, "the target's cleanup")
     refused(404, "not found", alone.rest.get, "/1.0/instances/large")
     alone.lxc("storage", "delete", "small")
     subprocess.run(["umount", "-l", pool], check=True)
