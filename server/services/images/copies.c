@@ -16,6 +16,7 @@
 enum { SYNC_CALL_MS = 20000 };
 
 static atomic_bool sync_again; /* somebody asked while a synchronization ran */
+static atomic_bool sync_ending; /* the running one may not read sync_again any more, so a request needs a new operation */
 
 /* Records a file that is on a member now; removes it again when the image is gone meanwhile. */
 static int record_holder(const char *fingerprint, uint64_t member, struct error *err)
@@ -186,6 +187,7 @@ static int sync_run(struct op *op, struct error *err)
 {
     int status = STATUS_OK;
     do {
+        atomic_store(&sync_ending, false);
         atomic_store(&sync_again, false);
         struct all all = {.arena = op_arena(op)};
         if (daemon_read(the_daemon, DB_LINEARIZABLE, read_fingerprints, &all, NULL, err) != STATUS_OK) {
@@ -203,6 +205,7 @@ static int sync_run(struct op *op, struct error *err)
                 return rc;
             }
         }
+        atomic_store(&sync_ending, true);
     } while (atomic_load(&sync_again));
     return status == STATUS_OK ? STATUS_OK : (int)err->code;
 }
@@ -214,7 +217,7 @@ static int sync_prepare(struct sql *sql, void *ud, const char *uuid, struct erro
     int64_t running = 0;
     int status = sql_get_int(sql, &running, err, "SELECT count(*) FROM operations WHERE type = ?1 AND status IN (?2, ?3) AND uuid <> ?4", "iiis", (int64_t)KIND_IMAGE_SYNC,
         (int64_t)OP_PENDING, (int64_t)OP_RUNNING, uuid);
-    return status == STATUS_OK && running > 0 ? error_set(err, STATUS_ALREADY_EXISTS, "Images are already being synchronized") : status;
+    return status == STATUS_OK && running > 0 && !atomic_load(&sync_ending) ? error_set(err, STATUS_ALREADY_EXISTS, "Images are already being synchronized") : status;
 }
 
 static int synchronize_images(struct rpc_call *call, const Covey__V1__Empty *request, Covey__V1__Empty **response, struct error *err, void *ud)
