@@ -2,6 +2,7 @@
 #include "world.h"
 #include "server/agent/system/limits.h"
 #include <pthread.h>
+#include <sys/stat.h>
 
 static Spec *box;
 
@@ -417,12 +418,15 @@ static void test_without_streams(void **state)
     begin(s);
     finish(s);
     assert_int_equal(s->result, 0);
-    static const char *const endless[] = {"sleep", "100", NULL};
+    static const char *const endless[] = {"sh", "-c", "echo ready; exec sleep 100", NULL};
     s = session_new(false, false, endless);
+    s->request.record_output = true;
+    const char *output = arena_printf(&w.arena, "%s/logs/c1/exec_%s.stdout", w.dir, s->request.operation);
+    struct stat written;
     Covey__Internal__V1__CancelExecRequest cancel = COVEY__INTERNAL__V1__CANCEL_EXEC_REQUEST__INIT;
     cancel.operation = s->request.operation;
     begin(s);
-    usleep(300 * 1000); /* it runs */
+    WAIT_FOR(stat(output, &written) == 0 && written.st_size > 0);
     OK(world_call("CancelExec", &cancel.base, NULL));
     finish(s);
     assert_int_equal(s->result, 137);

@@ -190,6 +190,9 @@ static void members_and_tokens(void **state)
     expect(run_input(NULL, "$C cluster remove n2 --force --yes"), 0, "Member n2 removed\n", "");
 }
 
+/* Defines `seen NAME`, which waits for fake_mark(NAME). The client handles signals once it has called WaitOperation. */
+#define SEEN "rm -f $T/seen-*; seen() { until test -e $T/seen-$1; do sleep 0.02; done; }; "
+
 static void operations(void **state)
 {
     fake_set("UpdateInstanceState", 0, "{\"id\":\"op1\",\"status_code\":103}");
@@ -207,7 +210,7 @@ static void operations(void **state)
     fake_wait_times(1000000);
     fake_set("CancelOperation", 0, "{}");
     free(fake_log());
-    struct run run = run_input(NULL, "$C stop c1 & p=$!; sleep 0.5; kill -TERM $p; for i in 1 2 3 4 5 6; do sleep 0.2; kill -0 $p 2>/dev/null || break; done; kill -TERM $p; wait $p; echo $?");
+    struct run run = run_input(NULL, SEEN "$C stop c1 & p=$!; seen WaitOperation; kill -TERM $p; seen CancelOperation; sleep 0.2; kill -TERM $p; wait $p; echo $?");
     fake_wait_times(0);
     assert_string_equal(run.out, "143\n"); /* the second one leaves */
     free(run.out);
@@ -233,8 +236,11 @@ static void exec_terminal(void **state)
     static const char script[] =
         "import os,pty,sys,fcntl,termios,struct,time,select\n"
         "pid,fd=pty.fork()\n"
-        "if pid==0: time.sleep(0.3); os.execv(os.environ['C'],['covey','exec','c1','--','sh'])\n"
-        "fcntl.ioctl(fd,termios.TIOCSWINSZ,struct.pack('HHHH',30,40,0,0))\n"
+        "if pid==0:\n"
+        "    fcntl.ioctl(0,termios.TIOCSWINSZ,struct.pack('HHHH',30,40,0,0))\n"
+        "    os.execv(os.environ['C'],['covey','exec','c1','--','sh'])\n"
+        "def seen(name):\n"
+        "    while not os.path.exists(os.environ['T']+'/seen-'+name): time.sleep(0.02)\n"
         "def until(want):\n"
         "    data=b''\n"
         "    end=time.time()+10\n"
@@ -243,11 +249,11 @@ static void exec_terminal(void **state)
         "            try: data+=os.read(fd,1000)\n"
         "            except OSError: break\n"
         "    return data\n"
-        "time.sleep(1)\n"
+        "seen('WaitOperation')\n"
         "os.write(fd,b'x')\n"
         "sys.stdout.write(repr(until(b'pty:echo\\r\\n'))+'\\n')\n"
         "fcntl.ioctl(fd,termios.TIOCSWINSZ,struct.pack('HHHH',30,100,0,0))\n"
-        "time.sleep(0.5)\n"
+        "seen('control')\n"
         "os.write(fd,b'\\x03'); until(b'pty:echo\\r\\n')\n"
         "os.write(fd,b'q')\n"
         "_,status=os.waitpid(pid,0)\n"
@@ -255,7 +261,7 @@ static void exec_terminal(void **state)
     char *path = xasprintf("%s/terminal.py", fake.dir);
     struct error err = ERROR_INIT;
     assert_int_equal(file_write_atomic(path, script, strlen(script), 0600, &err), 0);
-    expect(run_input(NULL, "exec python3 $T/terminal.py"), 0, "b'pty:echo\\r\\n'\n7\n", "");
+    expect(run_input(NULL, SEEN "exec python3 $T/terminal.py"), 0, "b'pty:echo\\r\\n'\n7\n", "");
     free(path);
     char *log = fake_log();
     assert_non_null(strstr(log, "\"interactive\":true,\"environment\":{\"TERM\":\"dumb\"},\"width\":40,\"height\":30"));
@@ -268,7 +274,7 @@ static void exec_signal(void **state)
 {
     free(fake_log());
     /* a signal to the client goes to the command; the command ends when its input does */
-    expect(run_input(NULL, "mkfifo $T/in; $C exec c1 -- cat <$T/in >$T/out 2>/dev/null & p=$!; exec 3>$T/in; sleep 1; kill -TERM $p; sleep 0.5; exec 3>&-; wait $p; echo $?"), 0,
+    expect(run_input(NULL, SEEN "mkfifo $T/in; $C exec c1 -- cat <$T/in >$T/out 2>/dev/null & p=$!; exec 3>$T/in; seen WaitOperation; kill -TERM $p; seen control; exec 3>&-; wait $p; echo $?"), 0,
            "7\n", "");
     logged("control {\"command\":\"signal\",\"signal\":15}");
 }

@@ -7,6 +7,7 @@
 #include "client/cli/core/cli.h"
 #include "covey/v1/operation.pb-c.h"
 #include "covey/v1/image.pb-c.h"
+#include <fcntl.h>
 #include <pthread.h>
 #include <setjmp.h>
 #include <stdlib.h>
@@ -76,6 +77,16 @@ static inline long long fake_uploaded(void)
     return total;
 }
 
+/* Creates the file seen-NAME, for which a test's script can wait. */
+static void fake_mark(const char *name)
+{
+    char *path = xasprintf("%s/seen-%s", fake.dir, name);
+    const int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    assert_true(fd >= 0);
+    close(fd);
+    free(path);
+}
+
 static int fake_answer(struct rpc_call *call, const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err, void *ud)
 {
     const struct method *method = rpc_call_method(call);
@@ -84,6 +95,7 @@ static int fake_answer(struct rpc_call *call, const ProtobufCMessage *request, P
     pthread_mutex_lock(&fake.lock);
     buf_printf(&fake.log, "%s %s\n", method->name, json.data);
     buf_free(&json);
+    fake_mark(method->name);
     char *text = NULL;
     int status = STATUS_OK;
     for (size_t i = 0; i < fake.answer_count; i++)
@@ -192,6 +204,7 @@ static int fake_connect(struct rpc_call *call, const ProtobufCMessage *none, Pro
         buf_puts(&fake.log, "control ");
         buf_puts(&fake.log, ((const Covey__V1__StreamFrame *)message)->control);
         buf_puts(&fake.log, "\n");
+        fake_mark("control");
         pthread_cond_broadcast(&fake.changed);
         pthread_mutex_unlock(&fake.lock);
     }

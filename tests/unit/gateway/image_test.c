@@ -72,6 +72,7 @@ static void slow_daemon(void **state)
     atomic_store(&w.upload_hold, true);
     client_puts(big.fd, "POST /1.0/images HTTP/1.1\r\nHost: x\r\nContent-Type: application/octet-stream\r\nTransfer-Encoding: chunked\r\n\r\n");
     pthread_create(&thread, NULL, big_writer, &big);
+    WAIT_FOR(atomic_load(&big.sent) >= 1 << 20);
     long long last = -1;
     int same = 0;
     while (same < 50) { /* half a second without progress */

@@ -72,7 +72,7 @@ static void test_timeout(void **state)
     struct process_result result;
     struct error err;
     int64_t start = time_mono_ms();
-    assert_int_equal(sh("echo $$; sleep 60 & sleep 60", NULL, 100, 300, &result, &err), STATUS_DEADLINE_EXCEEDED);
+    assert_int_equal(sh("echo $$; sleep 60 & sleep 60", NULL, 100, 3000, &result, &err), STATUS_DEADLINE_EXCEEDED);
     assert_true(time_mono_ms() - start < 10000);
     assert_int_equal(result.exit_code, 128 + SIGKILL);
     int64_t group;

@@ -76,7 +76,7 @@ static void async_answers(void **state)
 static void deadline_ends_call_and_handler(void **state)
 {
     struct error err = ERROR_INIT;
-    struct rpc_options options = {.timeout_ms = 50};
+    struct rpc_options options = {.timeout_ms = ARRIVAL_MS};
     int before = atomic_load(&w.cancelled_seen);
     assert_int_equal(get(w.to_local, "wait", &options, NULL, &err), STATUS_DEADLINE_EXCEEDED);
     WAIT_FOR(atomic_load(&w.cancelled_seen) == before + 1);
@@ -84,12 +84,14 @@ static void deadline_ends_call_and_handler(void **state)
 
 static atomic_int asked;
 
-static bool wanted_once(void) { return atomic_fetch_add(&asked, 1) == 0; }
+/* Counts from the start of the handler. */
+static bool wanted_once(void) { return atomic_load(&w.waits_begun) == 0 || atomic_fetch_add(&asked, 1) == 0; }
 
 static void unwanted_calls_are_cancelled(void **state)
 {
     struct error err = ERROR_INIT;
     struct rpc_options options = {.timeout_ms = 10000, .wanted = wanted_once};
+    atomic_store(&w.waits_begun, 0);
     int before = atomic_load(&w.cancelled_seen);
     assert_int_equal(get(w.to_local, "wait", &options, NULL, &err), STATUS_CANCELLED);
     assert_in_range(atomic_load(&asked), 2, 10);
@@ -281,7 +283,9 @@ static void slow_reader_holds_writer_back(void **state)
     assert_int_equal(received, 40000);
     rpc_call_unref(call);
     /* and a writer that is held back hears of the cancellation */
+    atomic_store(&w.sent, 0);
     call = open_watch(w.to_local, "40000", false, NULL);
+    WAIT_FOR(atomic_load(&w.sent) > RPC_STREAM_QUEUE_BYTES_MAX / 1100);
     usleep(50 * 1000);
     rpc_cancel(call);
     rpc_call_unref(call);
@@ -435,6 +439,8 @@ static void shutdown_with_calls_in_flight(void **state)
     struct rpc_channel *channel = rpc_channel_unix(path);
     OK(get(channel, "x", NULL, NULL, &err));
     int ended = atomic_load(&w.watches_ended);
+    atomic_store(&w.sent, 0);
+    atomic_store(&w.waits_begun, 0);
     struct rpc_call *watch = open_watch(channel, "100000", false, NULL);
     struct rpc_call *echo = rpc_open(channel, "covey.v1.Operations", "Connect", NULL, NULL, &err);
     struct async async = {0};
@@ -443,6 +449,7 @@ static void shutdown_with_calls_in_flight(void **state)
     rpc_unary_async(channel, registry_method_by_name("covey.v1.Profiles", "GetProfile"), &request.base, NULL, on_async, &async);
     for (int i = 0; i < 4; i++)
         assert_int_equal(pthread_create(&threads[i], NULL, get_until_refused, channel), 0);
+    WAIT_FOR(atomic_load(&w.sent) > 0 && atomic_load(&w.waits_begun) == 1);
     usleep(50 * 1000);
     rpc_server_destroy(server, 50);
     for (int i = 0; i < 4; i++)

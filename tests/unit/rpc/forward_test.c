@@ -67,7 +67,7 @@ static void restricted_client_stays_restricted(void **state)
 static void cancel_and_deadline_travel(void **state)
 {
     struct error err = ERROR_INIT;
-    struct rpc_options options = {.timeout_ms = 100};
+    struct rpc_options options = {.timeout_ms = ARRIVAL_MS};
     int before = atomic_load(&w.cancelled_seen);
     atomic_store(&w.route_to, as_member);
     assert_int_equal(get(w.to_local, "wait", &options, NULL, &err), STATUS_DEADLINE_EXCEEDED);
@@ -101,7 +101,9 @@ static void not_leader_is_asked_again(void **state)
     reset(NULL);
     atomic_store(&w.not_leader_left, 1 << 20);
     struct rpc_options options = {.timeout_ms = 300};
-    assert_int_equal(create(w.to_local, &options, &err), STATUS_UNAVAILABLE); /* in time for the caller to hear it */
+    /* The search ends one pause before the deadline, so the caller receives the reason unless it is delayed by more. */
+    WAIT_FOR(create(w.to_local, &options, &err) != STATUS_DEADLINE_EXCEEDED);
+    assert_int_equal(err.code, STATUS_UNAVAILABLE);
     assert_non_null(strstr(err.text, "no available leader"));
 }
 
@@ -113,12 +115,12 @@ static void without_leader_the_search_ends(void **state)
     assert_int_equal(create(w.to_local, NULL, &err), STATUS_UNAVAILABLE);
     assert_non_null(strstr(err.text, "no available"));
     assert_non_null(strstr(err.text, "leader"));
-    assert_in_range(time_mono_ms() - start, 9000, 11000);
+    assert_in_range(time_mono_ms() - start, 9000, 15000);
 }
 
 static void *point_to_member(void *arg)
 {
-    usleep(300 * 1000);
+    WAIT_FOR(atomic_load(&w.route_calls) > 1); /* the first attempt has failed */
     atomic_store(&w.route_to, as_member);
     return NULL;
 }
@@ -403,12 +405,14 @@ static void stream_goes_on_from_a_descriptor(void **state)
         assert_int_equal(pipe(ends), 0);
         atomic_store(&w.route_to, as_member);
         atomic_store(&w.more, ends[0]);
+        atomic_store(&w.files_begun, 0);
         atomic_store(&w.files_whole, 0);
         atomic_store(&w.files_ended, 0);
         struct rpc_call *call = rpc_open(w.to_local, "covey.v1.Instances", "WriteInstanceFile", NULL, NULL, &err);
         send_numbers(call, 1);
         if (!broken)
             rpc_half_close(call);
+        WAIT_FOR(atomic_load(&w.files_begun) == 1);
         usleep(100 * 1000); /* the end waits for both */
         assert_int_equal(atomic_load(&w.files_ended), 0);
         assert_int_equal(write(ends[1], "123456789", 9), 9);

@@ -27,6 +27,7 @@
 
 #define OK(expr) do { if ((expr) != STATUS_OK) fail_msg("%s: %s: %s", #expr, status_name(err.code), err.text); } while (0)
 enum { WAIT_MS_MAX = 10000 };
+enum { ARRIVAL_MS = 3000 }; /* a deadline within which a call reaches its handler, also on a busy machine */
 /* Waits for a condition that other threads make true. */
 #define WAIT_FOR(cond) do { \
         int64_t wait_until_ = time_mono_ms() + WAIT_MS_MAX; \
@@ -50,7 +51,7 @@ static struct {
     atomic_int route_calls, not_leader_left;
     struct caller seen; /* of the last Profiles call; read after the call has ended */
     char seen_id[37], seen_cert[2048];
-    atomic_int seen_count, creates, cancelled_seen, watches_ended, files_whole, files_ended;
+    atomic_int seen_count, creates, waits_begun, cancelled_seen, watches_ended, files_begun, files_whole, files_ended;
     atomic_int more; /* for rpc_forward_more(), once; 0: none */
     atomic_llong sent; /* messages that Watch could send */
     char first_id[37], routed[64]; /* what a stream named when it was routed */
@@ -109,6 +110,7 @@ static int get_profile(struct rpc_call *call, const ProtobufCMessage *request, P
     if (strcmp(req->name, "not-leader") == 0 && atomic_fetch_sub(&w.not_leader_left, 1) > 0)
         return error_not_leader(err, 3);
     if (strcmp(req->name, "wait") == 0) {
+        atomic_fetch_add(&w.waits_begun, 1);
         WAIT_FOR(rpc_call_cancelled(call));
         atomic_fetch_add(&w.cancelled_seen, 1);
         return error_set(err, STATUS_CANCELLED, "seen");
@@ -153,6 +155,7 @@ static int write_file(struct rpc_call *call, const ProtobufCMessage *request, Pr
     struct arena arena;
     ProtobufCMessage *message;
     int rc, count = 0;
+    atomic_fetch_add(&w.files_begun, 1);
     arena_init(&arena);
     while ((rc = rpc_recv(call, &message, &arena, err)) == STATUS_OK) {
         const Covey__V1__WriteInstanceFileRequest *in = (const Covey__V1__WriteInstanceFileRequest *)message;

@@ -273,7 +273,7 @@ static void misbehaving_children(void **state)
          STATUS_INVALID_ARGUMENT, "Failed to run: timeout"},
     };
     char path[] = "/tmp/covey-child-XXXXXX";
-    struct host host = {.time_ms = 100};
+    struct host host = {0};
     struct error err;
     int fd = mkstemp(path);
     assert_true(fd >= 0 && fchmod(fd, 0700) == 0 && close(fd) == 0);
@@ -284,8 +284,9 @@ static void misbehaving_children(void **state)
         assert_non_null(file);
         assert_true(fprintf(file, "#!/bin/sh\n%s\n", children[i].command) > 0);
         assert_int_equal(fclose(file), 0);
+        struct host limited = {.time_ms = children[i].status == STATUS_INVALID_ARGUMENT ? 100 : 0};
         int64_t begin = time_mono_ms();
-        assert_int_equal(run(HEAD "    pass\n", &host, &err), children[i].status);
+        assert_int_equal(run(HEAD "    pass\n", &limited, &err), children[i].status);
         assert_string_equal(err.text, children[i].text);
         assert_true(time_mono_ms() - begin < 5000);
     }

@@ -20,6 +20,7 @@
 #include <cmocka.h>
 
 enum { WAIT_MS = 20000, MANY = 200, CALLS = 8 };
+enum { ARRIVAL_MS = 3000 }; /* a deadline within which a call reaches its handler, also on a busy machine */
 
 static struct daemon member;
 struct daemon *the_daemon = &member; /* main.c is not linked */
@@ -298,7 +299,7 @@ static void caller_gone(void **state)
     struct error err;
     int thens = atomic_load(&test.thens);
     atomic_store(&test.hold, true);
-    assert_int_equal(create("left", NULL, 100, &err), STATUS_DEADLINE_EXCEEDED);
+    assert_int_equal(create("left", NULL, ARRIVAL_MS, &err), STATUS_DEADLINE_EXCEEDED);
     assert_int_equal(atomic_load(&test.thens), thens);
     atomic_store(&test.hold, false);
     WAIT_FOR(atomic_load(&test.thens) == thens + 1); /* the committed change is still propagated */

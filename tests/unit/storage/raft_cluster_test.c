@@ -245,11 +245,11 @@ static uint64_t leader_now(void)
 #define WAIT(cond)                                                             \
     do {                                                                       \
         int64_t until_ = time_mono_ms() + WAIT_MS;                             \
-        while (!(cond) && time_mono_ms() < until_) {                           \
+        while (!(cond)) {                                                      \
+            if (time_mono_ms() > until_) {                                     \
+                fail_msg("not within %d ms: %s", WAIT_MS, #cond);              \
+            }                                                                  \
             usleep(2000);                                                      \
-        }                                                                      \
-        if (!(cond)) {                                                         \
-            fail_msg("not within %d ms: %s", WAIT_MS, #cond);                  \
         }                                                                      \
     } while (0)
 
@@ -417,7 +417,7 @@ static void test_replicates(void **state)
     assert_int_equal(state_len(1), 5000 * ENTRY_BYTES);
 }
 
-struct writer { pthread_t thread; atomic_bool *stop; uint64_t *acked; size_t count, cap; size_t unknown; };
+struct writer { pthread_t thread; atomic_bool *stop; uint64_t *acked; atomic_size_t count; size_t cap; size_t unknown; };
 
 static void *writer_run(void *arg)
 {
@@ -470,6 +470,7 @@ static void test_keeps_what_it_acknowledged(void **state)
         WAIT(leader_now() != 0);
     }
     usleep(300000);
+    WAIT(writers[0].count + writers[1].count + writers[2].count + writers[3].count > 100);
     atomic_store(&stop, true);
     for (int i = 0; i < 4; i++) {
         pthread_join(writers[i].thread, NULL);
@@ -486,7 +487,6 @@ static void test_keeps_what_it_acknowledged(void **state)
         free(writers[i].acked);
     }
     print_message("acknowledged %zu, unknown %zu, present %zu\n", acked, unknown, state_len(1) / ENTRY_BYTES);
-    assert_true(acked > 100);
 }
 
 /* A member that missed more than the log keeps gets the snapshot in chunks, once, and goes on from there. */

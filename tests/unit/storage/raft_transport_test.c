@@ -213,10 +213,14 @@ static void test_what_is_taken_is_known(void **state)
     body.data.data = xcalloc(1, body.data.len);
     frame.kind_case = COVEY__INTERNAL__V1__RAFT_FRAME__KIND_INSTALL_SNAPSHOT;
     frame.install_snapshot = &body;
+    assert_int_equal(kill(w.pid, SIGSTOP), 0);
+    assert_int_equal(waitpid(w.pid, NULL, WUNTRACED), w.pid);
     for (int i = 0; i < CHUNKS; i++) { /* more than a stream's own queue takes */
         raft_transport_send(w.transport, 2, &frame);
     }
-    assert_true(raft_transport_queued(w.transport, 2) > 0);
+    const size_t queued = raft_transport_queued(w.transport, 2);
+    assert_int_equal(kill(w.pid, SIGCONT), 0);
+    assert_true(queued > 0);
     WAIT(raft_transport_queued(w.transport, 2) < RAFT_SNAPSHOT_CHUNK_BYTES);
     probe(round); /* behind all of it */
     WAIT(atomic_load(&w.last) == round);

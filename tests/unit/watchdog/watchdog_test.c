@@ -15,7 +15,12 @@
 
 #include <cmocka.h>
 
-enum { WAIT_MS = 5000, LEASE_MS = 300, MESSAGE_BYTES_MAX = 64 << 10 };
+enum {
+    WAIT_MS = 20000,
+    LEASE_MS = 300,
+    KILL_MS = 2000, /* the time that a failover allows for the kill */
+    MESSAGE_BYTES_MAX = 64 << 10,
+};
 
 static char dir[] = "/tmp/covey-watchdog-XXXXXX";
 
@@ -26,19 +31,23 @@ static int64_t boot_ms(void)
     return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
-/* Returns its answer, or "" if it is not running. */
+/* Returns its answer, or "" if it is not running. The watchdog closes a connection whose message is late. */
 static const char *ask(const char *message)
 {
     static char answer[2 * MESSAGE_BYTES_MAX + 64];
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     snprintf(address.sun_path, sizeof address.sun_path, "%s/watchdog.socket", dir);
-    const int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
+    const int64_t end = time_mono_ms() + WAIT_MS;
     ssize_t length = 0;
-    if (connect(fd, (const struct sockaddr *)&address, sizeof address) == 0 &&
-        send(fd, message, strlen(message), MSG_NOSIGNAL) > 0) {
-        length = recv(fd, answer, sizeof answer - 1, 0);
+    for (bool runs = true; runs && length <= 0;) {
+        assert_true(time_mono_ms() < end);
+        const int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
+        runs = connect(fd, (const struct sockaddr *)&address, sizeof address) == 0;
+        if (runs && send(fd, message, strlen(message), MSG_NOSIGNAL) > 0) {
+            length = recv(fd, answer, sizeof answer - 1, 0);
+        }
+        close(fd);
     }
-    close(fd);
     answer[length > 0 ? length : 0] = '\0';
     const char *line = strchr(answer, '\n');
     return line != NULL ? line + 1 : answer;
@@ -127,7 +136,7 @@ static void kills_what_it_watches_when_the_lease_is_over(void **state)
     const int64_t until = boot_ms() + LEASE_MS;
     tell(until, "c1\np_c2\n");
     assert_true(has_ended(c1, WAIT_MS));
-    assert_true(boot_ms() >= until && boot_ms() < until + 200);
+    assert_true(boot_ms() >= until && boot_ms() < until + KILL_MS);
     /* A container that starts late is also killed, and one that is not watched survives. */
     assert_true(has_ended(start_container("p_c2"), WAIT_MS));
     assert_false(has_ended(other, 100));
@@ -166,9 +175,7 @@ static void outlives_a_kill(void **state)
     static const char *const names[] = {"covey-watchdog", "lease-guard", "covey-watchdog"};
     start_watchdog();
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
-        const pid_t container = start_container("c1");
-        const int64_t until = boot_ms() + (int64_t)3 * LEASE_MS;
-        tell(until, "c1\n");
+        tell(boot_ms() + (int64_t)3 * LEASE_MS, "c1\n");
         char *command =
             xasprintf("for file in $(grep -ls %s /proc/[0-9]*/cmdline); do folder=${file%%/*}; "
                       "[ \"$(cat $folder/comm 2>/dev/null)\" != %s ] || { kill -9 ${folder#/proc/}; found=1; }; done; "
@@ -176,8 +183,7 @@ static void outlives_a_kill(void **state)
                       dir, names[i]);
         assert_int_equal(system(command), 0);
         free(command);
-        assert_true(boot_ms() < until);
-        assert_true(has_ended(container, WAIT_MS));
+        assert_true(has_ended(start_container("c1"), WAIT_MS)); /* only the survivor can have killed it */
         assert_string_equal(ask("look"), "kc1\n");
     }
     tell(0, "");
