@@ -93,6 +93,19 @@ int join__call(struct daemon *daemon, struct join *join, const char *service, co
     return status;
 }
 
+int join__call_agent(struct daemon *daemon, struct join *join, const char *method, const ProtobufCMessage *request,
+                     ProtobufCMessage **response, struct error *err)
+{
+    struct rpc_channel *self = member_channel(daemon, daemon_id(daemon), err);
+    if (self == NULL) {
+        return err->code;
+    }
+    struct rpc_options options = {.timeout_ms = JOIN_STEP_MS, .wait_for_ready = true};
+    int status = rpc_unary(self, "covey.internal.v1.Agent", method, request, response, &join->arena, &options, err);
+    rpc_channel_unref(self);
+    return status;
+}
+
 static int call_membership(struct daemon *daemon, struct join *join, const char *method, const ProtobufCMessage *request, ProtobufCMessage **response, int64_t total_ms,
                            struct error *err)
 {

@@ -49,6 +49,9 @@ struct join {
 /* Calls "service.method" through any member until one answers, at most total_ms; JOIN_CONTACT_MS while the cluster has never been heard. */
 int join__call(struct daemon *daemon, struct join *join, const char *service, const char *method, const ProtobufCMessage *request, ProtobufCMessage **response,
                int64_t total_ms, struct error *err);
+/* Calls a method of this server's own agent. The response is in the join's arena. */
+int join__call_agent(struct daemon *daemon, struct join *join, const char *method, const ProtobufCMessage *request,
+                     ProtobufCMessage **response, struct error *err);
 void join__add_address(struct join *join, const char *address); /* of a member, canonical; copied. More than JOIN_ADDRESSES_MAX are not needed */
 
 /* ---- join_starts.c ---- */

@@ -57,19 +57,6 @@ static NetworkSpec *message(struct arena *arena, json_t *object)
     return network;
 }
 
-static int agent_self(struct daemon *daemon, const char *method, const NetworkSpec *network, struct arena *arena, struct error *err)
-{
-    ProtobufCMessage *response = NULL;
-    struct rpc_channel *self = member_channel(daemon, daemon_id(daemon), err);
-    if (self == NULL) {
-        return err->code;
-    }
-    struct rpc_options options = {.timeout_ms = JOIN_STEP_MS, .wait_for_ready = true};
-    int status = rpc_unary(self, "covey.internal.v1.Agent", method, &network->base, &response, arena, &options, err);
-    rpc_channel_unref(self);
-    return status;
-}
-
 /* Refuses a server that has no address for the tunnel of an overlay, before anything is changed. */
 static int check_tunnel_address(const NetworkSpec *spec, const char *cluster_address, struct arena *arena, struct error *err)
 {
@@ -111,7 +98,8 @@ static int make(struct daemon *daemon, struct join *join, struct join_objects *o
         return status;
     }
     json_array_foreach(objects->made, i, object) {
-        status = agent_self(daemon, "ApplyNetwork", message(&join->arena, object), &join->arena, err);
+        ProtobufCMessage *response = NULL;
+        status = join__call_agent(daemon, join, "ApplyNetwork", &message(&join->arena, object)->base, &response, err);
         if (status != STATUS_OK) {
             bool there = status == STATUS_ALREADY_EXISTS || !json_is_true(json_object_get(object, "made"));
             error_prefix(err, "Failed to %s local member network \"%s\" in project \"default\"", there ? "update" : "create", json_string_value(json_object_get(object, "name")));
@@ -134,8 +122,9 @@ static void unmake(struct daemon *daemon, struct join *join, struct join_objects
     bool known = load_own(daemon, join, objects, &read) == STATUS_OK;
     json_array_foreach(objects->made, i, object) {
         struct error err = ERROR_INIT;
+        ProtobufCMessage *response = NULL;
         bool ours = !known || is_own(objects, json_string_value(json_object_get(object, "name"))) || !json_is_true(json_object_get(object, "made"));
-        if (!ours && agent_self(daemon, "RemoveNetwork", message(&join->arena, object), &join->arena, &err) != STATUS_OK) {
+        if (!ours && join__call_agent(daemon, join, "RemoveNetwork", &message(&join->arena, object)->base, &response, &err) != STATUS_OK) {
             log_warn("join.network", "network=%s error=\"%s\"", json_string_value(json_object_get(object, "name")), err.text);
         }
     }

@@ -169,18 +169,6 @@ static PoolSpec *pool_message(struct arena *arena, json_t *object)
     return pool;
 }
 
-static int agent_self(struct daemon *daemon, const char *method, const PoolSpec *pool, struct arena *arena, ProtobufCMessage **response, struct error *err)
-{
-    struct rpc_channel *self = member_channel(daemon, daemon_id(daemon), err);
-    if (self == NULL) {
-        return err->code;
-    }
-    struct rpc_options options = {.timeout_ms = JOIN_STEP_MS, .wait_for_ready = true};
-    int status = rpc_unary(self, "covey.internal.v1.Agent", method, &pool->base, response, arena, &options, err);
-    rpc_channel_unref(self);
-    return status;
-}
-
 static int make(struct daemon *daemon, struct join *join, struct join_objects *objects, const Covey__Internal__V1__AcceptResponse *accepted,
                 const Covey__V1__UpdateClusterRequest *request, struct error *err)
 {
@@ -200,7 +188,7 @@ static int make(struct daemon *daemon, struct join *join, struct join_objects *o
         ProtobufCMessage *response = NULL;
         PoolSpec *pool = pool_message(&join->arena, object);
         pool_spec_tell_member(pool, join->id, &join->arena);
-        status = agent_self(daemon, "CreatePool", pool, &join->arena, &response, err);
+        status = join__call_agent(daemon, join, "CreatePool", &pool->base, &response, err);
         if (status != STATUS_OK) {
             return error_prefix(err, POOLS_PREFIX);
         }
@@ -225,7 +213,7 @@ static void unmake(struct daemon *daemon, struct join *join, struct join_objects
         struct error err = ERROR_INIT;
         ProtobufCMessage *response = NULL;
         if (json_is_true(json_object_get(object, "made")) &&
-            agent_self(daemon, "DeletePool", pool_message(&join->arena, object), &join->arena, &response, &err) != STATUS_OK) {
+            join__call_agent(daemon, join, "DeletePool", &pool_message(&join->arena, object)->base, &response, &err) != STATUS_OK) {
             log_warn("join.pool", "pool=%s error=\"%s\"", json_string_value(json_object_get(object, "name")), err.text);
         }
     }
