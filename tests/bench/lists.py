@@ -7,7 +7,7 @@ import urllib.parse
 
 import harness
 import records
-from loads import begin_test, cpu_of, end_test, family, private_mib, three_voters, trusted_client
+from loads import begin_test, cpu_of, end_test, family, peak_mib, private_mib, three_voters, trusted_client
 
 FULL = "/1.0/instances?recursion=1"
 BY_NAME = FULL + "&filter=" + urllib.parse.quote("name eq r77")
@@ -31,14 +31,6 @@ def list_cost(cluster, client, path, requests=1):
             assert reply.code == 200, reply.body[:300]
         rounds.append((cpu_of(pids) - spent, time.monotonic() - started))
     return tuple(statistics.median(column) / requests for column in zip(*rounds))
-
-
-def peak_mib(member):
-    total = 0
-    for pid in family(member):
-        with open(f"/proc/{pid}/status", encoding="ascii") as lines:
-            total += sum(int(line.split()[1]) for line in lines if line.startswith("VmHWM"))
-    return total / 1024
 
 
 def measure_size(cluster, certificate, count):

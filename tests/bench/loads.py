@@ -72,12 +72,21 @@ def cpu_of(pids):
     return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
-def private_mib(member):
+def memory_mib(member, name, prefix):
+    """The sum of the lines of /proc/PID/NAME that start with the prefix, for the daemon and the gateway."""
     total = 0
     for pid in family(member):
-        with open(f"/proc/{pid}/smaps_rollup", encoding="ascii") as file:
-            total += sum(int(line.split()[1]) for line in file if line.startswith("Private_"))
+        with open(f"/proc/{pid}/{name}", encoding="ascii") as file:
+            total += sum(int(line.split()[1]) for line in file if line.startswith(prefix))
     return total / 1024
+
+
+def private_mib(member):
+    return memory_mib(member, "smaps_rollup", "Private_")
+
+
+def peak_mib(member):
+    return memory_mib(member, "status", "VmHWM")
 
 
 def idle_cpu(members, seconds):
