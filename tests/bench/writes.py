@@ -1,5 +1,7 @@
 """Compares covey's writes with its peers'. All clusters run at the same time and receive each load in short alternating
 slices, because the speed of the machine and its disk varies from second to second."""
+import contextlib
+import functools
 import os
 import statistics
 
@@ -59,22 +61,40 @@ def start(kind, beside):
     return Etcd() if kind == "etcd" else Covey(kind, beside if kind == "beside" else None)
 
 
-def slice_of(them, method, seconds, clients):
-    """One slice: rate, p99, CPU time per write of the members and of the load generator, and the write count."""
+@contextlib.contextmanager
+def running(kinds, beside, name):
+    """A running cluster of each kind, by kind."""
+    contestants, tests = {}, []
+    try:
+        for kind in kinds:
+            loads.begin_test(kind, name)
+            tests.append(harness.CURRENT)
+            contestants[kind] = start(kind, beside)
+        yield contestants
+    finally:
+        for them in contestants.values():
+            them.stop()
+        for test in tests:
+            harness.CURRENT = test
+            loads.end_test()
+
+
+def slice_of(them, load, seconds, name):
+    """One slice: rate, p99, CPU time per request of the members and of the load generator, and the request count."""
     spent = loads.cpu_of(them.processes)
-    result = getattr(them, method)(seconds, clients)
+    result = load(them, seconds)
     if not result or not result["requests"]:
-        raise SystemExit(f"bench: no write with {clients} clients was answered")
+        raise SystemExit(f"bench: {name}: no request was answered")
     used = (loads.cpu_of(them.processes) - spent) / result["requests"] * 1e6
     return result["per_second"], result["p99_ms"], used, result["cpu_us"], result["requests"]
 
 
-def turns(contestants, method, seconds, clients):
-    """Each contender's results per slice. The order is reversed in each round."""
-    found = {kind: [] for kind, them in contestants.items() if getattr(them, method)}
+def turns(contestants, load, seconds, name):
+    """Each contender's results per slice of `load(contender, seconds)`. The order is reversed in each round."""
+    found = {kind: [] for kind in contestants}
     for number in range(ROUNDS):
         for kind in list(found)[::1 if number % 2 == 0 else -1]:
-            found[kind].append(slice_of(contestants[kind], method, seconds / ROUNDS, clients))
+            found[kind].append(slice_of(contestants[kind], load, seconds / ROUNDS, name))
     return found
 
 
@@ -96,21 +116,21 @@ def beside_covey(name, found):
               f"{ratios[0]:.2f} to {ratios[-1]:.2f} in single rounds")
 
 
+def write(method, clients, them, seconds):
+    return getattr(them, method)(seconds, clients)
+
+
 def measure(kinds, seconds, beside):
     """Rows for each kind."""
-    contestants, tests, before = {}, [], {}
     rows, writes = {kind: {} for kind in kinds}, {kind: 0 for kind in kinds}
-    try:
-        for kind in kinds:
-            loads.begin_test(kind, "writes")
-            tests.append(harness.CURRENT)
-            contestants[kind] = start(kind, beside)
-            before[kind] = contestants[kind].database_bytes()
+    with running(kinds, beside, "writes") as contestants:
+        before = {kind: them.database_bytes() for kind, them in contestants.items()}
         for what, method, numbers in (("gRPC writes, {} outstanding", "grpc", OUTSTANDING),
                                       ("REST writes, {} clients", "rest", REST_CLIENTS)):
+            able = {kind: them for kind, them in contestants.items() if getattr(them, method)}
             for number in numbers:
                 name = what.format(number)
-                found = turns(contestants, method, seconds, number)
+                found = turns(able, functools.partial(write, method, number), seconds, name)
                 beside_covey(name, found)
                 for kind, measured in found.items():
                     rows[kind] |= rows_of(name, measured)
@@ -119,10 +139,4 @@ def measure(kinds, seconds, beside):
             size = them.database_bytes()
             rows[kind]["database after them"] = (size / 2**20, "MiB", False)
             rows[kind]["bytes of it for a write"] = ((size - before[kind]) / writes[kind], "B", False)
-        return rows
-    finally:
-        for them in contestants.values():
-            them.stop()
-        for test in tests:
-            harness.CURRENT = test
-            loads.end_test()
+    return rows
