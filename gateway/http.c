@@ -142,7 +142,10 @@ const char *request_question(struct request *r)
     if (r->question != NULL)
         return r->question;
     struct buf text = {0};
-    buf_printf(&text, "%s %s %s", r->peer->tls ? "tls" : "unix", r->login[0] != '\0' ? r->login : r->peer->user, r->uri);
+    buf_puts(&text, r->peer->tls ? "tls " : "unix "); /* not buf_printf(): this runs for every kept answer */
+    buf_puts(&text, r->login[0] != '\0' ? r->login : r->peer->user);
+    buf_puts(&text, " ");
+    buf_puts(&text, r->uri);
     const struct message_info *info = registry_message(r->match.route->method->input);
     for (unsigned i = 0; i < info->descriptor->n_fields; i++) { /* what the answer may depend on, too */
         const char *value = *info->fields[i].header != '\0' ? request_header(r, info->fields[i].header) : NULL;

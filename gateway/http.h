@@ -31,8 +31,10 @@ extern const void *const certificates_callback;
 void certificates_request(struct MHD_Connection *connection);
 struct peer;
 void certificates_of_peer(struct MHD_Connection *connection, struct peer *peer);
-/* At the start of a TLS connection: the next part that is sent waits for the one after it when peer->hold_next says so. */
-void tls_join_parts(struct MHD_Connection *connection, struct peer *peer);
+
+/* ---- records.c ---- */
+/* Ties a new TLS connection's session to its peer. From then on, peer->hold_next makes a header wait for its body. */
+void records_start(struct MHD_Connection *connection, struct peer *peer);
 
 /* ---- feed.c ---- */
 void feed_start(const char *dir);

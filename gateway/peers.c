@@ -129,7 +129,7 @@ struct peer *peer_open(struct MHD_Connection *connection, enum peer_kind kind)
     peer_address(peer, info != NULL ? info->client_addr : NULL);
     peer->source = source_of(info != NULL ? info->client_addr : NULL);
     certificates_request(connection);
-    tls_join_parts(connection, peer);
+    records_start(connection, peer);
     return peer;
 }
 

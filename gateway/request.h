@@ -28,7 +28,7 @@ struct peer { /* one per connection */
     char *cert_base64; /* DER; NULL = none given */
     uint32_t uid;      /* of a guest, as the host sees it */
     char *guest_project, *guest_name; /* its container, when the daemon has said so (guest.c) */
-    /* TLS: what was encrypted and waits for the next part, so that both leave in one packet; tls.c */
+    /* TLS: a response header that waits for its body, so that both leave in one record; records.c */
     int fd;
     bool hold_next;
     struct buf held;

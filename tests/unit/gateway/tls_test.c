@@ -43,13 +43,13 @@ static void *accept_all(void *unused)
         int fd = accept4(tcp_fd, (struct sockaddr *)&peer, &len, SOCK_CLOEXEC | SOCK_NONBLOCK);
         if (fd < 0)
             continue;
+        atomic_fetch_add(&handed, 1);
         pthread_mutex_lock(&feed_lock);
         snprintf(last_peer, sizeof(last_peer), "127.0.0.1:%u", ntohs(peer.sin_port));
         snprintf(text, sizeof(text), "tcp %s", last_peer);
         pass(feed_fd, fd, text);
         pthread_mutex_unlock(&feed_lock);
         close(fd);
-        atomic_fetch_add(&handed, 1);
     }
     return NULL;
 }
@@ -296,6 +296,72 @@ static void bodies_over_tls(void **state)
     snprintf(url, sizeof(url), "%s", whole);
 }
 
+/* Requests a profile whose name has this length and checks the response. Returns the length of its first record. */
+static size_t first_record_of_profile(gnutls_session_t session, size_t name_length, size_t *response_length)
+{
+    struct buf name = {0}, in = {0};
+    char record[16 << 10];
+    size_t first = 0;
+    for (size_t i = 0; i < name_length; i++)
+        buf_add(&name, &"abcdefghijklmnopqrstuvwxyz"[i % 26], 1);
+    char *request = xasprintf("GET /1.0/profiles/%s HTTP/1.1\r\nHost: x\r\n\r\n", name.data);
+    for (const char *rest = request; *rest != '\0';) { /* gnutls_record_send() is the gateway's in this process */
+        ssize_t sent = gnutls_record_send2(session, rest, strlen(rest), 0, 0);
+        assert_true(sent > 0);
+        rest += sent;
+    }
+    while (in.len < 2 || memcmp(in.data + in.len - 2, "}\n", 2) != 0) {
+        ssize_t got = gnutls_record_recv(session, record, sizeof(record));
+        assert_true(got > 0);
+        first = first > 0 ? first : (size_t)got;
+        buf_add(&in, record, (size_t)got);
+    }
+    const char *length = strstr(in.data, "Content-Length: "), *body = strstr(in.data, "\r\n\r\n{");
+    if (!str_prefix(in.data, "HTTP/1.1 200 OK\r\n") || length == NULL || body == NULL)
+        fail_msg("name of %zu bytes: %.400s", name_length, in.data);
+    assert_int_equal(strtol(length + strlen("Content-Length: "), NULL, 10), strlen(body + 4));
+    assert_non_null(strstr(body, name.data));
+    *response_length = in.len;
+    free(request);
+    buf_free(&name);
+    buf_free(&in);
+    return first;
+}
+
+/* The gateway's socket takes less than a long record, so the gateway has to retry the longer responses. */
+static void header_and_body_share_a_record(void **state)
+{
+    static const size_t record_sizes[] = {16 << 10, 512}, name_lengths[] = {1, 9000, 17000, 2};
+    for (size_t i = 0; i < sizeof(record_sizes) / sizeof(*record_sizes); i++) {
+        gnutls_session_t session;
+        gnutls_certificate_credentials_t credentials;
+        int pair[2];
+        assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair), 0);
+        assert_int_equal(setsockopt(pair[1], SOL_SOCKET, SO_SNDBUF, &(int){1}, sizeof(int)), 0);
+        assert_int_equal(fcntl(pair[1], F_SETFL, O_NONBLOCK), 0);
+        pthread_mutex_lock(&feed_lock);
+        pass(feed_fd, pair[1], "tcp 127.0.0.1:1");
+        pthread_mutex_unlock(&feed_lock);
+        close(pair[1]);
+        assert_int_equal(gnutls_init(&session, GNUTLS_CLIENT | GNUTLS_NO_TICKETS), 0);
+        assert_int_equal(gnutls_certificate_allocate_credentials(&credentials), 0);
+        assert_int_equal(gnutls_certificate_set_x509_key_file(credentials, path_of("client.crt"), path_of("client.key"),
+                                                              GNUTLS_X509_FMT_PEM), 0);
+        assert_int_equal(gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, credentials), 0);
+        assert_int_equal(gnutls_set_default_priority(session), 0);
+        assert_int_equal(gnutls_record_set_max_size(session, record_sizes[i]), 0);
+        gnutls_transport_set_int(session, pair[0]);
+        assert_int_equal(gnutls_handshake(session), 0);
+        for (size_t k = 0; k < sizeof(name_lengths) / sizeof(*name_lengths); k++) {
+            size_t length, first = first_record_of_profile(session, name_lengths[k], &length);
+            assert_int_equal(first, length < record_sizes[i] ? length : record_sizes[i]);
+        }
+        gnutls_deinit(session);
+        gnutls_certificate_free_credentials(credentials);
+        close(pair[0]);
+    }
+}
+
 static void asks_without_authorities(void **state)
 {
     struct buf out = {0};
@@ -501,6 +567,7 @@ int main(void)
         cmocka_unit_test(websockets_over_tls_end),
         cmocka_unit_test(closing_keeps_the_connection),
         cmocka_unit_test(bodies_over_tls),
+        cmocka_unit_test(header_and_body_share_a_record),
         cmocka_unit_test(silent_strangers_make_room),
         cmocka_unit_test(more_connections_than_there_may_be),
         cmocka_unit_test(feed_is_found_again),

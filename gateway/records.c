@@ -1,0 +1,62 @@
+/* Sends the header of a response and the start of its body in one TLS record. libmicrohttpd sends them separately,
+ * which costs a second packet, and a second encryption and decryption. It has no option for this, so the program
+ * defines gnutls_record_send() itself, and the dynamic linker finds that definition before the library's.
+ *
+ * Every session that reaches it must have passed records_start(). Runs on the TLS server's thread. */
+#include "http.h"
+#include "request.h"
+
+#include <gnutls/gnutls.h>
+#include <string.h>
+
+enum { RECORD_BYTES_MAX = 16 << 10 }; /* the limit of TLS; a client can negotiate a lower one */
+
+void records_start(struct MHD_Connection *connection, struct peer *peer)
+{
+    const union MHD_ConnectionInfo *info = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_GNUTLS_SESSION);
+    gnutls_session_t session = info->tls_session;
+    gnutls_transport_ptr_t from, to;
+    peer->fd = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+    gnutls_transport_get_ptr2(session, &from, &to);
+    gnutls_transport_set_ptr2(session, peer, to);
+    handshake_watch(connection, peer, session);
+}
+
+/* Sends the held header with as much of the body as fits, and returns the number of the body's bytes that were sent.
+ * An error changes nothing, so a caller that retries after GNUTLS_E_AGAIN passes the same record to gnutls again. */
+static ssize_t send_with_header(gnutls_session_t session, struct buf *header, const void *body, size_t size)
+{
+    char record[RECORD_BYTES_MAX];
+    while (header->len > 0) {
+        const size_t head = header->len, taken = size < sizeof record - head ? size : sizeof record - head;
+        memcpy(record, header->data, head);
+        memcpy(record + head, body, taken);
+        const ssize_t sent = gnutls_record_send2(session, record, head + taken, 0, 0);
+        if (sent < 0) {
+            return sent;
+        }
+        if ((size_t)sent > head) {
+            header->len = 0;
+            return sent - (ssize_t)head;
+        }
+        header->len -= (size_t)sent; /* the header alone fills the client's record size */
+        memmove(header->data, header->data + sent, header->len);
+    }
+    return gnutls_record_send2(session, body, size, 0, 0);
+}
+
+__attribute__((visibility("default"))) ssize_t gnutls_record_send(gnutls_session_t session, const void *data,
+                                                                  size_t data_size)
+{
+    struct peer *peer = gnutls_transport_get_ptr(session);
+    const bool hold = peer->hold_next && data_size < RECORD_BYTES_MAX;
+    peer->hold_next = false;
+    if (peer->held.len > 0) {
+        return send_with_header(session, &peer->held, data, data_size);
+    }
+    if (hold) {
+        buf_add(&peer->held, data, data_size);
+        return (ssize_t)data_size;
+    }
+    return gnutls_record_send2(session, data, data_size, 0, 0);
+}
