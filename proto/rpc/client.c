@@ -1,6 +1,7 @@
 /* Channels and the client side of calls.
  *
  * Threads: any; blocking functions must not be called on a queue thread (asserted). What may fail: every call; the status says how. */
+#include "backoff.h"
 #include "packed.h"
 #include "rpc_private.h"
 #include <errno.h>
@@ -106,6 +107,11 @@ void rpc_channel_unref(struct rpc_channel *channel)
     free((void *)channel->methods);
     free(channel->methods_alone);
     free(channel);
+}
+
+void rpc_channel_end_backoff(struct rpc_channel *channel)
+{
+    grpc_channel_reset_connect_backoff(channel->channel);
 }
 
 char *rpc_channel_server_cert(struct rpc_channel *channel)

@@ -2,6 +2,7 @@
 #include "channels.h"
 
 #include "keys.h"
+#include "proto/rpc/backoff.h"
 #include "state.h"
 #include "identity.h"
 #include <inttypes.h>
@@ -102,9 +103,24 @@ static void locate(uint64_t id, const char *address)
     pthread_mutex_unlock(&channels.lock);
 }
 
+/* A starting member contacts all others before it is ready. Their calls to it must work from then on. */
+static void end_backoff(uint64_t id)
+{
+    pthread_mutex_lock(&channels.lock);
+    struct cached *cached = NULL;
+    HASH_FIND(hh, channels.by_id, &id, sizeof id, cached);
+    struct rpc_channel *channel = cached != NULL ? rpc_channel_ref(cached->channel) : NULL;
+    pthread_mutex_unlock(&channels.lock);
+    if (channel != NULL) {
+        rpc_channel_end_backoff(channel);
+        rpc_channel_unref(channel);
+    }
+}
+
 void member_located(struct daemon *daemon, uint64_t id, const char *address)
 {
     char canonical[ADDRESS_MAX];
+    end_backoff(id);
     if (id == daemon_id(daemon) || address_canonical(address, canonical, sizeof canonical, ERROR_IGNORED) != STATUS_OK || strcmp(canonical, address) != 0 || address_wildcard(address)) {
         return;
     }
