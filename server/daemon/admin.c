@@ -22,7 +22,7 @@ static int ready(struct rpc_call *call, const Covey__V1__Empty *request, Covey__
     static const char *const texts[] = {[DAEMON_STARTING] = "LXD daemon not ready yet", [DAEMON_BLOCKED] = DAEMON_BLOCKED_TEXT, [DAEMON_REMOVED] = DAEMON_REMOVED_TEXT,
                                         [DAEMON_STOPPING] = "LXD is shutting down"};
     enum daemon_phase now = daemon_phase();
-    if (now == DAEMON_READY && (!gateway_serves() || leave_has_begun() || instances_starting())) {
+    if (now == DAEMON_READY && (!gateway_serves() || leave_has_begun() || join_exchanging() || instances_starting())) {
         now = DAEMON_STARTING; /* scripts go on at once, with REST, with another cluster, or with what starts by itself */
     }
     /* Who was removed will not be ready: nobody needs to wait. */
