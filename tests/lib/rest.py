@@ -4,6 +4,7 @@ Only Python's standard library. Every wait is bounded. A refused request raises 
 scenario can check both; `request` returns the raw reply for tests that look at headers or broken answers.
 """
 import base64
+import contextlib
 import hashlib
 import http.client
 import json
@@ -412,7 +413,8 @@ def execute(client, instance, command, stdin=b"", seconds=REQUEST_SECONDS, **fie
         thread.start()
     for start in range(0, len(stdin), 32768):
         run.streams["0"].send(stdin[start:start + 32768])
-    run.streams["0"].barrier()
+    with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # LXD closes the input when the command has ended
+        run.streams["0"].barrier()
     code = run.result(seconds)
     for thread in threads:
         thread.join(seconds)

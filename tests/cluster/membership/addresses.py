@@ -206,7 +206,7 @@ def address_that_is_missing():
         cluster.add_address(member, moved[member.host])
         cluster.remove_address(member, member.host)
     first.start(wait=False)
-    wait_until(lambda: "Cannot listen on cluster HTTPS socket" in first.log_tail(), 20, "a member without its address runs")
+    wait_until(lambda: "Cannot listen on cluster HTTPS socket" in first.log_tail(200), 20, "a member without its address runs")
     first.stop()
     for member in cluster:
         shown = member.admin("cluster", "show").stdout

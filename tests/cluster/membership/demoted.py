@@ -32,8 +32,10 @@ def former_leader_is_a_spare():
     cluster = Cluster(6)
     wait_until(lambda: counts(cluster) == (3, 2, 1), 30, "roles")
     leader = cluster.leader()
-    leader.restart()
+    leader.stop()  # it stays away until the spare is a stand-by; with its lower ID it would get that role itself
     wait_until(lambda: cluster.roles()[leader.name] == "spare" and counts(cluster) == (3, 2, 1), 30, "another voter")
+    leader.start()
+    assert cluster.roles()[leader.name] == "spare"
 
     def role():
         status = leader.status(digest=False)

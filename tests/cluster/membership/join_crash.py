@@ -48,7 +48,8 @@ def no_residue(cluster, joiner):
     """Neither side keeps anything of the failed join."""
     assert joiner.rest.get("/1.0/profiles/mine")["description"] == "own data", "the joiner's own data"
     assert joiner.rest.get("/1.0/storage-pools") == [], "the joiner's pools"
-    assert not os.path.exists(os.path.join(joiner.dir, "storage-pools", "default")), "a pool of the cluster stayed on the joiner"
+    pool = os.path.join(joiner.dir, "storage-pools", "default")  # removed after the former database is back
+    wait_until(lambda: not os.path.exists(pool), SETTLE_SECONDS, "the joiner removes the cluster's pool")
     for name in ("cluster.crt", "cluster.key", "database/global.before"):
         assert not os.path.exists(os.path.join(joiner.dir, name)), f"{name} stayed on the joiner"
     rows = cluster.leader().admin("sql", "global", "SELECT count(*) FROM nodes WHERE state = 1").stdout

@@ -70,9 +70,11 @@ def parallel_joins_while_the_leader_dies():
     leader = cluster.leader()
     through = [one for one in cluster if one is not leader] + [leader]
     documents = {one: one.join_document(through[number % 3], "token") for number, one in enumerate(joiners)}
-    threading.Timer(0.15, leader.kill).start()
+    killer = threading.Timer(0.15, leader.kill)
+    killer.start()
     failed = at_once([lambda one=one: one.preseed(documents[one], check=False) for one in joiners])
     assert not failed, failed
+    killer.join()
     assert not leader.alive()
     names = {one.name for one in list(cluster) + joiners}
     wait_until(lambda: all(set(one.members()) == names for one in joiners + through[:2]), 30, "all members everywhere")

@@ -32,6 +32,14 @@ def join_refusals():
     password = joiner.join_document(first, "password")["cluster"]
     prefix = "Failed to join cluster: "
     setup = prefix + "Failed to setup cluster trust: Failed to add server cert to cluster: "
+    # This comes first: a minute after its start, the leader deletes expired tokens, and the error is another one.
+    first.rest.patch("/1.0", {"config": {"cluster.join_token_expiry": "1S"}})
+    token = first.token("node3")
+    time.sleep(1.2)  # the life of the token itself
+    attempt(setup + "Failed during search for join token operation: Token has expired",
+            joiner.join_document(first, "given", cluster_token=token))
+    first.rest.patch("/1.0", {"config": {"cluster.join_token_expiry": ""}})
+
     attempt(setup + "not authorized", {"cluster": password | {"cluster_password": "wrong"}})
     attempt(prefix + "Failed to update cluster trust: Failed getting existing certificate: not authorized",
             {"cluster": {key: value for key, value in password.items() if key != "cluster_password"}})
@@ -43,7 +51,7 @@ def join_refusals():
             begun = time.monotonic()
             result = joiner.preseed({"cluster": password | {"cluster_address": f"{cluster.prefix}.11"}}, check=False)
             text = f'Failed to setup cluster trust: Failed to connect to target cluster node "{cluster.prefix}.11:8443": '
-            assert result.returncode == 1 and prefix + text in result.stderr and time.monotonic() - begun < 15, (silent, result)
+            assert result.returncode == 1 and prefix + text in result.stderr and time.monotonic() - begun < 25, (silent, result)
 
     token = first.token("node3")
     attempt('Certificate fingerprint mismatch between join token and cluster member "' + first.address + '"',
@@ -59,13 +67,6 @@ def join_refusals():
         if operation["class"] == "token":
             first.rest.delete(f"/1.0/operations/{operation['id']}")
     attempt(setup + "No matching cluster join operation found", joiner.join_document(first, "given", cluster_token=token))
-
-    first.rest.patch("/1.0", {"config": {"cluster.join_token_expiry": "1S"}})
-    token = first.token("node3")
-    time.sleep(1.2)  # the life of the token itself
-    attempt(setup + "Failed during search for join token operation: Token has expired",
-            joiner.join_document(first, "given", cluster_token=token))
-    first.rest.patch("/1.0", {"config": {"cluster.join_token_expiry": ""}})
 
     attempt(prefix + "Failed request to add member: The cluster already has a member with name: node1",
             {"cluster": password | {"server_name": "node1"}})

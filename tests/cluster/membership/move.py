@@ -74,14 +74,16 @@ def members_move_one_by_one():
             assert one.rest.get(f"/1.0?target={member.name}")["environment"]["server_name"] == member.name
             assert member.rest.get(f"/1.0?target={one.name}")["environment"]["server_name"] == one.name
         wait_until(lambda: list(cluster.roles().values()).count("voter") == 3, 30, "three voters again")
+    wait_until(lambda: writer.written > 50 or writer.errors, 60, "enough writes")
     writer.stopping.set()
     writer.join(WRITE_SECONDS + 10)
     print(f"{writer.written} writes, the slowest {writer.worst:.2f} s")
     assert not writer.errors, writer.errors
     assert writer.worst < OUTAGE_SECONDS_MAX and writer.written > 50, (writer.worst, writer.written)
     assert len(cluster[1].rest.get("/1.0/profiles/w")["config"]) == writer.written
+    for member in cluster:  # each stores a view after it has acknowledged it
+        wait_until(lambda: member.admin("cluster", "show").stdout.count(f"address: {NETWORK}.10") == 3, 30, f"the new addresses on the disk of {member.name}")
     for member in cluster:
-        assert member.admin("cluster", "show").stdout.count(f"address: {NETWORK}.10") == 3
         assert member.rest.get("/1.0")["config"]["cluster.https_address"] == member.address
         member.kill()
     for member in cluster:

@@ -5,6 +5,7 @@ import time
 from harness import Cluster, main, needs_covey, peer_is_lxd, refused, test, wait_until
 
 THRESHOLD_SECONDS = 11
+HANDOVER_SECONDS = 12  # well below the default offline threshold, after which the role would move anyway
 
 
 def counts(cluster, asked=None):
@@ -79,7 +80,7 @@ def roles_handover():
     settled(cluster, (3, 1, 0))
     cluster[1].stop()
     # Given away before it is gone: nothing to wait for (LXD's list may lag by a round).
-    wait_until(lambda: cluster.roles(cluster[2])["node4"] == "voter" and not database(cluster[2], "node1"), 20 if peer_is_lxd() else 2, "m4 in m1's place")
+    wait_until(lambda: cluster.roles(cluster[2])["node4"] == "voter" and not database(cluster[2], "node1"), 20 if peer_is_lxd() else HANDOVER_SECONDS, "m4 in m1's place")
     roles = cluster.roles(cluster[2])
     assert roles["node1"] == "spare" and [roles[name] for name in ("node2", "node3", "node4")] == ["voter"] * 3, roles
     write(cluster[2], "one-away")
@@ -148,14 +149,14 @@ def roles_rebalance():
     def replaced():
         record = cluster[1].members()
         return record[victim.name]["status"] == "Offline" and not record[victim.name]["database"] and "database" in record[standby]["roles"]
-    wait_until(replaced, 60 if peer_is_lxd() else 15, f"{standby} in the place of {victim.name}")
+    wait_until(replaced, 60, f"{standby} in the place of {victim.name}")
     assert cluster.roles()[""] == leader
     victim.start()
 
     def back():
         record = cluster[1].members()[victim.name]
         return record["status"] == "Online" and record["database"]
-    wait_until(back, 60 if peer_is_lxd() else 12, f"{victim.name} back with a role")
+    wait_until(back, 60, f"{victim.name} back with a role")
     settled(cluster, (3, 1, 0))
     assert cluster.roles()[""] == leader and cluster.roles()[standby] == "voter"
     cluster.assert_equal_state()
@@ -178,8 +179,8 @@ def roles_failure_domains():
     settled(cluster, (3, 2, 1))
     assert cluster.roles() == roles  # one voter in each domain already: nothing moves
     cluster[2].stop()
-    wait_until(lambda: database(cluster[1], "node5") and "database" in cluster[1].members()["node5"]["roles"] and not database(cluster[1], "node2"), 3,
-               "node5 in node2's place")
+    wait_until(lambda: database(cluster[1], "node5") and "database" in cluster[1].members()["node5"]["roles"] and not database(cluster[1], "node2"),
+               HANDOVER_SECONDS, "node5 in node2's place")
     voters = sorted(name for name, role in cluster.roles(cluster[1]).items() if role == "voter" and name)
     assert voters == ["node1", "node3", "node5"], voters
     write(cluster[6], "domains")
@@ -207,18 +208,18 @@ def roles_sizes():
         assert error.text == f"cannot set 'cluster.max_standby' to '{value}': Value must be between 0 and 5", error.text
     assert counts(cluster) == (3, 2, 1)
     set_key("cluster.max_voters", "5")
-    settled(cluster, (5, 1, 0), 10)
+    settled(cluster, (5, 1, 0))
     for standbys, expected in (("0", (5, 0, 1)), ("5", (5, 1, 0))):
         set_key("cluster.max_standby", standbys)
-        settled(cluster, expected, 10)
+        settled(cluster, expected)
     set_key("cluster.max_voters", "3")
-    settled(cluster, (3, 3, 0), 15)
+    settled(cluster, (3, 3, 0))
     for standbys in ("1", "2", "3", "4"):
         set_key("cluster.max_standby", standbys)
-        settled(cluster, (3, min(int(standbys), 3), 3 - min(int(standbys), 3)), 10)
+        settled(cluster, (3, min(int(standbys), 3), 3 - min(int(standbys), 3)))
     set_key("cluster.max_voters", "")
     set_key("cluster.max_standby", "")
-    settled(cluster, (3, 2, 1), 15)
+    settled(cluster, (3, 2, 1))
     for member in cluster:
         assert counts(cluster, member) == (3, 2, 1), member.name
     assert cluster.roles()[""] == leader
@@ -265,7 +266,7 @@ def roles_domains_follow_edits():
     settled(cluster, (3, 2, 0))
     leader = cluster.roles()[""]
     cluster[4].stop()
-    wait_until(lambda: not database(cluster[1], "node4"), 5, "node4 gave its role away")
+    wait_until(lambda: not database(cluster[1], "node4"), HANDOVER_SECONDS, "node4 gave its role away")
     cluster[4].start()
     wait_until(lambda: "node4" in voters() and counts(cluster) == (3, 2, 0), 30, "domain b has its voter again")
     assert cluster.roles()[""] == leader

@@ -1,5 +1,6 @@
 """Join tokens: one per name, used once, seen and revoked everywhere, expiring, and safe from the restart of who issued them."""
 import base64
+import calendar
 import json
 import time
 
@@ -97,7 +98,7 @@ def token_expiry():
         member.rest.patch("/1.0", {"config": {"cluster.join_token_expiry": expiry}})
         data = json.loads(base64.b64decode(member.token("node9")))
         text = data["expires_at"][:19]
-        return time.mktime(time.strptime(text, "%Y-%m-%dT%H:%M:%S")) - time.timezone - time.time()
+        return calendar.timegm(time.strptime(text, "%Y-%m-%dT%H:%M:%S")) - time.time()
 
     assert 20 <= left("30S") <= 31
     assert 3 * 3600 - 20 <= left("") <= 3 * 3600 + 1

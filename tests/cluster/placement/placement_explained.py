@@ -169,9 +169,11 @@ def rebalance(fleet):
     assert counts() == [0, 0, 7], "the scriptlet has the last word"
     rest.patch("/1.0", {"config": {"instances.placement.scriptlet": ""}})
 
+    fleet.cluster[3].pause()  # holds the rebalance, because every move starts on this member
     operation = rest.post("/1.0/cluster/rebalance", {}, wait=False)["id"]
     refused(400, "being rebalanced already", rest.post, "/1.0/cluster/rebalance", {})
     rest.delete(f"/1.0/operations/{operation}")
+    fleet.cluster[3].resume()
     ended = rest.call("GET", f"/1.0/operations/{operation}/wait?timeout=60")
     assert ended["status"] == "Cancelled" and counts()[2] > 3, (ended, counts())
 

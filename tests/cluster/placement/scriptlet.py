@@ -2,7 +2,9 @@
 
 The stock clients can set one, every kind of placement uses it, and no scriptlet can harm the cluster."""
 import concurrent.futures
+import json
 import os
+import select
 import threading
 import time
 
@@ -12,6 +14,7 @@ KEY = "instances.placement.scriptlet"
 HEAD = "def instance_placement(request, candidate_members):\n"
 TIME_LIMIT_SECONDS = 5
 WORKERS = 64  # worker threads for client calls
+RUNNING_MAX = 16  # scriptlets at a time
 
 # A typical scriptlet: logs a line, refuses one name, and picks the first candidate.
 TAUGHT = HEAD + """\
@@ -286,28 +289,34 @@ def check_patience(cluster):
     """Slow scriptlets delay no other write, even when they outnumber the daemon's workers."""
     configure(cluster[1], SLOW)
     answers = []
+    body = {"name": "slow", "source": {"type": "image", "alias": "busybox"}}
 
-    def ask(seconds):
+    def ask():
         try:
-            cluster[2].rest.post("/1.0/instances", {"name": "slow", "source": {"type": "image", "alias": "busybox"}},
-                                 timeout=seconds)
+            cluster[2].rest.post("/1.0/instances", body)
         except RestError as error:
             answers.append(error.text)
-        except OSError:
-            pass  # it did not wait for the answer
 
-    def start(count, seconds):
-        threads = [threading.Thread(target=ask, args=(seconds,)) for _ in range(count)]
-        for thread in threads:
-            thread.start()
-        return lambda: not any(thread.is_alive() for thread in threads)
-
+    threads = [threading.Thread(target=ask) for _ in range(2)]
     begin = time.monotonic()
-    writes = count_writes(cluster[1], start(2, 30))
+    for thread in threads:
+        thread.start()
+    writes = count_writes(cluster[1], lambda: not any(thread.is_alive() for thread in threads))
     assert answers == ["Failed instance placement scriptlet: Failed to run: timeout"] * 2, answers
     assert time.monotonic() - begin > TIME_LIMIT_SECONDS - 1 and writes > 10, writes
-    writes = count_writes(cluster[1], start(WORKERS + 10, 3))
-    assert writes > 2, writes
+
+    # If each request held a worker, these writes could end only after all but WORKERS requests were answered.
+    leader = cluster.leader()
+    connections = [cluster[2].rest.connect() for _ in range(2 * WORKERS)]
+    for connection in connections:
+        connection.request("POST", "/1.0/instances", json.dumps(body), {"Content-Type": "application/json"})
+    wait_until(lambda: len(leader.children("covey-scriptlet")) >= RUNNING_MAX, 30, "running scriptlets")
+    for number in range(3):
+        cluster[1].rest.patch("/1.0/profiles/default", {"config": {"user.n": f"beside {number}"}})
+    answered = select.select([connection.sock for connection in connections], [], [], 0)[0]
+    assert len(connections) - len(answered) > WORKERS, len(answered)
+    for connection in connections:
+        connection.close()
 
 
 def check_stored(cluster):
