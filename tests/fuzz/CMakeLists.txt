@@ -18,7 +18,7 @@ function(covey_fuzz noun)
   if(COVEY_FUZZ)
     target_link_options(fuzz_${noun} PRIVATE -fsanitize=fuzzer)
   else()
-    target_link_libraries(fuzz_${noun} PRIVATE covey_fuzz_mutate)
+    target_link_libraries(fuzz_${noun} PRIVATE covey_fuzz_mutate covey_test_linker)
     set(mutations 5000)
     if(noun STREQUAL gateway) # each input is a connection, and waits for the answer
       set(mutations 300)
