@@ -32,6 +32,8 @@ LINTERS = {
                "-c", f"match callExpr(callee(functionDecl(hasAnyName({COMPARISONS}))), hasAnyArgument({ERROR_TEXT}), "
                      'unless(isExpansionInFileMatching("/tests/")))'],
 }
+# clang-tidy 14 overlooks va_start() in every file after the first. Starting clang-query costs as much as one file.
+FILES_PER_PROCESS = {"tidy": 1, "errors": 16}
 FINDING = re.compile(r"(error|note): |^Error", re.MULTILINE)
 
 
@@ -75,25 +77,36 @@ def main():
         if record.stat().st_mtime < time.time() - CACHE_DAYS * 86400:
             record.unlink(missing_ok=True)
 
-    def check(path):
-        key = cache_key(linter, commands[path], inputs)
-        if key is None or not (CACHE / key).exists():
-            # One file per process: clang-tidy 14 overlooks va_start() in every file after the first.
-            result = subprocess.run([*command, "-p", build, path], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                                    text=True, check=False)
-            if result.returncode or FINDING.search(result.stdout):
-                print(result.stdout, flush=True)
-                return False
-        if key is not None:
-            (CACHE / key).touch()
-        return True
-
     # Files that this build does not compile, such as fuzz targets, have no command line.
     paths = [str(ROOT / name) for name in sys.stdin.read().splitlines() if str(ROOT / name) in commands]
     if not paths:
         sys.exit(f"lint: {build} compiles none of the files")
+    keys = {path: cache_key(linter, commands[path], inputs) for path in paths}
+
+    def record_pass(path):
+        if keys[path] is not None:
+            (CACHE / keys[path]).touch()
+
+    def check(batch):
+        result = subprocess.run([*command, "-p", build, *batch], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                                text=True, check=False)
+        if result.returncode or FINDING.search(result.stdout):
+            print(result.stdout, flush=True)
+            return False
+        for path in batch:
+            record_pass(path)
+        return True
+
+    unchecked = []
+    for path, key in keys.items():
+        if key is not None and (CACHE / key).exists():
+            record_pass(path)
+        else:
+            unchecked.append(path)
+    size = FILES_PER_PROCESS[sys.argv[1]]
+    batches = [unchecked[start:start + size] for start in range(0, len(unchecked), size)]
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
-        return 0 if all(list(pool.map(check, paths))) else 1
+        return 0 if all(list(pool.map(check, batches))) else 1
 
 
 if __name__ == "__main__":
