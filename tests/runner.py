@@ -4,6 +4,7 @@ Test names are unit/DIRECTORY/NOUN, lint/PART, cluster/NAME, compat/NAME, vm/NAM
 The exit status is 0 only if at least one test passed and none failed. A failed test is never repeated.
 """
 import argparse
+import compileall
 import concurrent.futures
 import dataclasses
 import fnmatch
@@ -209,6 +210,8 @@ def main():
     signal.signal(signal.SIGTERM, interrupted)
     signal.signal(signal.SIGINT, interrupted)
 
+    for directory in MODULES:  # otherwise every test would compile the harness again
+        compileall.compile_dir(directory, quiet=1)
     report = Report(strict=bool(os.environ.get("CI")))
     with tempfile.TemporaryDirectory(prefix="covey-test-image-") as directory:
         image = os.environ.setdefault("COVEY_TEST_IMAGE", os.path.join(directory, "busybox.tar.gz"))
