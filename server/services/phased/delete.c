@@ -88,8 +88,13 @@ static int run_removal(struct rpc_call *call, struct removal *in, struct error *
 {
     static const struct change_kind deletion = {.step = "delete", .write = delete_row, .tell = emit_deleted};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, load_removal, in, NULL, err) != STATUS_OK ||
-        (in->count > 0 && !in->request->members_catch_up && members_all_up(err) != STATUS_OK) ||
-        daemon_write_call(call, "begin", begin_removal, in, NULL, NULL, err) != STATUS_OK ||
+        (in->count > 0 && !in->request->members_catch_up && members_all_up(err) != STATUS_OK)) {
+        return err->code;
+    }
+    if (in->request->empty != NULL) {
+        in->request->empty(in->row.id);
+    }
+    if (daemon_write_call(call, "begin", begin_removal, in, NULL, NULL, err) != STATUS_OK ||
         phased_tasks_run(in->tasks, in->count, phased__unmake, err) != STATUS_OK) {
         return err->code;
     }

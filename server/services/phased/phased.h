@@ -90,6 +90,8 @@ struct phased_request {
     void *ud;
     /* Emits the event, within the write that completes the creation or the deletion. */
     void (*tell)(struct rpc_call *call, const char *name);
+    /* Runs on a worker thread before members delete the object, once it is known to be unused. May be NULL. */
+    void (*empty)(int64_t id);
     /* Runs on a worker thread after a deletion, also for a repeated call. */
     void (*gone)(void);
     /* The fields below are for a creation. */

@@ -137,10 +137,20 @@ static void propagate_deletion(void)
     view_propagate(the_daemon);
 }
 
+static void (*empty_pool)(int64_t pool);
+
+void pools_emptied_by(void (*fn)(int64_t pool))
+{
+    empty_pool = fn;
+}
+
 int pool_delete(struct rpc_call *call, const Covey__V1__DeleteStoragePoolRequest *request, Covey__V1__Empty **response,
                 struct error *err, void *ud)
 {
-    const struct phased_request in = {
-        .kind = &pool_kind, .name = request->name, .tell = emit_deleted, .gone = propagate_deletion};
+    const struct phased_request in = {.kind = &pool_kind,
+                                      .name = request->name,
+                                      .tell = emit_deleted,
+                                      .empty = empty_pool,
+                                      .gone = propagate_deletion};
     return phased_delete(call, &in, err);
 }

@@ -36,6 +36,8 @@ int pools_of_member(struct sql *sql, uint64_t member, Covey__Internal__V1__PoolS
 Api_StoragePools_CreateStoragePool pool_create;
 Api_StoragePools_DeleteStoragePool pool_delete;
 Api_StoragePools_UpdateStoragePool pool_update;
+/* Sets the function that removes the volumes that no object names from a pool, before the pool is deleted. */
+void pools_emptied_by(void (*fn)(int64_t pool));
 /* GetMemberState of covey.v1.Cluster: the load of a member's host and its pools. */
 Api_Cluster_GetMemberState member_load;
 void pool_lifecycle(struct rpc_call *call, const char *action, const char *name);

@@ -25,6 +25,7 @@ typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 struct removal_round {
     const char *uuid; /* of an owner; "" = all */
     uint64_t member;  /* 0 = all */
+    int64_t pool;     /* 0 = all */
     int64_t after;    /* the last row that was read */
     struct arena *arena;
     struct copy {
@@ -64,9 +65,9 @@ static int read_removable(struct sql *sql, void *ud, struct error *err)
         arena_printf(in->arena,
                      "SELECT id, node_id, storage_pool_id, %s, volume, project, name, uuid FROM volume_copies"
                      " WHERE operation = '' AND (?1 = '' OR uuid = ?1) AND id > ?2 AND (?3 = 0 OR node_id = ?3)"
-                     " AND epoch = " COPIES_EPOCH " ORDER BY id",
+                     " AND (?4 = 0 OR storage_pool_id = ?4) AND epoch = " COPIES_EPOCH " ORDER BY id",
                      kinds ? "kind" : "0");
-    struct sql_stmt *s = sql_query(sql, text, "sii", in->uuid, in->after, (int64_t)in->member);
+    struct sql_stmt *s = sql_query(sql, text, "siii", in->uuid, in->after, (int64_t)in->member, in->pool);
     while (in->count < COPIES_ROUND_MAX && sql_next(s)) {
         if (member_online(the_daemon, (uint64_t)sql_int(s, 1))) {
             in->found[in->count++] = (struct copy){.id = sql_int(s, 0),
@@ -141,13 +142,14 @@ void copies_settled_by(void (*fn)(void))
 }
 
 /* Returns whether volumes of an earlier epoch remain. */
-static bool remove_copies(const char *uuid, uint64_t member)
+static bool remove_copies(const char *uuid, uint64_t member, int64_t pool)
 {
     struct error err = ERROR_INIT;
     int status = STATUS_OK;
     struct removal_round *in = xcalloc(1, sizeof *in);
     in->uuid = uuid;
     in->member = member;
+    in->pool = pool;
     do {
         struct arena arena;
         arena_init(&arena);
@@ -172,14 +174,14 @@ static bool remove_copies(const char *uuid, uint64_t member)
 
 static void *remove_main(void *ud)
 {
-    remove_copies(ud, 0);
+    remove_copies(ud, 0, 0);
     free(ud);
     return NULL;
 }
 
 void copies_remove(const char *uuid)
 {
-    remove_copies(uuid, 0);
+    remove_copies(uuid, 0, 0);
 }
 
 void copies_remove_later(const char *uuid)
@@ -192,12 +194,17 @@ void copies_remove_later(const char *uuid)
 
 void copies_remove_from(uint64_t member)
 {
-    remove_copies("", member);
+    remove_copies("", member, 0);
+}
+
+void copies_remove_in(int64_t pool)
+{
+    remove_copies("", 0, pool);
 }
 
 void copies_sweep(void)
 {
-    if (remove_copies("", 0) && settle != NULL) {
+    if (remove_copies("", 0, 0) && settle != NULL) {
         settle();
     }
 }

@@ -45,6 +45,7 @@ int copies_write_give_up(struct sql *sql, void *ud, struct buf *result, struct e
 void copies_remove(const char *uuid);
 void copies_remove_later(const char *uuid); /* returns at once */
 void copies_remove_from(uint64_t member);   /* all marked volumes of the member */
+void copies_remove_in(int64_t pool);        /* all marked volumes in the pool */
 void copies_sweep(void);                    /* one round of the leader's sweep */
 /* Sets the function that decides about volumes of an earlier epoch. The sweep calls it while there are any. */
 void copies_settled_by(void (*fn)(void));

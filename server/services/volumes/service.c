@@ -2,6 +2,7 @@
 #include "handlers.h"
 #include "remote.h"
 #include "server/cluster/noun.h"
+#include "server/services/pools/pools.h"
 #include "snapshots.h"
 #include "volumes.h"
 
@@ -22,6 +23,7 @@ static const struct rpc_binding between_members[] = {
 static void bind(struct daemon *daemon)
 {
     volume_snapshots_bind();
+    pools_emptied_by(copies_remove_in);
     volume_copy_register();
     volume_move_register();
     volume_offer_register();

@@ -1,7 +1,6 @@
 """Ceph pools in a cluster: an instance moves between members without copying its data."""
 import json
 import os
-import signal
 import subprocess
 
 import leftovers
@@ -174,9 +173,7 @@ def output_lines(*command):
 
 def switch_off(member):
     """Simulates a power loss of the member's host."""
-    member.kill()
-    for pid in leftovers.processes(member.dir):
-        os.kill(pid, signal.SIGKILL)
+    leftovers.power_off(member)
     # Remove its mounts and devices too. tests/vm/rbd keeps them in a directory that is named after the member.
     own = (f"{member.dir}/", f"/run/covey-rbd/{member.dir.replace('/', '_')}/")
     for line in output_lines("losetup", "--noheadings", "--raw", "--output", "NAME,BACK-FILE"):
