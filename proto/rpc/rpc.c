@@ -15,6 +15,9 @@
 #include <time.h>
 #include <unistd.h>
 
+enum { DRAIN_MS = 5000, DRAIN_POLL_US = 200 };
+
+atomic_size_t rpc__open_tags;
 struct rpc_policy rpc__policy;
 _Thread_local bool rpc__on_queue_thread;
 struct pool *rpc__pool_public, *rpc__pool_agent, *rpc__pool_long;
@@ -48,6 +51,7 @@ static void *queue_main(void *arg)
             struct tag *tag = event.tag;
             atomic_load_explicit(&tag->posted, memory_order_acquire);
             tag->fn(tag, event.success != 0);
+            atomic_fetch_sub_explicit(&rpc__open_tags, 1, memory_order_release);
             defer__event();
             continue;
         }
@@ -104,6 +108,14 @@ void rpc_init(void)
     rt.running = true;
 }
 
+/* The callbacks of a cancelled call may still start a read or a write, and gRPC aborts if its queue has been shut down. */
+static void drain_queues(void)
+{
+    const int64_t end_ms = time_mono_ms() + DRAIN_MS;
+    while (atomic_load(&rpc__open_tags) > 0 && time_mono_ms() < end_ms)
+        usleep(DRAIN_POLL_US);
+}
+
 void rpc_shutdown(void)
 {
     if (!rt.running)
@@ -114,6 +126,7 @@ void rpc_shutdown(void)
     pool__destroy(rpc__pool_agent);
     pool__destroy(rpc__pool_long);
     rpc__pool_public = rpc__pool_agent = rpc__pool_long = NULL;
+    drain_queues();
     for (unsigned i = 0; i < rt.count; i++)
         grpc_completion_queue_shutdown(rt.queues[i]);
     for (unsigned i = 0; i < rt.count; i++) {

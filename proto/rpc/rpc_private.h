@@ -42,8 +42,10 @@ struct tag {
     /* Hands what we wrote to the queue thread in a way that race detectors can see: gRPC's own hand-over is invisible to them. */
     atomic_uint posted;
 };
+extern atomic_size_t rpc__open_tags; /* posted, and their function has not returned yet */
 static inline struct tag *tag_post(struct tag *tag)
 {
+    atomic_fetch_add_explicit(&rpc__open_tags, 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&tag->posted, 1, memory_order_release);
     return tag;
 }
