@@ -479,10 +479,25 @@ static int stop_by_force(struct host *host, struct instance *one, struct error *
     return rc;
 }
 
-/* The init `asked` was asked; waits without being busy until it is gone. After a reboot from inside the host may not know it yet, but still the one
- * before, `known`. */
-static int wait_stopped(struct host *host, const char *key, int64_t known, int64_t asked, int64_t timeout_ms, struct rpc_call *call, struct error *err)
+/* The kernel drops a signal for which an init has no handler yet. Returns whether that has happened again. */
+static bool halt_again(struct host *host, const char *key, int64_t pid)
 {
+    json_t *in = instances__container_args(host, key), *answer = NULL;
+    json_object_set_new(in, "pid", json_integer(pid));
+    host__helper(host, "halt", in, HELPER_QUICK_MS_MAX, &answer, ERROR_IGNORED);
+    const bool ignored = json_is_true(json_object_get(answer, "ignored"));
+    json_decref(answer);
+    return ignored;
+}
+
+/* `halted` is the answer of the helper "halt". Waits without being busy until the init that it names is gone.
+ * After a reboot from inside the host may not know it yet, but still the one before, `known`. */
+static int wait_stopped(struct host *host, const char *key, int64_t known, const json_t *halted, int64_t timeout_ms, struct rpc_call *call, struct error *err)
+{
+    enum { AGAIN_FIRST_MS = 100, AGAIN_LAST_MS = 30 * 1000 };
+    const int64_t asked = json_integer_value(json_object_get(halted, "pid"));
+    bool ignored = json_is_true(json_object_get(halted, "ignored"));
+    int64_t pause_ms = AGAIN_FIRST_MS, again = time_mono_ms() + pause_ms;
     int64_t until = timeout_ms < 0 ? INT64_MAX : time_mono_ms() + timeout_ms;
     int rc = STATUS_OK;
     registry__lock(host);
@@ -504,6 +519,14 @@ static int wait_stopped(struct host *host, const char *key, int64_t known, int64
                      : error_set(err, STATUS_DEADLINE_EXCEEDED, "Failed shutting down instance, it is still running after %lld s",
                                  (long long)((timeout_ms + 999) / 1000));
             break;
+        }
+        if (ignored && time_mono_ms() >= again) {
+            registry__unlock(host);
+            ignored = halt_again(host, key, asked) && pause_ms < AGAIN_LAST_MS;
+            pause_ms *= 2;
+            again = time_mono_ms() + pause_ms;
+            registry__lock(host);
+            continue;
         }
         registry__wait(host, left < HOST_WAIT_SLICE_MS ? left : HOST_WAIT_SLICE_MS);
     }
@@ -560,7 +583,7 @@ int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRe
     instances__release(host, one);
     registry__unlock(host);
     if (!rc)
-        rc = wait_stopped(host, key, pid, json_integer_value(json_object_get(answer, "pid")), request->timeout_ms, call, err);
+        rc = wait_stopped(host, key, pid, answer, request->timeout_ms, call, err);
     if (rc)
         instances__note_run(host, key);
     json_decref(answer);

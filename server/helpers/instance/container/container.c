@@ -131,7 +131,7 @@ static bool signal_in_mask(pid_t pid, const char *field, int signo)
 }
 
 /* The signal that asks this init to halt: the configured one; SIGRTMIN+3 for an init that waits for it by signalfd (systemd), SIGPWR for one that
- * handles that, SIGUSR2 for one that handles only this (busybox: power off). An init that handles none gets SIGPWR, which then does nothing. */
+ * handles that, SIGUSR2 for one that handles only this (busybox: power off). 0 for an init that handles none. */
 static int halt_signal(struct lxc_container *c, pid_t pid)
 {
     char text[32] = "";
@@ -144,10 +144,10 @@ static int halt_signal(struct lxc_container *c, pid_t pid)
         return SIGPWR;
     if (signal_in_mask(pid, "SigCgt", SIGUSR2) || signal_in_mask(pid, "SigBlk", SIGUSR2))
         return SIGUSR2;
-    return SIGPWR;
+    return 0;
 }
 
-/* Asks the init to halt; whoever called waits for the end. */
+/* Asks the init to halt; whoever called waits for the end. With "pid", only that init is asked. */
 int helper__halt(const json_t *in, json_t *out, struct error *err)
 {
     struct lxc_container *c = helper__container(in, err);
@@ -155,9 +155,11 @@ int helper__halt(const json_t *in, json_t *out, struct error *err)
         return err->code;
     int rc = STATUS_OK;
     pid_t pid = c->init_pid(c);
-    int pidfd = pid > 0 ? (int)syscall(SYS_pidfd_open, pid, 0) : -1;
+    const json_int_t only = json_integer_value(json_object_get(in, "pid"));
+    int pidfd = pid > 0 && (only == 0 || only == pid) ? (int)syscall(SYS_pidfd_open, pid, 0) : -1;
     if (pidfd >= 0 && c->init_pid(c) == pid) { /* still the same process: the descriptor is the init's */
-        int signo = halt_signal(c, pid);
+        const int handled = halt_signal(c, pid), signo = handled != 0 ? handled : SIGPWR;
+        json_object_set_new(out, "ignored", json_boolean(handled == 0));
         if (syscall(SYS_pidfd_send_signal, pidfd, signo, NULL, 0) < 0 && errno != ESRCH)
             rc = error_errno(err, errno, "Failed to signal the container's init");
         json_object_set_new(out, "signal", json_integer(signo));
