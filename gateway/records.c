@@ -2,7 +2,8 @@
  * which costs a second packet, and a second encryption and decryption. It has no option for this, so the program
  * defines gnutls_record_send() itself, and the dynamic linker finds that definition before the library's.
  *
- * Every session that reaches it must have passed records_start(). Runs on the TLS server's thread. */
+ * Runs on the TLS server's thread, where every session has passed records_start(). Sessions of other threads, such as
+ * those of an NSS module, are left alone. */
 #include "http.h"
 #include "request.h"
 
@@ -11,8 +12,11 @@
 
 enum { RECORD_BYTES_MAX = 16 << 10 }; /* the limit of TLS; a client can negotiate a lower one */
 
+static _Thread_local bool on_server_thread;
+
 void records_start(struct MHD_Connection *connection, struct peer *peer)
 {
+    on_server_thread = true;
     const union MHD_ConnectionInfo *info = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_GNUTLS_SESSION);
     gnutls_session_t session = info->tls_session;
     gnutls_transport_ptr_t from, to;
@@ -48,6 +52,9 @@ static ssize_t send_with_header(gnutls_session_t session, struct buf *header, co
 __attribute__((visibility("default"))) ssize_t gnutls_record_send(gnutls_session_t session, const void *data,
                                                                   size_t data_size)
 {
+    if (!on_server_thread) {
+        return gnutls_record_send2(session, data, data_size, 0, 0);
+    }
     struct peer *peer = gnutls_transport_get_ptr(session);
     const bool hold = peer->hold_next && data_size < RECORD_BYTES_MAX;
     peer->hold_next = false;

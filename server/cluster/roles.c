@@ -122,7 +122,7 @@ struct role_change roles_plan(const struct role_member *members, size_t count, u
     unsigned voters = count_role(&plan, ROLE_VOTER, true), absent_voters = count_role(&plan, ROLE_VOTER, false);
     if (voters < max_voters) {
         change = promote(&plan, ROLE_VOTER);
-        /* Two voters left and only one could be replaced. One vote less than an even number lowers the quorum. */
+        /* Demote an absent voter that has no replacement: with an even number of voters, this lowers the quorum. */
         if (change.id == 0 && voters + absent_voters > max_voters && (voters + absent_voters) % 2 == 0) {
             return demote(&plan, ROLE_VOTER, false);
         }

@@ -15,6 +15,7 @@
 #include "server/agent/system/kernel_modules.h"
 #include "server/model/device_rules.h"
 #include <errno.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -145,8 +146,13 @@ static int update_limits(struct host *host, const char *key, const InstanceSpec 
     return status;
 }
 
+static atomic_uint updates; /* under way, possibly for a leader that has given up on them */
+
+/* Needs no busy mark. During an update, the record may be outdated, so the result is false. */
 static bool has_limits(const struct host *host, const InstanceSpec *spec)
 {
+    if (atomic_load(&updates) > 0)
+        return false;
     char *key = instances__key(spec->project, spec->name);
     json_t *wanted = compute_limits(host, spec, ERROR_IGNORED), *applied = read_limits(host, key);
     const bool same = json_equal(wanted, applied);
@@ -174,8 +180,10 @@ int instances__apply(struct host *host, const InstanceSpec *spec, bool running_o
     int status = instances__enter(host, spec, false, &one, err);
     if (status)
         return status == STATUS_NOT_FOUND ? STATUS_OK : status; /* removed meanwhile */
+    atomic_fetch_add(&updates, 1);
     if (instances__alive(instances__look(host, one, NULL)))
         status = update_limits(host, one->key, spec, err);
+    atomic_fetch_sub(&updates, 1);
     instances__leave(host, one);
     return status ? error_prefix(err, "Failed to change limits of running instance \"%s\"", spec->name) : STATUS_OK;
 }

@@ -479,13 +479,13 @@ static int stop_by_force(struct host *host, struct instance *one, struct error *
     return rc;
 }
 
-/* The kernel drops a signal for which an init has no handler yet. Returns whether that has happened again. */
+/* The kernel drops a signal for which an init has no handler yet. Returns whether to try again. */
 static bool halt_again(struct host *host, const char *key, int64_t pid)
 {
     json_t *in = instances__container_args(host, key), *answer = NULL;
     json_object_set_new(in, "pid", json_integer(pid));
     host__helper(host, "halt", in, HELPER_QUICK_MS_MAX, &answer, ERROR_IGNORED);
-    const bool ignored = json_is_true(json_object_get(answer, "ignored"));
+    const bool ignored = answer == NULL || json_is_true(json_object_get(answer, "ignored"));
     json_decref(answer);
     return ignored;
 }
@@ -494,7 +494,7 @@ static bool halt_again(struct host *host, const char *key, int64_t pid)
  * After a reboot from inside the host may not know it yet, but still the one before, `known`. */
 static int wait_stopped(struct host *host, const char *key, int64_t known, const json_t *halted, int64_t timeout_ms, struct rpc_call *call, struct error *err)
 {
-    enum { AGAIN_FIRST_MS = 100, AGAIN_LAST_MS = 30 * 1000 };
+    enum { AGAIN_FIRST_MS = HOST_WAIT_SLICE_MS / 2, AGAIN_LAST_MS = 30 * 1000 };
     const int64_t asked = json_integer_value(json_object_get(halted, "pid"));
     bool ignored = json_is_true(json_object_get(halted, "ignored"));
     int64_t pause_ms = AGAIN_FIRST_MS, again = time_mono_ms() + pause_ms;

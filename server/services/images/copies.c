@@ -183,7 +183,7 @@ int images_secure(struct daemon *daemon, uint64_t member, bool force, struct err
 }
 
 /* One image's failure does not keep the others from being copied; the first one is the operation's. */
-static int sync_run(struct op *op, struct error *err)
+static int sync_rounds(struct op *op, struct error *err)
 {
     int status = STATUS_OK;
     do {
@@ -208,6 +208,16 @@ static int sync_run(struct op *op, struct error *err)
         atomic_store(&sync_ending, true);
     } while (atomic_load(&sync_again));
     return status == STATUS_OK ? STATUS_OK : (int)err->code;
+}
+
+/* Operations that were created while another was ending take turns, or each would choose its own targets. */
+static int sync_run(struct op *op, struct error *err)
+{
+    static pthread_mutex_t turn = PTHREAD_MUTEX_INITIALIZER;
+    pthread_mutex_lock(&turn);
+    const int status = sync_rounds(op, err);
+    pthread_mutex_unlock(&turn);
+    return status;
 }
 
 static const struct op_kind sync_kind = {.type = KIND_IMAGE_SYNC, .description = "Synchronizing images", .class = OP_TASK, .run = sync_run};

@@ -168,13 +168,18 @@ static int restore_root(struct restoring *in, struct error *err)
     if (snapshot_restore_content(&instance_snapshot_owner, &in->target, err) != STATUS_OK) {
         return err->code;
     }
-    return op_write(in->op, "restored", write_restored, in, NULL, err);
+    const uint64_t member = in->instance->member;
+    apply_order_begin_change(member); /* the snapshot has its own limits */
+    const int status = op_write(in->op, "restored", write_restored, in, NULL, err);
+    apply_order_end_change(member);
+    return status;
 }
 
 /* An instance that was running is started again even if the restore fails. */
-static int restore_allowed(struct restoring *in, struct error *err)
+static int restore_locked(struct restoring *in, struct error *err)
 {
-    if (stop_instance(in, err) != STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_allowed, in, NULL, err) != STATUS_OK ||
+        stop_instance(in, err) != STATUS_OK) {
         return err->code;
     }
     int status = restore_root(in, err);
@@ -191,18 +196,6 @@ static int restore_allowed(struct restoring *in, struct error *err)
         *err = started;
         return start;
     }
-    return status;
-}
-
-static int restore_locked(struct restoring *in, struct error *err)
-{
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_allowed, in, NULL, err) != STATUS_OK) {
-        return err->code;
-    }
-    const uint64_t member = in->instance->member;
-    apply_order_begin_change(member); /* the snapshot has its own limits */
-    const int status = restore_allowed(in, err);
-    apply_order_end_change(member);
     return status;
 }
 
