@@ -101,7 +101,7 @@ void passage_decided(const char *name, int fd)
     }
 }
 
-static ssize_t passed(struct passage *passage, ssize_t n)
+static ssize_t reset_pause_on_progress(struct passage *passage, ssize_t n)
 {
     if (n > 0) {
         passage->pause_ms = 0;
@@ -111,12 +111,12 @@ static ssize_t passed(struct passage *passage, ssize_t n)
 
 ssize_t passage_read(struct passage *passage, void *data, size_t len)
 {
-    return passed(passage, read(passage->fd, data, len));
+    return reset_pause_on_progress(passage, read(passage->fd, data, len));
 }
 
 ssize_t passage_write(struct passage *passage, const void *data, size_t len)
 {
-    return passed(passage, write(passage->fd, data, len));
+    return reset_pause_on_progress(passage, write(passage->fd, data, len));
 }
 
 int passage_pause_ms(struct passage *passage)

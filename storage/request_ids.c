@@ -214,7 +214,10 @@ static int row_find(struct request_ids *ids, int64_t row, const char *key, size_
         *found = list_find(list, len, key, key_len, result, &bad);
     }
     int status = sql_done(stmt, err);
-    return status == STATUS_OK && bad ? malformed(row, err) : status;
+    if (status != STATUS_OK || !bad) {
+        return status;
+    }
+    return malformed(row, err);
 }
 
 int request_ids_find(struct request_ids *ids, const char *key, struct buf *result, bool *found, struct error *err)

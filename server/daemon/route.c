@@ -6,7 +6,7 @@
 #include "server/cluster/cluster.h"
 #include "server/core/listener/gateway_socket.h"
 #include "server/core/operations/operations.h"
-#include "server/core/base/ask.h"
+#include "server/core/base/cluster_calls.h"
 #include "server/core/base/state.h"
 #include "stopping.h"
 #include <fcntl.h>

@@ -111,7 +111,7 @@ static int answer(void *payload, enum scriptlet_function function, const struct 
     return STATUS_OK;
 }
 
-static void hear(void *payload, enum scriptlet_level level, const char *text)
+static void record_line_time(void *payload, enum scriptlet_level level, const char *text)
 {
     struct asked *asked = payload;
     (void)level, (void)text;
@@ -141,7 +141,7 @@ static double run_scriptlet(struct sql *sql, const struct placement_query *query
     struct buf arguments = {0};
     struct error err = ERROR_INIT;
     const struct scriptlet_run run = {
-        .source = taught, .arguments = &arguments, .payload = &asked, .answer = answer, .line = hear};
+        .source = taught, .arguments = &arguments, .payload = &asked, .answer = answer, .line = record_line_time};
     request.name = "web";
     record_write(&arguments, &request.base);
     write_candidates(sql, query, &arguments, arena);

@@ -8,7 +8,7 @@ struct result {
     struct buf files[DOWNLOAD_FILES_MAX];
 };
 
-static int take(void *ud, unsigned part, const void *data, size_t len, struct error *err)
+static int collect_part(void *ud, unsigned part, const void *data, size_t len, struct error *err)
 {
     struct result *result = ud;
     must(part < DOWNLOAD_FILES_MAX);
@@ -20,7 +20,7 @@ static struct result parse(const char *type, const uint8_t *data, size_t len, si
 {
     struct result result = {0};
     struct error err = ERROR_INIT;
-    struct form *form = form_begin(type, take, &result);
+    struct form *form = form_begin(type, collect_part, &result);
     if (form == NULL) {
         return result;
     }

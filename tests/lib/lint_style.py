@@ -3,9 +3,11 @@ import re
 import sys
 
 COLUMNS_MAX = 120
-# `status = status == STATUS_OK ? next() : status`, `rc = rc ? rc : next()` and their variants.
+# `status = status == STATUS_OK ? next() : status`, `rc = rc ? rc : next()`,
+# `return status == STATUS_OK && wanted ? next() : status` and their variants.
 CHAIN = re.compile(r"\b(?P<name>status|rc)\s*=\s*\(?\s*!?(?P=name)\s*(?:[=!]=|\?|&&|\|\|)"
-                   r"|\breturn\s+(?:(?P<tested>status|rc)\s*==\s*(?:STATUS_OK|0)\s*\?[^;]*:\s*(?P=tested)\s*;"
+                   r"|\breturn\s+(?:(?P<tested>status|rc)\s*==\s*(?:STATUS_OK|0)\s*(?:&&[^;?]*)?\?"
+                   r"[^;]*:\s*(?P=tested)\s*;"
                    r"|(?P<failed>status|rc)\s*(?:!=\s*(?:STATUS_OK|0)\s*)?\?\s*(?P=failed)\s*:)")
 
 

@@ -241,7 +241,10 @@ static int create_link(const json_t *nic, const char *network, struct error *err
     }
     int status = link__run_batch(NULL, line, err);
     free(line);
-    return status == STATUS_OK && is_proxied(nic) ? proxy_addresses(nic, true, err) : status;
+    if (status != STATUS_OK || !is_proxied(nic)) {
+        return status;
+    }
+    return proxy_addresses(nic, true, err);
 }
 
 /* Finds the interface's current name inside the container; "" if it is gone. */

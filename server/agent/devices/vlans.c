@@ -45,8 +45,10 @@ static int create_link(const json_t *part, struct error *err)
     const char *name = part_text(part, "name");
     int status = TOOL(err, "ip", "link", "add", "link", part_text(part, "parent"), "name", name, "up", "type", "vlan",
                       "id", part_text(part, "id"), "gvrp", json_is_true(json_object_get(part, "gvrp")) ? "on" : "off");
-    return status == STATUS_OK && json_is_true(json_object_get(part, "forwards")) ? allow_forwarding(name, err)
-                                                                                  : status;
+    if (status != STATUS_OK || !json_is_true(json_object_get(part, "forwards"))) {
+        return status;
+    }
+    return allow_forwarding(name, err);
 }
 
 /* The caller holds the lock. The directory exists exactly while the interface is ours. */

@@ -6,7 +6,7 @@
 #include "covey/v1/operation.rpc.h"
 
 #include "covey/internal/v1/control.pb-c.h"
-#include "server/core/base/ask.h"
+#include "server/core/base/cluster_calls.h"
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>

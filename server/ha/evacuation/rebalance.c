@@ -238,9 +238,10 @@ static int check_alone(struct sql *sql, void *ud, const char *uuid, struct error
     int status =
         sql_get_int(sql, &others, err, "SELECT count(*) FROM operations WHERE type = ?1 AND status = ?2 AND uuid <> ?3",
                     "iis", (int64_t)KIND_REBALANCE, (int64_t)OP_RUNNING, uuid);
-    return status == STATUS_OK && others > 0
-               ? error_set(err, STATUS_FAILED_PRECONDITION, "The cluster is being rebalanced already")
-               : status;
+    if (status != STATUS_OK || others == 0) {
+        return status;
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION, "The cluster is being rebalanced already");
 }
 
 static int rebalance_cluster(struct rpc_call *call, const Covey__V1__RebalanceClusterRequest *request,

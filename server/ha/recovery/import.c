@@ -3,7 +3,7 @@
 #include "found.h"
 
 #include "server/cluster/members.h"
-#include "server/core/base/ask.h"
+#include "server/core/base/cluster_calls.h"
 #include "server/core/base/timestamp.h"
 #include "server/services/instances/nics.h"
 #include <stdlib.h>

@@ -6,7 +6,7 @@
 
 #include "server/agent/registry/statuses.h"
 #include "server/cluster/members.h"
-#include "server/core/base/ask.h"
+#include "server/core/base/cluster_calls.h"
 #include "server/core/base/phase.h"
 #include "server/services/pools/rules.h"
 #include "watchdog.h"
@@ -342,7 +342,10 @@ static int renew(struct error *err)
 {
     bool changed = false;
     int status = renew_once(&changed, err);
-    return status == STATUS_OK && changed && guard.count > 0 ? renew_once(&changed, err) : status;
+    if (status != STATUS_OK || !changed || guard.count == 0) {
+        return status;
+    }
+    return renew_once(&changed, err);
 }
 
 /* ---- restarting killed instances that still belong to this member ---- */
@@ -499,10 +502,10 @@ static int check_seen(const struct guarded *one, struct error *err)
         return STATUS_OK;
     }
     int status = watchdog_ask("look", answer, sizeof answer, err);
-    return status == STATUS_OK && watchdog_flag(answer, one->container) != 'r' && status_of(one) == CODE_RUNNING
-               ? error_set(err, STATUS_FAILED_PRECONDITION, "covey-watchdog cannot find the processes of \"%s\"",
-                           one->name)
-               : status;
+    if (status != STATUS_OK || watchdog_flag(answer, one->container) == 'r' || status_of(one) != CODE_RUNNING) {
+        return status;
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION, "covey-watchdog cannot find the processes of \"%s\"", one->name);
 }
 
 int guard_instance(struct rpc_call *call, const Covey__Internal__V1__ReplicatedInstance *request,

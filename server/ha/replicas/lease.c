@@ -174,10 +174,11 @@ static int write_longest(struct sql *sql, void *ud, struct buf *result, struct e
     }
     int status =
         sql_exec(sql, err, "UPDATE nodes_leases SET longest_ms = ?2 WHERE node_id = ?1", "ii", member, in->longest_ms);
-    return status == STATUS_OK && sql_changes(sql) == 0
-               ? sql_exec(sql, err, "INSERT INTO nodes_leases (node_id, longest_ms) VALUES (?1, ?2)", "ii", member,
-                          in->longest_ms)
-               : status;
+    if (status != STATUS_OK || sql_changes(sql) != 0) {
+        return status;
+    }
+    return sql_exec(sql, err, "INSERT INTO nodes_leases (node_id, longest_ms) VALUES (?1, ?2)", "ii", member,
+                    in->longest_ms);
 }
 
 static int64_t length_now(void)

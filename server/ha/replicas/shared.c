@@ -193,9 +193,10 @@ static int take_locked(const struct taking *in, struct held *held, struct error 
         *err = (struct error)ERROR_INIT;
         return daemon_write(the_daemon, NULL, write_kept, &held->id, NULL, NULL, NULL, err);
     }
-    return status == STATUS_OK && moved && evacuation_starts(held_rests(held), &held->instance->expanded.config)
-               ? takeover_start(transfer, held, err)
-               : status;
+    if (status != STATUS_OK || !moved || !evacuation_starts(held_rests(held), &held->instance->expanded.config)) {
+        return status;
+    }
+    return takeover_start(transfer, held, err);
 }
 
 static int take_one(const struct taking *in, const struct instance_name *name, struct error *err)

@@ -199,9 +199,10 @@ static int check_takeover(struct sql *sql, void *ud, const char *uuid, struct er
                              "SELECT count(*) FROM instances i LEFT JOIN nodes_leases l ON l.node_id = i.node_id"
                              " WHERE (?2 OR l.longest_ms > 0) AND" TO_BE_TAKEN,
                              "ii", (int64_t)request->member, (int64_t)request->gone);
-    return status == STATUS_OK && due == 0 && (shared == 0 || (longest_ms == 0 && !request->gone))
-               ? error_set(err, STATUS_FAILED_PRECONDITION, "The member has no instances that can start elsewhere")
-               : status;
+    if (status != STATUS_OK || due != 0 || (shared != 0 && (longest_ms != 0 || request->gone))) {
+        return status;
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION, "The member has no instances that can start elsewhere");
 }
 
 int take_over(struct rpc_call *call, const Covey__Internal__V1__TakeOverRequest *request,

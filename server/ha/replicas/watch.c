@@ -3,7 +3,7 @@
 #include "takeover.h"
 
 #include "server/cluster/members.h"
-#include "server/core/base/ask.h"
+#include "server/core/base/cluster_calls.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/scheduler/self_request.h"
 #include "server/core/scheduler/timetable.h"

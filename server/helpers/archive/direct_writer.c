@@ -184,5 +184,8 @@ int direct_writer_copy(struct direct_writer **writer, int stream, int file, int6
     const int status = read_blocks(to, stream, offset, size, unchecked, err);
     submit_block(to, 0, true);
     pthread_join(thread, NULL);
-    return status == STATUS_OK && to->failed != 0 ? error_errno(err, to->failed, "Failed to write the file") : status;
+    if (status != STATUS_OK || to->failed == 0) {
+        return status;
+    }
+    return error_errno(err, to->failed, "Failed to write the file");
 }

@@ -4,8 +4,8 @@
 
 #include "server/agent/transfer/backup_files.h"
 #include "server/cluster/members.h"
-#include "server/core/base/ask.h"
 #include "server/core/base/bytes.h"
+#include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
 #include <stdlib.h>
 #include <string.h>
@@ -55,10 +55,10 @@ static int find_holder(struct rpc_call *call, const ProtobufCMessage *request, u
     if (request->descriptor == &covey__v1__import_instance_request__descriptor ||
         request->descriptor == &covey__v1__import_volume_request__descriptor) {
         int status = target_resolve(the_daemon, codec_get_string(request, "target"), member, err);
-        return status == STATUS_OK && *member != 0 && !member_online(the_daemon, *member)
-                   ? error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline",
-                               codec_get_string(request, "target"))
-                   : status;
+        if (status != STATUS_OK || *member == 0 || member_online(the_daemon, *member)) {
+            return status;
+        }
+        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", codec_get_string(request, "target"));
     }
     Covey__Internal__V1__LocateBackupRequest question = COVEY__INTERNAL__V1__LOCATE_BACKUP_REQUEST__INIT;
     ProtobufCMessage *response = NULL;

@@ -234,17 +234,17 @@ static int write_swept(struct sql *sql, void *ud, struct buf *result, struct err
     return status;
 }
 
-static int look(struct sql *sql, void *ud, struct error *err)
+static int count_sweepable_backups(struct sql *sql, void *ud, struct error *err)
 {
     int64_t *count = ud;
     bool known = false;
     int status = backups_known(sql, &known, err);
-    return status == STATUS_OK && known
-               ? sql_get_int(
-                     sql, count, err,
-                     "SELECT count(*) FROM backups WHERE operation <> '' OR (expiry_date > 0 AND expiry_date <= ?1)",
-                     "i", time_unix_ns())
-               : status;
+    if (status != STATUS_OK || !known) {
+        return status;
+    }
+    return sql_get_int(sql, count, err,
+                       "SELECT count(*) FROM backups WHERE operation <> '' OR (expiry_date > 0 AND expiry_date <= ?1)",
+                       "i", time_unix_ns());
 }
 
 static void run_sweep(void)
@@ -253,7 +253,7 @@ static void run_sweep(void)
     struct arena arena;
     int64_t count = 0;
     arena_init(&arena);
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, look, &count, NULL, &err);
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, count_sweepable_backups, &count, NULL, &err);
     if (status == STATUS_OK && count > 0) { /* an idle cluster writes nothing */
         status = daemon_write(the_daemon, NULL, write_swept, &arena, NULL, NULL, NULL, &err);
         copies_sweep();

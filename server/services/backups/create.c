@@ -233,9 +233,10 @@ static int write_made(struct sql *sql, void *ud, struct buf *result, struct erro
     const struct backup_run *run = ud;
     int status = sql_exec(sql, err, "UPDATE backups SET operation = '', size = ?2 WHERE operation = ?1", "si",
                           op_uuid(run->op), run->size);
-    return status == STATUS_OK && run->backup->scheduled
-               ? backups_keep_newest(sql, run->owner.instance, run->arena, err)
-               : status;
+    if (status != STATUS_OK || !run->backup->scheduled) {
+        return status;
+    }
+    return backups_keep_newest(sql, run->owner.instance, run->arena, err);
 }
 
 /* The file will be made where the instance is now. A failed attempt has left none. */

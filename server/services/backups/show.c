@@ -62,11 +62,12 @@ int backup_find(struct sql *sql, const struct backup_owner *owner, const char *n
     size_t count = 0;
     filter.name = name;
     int status = backups_load(sql, &filter, arena, out, &count, err);
-    return status == STATUS_OK && count == 0
-               ? error_set(err, STATUS_NOT_FOUND,
-                           owner->volume != NULL ? "Storage volume backup not found"
-                                                 : "Load backup from database: Instance backup not found")
-               : status;
+    if (status != STATUS_OK || count != 0) {
+        return status;
+    }
+    return error_set(err, STATUS_NOT_FOUND,
+                     owner->volume != NULL ? "Storage volume backup not found"
+                                           : "Load backup from database: Instance backup not found");
 }
 
 static char *url_of(const struct backup_owner *owner, const char *name, struct arena *arena)

@@ -55,7 +55,7 @@ struct plan_watch {
     struct arena arena; /* holds the share */
     struct bgp_share share;
     uint64_t seen; /* the value of `changes` that the share reflects */
-    bool compared; /* the share, as it is now, gives the plan that the member has */
+    bool compared; /* the plan from the current share has been compared with the member's plan */
 };
 
 /* Puts the plan into the response if the member lacks it, or if `always` is set. */

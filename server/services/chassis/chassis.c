@@ -146,7 +146,10 @@ int chassis_connect(uint64_t member, struct arena *arena, const Covey__Internal_
     if (status == STATUS_FAILED_PRECONDITION && list.request.n_uplinks > 0) {
         get_chassis(member, arena, out, ERROR_IGNORED); /* It may have connected the other uplinks. */
     }
-    return status == STATUS_OK && list.request.n_uplinks > 0 ? get_chassis(member, arena, out, err) : status;
+    if (status != STATUS_OK || list.request.n_uplinks == 0) {
+        return status;
+    }
+    return get_chassis(member, arena, out, err);
 }
 
 /* ---- all online members ---- */

@@ -69,9 +69,10 @@ static int follow_progress(struct op *op, struct rpc_call *stream, const struct 
         return status;
     }
     status = rpc_status(stream, err);
-    return status == STATUS_OK && *facts == NULL
-               ? error_set(err, STATUS_DATA_LOSS, "The cluster member did not produce an image")
-               : status;
+    if (status != STATUS_OK || *facts != NULL) {
+        return status;
+    }
+    return error_set(err, STATUS_DATA_LOSS, "The cluster member did not produce an image");
 }
 
 int image_make(struct op *op, uint64_t member, const struct image_work *work, const ProtobufCMessage *request,

@@ -3,7 +3,7 @@
 #include "images.h"
 
 #include "server/cluster/members.h"
-#include "server/core/base/ask.h"
+#include "server/core/base/cluster_calls.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
@@ -320,9 +320,10 @@ static int check_not_running(struct sql *sql, void *ud, const char *uuid, struct
 {
     int64_t running = 0;
     const int status = count_running(sql, ud, uuid, &running, err);
-    return status == STATUS_OK && running > 0
-               ? error_set(err, STATUS_ALREADY_EXISTS, "The operation is already running")
-               : status;
+    if (status != STATUS_OK || running == 0) {
+        return status;
+    }
+    return error_set(err, STATUS_ALREADY_EXISTS, "The operation is already running");
 }
 
 static int start_operation(struct rpc_call *call, const struct op_kind *kind, struct error *err)

@@ -4,7 +4,7 @@
 #include "server/agent/images/image_files.h"
 #include "server/core/base/project.h"
 
-#include "server/core/base/ask.h"
+#include "server/core/base/cluster_calls.h"
 #include "server/core/base/bytes.h"
 #include "server/core/base/quota.h"
 #include "server/cluster/cluster.h"

@@ -6,7 +6,7 @@
 #include "ready.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
-#include "server/core/base/ask.h"
+#include "server/core/base/cluster_calls.h"
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>

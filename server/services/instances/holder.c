@@ -6,7 +6,7 @@
 #include "instance.h"
 #include "location_leases.h"
 #include "server/cluster/cluster.h"
-#include "server/core/base/ask.h"
+#include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
 
 /* On the leader. Sets *id if it grants a lease. An operation may have ended just before, so the caller reads the

@@ -99,7 +99,10 @@ int snapshot_load(struct sql *sql, int64_t instance, const char *name, struct ar
     struct snapshot_filter filter = {.instance = instance, .name = name, .operation = ""};
     size_t count = 0;
     int status = snapshots_load(sql, &filter, arena, out, &count, err);
-    return status == STATUS_OK && count == 0 ? snapshot_not_found(err) : status;
+    if (status != STATUS_OK || count != 0) {
+        return status;
+    }
+    return snapshot_not_found(err);
 }
 
 /* ---- messages ---- */

@@ -5,7 +5,7 @@
 #include "client.h"
 #include "covey/internal/v1/maas.rpc.h"
 #include "rows.h"
-#include "server/core/base/ask.h"
+#include "server/core/base/cluster_calls.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/config/watch.h"
 #include <stdatomic.h>

@@ -1,7 +1,7 @@
 /* See sync.h. */
 #include "sync.h"
 
-#include "server/core/base/ask.h"
+#include "server/core/base/cluster_calls.h"
 
 #include <stdlib.h>
 #include <string.h>

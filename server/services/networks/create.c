@@ -170,7 +170,8 @@ int network_create(struct rpc_call *call, const Covey__V1__CreateNetworkRequest 
     if (network->driver->spans_cluster) {
         overlay_deliver_to_all(request->name); /* The members have reported their MTUs by now. */
     }
-    view_propagate(the_daemon); /* Joining servers are asked for its keys from now on. */
+    /* Update every member's view, so that a server that joins is asked for this network's member-specific keys. */
+    view_propagate(the_daemon);
     return STATUS_OK;
 }
 

@@ -67,7 +67,10 @@ int networks_load_for_nic(struct sql *sql, int64_t project, const struct device_
     int64_t id = 0;
     *out = (struct stored_network){0};
     const int status = networks_find_for_nic(sql, project, device, &id, err);
-    return status == STATUS_OK && id != 0 ? network_load_id(sql, id, out, arena, err) : status;
+    if (status != STATUS_OK || id == 0) {
+        return status;
+    }
+    return network_load_id(sql, id, out, arena, err);
 }
 
 /* ---- one NIC by itself ---- */

@@ -3,7 +3,7 @@
 
 #include "covey/v1/project.pb-c.h"
 #include "server/agent/network/networks.h"
-#include "server/core/base/ask.h"
+#include "server/core/base/cluster_calls.h"
 #include "server/core/base/restrictions.h"
 #include <string.h>
 

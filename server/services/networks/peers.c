@@ -73,8 +73,10 @@ static int check_network(struct sql *sql, const struct network_change *change, s
 {
     bool known = false;
     const int status = network_table_exists(sql, "networks_peers", &known, err);
-    return status == STATUS_OK && known && change->before != NULL ? check_subnets(sql, change->id, change->after, err)
-                                                                  : status;
+    if (status != STATUS_OK || !known || change->before == NULL) {
+        return status;
+    }
+    return check_subnets(sql, change->id, change->after, err);
 }
 
 /* ---- reading ---- */
@@ -414,7 +416,10 @@ static int finish_creation(struct rpc_call *call, void *work, const struct db_wr
 {
     const int64_t target = marked_target(written->result);
     const int status = network_wait_after_commit(call, work, written, response, err);
-    return status == STATUS_OK && target != 0 ? network_wait_for_ovn(target, err) : status;
+    if (status != STATUS_OK || target == 0) {
+        return status;
+    }
+    return network_wait_for_ovn(target, err);
 }
 
 static int create_peer(struct rpc_call *call, const Covey__V1__CreateNetworkPeerRequest *request,

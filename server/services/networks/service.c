@@ -9,7 +9,7 @@
 #include "rules.h"
 
 #include "server/agent/network/networks.h"
-#include "server/core/base/ask.h"
+#include "server/core/base/cluster_calls.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"

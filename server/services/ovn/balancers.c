@@ -57,7 +57,8 @@ static int read_target(struct listener *listener, const json_t *source, struct t
     return STATUS_OK;
 }
 
-/* A target has no port, one, or one for each listen port. */
+/* Returns the target port for the next listen port. A target lists either one port for all listen ports or one port
+ * for each. If it lists none, the listen port is used. */
 static int64_t next_target_port(struct target *target, int64_t listen_port)
 {
     int64_t port = port_walk_next(&target->walk);

@@ -45,7 +45,10 @@ int phased_load_in(struct sql *sql, const struct phased_kind *kind, const char *
         row->description = arena_strdup(arena, sql_text(s, 3));
     }
     int status = sql_done(s, err);
-    return status == STATUS_OK && !found ? error_set(err, STATUS_NOT_FOUND, "%s not found", kind->title) : status;
+    if (status != STATUS_OK || found) {
+        return status;
+    }
+    return error_set(err, STATUS_NOT_FOUND, "%s not found", kind->title);
 }
 
 int phased_load_config(struct sql *sql, const struct phased_kind *kind, int64_t id, int64_t member,

@@ -120,7 +120,10 @@ int volume_drop_named(struct sql *sql, const struct volume *place, int64_t term,
         found.member = (uint64_t)sql_int(s, 2);
     }
     const int status = sql_done(s, err);
-    return status == STATUS_OK && found.id != 0 ? drop_volume(sql, &found, err) : status;
+    if (status != STATUS_OK || found.id == 0) {
+        return status;
+    }
+    return drop_volume(sql, &found, err);
 }
 
 int volume_insert(struct sql *sql, struct volume *volume, int64_t term, struct error *err)

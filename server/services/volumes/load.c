@@ -102,7 +102,10 @@ int volume_load(struct sql *sql, int64_t id, struct arena *arena, struct volume 
     size_t count = 0;
     *out = NULL;
     int status = take_rows(sql, sql_query(sql, COLUMNS " AND v.id = ?1", "i", id), arena, out, &count, err);
-    return status == STATUS_OK && count == 0 ? not_found(err) : status;
+    if (status != STATUS_OK || count != 0) {
+        return status;
+    }
+    return not_found(err);
 }
 
 int volume_ambiguous(const char *name, struct error *err)
@@ -120,9 +123,10 @@ int volume_name_free(struct sql *sql, const struct volume *volume, struct error 
                     " WHERE o.id = ?1 AND v.project_id = ?2 AND v.type = 2 AND v.name = ?3 AND v.id <> ?4"
                     " AND (v.node_id = ?5 OR o." POOL_REMOTE ")",
                     "iisii", volume->pool_id, volume->project_id, volume->name, volume->id, (int64_t)volume->member);
-    return status == STATUS_OK && taken > 0
-               ? error_set(err, STATUS_ALREADY_EXISTS, "Volume by that name already exists")
-               : status;
+    if (status != STATUS_OK || taken == 0) {
+        return status;
+    }
+    return error_set(err, STATUS_ALREADY_EXISTS, "Volume by that name already exists");
 }
 
 int volumes_of_instances(struct sql *sql, const struct volume_filter *filter, struct arena *arena, struct volume **out,
@@ -165,7 +169,10 @@ int volume_find_instance(struct sql *sql, const struct volume_filter *filter, st
 {
     size_t count = 0;
     int status = volumes_of_instances(sql, filter, arena, out, &count, err);
-    return status == STATUS_OK && count == 0 ? not_found(err) : status;
+    if (status != STATUS_OK || count != 0) {
+        return status;
+    }
+    return not_found(err);
 }
 
 int volume_find(struct sql *sql, const struct volume_filter *filter, struct arena *arena, struct volume **out,
@@ -176,7 +183,10 @@ int volume_find(struct sql *sql, const struct volume_filter *filter, struct aren
     if (status == STATUS_OK && count > 1) {
         return volume_ambiguous(filter->name, err);
     }
-    return status == STATUS_OK && count == 0 ? not_found(err) : status;
+    if (status != STATUS_OK || count != 0) {
+        return status;
+    }
+    return not_found(err);
 }
 
 /* The volume's own keys override the pool's defaults for new volumes. */

@@ -37,9 +37,10 @@ int volume_check_copy(struct sql *sql, const struct volume *volume, struct error
 {
     bool serves = false;
     int status = volume_serves(sql, volume->id, &serves, err);
-    return status == STATUS_OK && serves
-               ? error_set(err, STATUS_FAILED_PRECONDITION, "Storage volume \"%s\" is used by LXD itself", volume->name)
-               : status;
+    if (status != STATUS_OK || !serves) {
+        return status;
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION, "Storage volume \"%s\" is used by LXD itself", volume->name);
 }
 
 /* The volume must have no snapshots and no other users. */
@@ -115,11 +116,12 @@ static int assign_use(struct sql *sql, struct volume_uses *in, size_t use, const
                           " storage_volume_id IN (SELECT id FROM storage_volumes WHERE node_id = ?3)",
                           "sii", keys[use], volume != NULL ? volume->id : 0, (int64_t)in->request->member);
     }
-    return status == STATUS_OK && volume != NULL && marked == 0
-               ? sql_exec(sql, err,
-                          "INSERT INTO storage_volumes_config (storage_volume_id, key, value) VALUES (?1, ?2, 'true')",
-                          "is", volume->id, keys[use])
-               : status;
+    if (status != STATUS_OK || volume == NULL || marked != 0) {
+        return status;
+    }
+    return sql_exec(sql, err,
+                    "INSERT INTO storage_volumes_config (storage_volume_id, key, value) VALUES (?1, ?2, 'true')", "is",
+                    volume->id, keys[use]);
 }
 
 /* The member fetches its images again from other members. An image that no other member has is deleted, and comes again

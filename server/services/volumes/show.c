@@ -144,7 +144,10 @@ static int read_list(struct sql *sql, void *ud, struct error *err)
     in->count = 0;
     bool all = str_empty(in->type);
     int status = all || strcmp(in->type, "container") == 0 ? list_of_instances(sql, in, err) : STATUS_OK;
-    return status == STATUS_OK && (all || strcmp(in->type, "custom") == 0) ? list_of_custom(sql, in, err) : status;
+    if (status != STATUS_OK || (!all && strcmp(in->type, "custom") != 0)) {
+        return status;
+    }
+    return list_of_custom(sql, in, err);
 }
 
 /* Unpacked images are not in the database. */

@@ -98,7 +98,10 @@ int volume_snapshot_load(struct sql *sql, int64_t volume, const char *name, stru
     const struct volume_snapshot_filter filter = {.volume = volume, .name = name, .operation = ""};
     size_t count = 0;
     int status = volume_snapshots_load(sql, &filter, arena, out, &count, err);
-    return status == STATUS_OK && count == 0 ? snapshot_not_found(err) : status;
+    if (status != STATUS_OK || count != 0) {
+        return status;
+    }
+    return snapshot_not_found(err);
 }
 
 int volume_snapshot_add(struct sql *sql, struct volume_snapshot *snapshot, const char *operation, struct error *err)

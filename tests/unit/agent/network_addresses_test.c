@@ -13,7 +13,7 @@ static struct arena arena;
 static struct error err;
 static char folder[] = "/tmp/covey-addresses-XXXXXX";
 
-static void put(const char *name, const char *text)
+static void write_file(const char *name, const char *text)
 {
     struct error failed = ERROR_INIT;
     assert_int_equal(file_write_atomic(arena_printf(&arena, "%s/%s", folder, name), text, strlen(text), 0644, &failed),
@@ -51,16 +51,16 @@ static void test_addresses(void **state)
     named_count = 2;
     assert_string_equal(found(NULL, "br0", false, false), "10.9.0.3");
     named_count = 0;
-    put("dnsmasq.hosts/c2.eth0", "00:16:3e:00:00:02,10.9.0.2,c2\n");
-    put("dnsmasq.leases", "0 00:16:3e:00:00:03 10.9.0.3 c3 *\n");
+    write_file("dnsmasq.hosts/c2.eth0", "00:16:3e:00:00:02,10.9.0.2,c2\n");
+    write_file("dnsmasq.leases", "0 00:16:3e:00:00:03 10.9.0.3 c3 *\n");
     assert_string_equal(found(NULL, "br0", false, false), "10.9.0.4");
     assert_string_equal(found("10.9.0.2-10.9.0.3, 10.9.0.7-10.9.0.8", "br0", false, true), "10.9.0.7");
     assert_string_equal(found(NULL, "br0", false, false), "10.9.0.7"); /* it was kept */
     assert_string_equal(found("10.9.0.1-10.9.0.4", "br0", false, false), "10.9.0.4");
     assert_string_equal(found("10.9.0.1-10.9.0.3", "br0", false, false), "");
     assert_non_null(strstr(err.text, "Network \"br0\" has no free address for device \"eth0\""));
-    put("dnsmasq.leases", "0 00:16:3e:00:00:01 10.9.0.99 c1 *\n");
-    put("dnsmasq.hosts/c1.eth0", "00:16:3e:00:00:01,c1\n");
+    write_file("dnsmasq.leases", "0 00:16:3e:00:00:01 10.9.0.99 c1 *\n");
+    write_file("dnsmasq.hosts/c1.eth0", "00:16:3e:00:00:01,c1\n");
     assert_string_equal(found(NULL, "br0", false, false), "10.9.0.99"); /* by DHCP */
     assert_string_equal(found(NULL, "br0", true, false), "fd00:9::216:3eff:fe00:1");
     assert_string_equal(found(NULL, "br1", false, false), "");

@@ -12,7 +12,7 @@ struct got {
     struct buf part[2];
 };
 
-static int take(void *ud, unsigned part, const void *data, size_t len, struct error *err)
+static int collect_part(void *ud, unsigned part, const void *data, size_t len, struct error *err)
 {
     struct got *got = ud;
     buf_add(&got->part[part], data, len);
@@ -29,7 +29,7 @@ static void test_pieces(void **state)
         struct got got = {0};
         struct error err = ERROR_INIT;
         unsigned parts = 0;
-        struct form *form = form_begin(type, take, &got);
+        struct form *form = form_begin(type, collect_part, &got);
         assert_non_null(form);
         for (size_t at = 0; at < sizeof body - 1; at += size) {
             size_t len = sizeof body - 1 - at < size ? sizeof body - 1 - at : size;
@@ -51,14 +51,14 @@ static void test_broken(void **state)
     struct got got = {0};
     struct error err = ERROR_INIT;
     unsigned parts = 0;
-    struct form *form = form_begin(type, take, &got);
+    struct form *form = form_begin(type, collect_part, &got);
     assert_int_equal(form_add(form, body, sizeof body - 12, &err), STATUS_OK);
     assert_int_equal(form_end(form, &parts, &err), STATUS_DATA_LOSS);
-    form = form_begin("multipart/form-data; boundary=\"xyz\"", take, &got);
+    form = form_begin("multipart/form-data; boundary=\"xyz\"", collect_part, &got);
     assert_int_equal(form_add(form, three, sizeof three - 1, &err), STATUS_INVALID_ARGUMENT);
     form_end(form, &parts, ERROR_IGNORED);
-    assert_null(form_begin("application/octet-stream", take, &got));
-    assert_null(form_begin("multipart/form-data", take, &got));
+    assert_null(form_begin("application/octet-stream", collect_part, &got));
+    assert_null(form_begin("multipart/form-data", collect_part, &got));
     buf_free(&got.part[0]);
     buf_free(&got.part[1]);
 }

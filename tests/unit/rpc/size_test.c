@@ -17,7 +17,7 @@ static struct {
 /* Untouched pages use no memory, but gRPC reads all of them, which is slow on a busy machine. */
 enum { ZEROS = CODEC_ANSWER_MAX + 100, PATIENCE_MS = 60000 };
 
-static void keep(void *zeros)
+static void skip_free(void *zeros)
 {
 }
 
@@ -38,7 +38,7 @@ static void *answer(void *arg)
     grpc_metadata_array_init(&metadata);
     grpc_server_request_call(rogue.server, &call, &details, &metadata, rogue.queue, rogue.queue, &rogue);
     next();
-    grpc_slice slice = grpc_slice_new((void *)rogue.zeros, ZEROS, keep);
+    grpc_slice slice = grpc_slice_new((void *)rogue.zeros, ZEROS, skip_free);
     grpc_byte_buffer *buffer = grpc_raw_byte_buffer_create(&slice, 1);
     grpc_slice_unref(slice);
     grpc_op ops[4] = {{.op = GRPC_OP_SEND_INITIAL_METADATA},

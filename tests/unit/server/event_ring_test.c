@@ -66,7 +66,7 @@ static void watch(struct member *member)
     member->told = member->ring.last;
 }
 
-static void tell(struct world *world, struct member *member)
+static void deliver_new_events(struct world *world, struct member *member)
 {
     for (size_t i = ring_above(&member->ring, member->ring.last); i < member->ring.count; i++) {
         deliver(world, member, ring_at(&member->ring, i)->number);
@@ -113,7 +113,7 @@ static void lead(struct world *world, int next)
     if (!ring_lead(&leader->ring, event_number(world->revision, EVENT_STORED_MAX))) {
         end(world, leader);
     }
-    tell(world, leader);
+    deliver_new_events(world, leader);
     world->leader = next;
 }
 
@@ -188,7 +188,7 @@ static void step(struct world *world)
     if (what < 400) {
         world->events[++world->revision] = (uint8_t)(chance(world, 4) ? 1 : chance(world, EVENTS_MAX + 1));
         apply(world, leader);
-        tell(world, leader);
+        deliver_new_events(world, leader);
         leader->ring.base = event_number(world->revision, EVENT_STORED_MAX);
     } else if (what < 450) {
         uint64_t number = ring_next(&leader->ring);

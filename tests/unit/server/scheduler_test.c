@@ -21,7 +21,7 @@ int __wrap_daemon_read(struct daemon *daemon, enum db_consistency consistency, d
 
 static char happened[256]; /* names of started jobs, or keys of requests, each followed by ";" */
 
-static void note(const char *text)
+static void record_event(const char *text)
 {
     snprintf(happened + strlen(happened), sizeof happened - strlen(happened), "%s;", text);
 }
@@ -43,7 +43,7 @@ static bool triggered;
 
 int __wrap_background_start(const char *name, void *(*run)(void *ud), void *ud)
 {
-    note(name);
+    record_event(name);
     threads[thread_count].run = run;
     threads[thread_count++].ud = ud;
     return 0;
@@ -125,7 +125,7 @@ int __wrap_daemon_read(struct daemon *daemon, enum db_consistency consistency, d
 
 int __wrap_self_request_send(const struct self_request *request, struct arena *arena, struct error *err)
 {
-    note(request->key);
+    record_event(request->key);
     return answer;
 }
 

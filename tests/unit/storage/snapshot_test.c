@@ -44,7 +44,7 @@ static void damage(sqlite3 *db)
     file->pMethods = &methods;
 }
 
-static void make(const char *path)
+static void create_database(const char *path)
 {
     struct error err = ERROR_INIT;
     struct sql *sql;
@@ -64,7 +64,7 @@ static void unreadable_pages(void **state)
     void *snapshot, *data;
     size_t len;
     int64_t rows = 0;
-    make(db.path);
+    create_database(db.path);
 
     ok(snapshot_begin(&db, &snapshot, &err));
     ok(snapshot_write(&db, snapshot, &data, &len, &err));

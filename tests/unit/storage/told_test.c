@@ -25,7 +25,7 @@ struct world {
     atomic_bool leads, everywhere;
 };
 
-static void note(struct world *world, const char *text)
+static void record_callback(struct world *world, const char *text)
 {
     pthread_mutex_lock(&world->lock);
     buf_puts(&world->heard, text);
@@ -43,12 +43,12 @@ static void on_told(void *ud, uint64_t revision, uint32_t place, const void *dat
 {
     char text[200];
     snprintf(text, sizeof text, "told:%u:%.*s%s ", place, (int)len, (const char *)data, everywhere ? "" : ":here");
-    note(ud, text);
+    record_callback(ud, text);
 }
 
 static void on_settled(void *ud, uint64_t revision)
 {
-    note(ud, "settled ");
+    record_callback(ud, "settled ");
 }
 
 static struct db *open_db(struct world *world, int version)
@@ -77,7 +77,7 @@ struct work {
 
 static void then(void *ud)
 {
-    note(((struct work *)ud)->world, "then ");
+    record_callback(((struct work *)ud)->world, "then ");
 }
 
 static int write_one(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -90,7 +90,7 @@ static int write_one(struct sql *sql, void *ud, struct buf *result, struct error
     return work->refuse ? error_set(err, STATUS_ABORTED, "refused") : status;
 }
 
-static void heard(struct world *world, const char *expected)
+static void expect_callbacks(struct world *world, const char *expected)
 {
     pthread_mutex_lock(&world->lock);
     assert_string_equal(world->heard.data != NULL ? world->heard.data : "", expected);
@@ -132,7 +132,7 @@ static void told(void **state)
     clear(&world);
     work.key = "new";
     ok(db_write(db, "k1", write_one, &work, NULL, NULL, NULL, &err));
-    heard(&world, "told:1:new then settled ");
+    expect_callbacks(&world, "told:1:new then settled ");
     ok(db_write(db, "k1", write_one, &work, NULL, NULL, NULL, &err));
     pthread_mutex_lock(&world.lock);
     assert_null(strstr(world.heard.data, "told")); /* done before */

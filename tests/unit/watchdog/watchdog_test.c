@@ -32,7 +32,7 @@ static int64_t boot_ms(void)
 }
 
 /* Returns its answer, or "" if it is not running. The watchdog closes a connection whose message is late. */
-static const char *ask(const char *message)
+static const char *query_watchdog(const char *message)
 {
     static char answer[2 * MESSAGE_BYTES_MAX + 64];
     struct sockaddr_un address = {.sun_family = AF_UNIX};
@@ -110,31 +110,31 @@ static void wait_gone(const char *path)
 
 static void wait_runs(const char *line)
 {
-    for (int64_t end = time_mono_ms() + WAIT_MS; strstr(ask("look"), line) == NULL;) {
+    for (int64_t end = time_mono_ms() + WAIT_MS; strstr(query_watchdog("look"), line) == NULL;) {
         assert_true(time_mono_ms() < end);
         usleep(5000);
     }
 }
 
-static void tell(int64_t until_ms, const char *names)
+static void send_lease(int64_t until_ms, const char *names)
 {
     char *message = xasprintf("until %lld\n%s", (long long)until_ms, names);
-    ask(message);
+    query_watchdog(message);
     free(message);
 }
 
 static void kills_what_it_watches_when_the_lease_is_over(void **state)
 {
     start_watchdog();
-    tell(0, "c1\np_c2\n");
+    send_lease(0, "c1\np_c2\n");
     const pid_t c1 = start_container("c1"), other = start_container("c10");
     wait_runs("rc1\n");
-    assert_string_equal(ask("look"), "rc1\n.p_c2\n");
+    assert_string_equal(query_watchdog("look"), "rc1\n.p_c2\n");
     assert_false(has_ended(c1, LEASE_MS)); /* 0 = never */
 
     char *mine = run_record("c1"), *others = run_record("c10");
     const int64_t until = boot_ms() + LEASE_MS;
-    tell(until, "c1\np_c2\n");
+    send_lease(until, "c1\np_c2\n");
     assert_true(has_ended(c1, WAIT_MS));
     assert_true(boot_ms() >= until && boot_ms() < until + KILL_MS);
     /* A container that starts late is also killed, and one that is not watched survives. */
@@ -147,18 +147,18 @@ static void kills_what_it_watches_when_the_lease_is_over(void **state)
     free(others);
 
     /* It reports each kill once, and remembers it across a re-execution. */
-    ask("again");
-    assert_string_equal(ask("look"), "kc1\nkp_c2\n");
+    query_watchdog("again");
+    assert_string_equal(query_watchdog("look"), "kc1\nkp_c2\n");
     char *message = xasprintf("until %lld\nc1\n", (long long)boot_ms() + 60000);
-    assert_string_equal(ask(message), "kc1\nkp_c2\n");
-    assert_string_equal(ask(message), "");
+    assert_string_equal(query_watchdog(message), "kc1\nkp_c2\n");
+    assert_string_equal(query_watchdog(message), "");
     free(message);
 
     const pid_t again = start_container("c1");
     wait_runs("rc1\n");
     assert_false(has_ended(again, 100)); /* a new lease */
-    tell(0, "");
-    assert_string_equal(ask("look"), ""); /* it has exited, because there is nothing to watch */
+    send_lease(0, "");
+    assert_string_equal(query_watchdog("look"), ""); /* it has exited, because there is nothing to watch */
     assert_false(has_ended(again, 0));
     const pid_t monitors[] = {again, other};
     for (size_t i = 0; i < 2; i++) {
@@ -175,7 +175,7 @@ static void outlives_a_kill(void **state)
     static const char *const names[] = {"covey-watchdog", "lease-guard", "covey-watchdog"};
     start_watchdog();
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
-        tell(boot_ms() + (int64_t)3 * LEASE_MS, "c1\n");
+        send_lease(boot_ms() + (int64_t)3 * LEASE_MS, "c1\n");
         char *command =
             xasprintf("for file in $(grep -ls %s /proc/[0-9]*/cmdline); do folder=${file%%/*}; "
                       "[ \"$(cat $folder/comm 2>/dev/null)\" != %s ] || { kill -9 ${folder#/proc/}; found=1; }; done; "
@@ -184,10 +184,10 @@ static void outlives_a_kill(void **state)
         assert_int_equal(system(command), 0);
         free(command);
         assert_true(has_ended(start_container("c1"), WAIT_MS)); /* only the survivor can have killed it */
-        assert_string_equal(ask("look"), "kc1\n");
+        assert_string_equal(query_watchdog("look"), "kc1\n");
     }
-    tell(0, "");
-    assert_string_equal(ask("look"), "");
+    send_lease(0, "");
+    assert_string_equal(query_watchdog("look"), "");
 }
 
 /* As many names as fit into a message. */
@@ -199,12 +199,12 @@ static void forgets_no_name(void **state)
         buf_printf(&names, "%x\n", count);
     }
     start_watchdog();
-    tell(0, names.data);
-    for (const char *line = ask("look"); *line != '\0'; line = strchr(line, '\n') + 1) {
+    send_lease(0, names.data);
+    for (const char *line = query_watchdog("look"); *line != '\0'; line = strchr(line, '\n') + 1) {
         found++;
     }
     assert_int_equal(found, count);
-    tell(0, "");
+    send_lease(0, "");
     buf_free(&names);
 }
 
@@ -215,7 +215,7 @@ static int set_up(void **state)
 
 static int tear_down(void **state)
 {
-    tell(0, "");
+    send_lease(0, "");
     return dir_remove_all(dir, ERROR_IGNORED);
 }
 

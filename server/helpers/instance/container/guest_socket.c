@@ -38,7 +38,7 @@ static int enter_dev(struct lxc_container *c, struct error *err)
     return dev;
 }
 
-/* Creates it as the owner of /dev, because the host's root is not mapped there. */
+/* Creates /dev/lxd with the user and group of /dev, because the host's root user is not mapped in the container. */
 static int create_mount_point(int dev, struct error *err)
 {
     struct stat st;

@@ -1,6 +1,6 @@
 /* Calls from any member to the leader, and to the member that holds an object. */
-#ifndef COVEY_SERVER_BASE_ASK_H
-#define COVEY_SERVER_BASE_ASK_H
+#ifndef COVEY_SERVER_BASE_CLUSTER_CALLS_H
+#define COVEY_SERVER_BASE_CLUSTER_CALLS_H
 
 #include "daemon.h"
 

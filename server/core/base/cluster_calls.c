@@ -1,5 +1,5 @@
 /* Calls the leader from any member, and finds the member that holds an object. Thread: any that may block. */
-#include "ask.h"
+#include "cluster_calls.h"
 
 #include <string.h>
 
