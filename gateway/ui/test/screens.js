@@ -285,7 +285,7 @@ async function projectNetworks(page) {
   assert.equal((await api("/network-acls/web")).ingress.length, 1);
   await button(page, "Create network").click();
   const types = await field(page, "Type").getByRole("option").allInnerTexts();
-  assert.deepEqual(types, ["overlay across all members", "bridge", "macvlan", "physical", "ovn"]);
+  assert.deepEqual(types, ["overlay across all members", "bridge", "macvlan", "ovn", "physical"]);
   await page.keyboard.press("Escape");
   await field(page, "Project").selectOption("");
 }

@@ -23,7 +23,8 @@ import type { Config, Named, Network } from "../data/types";
 const LEASE_POLL_MS = 10_000;
 const OVERLAY = "overlay";
 const OVN = "ovn";
-const TYPES = ["bridge", "macvlan", "physical", OVN];
+/** Matches the key table of a network type, but not those of other objects, such as `network_acl`. */
+const TYPE_TABLE = /^network_(?!acl|forward|load_balancer|peer|zone)(.+)$/;
 
 type Acl = Named & { ingress: Config[]; egress: Config[] };
 
@@ -45,7 +46,9 @@ interface Forward {
 function CreateNetwork(): JSX.Element {
   const tables = useKeyTables();
   const project = useProject();
-  const types = TYPES.filter((type) => tables?.[`network_${type}`]);
+  const types = Object.keys(tables ?? {})
+    .flatMap((table) => TYPE_TABLE.exec(table)?.[1] ?? [])
+    .sort();
   const create = async ({ name, type, config: text }: Record<"name" | "type" | "config", string>): Promise<unknown> => {
     const config = parseConfig(text);
     const body = { name, type, config };
