@@ -127,10 +127,12 @@ def begin_test(kind, name):
 
 def end_test():
     """Stops and removes all that the current test owns."""
-    for member in harness.CURRENT.members:
-        try:
-            member.stop()
-        except AssertionError as error:
-            print(error, file=sys.stderr)
-    leftovers.clean(harness.CURRENT.id, harness.CURRENT.record, keep=True)
-    shutil.rmtree(harness.CURRENT.dir, ignore_errors=True)
+    try:
+        for member in harness.CURRENT.members:
+            try:
+                member.stop()
+            except AssertionError as error:
+                print(error, file=sys.stderr)
+    finally:  # also if the run is interrupted while members stop
+        leftovers.clean(harness.CURRENT.id, harness.CURRENT.record, keep=True)
+        shutil.rmtree(harness.CURRENT.dir, ignore_errors=True)
