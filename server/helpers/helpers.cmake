@@ -37,6 +37,8 @@ foreach(program ${helper_programs})
   install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/covey)
 endforeach()
 
+covey_unit_test(helpers/open_within covey_helper)
+
 # Replacements for newuidmap and newgidmap that are not setuid, for liblxc (container.c).
 set(uidmap_dir "${PROJECT_BINARY_DIR}/libexec/covey/uidmap")
 file(MAKE_DIRECTORY "${uidmap_dir}")

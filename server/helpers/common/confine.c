@@ -172,7 +172,14 @@ int helper__enter_root(const struct confined *in, struct error *err)
 int helper__open_within(int folder, const char *path, int flags, int mode, uint64_t resolve)
 {
     struct open_how how = {.flags = (uint64_t)(flags | O_CLOEXEC), .mode = flags & O_CREAT ? (uint64_t)mode : 0, .resolve = resolve};
-    return (int)syscall(SYS_openat2, folder, path, &how, sizeof(how));
+    /* The kernel refuses a lookup through ".." if anything on the host was renamed or mounted meanwhile. */
+    enum { ATTEMPTS_MAX = 10000 };
+    int fd = -1;
+    unsigned attempts = 0;
+    do {
+        fd = (int)syscall(SYS_openat2, folder, path, &how, sizeof(how));
+    } while (fd < 0 && errno == EAGAIN && ++attempts < ATTEMPTS_MAX);
+    return fd;
 }
 
 int helper__read_small(int file, const char *what, size_t max, struct buf *out, struct error *err)
