@@ -3,14 +3,13 @@
 #include "covey/internal/v1/guest.pb-c.h"
 #include "world.h"
 
-static atomic_int found;
+static atomic_int watched;
 static atomic_bool stranger, closed;
 
 static int on_find(struct rpc_call *call, const ProtobufCMessage *request, ProtobufCMessage **response,
                    struct error *err, void *ud)
 {
     Covey__Internal__V1__GuestName *out = arena_alloc(rpc_arena(call), sizeof(*out));
-    atomic_fetch_add(&found, 1);
     if (atomic_load(&stranger))
         return error_set(err, STATUS_NOT_FOUND, "pid not in container?");
     covey__internal__v1__guest_name__init(out);
@@ -50,9 +49,10 @@ static int on_guest_watch(struct rpc_call *call, const ProtobufCMessage *request
     world_note(call, request);
     atomic_fetch_add(&w.watches, 1);
     rpc_call_on_done(call, on_watch_done, NULL);
+    keep_watch(call);
     send_event(call, "", "");
     send_event(call, "config", "");
-    atomic_store(&w.watch, call);
+    atomic_fetch_add(&watched, 1);
     return RPC_LATER;
 }
 
@@ -125,11 +125,11 @@ static void connection_limit(void **state)
 {
     int fds[GATEWAY_GUESTS_OF_ONE_MAX + 5];
     size_t count = sizeof(fds) / sizeof(fds[0]);
-    int before = atomic_load(&found);
+    int before = atomic_load(&watched);
     for (size_t i = 0; i < count; i++) {
         fds[i] = guest_connect();
         client_puts(fds[i], "GET /1.0/events HTTP/1.1\r\nHost: lxd\r\n\r\n");
-        WAIT_FOR(atomic_load(&found) == before + (int)i + 1);
+        WAIT_FOR(atomic_load(&watched) == before + (int)i + 1);
     }
     struct buf in = {0};
     while (client_more(fds[0], &in)) /* ends */

@@ -273,6 +273,20 @@ static void send_event(struct rpc_call *call, const char *type, const char *loca
         fprintf(stderr, "event not sent\n");
 }
 
+/* Calls that a newer watch has replaced in w.watch. They stay open until the teardown. */
+static struct rpc_call *replaced_watches[1024];
+static atomic_size_t replaced_count;
+
+static void keep_watch(struct rpc_call *call)
+{
+    struct rpc_call *replaced = atomic_exchange(&w.watch, call);
+    if (replaced != NULL) {
+        const size_t index = atomic_fetch_add(&replaced_count, 1);
+        covey_assert(index < sizeof replaced_watches / sizeof *replaced_watches);
+        replaced_watches[index] = replaced;
+    }
+}
+
 static void on_watch_done(struct rpc_call *call, void *ud)
 {
     atomic_fetch_sub(&w.watches, 1);
@@ -290,7 +304,7 @@ static int on_watch(struct rpc_call *call, const ProtobufCMessage *request, Prot
     send_event(call, "lifecycle", "node1"); /* right behind: must not be lost */
     if (strcmp(in->type, "once") == 0)
         return STATUS_OK;
-    atomic_store(&w.watch, call);
+    keep_watch(call);
     return RPC_LATER;
 }
 
@@ -526,6 +540,8 @@ static int world_teardown(void **state)
     world_release();
     for (size_t i = 0; i < 2; i++)
         rpc_call_unref(left[i]);
+    for (size_t i = atomic_exchange(&replaced_count, 0); i > 0; i--)
+        rpc_call_unref(replaced_watches[i - 1]);
     rpc_server_destroy(w.server, 1000);
     rpc_shutdown();
     if (dir_remove_all(w.dir, &err) != STATUS_OK)
