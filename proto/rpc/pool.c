@@ -5,8 +5,12 @@
  *
  * A pool owns nothing but the order of its tasks. Thread: any may submit. What may fail: a full queue, refused by pool__submit(). */
 #include "rpc_private.h"
+#include "workers.h"
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
+
+enum { IDLE_POLL_US = 1000 };
 
 /* Small stacks: hundreds of threads may exist. Sanitizers need several times as much. */
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
@@ -162,6 +166,22 @@ bool pool__submit(struct pool *pool, struct task *task)
     }
     pthread_mutex_unlock(&pool->lock);
     return !full;
+}
+
+static bool is_idle(struct pool *pool)
+{
+    if (pool == NULL)
+        return true;
+    pthread_mutex_lock(&pool->lock);
+    const bool idle = pool->head == NULL && pool->idle == pool->threads;
+    pthread_mutex_unlock(&pool->lock);
+    return idle;
+}
+
+void rpc_wait_for_workers(void)
+{
+    while (!is_idle(rpc__pool_public) || !is_idle(rpc__pool_agent) || !is_idle(rpc__pool_long))
+        usleep(IDLE_POLL_US);
 }
 
 /* ---- delayed tasks ---- */

@@ -529,7 +529,7 @@ void rpc_server_destroy(struct rpc_server *server, int64_t grace_ms)
             grpc_server_cancel_all_calls(endpoint->server);
         pthread_mutex_lock(&server->lock);
     }
-    while (!all_stopped_locked(server)) { /* handlers see the cancellation and must end: their calls belong to the server */
+    while (!all_stopped_locked(server)) { /* handlers may outlast this wait: see workers.h */
         if (!rpc__cond_wait(&server->changed, &server->lock, time_mono_ms() + SHUTDOWN_WARN_MS))
             log_warn("rpc.server.wait", "text=\"handlers of cancelled calls still run\"");
     }

@@ -1,6 +1,7 @@
 /* Starts and stops the parts of the agent in order. */
 #include "host.h"
 
+#include "proto/rpc/workers.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/images/images.h"
 #include "server/agent/instance/exec.h"
@@ -154,5 +155,6 @@ void host_stop(struct host *host)
     watcher__join(host);
     threads__join(host);
     storage__stop(host);
+    rpc_wait_for_workers(); /* handlers of cancelled calls may still use the host */
     free_host(host);
 }
