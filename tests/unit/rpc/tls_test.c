@@ -321,12 +321,14 @@ static void answers_leave_together(struct rpc_channel *channel)
     atomic_store(&w.keep, KEPT_MAX);
     for (int i = 0; i < KEPT_MAX; i++)
         rpc_unary_async(channel, method, &request.base, NULL, on_created, NULL);
-    WAIT_FOR(atomic_load(&w.kept_count) == KEPT_MAX);
+    for (int i = 0; i < KEPT_MAX; i++) /* the handler counts a call before it stores it */
+        WAIT_FOR(__atomic_load_n(&w.kept[i], __ATOMIC_SEQ_CST) != NULL);
     int64_t began = time_mono_ms();
     rpc_hold_answers();
     for (int i = 0; i < KEPT_MAX; i++) {
         rpc_finish(w.kept[i], NULL, STATUS_OK, NULL);
         rpc_call_unref(w.kept[i]);
+        w.kept[i] = NULL;
     }
     usleep(20 * 1000);
     int early = atomic_load(&created);
