@@ -44,6 +44,7 @@ enum {
     MALLOC_TRIM_BYTES = 4 << 20,
     START_POLL_MS = 20,
     BLOCKED_POLL_MS = 200,
+    INHERITED_LOCK_MS = 3000,
     STOP_LIMIT_MS = 15 * 1000, /* from the end of all that is waited for on purpose to the end of the process */
 };
 
@@ -172,12 +173,13 @@ static int open_database(struct daemon *daemon, struct error *err)
     return status;
 }
 
-/* A daemon that holds the lock but has no unix.socket is about to exit: it has answered the shutdown request already, so its successor waits. */
+/* A daemon that holds the lock but has no unix.socket is about to exit: it has answered the shutdown request already, so its successor waits.
+ * A killed daemon leaves its socket, and a program that it was starting holds the lock until exec, so there is a short wait in any case. */
 static int lock_directory(struct daemon *daemon, struct error *err)
 {
     char *socket = xasprintf("%s/unix.socket", daemon->dir);
-    int64_t deadline_ms = time_mono_ms() + STOP_LIMIT_MS;
-    while (access(socket, F_OK) != 0 && time_mono_ms() < deadline_ms) {
+    int64_t began_ms = time_mono_ms();
+    while (time_mono_ms() - began_ms < (access(socket, F_OK) != 0 ? STOP_LIMIT_MS : INHERITED_LOCK_MS)) {
         if (daemon_lock(daemon, ERROR_IGNORED) == STATUS_OK) {
             free(socket);
             return STATUS_OK;

@@ -422,4 +422,20 @@ def patient_stop():
     cluster[1].rest.put("/1.0/instances/c1/state", stop)
 
 
+@test(60)
+def start_waits_for_inherited_lock():
+    """A program that a killed daemon was starting holds the directory's lock until exec. A living daemon keeps it."""
+    needs_covey("LXD has no such lock")
+    one = Cluster(1, formed=False)[1]
+    second = subprocess.run([program("coveyd"), "--dir", one.dir], env=one.environment(), capture_output=True,
+                            text=True, timeout=30, check=False)
+    assert second.returncode != 0 and "another coveyd is already using" in second.stderr, second
+    one.kill()
+    with open(f"{one.dir}/coveyd.lock", "rb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        one.start(wait=False)
+        time.sleep(0.3)
+    one.wait_ready()
+
+
 main()
