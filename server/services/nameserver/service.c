@@ -10,7 +10,7 @@
 
 #define ADDRESS_KEY "core.dns_address"
 
-enum { RETRY_MS = 2000 };
+enum { RETRY_MS = 2000, REBIND_ATTEMPTS = 10, REBIND_PAUSE_MS = 100 };
 
 static struct {
     pthread_mutex_t lock; /* protects the rest */
@@ -41,8 +41,12 @@ static int listen_on(const char *address, struct error *err)
     struct dns_server *server = address != NULL ? dns_server_start(address, &in_use, err) : NULL;
     if (server == NULL && in_use && listening.server != NULL) { /* a wildcard and an address on the same port */
         replace_server(NULL, NULL);
-        *err = (struct error)ERROR_INIT;
-        server = dns_server_start(address, &in_use, err);
+        /* A program that another thread is starting holds the closed sockets until exec. */
+        int attempts = 0;
+        do {
+            *err = (struct error)ERROR_INIT;
+            server = dns_server_start(address, &in_use, err);
+        } while (server == NULL && in_use && ++attempts < REBIND_ATTEMPTS && background_pause(REBIND_PAUSE_MS));
     }
     if (server == NULL && address != NULL) {
         return (int)err->code;
