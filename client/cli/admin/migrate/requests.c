@@ -9,6 +9,7 @@
 enum {
     OPERATION_WAIT_S_MAX = 7 * 24 * 3600, /* the first copy of a large volume can take days */
     UNREACHABLE_TRIES_MAX = 60,           /* one per second, while an operation is awaited */
+    SENDER_POLLS_MAX = 30,                /* of a second each, after the destination has finished */
     CODE_SUCCESS = 200,                   /* lower status codes of an operation are not final */
     PROGRESS_COLUMNS = 78,
 };
@@ -134,6 +135,17 @@ static int await_operation(struct migration *run, struct server *server, const c
     return status;
 }
 
+/* The source keeps the object locked until its own operation has ended. The destination's result is what counts. */
+static void await_sender(struct migration *run, const char *path)
+{
+    bool finished = false;
+    for (int polls = 0; path != NULL && !finished && polls < SENDER_POLLS_MAX; polls++) {
+        if (poll_operation(&run->source, path, &finished, ERROR_IGNORED) != STATUS_OK) {
+            return;
+        }
+    }
+}
+
 int migrate_wait(struct migration *run, struct server *server, const json_t *response, const json_t *sender,
                  struct error *err)
 {
@@ -144,6 +156,7 @@ int migrate_wait(struct migration *run, struct server *server, const json_t *res
     if (response != NULL) {
         const char *path = operation_path(run, json_object_get(response, "metadata"));
         if (await_operation(run, server, path, sending, err) == STATUS_OK) {
+            await_sender(run, sending);
             return STATUS_OK;
         }
         error_prefix(err, "%s at the %s", json_text(json_object_get(response, "metadata"), "description"),
