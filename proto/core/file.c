@@ -144,12 +144,14 @@ int dir_make(const char *path, mode_t mode, struct error *err)
 enum {
     REMOVE_DEPTH_MAX = 64,
     REMOVE_ROUNDS_MAX = 1000000, /* folders moved up; somebody who adds faster than we remove is refused at last */
+    REMOVE_ATTEMPTS_MAX = 5,     /* while new files appear, such as the log of a program that is just ending */
 };
 
 struct removal {
     const char *path; /* the tree, for error texts */
     int top;          /* descriptor of the tree's first folder */
     unsigned moved;   /* folders moved up to it */
+    bool refilled;    /* a directory got a new entry after it was emptied */
     struct error *err;
 };
 
@@ -222,8 +224,10 @@ static int remove_folder(struct removal *removal, int parent, const char *name, 
         status = remove_content(removal, dir, 1);
     }
     closedir(dir);
-    if (status == STATUS_OK && unlinkat(parent, name, AT_REMOVEDIR) < 0 && errno != ENOENT)
+    if (status == STATUS_OK && unlinkat(parent, name, AT_REMOVEDIR) < 0 && errno != ENOENT) {
+        removal->refilled = errno == ENOTEMPTY;
         status = error_errno(removal->err, errno, "remove %s in %s", name, removal->path);
+    }
     return status;
 }
 
@@ -255,8 +259,15 @@ int dir_remove_all(const char *path, struct error *err)
     char *parent = parent_of(copy);
     int status = STATUS_OK, fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd >= 0) {
-        struct removal removal = {.path = path, .top = -1, .err = err};
-        status = remove_entry(&removal, fd, name, 0);
+        struct error why = ERROR_INIT;
+        struct removal removal;
+        int attempts = 0;
+        do {
+            removal = (struct removal){.path = path, .top = -1, .err = &why};
+            status = remove_entry(&removal, fd, name, 0);
+        } while (removal.refilled && ++attempts < REMOVE_ATTEMPTS_MAX);
+        if (status != STATUS_OK)
+            *err = why;
         close(fd);
     } else if (errno != ENOENT) {
         status = error_errno(err, errno, "open %s", parent);
