@@ -34,7 +34,7 @@ def full_instance(member):
     member.lxc("snapshot", "full", "s")
     member.lxc("copy", "full", "again", "--target", "node1")
     member.lxc("restore", "full", "s")
-    run(member, "full", "echo more >/root/more && sync", 1)
+    run(member, "full", "dd if=/dev/zero of=/root/more bs=1M count=8 && sync", 1)  # a few bytes may still fit
     member.lxc("move", "full", "--target", "node2", "--stateless")
     assert run(member, "full", "ls /root").split()[0] == "big"
     member.lxc("delete", "-f", "full", "again")
