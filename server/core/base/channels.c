@@ -103,7 +103,8 @@ static void locate(uint64_t id, const char *address)
     pthread_mutex_unlock(&channels.lock);
 }
 
-/* A starting member contacts all others before it is ready. Their calls to it must work from then on. */
+/* A starting member contacts all others before it is ready. Their calls to it must work from then on.
+ * Unlike member_reconnect(), this keeps a working connection, and also helps callers that already hold the channel. */
 static void end_backoff(uint64_t id)
 {
     pthread_mutex_lock(&channels.lock);

@@ -9,7 +9,7 @@ enum { ADDRESS_MAX = 300 }; /* bytes of a canonical address, with its end */
 struct rpc_channel *member_channel_by_address(struct daemon *daemon, const char *address); /* NULL = not clustered */
 void members_forget_channels(void);
 /* A member proved who it is and says where it is reached: used for it at once, until a view has another address than before. Ignored unless it is a
- * concrete address and nobody else's. In any case, the channel to the member reconnects without delay. */
+ * concrete address that no other member has. In any case, a failed channel to the member reconnects without delay. */
 void member_located(struct daemon *daemon, uint64_t id, const char *address);
 void member_reconnect(uint64_t id); /* the next call does not wait until a failed connection may be tried again */
 void member_moved(uint64_t id); /* the view has another address than before */

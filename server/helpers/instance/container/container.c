@@ -147,7 +147,7 @@ static int halt_signal(struct lxc_container *c, pid_t pid)
     return 0;
 }
 
-/* Asks the init to halt; whoever called waits for the end. With "pid", only that init is asked. */
+/* Asks the init to halt; the caller waits for its exit. With "pid", only that init is asked. */
 int helper__halt(const json_t *in, json_t *out, struct error *err)
 {
     struct lxc_container *c = helper__container(in, err);
