@@ -510,6 +510,17 @@ static void refuse_lost_change(struct raft *raft)
     }
 }
 
+/* N21: once the leader has taken a newer snapshot, libraft ignores the rejections of a peer that did not get the older one, and waits for its
+ * install timeout. The timeout is therefore long only while a snapshot is being loaded, sent or installed. */
+static void limit_snapshot_wait(struct raft_shim *shim)
+{
+    bool busy = shim->loads > 0;
+    for (int i = 0; i < RAFT_INSTALL_PEERS_MAX; i++) {
+        busy = busy || shim->install.out[i].peer != 0;
+    }
+    raft_set_install_snapshot_timeout(shim->raft, busy ? RAFT_SHIM_INSTALL_TIMEOUT_MS : RAFT_ELECTION_TIMEOUT_MS);
+}
+
 void raft_shim_poll(struct raft_shim *shim)
 {
     struct raft *raft = shim->raft;
@@ -530,6 +541,7 @@ void raft_shim_poll(struct raft_shim *shim)
         pass_install(shim, &message);
     }
     refuse_lost_change(raft);
+    limit_snapshot_wait(shim);
     if (shim->mark != NULL) {
         raft_mark_flush(shim->mark, shim__now(shim));
     }

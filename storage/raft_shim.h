@@ -17,6 +17,7 @@ enum {
     RAFT_SHIM_REST_MS = 1000,              /* longest time between two ticks */
     RAFT_SHIM_PROMOTEE_SILENCE_MS = 4000,  /* a member that is catching up for a promotion and is silent for so long is not promoted */
     RAFT_SHIM_SNAPSHOT_RETRY_MS = 10000,   /* after a snapshot that failed */
+    RAFT_SHIM_INSTALL_TIMEOUT_MS = 30000,  /* libraft's default: after this time it asks to send a snapshot again */
 };
 
 struct raft_shim_hooks {

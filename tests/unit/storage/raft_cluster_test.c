@@ -26,6 +26,7 @@ static struct {
     atomic_bool cut[NODES_MAX + 1]; /* nothing from or to it */
     atomic_uint loss_percent;
     atomic_uint chunks; /* InstallSnapshot frames seen */
+    atomic_bool lose_chunks;
     unsigned seed;
 } net = {.mutex = PTHREAD_MUTEX_INITIALIZER, .cond = PTHREAD_COND_INITIALIZER};
 
@@ -133,6 +134,7 @@ static void on_send(void *ud, uint64_t peer, const Covey__Internal__V1__RaftFram
     covey__internal__v1__raft_frame__pack(frame, f->data);
     pthread_mutex_lock(&net.mutex);
     if (frame->kind_case == COVEY__INTERNAL__V1__RAFT_FRAME__KIND_INSTALL_SNAPSHOT) {
+        f->to = net.lose_chunks ? NODES_MAX + 1 : peer;
         net.chunks++;
     }
     *net.tail = f;
@@ -335,6 +337,16 @@ static size_t occurrences(uint64_t id, uint64_t number)
     return count;
 }
 
+static uint64_t snapshot_of(uint64_t id)
+{
+    struct error err = ERROR_INIT;
+    struct raft_node_status status;
+    assert_int_equal(raft_node_status(members[id].node, &status, &err), STATUS_OK);
+    uint64_t index = status.snapshot_index;
+    raft_node_status_free(&status);
+    return index;
+}
+
 /* ---- set-up ---- */
 
 static int setup(void **state)
@@ -343,7 +355,7 @@ static int setup(void **state)
     assert_non_null(mkdtemp(root));
     net.head = NULL;
     net.tail = &net.head;
-    net.stop = false;
+    net.stop = net.lose_chunks = false;
     net.loss_percent = net.chunks = 0;
     net.seed = 1;
     memset(net.cut, 0, sizeof net.cut);
@@ -518,6 +530,22 @@ static void test_snapshot_survives_loss(void **state)
     member_start(3);
     usleep(500000);
     net.loss_percent = 0;
+    WAIT(same_state(1, 3));
+}
+
+/* N21: the leader takes a newer snapshot before it repeats a transfer that was lost. */
+static void test_lost_snapshot_is_overtaken(void **state)
+{
+    form(3, 500);
+    member_stop(3);
+    write_many(3000);
+    WAIT(snapshot_of(1) > 2000);
+    net.lose_chunks = true;
+    member_start(3);
+    WAIT(net.chunks > 0);
+    write_many(3000);
+    WAIT(snapshot_of(1) > 5000);
+    net.lose_chunks = false;
     WAIT(same_state(1, 3));
 }
 
@@ -804,6 +832,7 @@ int main(void)
         TEST(test_replicates), TEST(test_confirm_leader), TEST(test_cut_leader_gives_up_its_proposals), TEST(test_membership),
         TEST(test_change_missed_by_a_member), TEST(test_standby_forgets_silent_leader), TEST(test_transfer_under_load), TEST(test_snapshot_to_lagging_member),
         TEST(test_snapshot_survives_loss), TEST(test_keeps_what_it_acknowledged), TEST(test_voter_that_forgot), TEST(test_log_of_a_cluster_is_not_a_lone_servers),
+        TEST(test_lost_snapshot_is_overtaken),
     };
     log_init("raft_cluster_test", LOG_LEVEL_INFO);
     return cmocka_run_group_tests(tests, NULL, NULL);
