@@ -160,6 +160,9 @@ class Report:
         lines = result.output.splitlines()
         if len(lines) > OUTPUT_HEAD_LINES + OUTPUT_TAIL_LINES:
             lines = lines[:OUTPUT_HEAD_LINES] + ["…"] + lines[-OUTPUT_TAIL_LINES:]
+        with tempfile.NamedTemporaryFile("w", encoding="utf-8", prefix="covey-test-output-", delete=False) as file:
+            file.write(result.output)
+        print(f"  whole output: {file.name}")
         if result.left_behind:
             lines.append(f"left behind: {', '.join(result.left_behind)}")
         for line in lines:
