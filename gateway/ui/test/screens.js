@@ -161,7 +161,7 @@ async function configuration(page) {
   await field(page, "user.other").waitFor();
   await edit();
   await button(page, "Save").click();
-  await sees(page, "Saved");
+  await page.getByText("Saved", { exact: true }).waitFor(); // as a substring, it matches "Save" before "Description"
   const { config } = await api("/instances/web1");
   assert.deepEqual([config["user.version"], config["user.other"]], ["1.10", "1"]);
 }
