@@ -10,7 +10,12 @@
 #include <sys/pidfd.h>
 #include <unistd.h>
 
-enum { ARGUMENTS_MAX = 160 };
+enum {
+    ARGUMENTS_MAX = 160,
+    STAT_BYTES_MAX = 4096,
+    IDLE_POLL_MS = 2,
+    IDLE_POLLS_MAX = 250, /* the networks' lock is held meanwhile */
+};
 
 /* Arguments, owned; ends with NULL. */
 struct arguments {
@@ -191,19 +196,54 @@ void dns__forget(struct network *network)
     network->dns_pid = 0;
 }
 
+static int open_server(const struct network *network, int *pid)
+{
+    char *path = xasprintf("%s/dnsmasq.pid", network->dir);
+    int pidfd = detached_find("--pid-file=", path, pid);
+    free(path);
+    return pidfd;
+}
+
 static void find(struct network *network)
 {
     if (detached_alive(network->dns_fd))
         return;
     dns__forget(network);
-    char *path = xasprintf("%s/dnsmasq.pid", network->dir);
-    network->dns_fd = detached_find("--pid-file=", path, &network->dns_pid);
+    network->dns_fd = open_server(network, &network->dns_pid);
+}
+
+int dns__pid(const struct network *network)
+{
+    if (detached_alive(network->dns_fd))
+        return network->dns_pid;
+    int pid = 0, pidfd = open_server(network, &pid); /* one that has not been adopted yet */
+    if (pidfd >= 0)
+        close(pidfd);
+    return pid;
+}
+
+/* dnsmasq has one thread, which sleeps interruptibly only when it has no message to handle. */
+static bool is_busy(int pid)
+{
+    char *path = xasprintf("/proc/%d/stat", pid);
+    struct buf text = {0};
+    const char *name_end = file_read(path, STAT_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK && text.len ? strrchr(text.data, ')') : NULL;
+    bool busy = name_end && !str_prefix(name_end, ") S") && !str_prefix(name_end, ") Z");
+    buf_free(&text);
     free(path);
+    return busy;
+}
+
+void dns__await_idle(int pid)
+{
+    for (int i = 0; pid && i < IDLE_POLLS_MAX && is_busy(pid); i++)
+        usleep(IDLE_POLL_MS * 1000);
 }
 
 void dns__stop(struct network *network)
 {
     find(network);
+    dns__await_idle(network->dns_pid); /* it would exit without handling a release that was just sent */
     detached_stop(network->dns_fd, NETWORK_DNS_STOP_MS_MAX);
     dns__forget(network);
 }

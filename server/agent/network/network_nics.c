@@ -80,7 +80,7 @@ static void evict_stopped(const struct host *host, const struct network *network
 }
 
 /* Files are <instance key>.<device>; a key may hold dots, the escaped name of a device none. */
-static bool forget_in(const struct network *network, const char *key, const char *device, bool release)
+static bool forget_in(const struct network *network, const char *key, const char *device)
 {
     char *hosts = xasprintf("%s/dnsmasq.hosts", network->dir), *prefix = xasprintf("%s.", key);
     char *own = device != NULL ? device_file_name(device, ".") : NULL;
@@ -90,10 +90,7 @@ static bool forget_in(const struct network *network, const char *key, const char
         const char *rest = str_prefix(entry->d_name, prefix) ? entry->d_name + strlen(prefix) : NULL;
         if (!rest || strchr(rest, '.') || (device && !str_eq(rest, own)))
             continue;
-        if (release)
-            release_leases(network, hosts, entry->d_name);
-        else
-            release_fixed(network, hosts, entry->d_name, ",");
+        release_leases(network, hosts, entry->d_name); /* nothing else records the NIC's hardware address */
         any = unlinkat(dirfd(dir), entry->d_name, 0) == 0 || any;
     }
     if (dir)
@@ -105,29 +102,29 @@ static bool forget_in(const struct network *network, const char *key, const char
 }
 
 /* In all networks but `but` (NULL: in all). The lock is held. */
-static void forget_but(struct host *host, const struct network *but, const char *key, const char *device, bool release)
+static void forget_but(struct host *host, const struct network *but, const char *key, const char *device)
 {
     struct network *network, *next;
     HASH_ITER(hh, host->networks->all, network, next)
-        if (network != but && forget_in(network, key, device, release))
+        if (network != but && forget_in(network, key, device))
             dns__reload(network);
 }
 
-static void forget(struct host *host, const char *key, const char *device, bool release)
+static void forget(struct host *host, const char *key, const char *device)
 {
     pthread_mutex_lock(&host->networks->lock);
-    forget_but(host, NULL, key, device, release);
+    forget_but(host, NULL, key, device);
     pthread_mutex_unlock(&host->networks->lock);
 }
 
 void networks__forget_nic(struct host *host, const char *key, const char *device)
 {
-    forget(host, key, device, false);
+    forget(host, key, device);
 }
 
 void networks__forget_instance(struct host *host, const char *key)
 {
-    forget(host, key, NULL, true);
+    forget(host, key, NULL);
 }
 
 char *network__nic_file(const struct network *network, const char *key, const char *device)
@@ -175,7 +172,7 @@ int networks__remember_nic(struct host *host, const char *key, const struct dhcp
         return STATUS_OK;
     pthread_mutex_lock(&host->networks->lock);
     HASH_FIND_STR(host->networks->all, nic->network, network);
-    forget_but(host, network, key, nic->device, false); /* it may have been in another one */
+    forget_but(host, network, key, nic->device); /* it may have been in another one */
     if (network && network->driver->manages_addresses && !network->driver->spans_cluster) /* the leader names the NICs of an overlay */
         rc = remember(host, network, key, nic, err);
     pthread_mutex_unlock(&host->networks->lock);

@@ -116,7 +116,10 @@ char *network__nic_file(const struct network *network, const char *key, const ch
 /* Ensures that the right dnsmasq runs, or none. It adopts one with the same arguments and replaces any other. */
 int dns__apply(struct network *network, struct error *err);
 void dns__stop(struct network *network);
-void dns__forget(struct network *network); /* closes the pidfd and lets dnsmasq run on */
+void dns__forget(struct network *network);   /* closes the pidfd and lets dnsmasq run on */
+int dns__pid(const struct network *network); /* 0 if no dnsmasq runs */
+/* Waits about half a second at most until this dnsmasq has handled its messages and written its leases. Accepts 0. */
+void dns__await_idle(int pid);
 void dns__reload(const struct network *network);
 int dns__leases(const struct network *network, struct arena *arena, Covey__V1__ListNetworkLeasesResponse *out,
                 struct error *err);

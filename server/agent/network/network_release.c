@@ -1,5 +1,5 @@
-/* Releases the DHCP leases of a NIC that is gone by sending the messages that the NIC would have sent, because only
- * dnsmasq may write its lease file. If a message is lost, the lease simply expires. */
+/* Releases the DHCP leases of a NIC that is gone by sending the messages that the NIC would have sent, because nothing
+ * else may write the lease file of a running dnsmasq. If a message is lost, the lease simply expires. */
 #include "network_private.h"
 #include <arpa/inet.h>
 #include <errno.h>
@@ -16,11 +16,7 @@ enum {
     FIXED_BYTES = 236,
     SERVER_V4 = 67,
     SERVER_V6 = 547,
-    REWRITE_MS = 500, /* how long the server may take to rewrite its lease file after a release */
-    REREAD_MS = 5,
 };
-
-static _Atomic int64_t last_release_ms;
 
 struct lease {                             /* a line of the server's file */
     const char *hwaddr, *address, *client; /* for IPv6, hwaddr holds the IAID */
@@ -58,7 +54,6 @@ static void send_message(const struct network *network, int family, const void *
     if (fd >= 0) {
         close(fd);
     }
-    last_release_ms = time_mono_ms();
 }
 
 static void release_v4(const struct network *network, const struct lease *lease)
@@ -119,45 +114,69 @@ static void release_v6(const struct network *network, const struct lease *lease)
     send_message(network, AF_INET6, message, length, (struct sockaddr *)&servers, sizeof servers);
 }
 
-/* dnsmasq truncates its lease file and writes it again after each release, so a second release can find it incomplete.
- */
-static bool read_leases(const char *path, struct buf *text)
+static bool read_leases_once(const char *path, struct buf *text)
 {
-    const int64_t until_ms = last_release_ms + REWRITE_MS;
-    while (file_read(path, NETWORK_LEASE_FILE_BYTES_MAX, text, ERROR_IGNORED) == STATUS_OK) {
-        if ((text->len > 0 && text->data[text->len - 1] == '\n') || time_mono_ms() >= until_ms) {
-            return text->data != NULL;
-        }
-        buf_free(text);
-        *text = (struct buf){0};
-        usleep(REREAD_MS * 1000);
+    buf_free(text);
+    *text = (struct buf){0};
+    return file_read(path, NETWORK_LEASE_FILE_BYTES_MAX, text, ERROR_IGNORED) == STATUS_OK && text->len > 0;
+}
+
+/* dnsmasq truncates its lease file and writes it again after each change, and may not have handled the NIC's request
+ * yet. A file without the NIC is therefore read again when dnsmasq is idle. */
+static bool read_leases(int pid, const char *path, const char *hwaddr, struct buf *text)
+{
+    if (read_leases_once(path, text) && text->data[text->len - 1] == '\n' && strcasestr(text->data, hwaddr) != NULL) {
+        return true;
     }
-    return false;
+    dns__await_idle(pid);
+    return read_leases_once(path, text);
+}
+
+static bool is_ipv6(const struct lease *lease)
+{
+    return strchr(lease->address, ':') != NULL;
+}
+
+static bool belongs_to(const struct lease *lease, const char *hwaddr)
+{
+    const size_t client = strlen(lease->client), own = strlen(hwaddr);
+    if (!is_ipv6(lease)) {
+        return strcasecmp(lease->hwaddr, hwaddr) == 0;
+    }
+    return client > own && strcasecmp(lease->client + client - own, hwaddr) == 0; /* Most DUIDs end with the MAC. */
 }
 
 void dns__release(const struct network *network, const char *hwaddr)
 {
     char *path = xasprintf("%s/dnsmasq.leases", network->dir), *save = NULL, server[3 * ID_BYTES + 1] = "";
-    struct buf text = {0};
-    bool known = read_leases(path, &text);
+    struct buf text = {0}, kept = {0};
+    struct error err = ERROR_INIT;
+    const int pid = dns__pid(network);
+    const bool known = read_leases(pid, path, hwaddr, &text);
     const char *duid = known ? strstr(text.data, "duid ") : NULL;
+    bool edited = false;
     if (duid != NULL) {
         sscanf(duid, "duid %390s", server);
     }
     for (char *line = known ? strtok_r(text.data, "\n", &save) : NULL; line != NULL;
          line = strtok_r(NULL, "\n", &save)) {
         char field[4][3 * ID_BYTES + 1];
-        if (sscanf(line, "%*s %390s %390s %390s %390s", field[0], field[1], field[2], field[3]) != 4) {
-            continue;
-        }
         const struct lease lease = {field[0], field[1], field[3], server};
-        const size_t client = strlen(field[3]), own = strlen(hwaddr);
-        if (strchr(field[1], ':') == NULL && strcasecmp(field[0], hwaddr) == 0) {
+        if (sscanf(line, "%*s %390s %390s %390s %390s", field[0], field[1], field[2], field[3]) != 4 ||
+            !belongs_to(&lease, hwaddr)) {
+            buf_printf(&kept, "%s\n", line);
+        } else if (pid == 0) {
+            edited = true; /* No dnsmasq would receive a message, and the next one starts from the file. */
+        } else if (is_ipv6(&lease)) {
+            release_v6(network, &lease);
+        } else {
             release_v4(network, &lease);
-        } else if (strchr(field[1], ':') != NULL && client > own && strcasecmp(field[3] + client - own, hwaddr) == 0) {
-            release_v6(network, &lease); /* Most DUIDs end with the MAC address. */
         }
     }
+    if (edited && file_write_atomic(path, kept.len > 0 ? kept.data : "", kept.len, 0644, &err) != STATUS_OK) {
+        log_warn("network.release", "network=%s text=\"%s\"", network->name, err.text);
+    }
+    buf_free(&kept);
     buf_free(&text);
     free(path);
 }

@@ -51,7 +51,7 @@ struct dhcp_nic {
 /* Gives the DHCP server of a managed bridge the name and the static addresses of a NIC. */
 int networks__remember_nic(struct host *host, const char *key, const struct dhcp_nic *nic, struct error *err);
 void networks__forget_nic(struct host *host, const char *key, const char *device);
-/* Also releases the instance's DHCP leases. */
+/* Forgets all NICs of the instance. Both functions also release the DHCP leases. */
 void networks__forget_instance(struct host *host, const char *key);
 
 struct host_interface {

@@ -138,6 +138,21 @@ def check_lists(member):
     assert [one["project"] for one in listed] == ["default", "q"], listed
 
 
+def check_removal(member):
+    """The lease of a NIC ends when the NIC is removed from a running instance."""
+    def lease_file_shows(leased):
+        with open(f"{member.dir}/networks/br0/dnsmasq.leases", encoding="ascii") as file:
+            text = file.read()  # empty while dnsmasq rewrites it
+        return text and (f" {mac} " in text) == leased
+    create(member, "leaver", {"eth0": NIC})
+    start(member, "leaver")
+    mac = member.rest.get("/1.0/instances/leaver")["config"]["volatile.eth0.hwaddr"]
+    wait_until(lambda: lease_file_shows(True), 60, "a lease")
+    member.lxc("config", "device", "remove", "leaver", "eth0")
+    wait_until(lambda: lease_file_shows(False), 60, "the end of the lease")
+    member.lxc("delete", "-f", "leaver")
+
+
 def check_handover(member):
     """An address or interface that a running container releases stays with its new owner when the first one reboots or
     stops."""
@@ -191,6 +206,7 @@ def nic_addresses():
     check_refresh(member)
     check_indirect_changes(member)
     check_lists(member)
+    check_removal(member)
     check_handover(member)
 
 
