@@ -80,7 +80,12 @@ int own_mount__begin(const char *volume, const struct own_mount *mount, struct e
 int own_mount__end(const char *volume, struct error *err)
 {
     char *root = xasprintf("%s/rootfs", volume);
+    const bool mounted = disks__mounted(root);
     int status = disks__unmount(root, err);
+    /* A helper's mount namespace may have a private copy of the mount, which keeps the device busy. Removing the mount
+     * point detaches all copies. If the directory cannot be created again here, the next mount creates it. */
+    if (!status && mounted && rmdir(root) == 0 && mkdir(root, 0755) < 0)
+        log_debug("volume.unmount", "path=%s errno=%d", root, errno);
     free(root);
     return status;
 }
