@@ -266,11 +266,25 @@ static bool is_busy(const struct raft_node *node)
            node->pace_running || !node__ready(node);
 }
 
+/* raft_uv silently repeats a failed attempt to reserve a segment, so only its remaining capacity shows a full disk. */
+static void warn_if_no_space(struct raft_node *node)
+{
+    uint64_t now = node__now(node), earliest = now + NODE_NO_SPACE_DELAY_MS;
+    if (node->io.capacity >= node->raft.capacity_threshold || node->no_space_warn_ms == 0) {
+        node->no_space_warn_ms = earliest > node->no_space_warn_ms ? earliest : node->no_space_warn_ms;
+    } else if (now >= node->no_space_warn_ms) {
+        node->no_space_warn_ms = now + NODE_NO_SPACE_REPEAT_MS;
+        log_warn("raft.no-space", "dir=%s reserved_kib=%u text=\"cannot reserve disk space for the Raft log; writes need a majority of voters with free space\"",
+                 node->dir, (unsigned)node->io.capacity);
+    }
+}
+
 static void beat_cb(uv_timer_t *timer)
 {
     struct raft_node *node = timer->data;
     if (node->running && !node->stopping) {
         unsigned interval_ms = is_busy(node) ? RAFT_HEARTBEAT_MS : RAFT_IDLE_HEARTBEAT_MS;
+        warn_if_no_space(node);
         node->beat_commit = node->raft.commit_index;
         node->beat_due = node__now(node) + interval_ms;
         if (!rests(node)) {

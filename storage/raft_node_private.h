@@ -21,6 +21,8 @@ enum {
     NODE_SNAPSHOT_ENTRIES_DEFAULT = 8192,
     NODE_LEADER_SILENT_MS = 3 * RAFT_ELECTION_TIMEOUT_MS, /* a follower that heard nothing for so long knows no leader */
     NODE_DISK_RETRY_MS = 300,                 /* raft_uv: after a full disk */
+    NODE_NO_SPACE_DELAY_MS = 3000,            /* reserving a segment may take this long on a disk that has space */
+    NODE_NO_SPACE_REPEAT_MS = 60000,          /* between two warnings about a full disk */
     NODE_START_ATTEMPTS_MAX = 2,              /* raft.md G13 */
 };
 
@@ -92,6 +94,7 @@ struct raft_node {
     struct raft_mark mark;
     bool running, stopping;
     uint64_t heard_ms; /* loop time of the last message that a leader sent */
+    uint64_t no_space_warn_ms; /* loop time before which a full disk is not logged */
     bool told_spare;   /* raft_node_told_spare */
 
     pthread_mutex_t mutex; /* posts, post_tail, inbound_bytes, started, start_status, start_err, changes' refs/done, status, closed */

@@ -1,12 +1,15 @@
 /* One Raft participant alone: first configuration, proposals, restart, snapshots, recovery. */
+#include "proto/core/log.h"
 #include "storage/raft_node.h"
 #include <dirent.h>
 #include <pthread.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mount.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -610,6 +613,42 @@ static void test_half_a_copy_of_a_segment_is_no_damage(void **state)
     assert_true(last > 100);
 }
 
+static atomic_int space_warnings;
+
+static void count_space_warnings(enum log_level level, const char *event, const char *text)
+{
+    space_warnings += level == LOG_LEVEL_WARN && str_eq(event, "raft.no-space");
+}
+
+/* The disk has space for one segment of 8 MiB, and large entries take most of that. */
+static void test_full_disk_is_logged(void **state)
+{
+    enum { ENTRY_BYTES = 1 << 20, ENTRIES = 6 };
+    struct app app;
+    if (geteuid() != 0) {
+        skip();
+    }
+    assert_int_equal(mount("none", *state, "tmpfs", 0, "size=9m"), 0);
+    bootstrap(*state);
+    app_init(&app);
+    log_hook(count_space_warnings);
+    struct raft_node *node = start(*state, &app, 0);
+    WAIT(&app, app.leader);
+    void *entry = xcalloc(1, ENTRY_BYTES);
+    for (unsigned i = 1; i <= ENTRIES; i++) {
+        raft_node_propose(node, entry, ENTRY_BYTES, node);
+        WAIT(&app, app.applied + app.refused == i);
+    }
+    free(entry);
+    assert_true(app.refused > 0);
+    WAIT(&app, space_warnings > 0);
+    raft_node_stop(node);
+    log_hook(NULL);
+    app_free(&app);
+    assert_int_equal(umount2(*state, MNT_DETACH), 0);
+    assert_int_equal(space_warnings, 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -619,6 +658,7 @@ int main(void)
         TEST(test_failed_snapshot_changes_nothing), TEST(test_confirm_leader), TEST(test_recover), TEST(test_reconfigure), TEST(test_peek_of_empty_folder),
         TEST(test_half_a_copy_of_a_segment_is_no_damage),
         TEST(test_torn_block_keeps_what_was_stored), TEST(test_damage_before_the_last_segment_ends_the_start),
+        TEST(test_full_disk_is_logged),
     };
     log_init("raft_node_test", LOG_LEVEL_INFO);
     return cmocka_run_group_tests(tests, NULL, NULL);
