@@ -104,7 +104,8 @@ static void locate(uint64_t id, const char *address)
 }
 
 /* A starting member contacts all others before it is ready. Their calls to it must work from then on.
- * Unlike member_reconnect(), this keeps a working connection, and also helps callers that already hold the channel. */
+ * member_reconnect() cannot serve here: this runs whenever a member makes contact, so it must keep a working
+ * connection, and it must also help callers that already hold the channel. */
 static void end_backoff(uint64_t id)
 {
     pthread_mutex_lock(&channels.lock);
@@ -141,6 +142,8 @@ void member_located(struct daemon *daemon, uint64_t id, const char *address)
     }
 }
 
+/* For a member whose certificate has just become acceptable. end_backoff() cannot serve here: the caller repeats its
+ * call at once, and a failed channel may refuse calls until it has connected, whereas a new channel makes them wait. */
 void member_reconnect(uint64_t id)
 {
     pthread_mutex_lock(&channels.lock);
