@@ -7,7 +7,6 @@
 #include "server/agent/devices/devices.h"
 #include "server/agent/images/images.h"
 #include "server/agent/lxc/config.h"
-#include "server/agent/lxc/monitor_groups.h"
 #include "server/agent/lxc/seccomp.h"
 #include "server/agent/network/networks.h"
 #include "server/agent/registry/exit_reason.h"
@@ -20,6 +19,7 @@
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/step.h"
+#include "server/helpers/common/own_groups.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -308,6 +308,16 @@ static void start_answer(const struct instance *one, struct arena *arena, Covey_
     *out = response;
 }
 
+/* Removes the cgroups that the helper has listed in this file after a failed start. Their names alone could belong to another daemon's container. */
+static void remove_monitor_groups(const char *file)
+{
+    json_t *groups = json_load_file(file, 0, NULL);
+    if (groups)
+        own_groups__remove(groups);
+    json_decref(groups);
+    unlink(file);
+}
+
 static int start_helper(const struct device_view *view, const char *run, const char *logs, const char *syscalls, int64_t *pid, struct error *err)
 {
     struct host *host = view->host;
@@ -321,16 +331,17 @@ static int start_helper(const struct device_view *view, const char *run, const c
     json_object_set_new(in, "syscalls", json_string(syscalls ? syscalls : ""));
     json_object_set_new(in, "syscall_rules", seccomp__rules(view->spec));
     json_object_set_new(in, "deny_compat", json_boolean(seccomp__denies_compat(view->spec)));
-    json_t *groups = monitor_groups__find(key);
+    char *groups = xasprintf("%s/monitor-cgroups.json", run);
+    json_object_set_new(in, "groups_file", json_string(groups));
     int rc = host__helper(host, "start", in, HELPER_START_MS_MAX, &answer, err);
     if (!rc)
         *pid = json_integer_value(json_object_get(answer, "pid"));
     if (rc == STATUS_DEADLINE_EXCEEDED) /* its monitor may live on, half way */
         host__helper(host, "stop", instances__container_args(host, key), HELPER_STOP_MS_MAX, NULL, ERROR_IGNORED);
     if (rc)
-        monitor_groups__remove(key, groups);
+        remove_monitor_groups(groups);
     json_decref(answer);
-    json_decref(groups);
+    free(groups);
     free(log);
     free(folder);
     free(pools);

@@ -5,10 +5,10 @@
 #include "instance.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/registry/exit_reason.h"
-#include "server/agent/registry/own_groups.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/threads.h"
+#include "server/helpers/common/own_groups.h"
 #include "status_streams.h"
 #include <stdlib.h>
 #include <string.h>

@@ -1,10 +1,10 @@
 /* Containers of this host: the table of what is known (instance/watcher.c notices what becomes of them). Operations on a container are in lifecycle.c; one at
  * a time works on it (`busy`). */
 #include "exit_reason.h"
-#include "own_groups.h"
 #include "registry.h"
 #include "registry_state.h"
 #include "server/agent/system/helper.h"
+#include "server/helpers/common/own_groups.h"
 #include <dirent.h>
 #include <errno.h>
 #include <stdio.h>

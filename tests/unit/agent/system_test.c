@@ -256,6 +256,21 @@ static void test_failed_start_leaves_nothing(void **state)
     OK(world_call("DeleteInstance", &spec->base, NULL));
 }
 
+/* The hook stands in for another daemon, which has just created the cgroup for a container of the same name. */
+static void test_failed_start_spares_other_daemons(void **state)
+{
+    NEEDS_ROOT();
+    const char *name = arena_printf(&w.arena, "covey-twin-%d", (int)getpid());
+    const char *hierarchy = access("/sys/fs/cgroup/cgroup.controllers", F_OK) == 0 ? "" : "/pids";
+    const char *other = arena_printf(&w.arena, "/sys/fs/cgroup%s/lxc.monitor.%s-7", hierarchy, name);
+    Spec *spec = spec_of("default", name);
+    spec_config(spec, "raw.lxc", arena_printf(&w.arena, "lxc.hook.pre-start = /bin/sh -c 'mkdir %s'", other));
+    OK(create(spec, ""));
+    FAILS(STATUS_INTERNAL, "Failed to run the container", start(spec, NULL));
+    assert_int_equal(rmdir(other), 0);
+    OK(world_call("DeleteInstance", &spec->base, NULL));
+}
+
 /* System calls are intercepted only where a handler runs: not for privileged containers, and not when this host is a
  * container. */
 static void test_intercepted(void **state)
@@ -291,6 +306,7 @@ int main(void)
         cmocka_unit_test(test_shared_folders),
         cmocka_unit_test(test_console_bounds),
         cmocka_unit_test(test_failed_start_leaves_nothing),
+        cmocka_unit_test(test_failed_start_spares_other_daemons),
     };
     return cmocka_run_group_tests(tests, world_setup, world_teardown);
 }

@@ -3,6 +3,7 @@
 #include "commands.h"
 #include "container.h"
 #include "mounts.h"
+#include "server/helpers/common/own_groups.h"
 #include "server/helpers/instance/syscalls/interception.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -63,6 +64,15 @@ static int drop_old_profile(const json_t *in, struct error *err)
     return rc;
 }
 
+/* liblxc has moved this process into the monitor's cgroups, so the monitor cannot remove them. The daemon does that when this process has exited. */
+static void list_monitor_groups(const char *file)
+{
+    json_t *groups = own_groups__find_monitor(getpid());
+    if (*file && json_dump_file(groups, file, JSON_COMPACT) < 0)
+        log_warn("start.cgroups", "path=%s errno=%d", file, errno);
+    json_decref(groups);
+}
+
 int helper__start(const json_t *in, json_t *out, struct error *err)
 {
     if (map_ids_directly(err) || helper__begin_syscalls(in, err) || helper__own_mounts(in, err) ||
@@ -86,6 +96,7 @@ int helper__start(const json_t *in, json_t *out, struct error *err)
         rc = error_set(err, STATUS_INTERNAL, "Failed to prepare the container's monitor");
     } else if (!c->start(c, 0, NULL)) {
         struct buf why = {0};
+        list_monitor_groups(helper__text(in, "groups_file"));
         helper__log_errors(helper__text(in, "log"), 0, &why);
         rc = error_set(err, STATUS_INTERNAL, "Failed to run the container%s%s", why.len ? ": " : "", why.len ? why.data : "");
         buf_free(&why);

@@ -88,11 +88,17 @@ static void add_process(json_t *groups, int64_t pid, const char *kind)
     buf_free(&text);
 }
 
-json_t *own_groups__find(int64_t init)
+json_t *own_groups__find_monitor(int64_t pid)
 {
     json_t *groups = json_object();
+    add_process(groups, pid, "/lxc.monitor.");
+    return groups;
+}
+
+json_t *own_groups__find(int64_t init)
+{
+    json_t *groups = own_groups__find_monitor(parent_of(init));
     add_process(groups, init, "/lxc.payload.");
-    add_process(groups, parent_of(init), "/lxc.monitor.");
     return groups;
 }
 
