@@ -225,6 +225,8 @@ void raft_install_confirmed(struct raft_install *install, uint64_t peer, uint64_
     struct raft_install_out *out = out_find(install, peer);
     if (out != NULL && index >= out->index) {
         out_free(install, out, 0);
+    } else if (out != NULL && !out->sending) { /* the peer is still writing the snapshot, so the quiet time starts again */
+        out->moved_ms = install->hooks.now(install->hooks.ud);
     }
 }
 

@@ -199,6 +199,64 @@ static void pass_on(struct raft_shim *shim, struct raft_message *message)
     shim->recv(shim->io, message);
 }
 
+/* Turns the message into a heartbeat. */
+static void drop_entries(struct raft_message *message)
+{
+    message_free(message);
+    message->append_entries.entries = NULL;
+    message->append_entries.n_entries = 0;
+}
+
+/* N24: libraft cannot match a message that starts in the compacted part of the log. It rejects it, which the leader takes for a late rejection, or
+ * appends entry 1 to the end of the log. The answer confirms the snapshot instead, provided that this leader has committed as much. */
+static void skip_compacted(const struct raft *raft, struct raft_message *message)
+{
+    struct raft_append_entries *args = &message->append_entries;
+    const struct raft_trail *trail = &raft->trail;
+    if (trail->offset == 0 || args->prev_log_index > trail->offset || args->prev_log_index == trail->snapshot.index) {
+        return;
+    }
+    drop_entries(message);
+    if (args->leader_commit >= trail->snapshot.index) {
+        args->prev_log_index = trail->snapshot.index;
+        args->prev_log_term = trail->snapshot.term;
+    }
+}
+
+/* N23: raft_uv forgets a truncation that is requested while it stores a snapshot, and the replaced entries stay on disk. Entries that need one are
+ * dropped meanwhile; the leader repeats them. */
+static void postpone_truncation(const struct raft_shim *shim, struct raft_message *message)
+{
+    const struct raft_append_entries *args = &message->append_entries;
+    if (!shim->taking.active || shim->taking.writing) {
+        return;
+    }
+    for (unsigned i = 0; i < args->n_entries; i++) {
+        raft_term term = raft_shim_term_of(shim->raft, args->prev_log_index + 1 + i);
+        if (term != 0 && term != args->entries[i].term) {
+            drop_entries(message);
+            return;
+        }
+    }
+}
+
+/* N22: libraft remembers one uncommitted change. If the next one arrives first, a rollback or a snapshot uses the configuration from before both.
+ * A leader appends a change only when the previous one is committed, so a heartbeat that says so is delivered first. */
+static void commit_previous_change(struct raft_shim *shim, const struct raft_message *message)
+{
+    const struct raft_append_entries *args = &message->append_entries;
+    raft_index previous = shim->raft->configuration_uncommitted_index;
+    if (args->n_entries == 0 || args->entries[0].type != RAFT_CHANGE || previous == 0 || previous > args->prev_log_index ||
+        raft_shim_term_of(shim->raft, args->prev_log_index) != args->prev_log_term) {
+        return;
+    }
+    struct raft_message heartbeat = *message;
+    heartbeat.append_entries.entries = NULL;
+    heartbeat.append_entries.n_entries = 0;
+    heartbeat.append_entries.leader_commit = previous;
+    pass_on(shim, &heartbeat);
+}
+
 /* N2: an install that arrives while a snapshot is being taken ends in a NULL pointer; N8: one that arrives while another is installed leaks.
  * The last one is kept and delivered when that is over. */
 static void pass_install(struct raft_shim *shim, struct raft_message *message)
@@ -298,6 +356,9 @@ void raft_shim_receive(struct raft_shim *shim, uint64_t peer, struct raft_wire_i
             raft_wire_in_clear(in);
             return;
         }
+        skip_compacted(shim->raft, message);
+        commit_previous_change(shim, message);
+        postpone_truncation(shim, message);
         keep_commit(shim, &message->append_entries);
         break;
     case RAFT_APPEND_ENTRIES_RESULT: calm_result(shim, peer, &message->append_entries_result); break;

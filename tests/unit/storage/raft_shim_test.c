@@ -614,6 +614,31 @@ static void test_n8_rejections_do_not_repeat_a_snapshot(void **state)
     down();
 }
 
+/* A peer that is writing the snapshot accepts heartbeats at its index, but confirms nothing yet. */
+static void test_n21_slow_installation_is_not_repeated(void **state)
+{
+    lead_with_snapshot();
+    raft_term term = f.raft.current_term;
+    for (unsigned prev = (unsigned)raft_shim_last_index(&f.raft); prev >= 1 && f.gets == 0; prev--) {
+        assert_int_equal(receive_result(2, term, prev, 0), STATUS_OK);
+    }
+    snapshot_loaded();
+    frames_clear();
+    for (unsigned ms = 0; ms < 2 * RAFT_INSTALL_QUIET_MS; ms += RAFT_IDLE_HEARTBEAT_MS) {
+        raft_shim_transfer(&f.shim);
+        assert_int_equal(receive_result(2, term, 0, 0), STATUS_OK);
+        tick(RAFT_IDLE_HEARTBEAT_MS);
+    }
+    assert_int_equal(f.gets, 1);
+    assert_int_equal(chunks(), 1);
+    f.now += RAFT_INSTALL_QUIET_MS; /* it restarts without the snapshot */
+    raft_shim_transfer(&f.shim);
+    assert_int_equal(receive_result(2, term, f.raft.trail.snapshot.index, 0), STATUS_OK);
+    assert_int_equal(f.gets, 2);
+    snapshot_loaded();
+    down();
+}
+
 /* N7: what is on disk may be newer than what libraft asked for; its term must go with it. A load that fails is swallowed. */
 static void test_n7_loaded_snapshot(void **state)
 {
@@ -699,6 +724,72 @@ static void test_n18_refused_promotion_ends(void **state)
     assert_int_equal(f.raft.configuration_uncommitted_index, 0);
     assert_null(f.raft.legacy.change);
     assert_int_equal(status, -1); /* not refused; raft_uv's loop would tell that it is done */
+    down();
+}
+
+/* Change 2 is committed. Change 3 arrives before this member knows that, and a new leader replaces it. */
+static void test_n22_rollback_keeps_the_committed_change(void **state)
+{
+    for (uint64_t commit = 1; commit <= 2; commit++) { /* a leader that has just started knows no commit index */
+        up(1 << 1 | 1 << 2 | 1 << 3, 0, 1, 0);
+        assert_int_equal(raft_configuration_add(&f.configuration, 4, "member-4", RAFT_VOTER), 0);
+        assert_int_equal(receive_entries(2, 1, 1, 1, 1, "h", 8), STATUS_OK);
+        assert_int_equal(raft_configuration_add(&f.configuration, 5, "member-5", RAFT_SPARE), 0);
+        assert_int_equal(receive_entries(2, 1, 2, 1, commit, "h", 8), STATUS_OK);
+        persist();
+        assert_int_equal(f.raft.configuration.n, 5);
+        assert_int_equal(receive_entries(3, 2, 2, 1, 2, "c", 8), STATUS_OK);
+        assert_int_equal(f.raft.configuration.n, 4);
+        down();
+    }
+}
+
+/* A follower in term 1 with entries up to 15, whose snapshot of index 13 is being stored. It keeps entry 13. */
+static void follow_and_store_snapshot(void)
+{
+    up(1 << 1 | 1 << 2 | 1 << 3, 0, 1, 0);
+    assert_int_equal(receive_entries(2, 1, 1, 1, 13, "cccccccccccccc", 8), STATUS_OK);
+    persist();
+    raft_shim_poll(&f.shim);
+    raft_set_snapshot_trailing(&f.raft, 1);
+    tick(RAFT_HEARTBEAT_MS);
+    uv_run(&f.loop, UV_RUN_DEFAULT);
+    assert_int_equal(f.puts, 1);
+    assert_int_equal(f.snapshot_index, 13);
+}
+
+static void test_n23_no_truncation_while_a_snapshot_is_stored(void **state)
+{
+    follow_and_store_snapshot();
+    assert_int_equal(receive_entries(2, 1, 14, 1, 13, "cc", 8), STATUS_OK); /* appending is not held up */
+    persist();
+    assert_int_equal(f.next_index, 17);
+    assert_int_equal(receive_entries(3, 2, 14, 1, 15, "c", 8), STATUS_OK);
+    assert_int_equal(f.next_index, 17);
+    assert_int_equal(f.raft.follower_state.current_leader.id, 3);
+    assert_int_equal(f.raft.commit_index, 14);
+    assert_int_equal(f.frames[f.frame_count - 1].frame->append_entries_result->last_log_index, 14);
+    f.put.cb(f.put.req, 0);
+    assert_int_equal(receive_entries(3, 2, 14, 1, 15, "c", 8), STATUS_OK);
+    assert_int_equal(f.next_index, 16);
+    assert_int_equal(raft_shim_term_of(&f.raft, 15), 2);
+    down();
+}
+
+/* The leader missed this member's answers and repeats entries that a snapshot has replaced here. */
+static void test_n24_compacted_entries_are_confirmed(void **state)
+{
+    static const uint64_t prevs[] = {12, 5, 0};
+    follow_and_store_snapshot();
+    f.put.cb(f.put.req, 0);
+    for (unsigned i = 0; i < 3; i++) {
+        frames_clear();
+        assert_int_equal(receive_entries(2, 1, prevs[i], prevs[i] > 0 ? 1 : 0, 13, "cc", 8), STATUS_OK);
+        assert_int_equal(raft_shim_last_index(&f.raft), 15);
+        assert_int_equal(f.frame_count, 1);
+        assert_int_equal(f.frames[0].frame->append_entries_result->rejected, 0);
+        assert_int_equal(f.frames[0].frame->append_entries_result->last_log_index, 13);
+    }
     down();
 }
 
@@ -837,7 +928,9 @@ int main(void)
         cmocka_unit_test(test_n8_rejections_do_not_repeat_a_snapshot), cmocka_unit_test(test_n9_leader_tick),
         cmocka_unit_test(test_n10_refused_change_is_forgotten), cmocka_unit_test(test_n13_commit_does_not_go_back), cmocka_unit_test(test_n14_late_rejection_is_ignored),
         cmocka_unit_test(test_n15_no_snapshot_of_the_first_entry), cmocka_unit_test(test_n18_refused_promotion_ends),
-        cmocka_unit_test(test_n20_refused_pre_vote_tells_the_term),
+        cmocka_unit_test(test_n20_refused_pre_vote_tells_the_term), cmocka_unit_test(test_n21_slow_installation_is_not_repeated),
+        cmocka_unit_test(test_n22_rollback_keeps_the_committed_change),
+        cmocka_unit_test(test_n23_no_truncation_while_a_snapshot_is_stored), cmocka_unit_test(test_n24_compacted_entries_are_confirmed),
         cmocka_unit_test(test_r4_second_leader_is_dropped),
         cmocka_unit_test(test_r5_lengths), cmocka_unit_test(test_g7_term_is_written_once),
         cmocka_unit_test(test_g11_only_voter_starts_a_new_term), cmocka_unit_test(test_terms_of_entries), cmocka_unit_test(test_damaged_configuration),
