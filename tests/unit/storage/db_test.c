@@ -1,5 +1,6 @@
 /* The replicated database through real Raft nodes: one member, and three members in one process joined by a small network
  * of queues. Every wait is a condition with a limit. */
+#include "elections.h"
 #include "proto/rpc/defer.h"
 #include "storage/rowlog.h"
 
@@ -35,6 +36,8 @@ struct world {
     pthread_mutex_t digest_lock;
     struct digests digests[64];
     size_t digest_count;
+    bool electing;            /* between elections_begin and elections_end; at other times the leader stays */
+    atomic_bool keep_writing; /* writers continue beyond their number of writes */
 };
 
 static void nap(void)
@@ -101,6 +104,7 @@ static void member_open(struct world *world, uint64_t id)
     struct db *db = NULL;
     struct db_config config = {.dir = member->dir, .id = id, .callbacks = {.ud = member, .send = on_send, .digest = on_digest, .full = on_full, .lost = on_lost}};
     ok(db_open(&config, &db, &err));
+    elections_allow(db_raft(db), world->electing);
     if (newest)
         db_schema_allow(db, db_schema_version());
     atomic_store(&member->db, db);
@@ -198,7 +202,7 @@ static int write_surely(struct world *world, const char *key, db_write_fn fn, vo
     int status = STATUS_UNAVAILABLE;
     struct error err = ERROR_INIT;
     for (uint64_t id = 1; time_mono_ms() < end; id = id % MEMBERS + 1) {
-        struct db *db = atomic_load(&world->members[id].cut) ? NULL : member_use(&world->members[id]);
+        struct db *db = member_use(&world->members[id]); /* also if it is cut off: that makes outcomes unknown */
         status = STATUS_UNAVAILABLE;
         if (db) {
             status = db_write(db, key, fn, ud, NULL, NULL, NULL, &err);
@@ -424,7 +428,8 @@ struct writer { struct world *world; int number, writes; bool plain; pthread_t t
 static void *writer_main(void *arg)
 {
     struct writer *writer = arg;
-    for (int i = 0; i < writer->writes; i++) {
+    int i = 0;
+    for (; i < writer->writes || atomic_load(&writer->world->keep_writing); i++) {
         char name[64];
         snprintf(name, sizeof name, "w%d-%d", writer->number, i);
         if (!writer->plain && i % 10 == 9) { /* an error among the others */
@@ -435,6 +440,7 @@ static void *writer_main(void *arg)
             writer->good += write_surely(writer->world, name, set_key, name, &writer->unknown) == STATUS_OK;
         }
     }
+    writer->writes = i;
     return NULL;
 }
 
@@ -946,6 +952,33 @@ static void form_three(struct world *world)
     }
 }
 
+static void elections_begin(struct world *world)
+{
+    world->electing = true;
+    for (uint64_t id = 1; id <= MEMBERS; id++)
+        if (world->members[id].db)
+            elections_allow(db_raft(world->members[id].db), true);
+}
+
+/* Waits until the connected members agree on a leader, which then stays. */
+static void elections_end(struct world *world)
+{
+    struct raft_node *nodes[MEMBERS] = {0};
+    for (uint64_t id = 1; id <= MEMBERS; id++)
+        if (world->members[id].db && !atomic_load(&world->members[id].cut))
+            nodes[id - 1] = db_raft(world->members[id].db);
+    for (int64_t end = time_mono_ms() + WAIT_MS; elections_settle(nodes, MEMBERS) == 0; nap())
+        assert_true(time_mono_ms() < end);
+    world->electing = false;
+}
+
+static void wait_more_rows(struct db *db, int64_t count)
+{
+    int64_t rows = config_rows(db, DB_LOCAL) + count;
+    for (int64_t end = time_mono_ms() + WAIT_MS; config_rows(db, DB_LOCAL) < rows; nap())
+        assert_true(time_mono_ms() < end);
+}
+
 static void digest_round(struct world *world)
 {
     struct error err = ERROR_INIT;
@@ -977,36 +1010,41 @@ static void leader_lost(void **state)
     struct writer writers[24];
     struct error err = ERROR_INIT;
     bool unknown = false;
+    int64_t written = 0;
     form_three(world);
     digest_round(world);
     assert_int_equal(db_write(world->members[2].db, NULL, set_key, "follower", NULL, NULL, NULL, &err), STATUS_UNAVAILABLE);
     assert_true(err.not_leader);
     assert_int_equal(err.leader, 1);
+    atomic_store(&world->keep_writing, true);
     for (int i = 0; i < 24; i++) {
         writers[i] = (struct writer){.world = world, .number = i, .writes = 60, .plain = true};
         assert_int_equal(pthread_create(&writers[i].thread, NULL, writer_main, &writers[i]), 0);
     }
     for (int round = 0; round < 2; round++) { /* first without network, then stopped */
-        for (int64_t rows = 0, start = config_rows(world->members[3 - round].db, DB_LOCAL); rows < start + 150; nap())
-            rows = config_rows(world->members[3 - round].db, DB_LOCAL);
+        wait_more_rows(world->members[3 - round].db, 150);
         uint64_t leader = leader_of(world);
         if (round == 0) {
             atomic_store(&world->members[leader].cut, true);
-            leader_of(world);
+            elections_begin(world);
+            elections_end(world);
             atomic_store(&world->members[leader].cut, false);
         } else {
             member_close(world, leader);
-            leader_of(world);
+            elections_begin(world);
+            elections_end(world);
             member_open(world, leader);
         }
     }
+    atomic_store(&world->keep_writing, false);
     for (int i = 0; i < 24; i++) {
         pthread_join(writers[i].thread, NULL);
-        assert_int_equal(writers[i].good, 60);
+        assert_int_equal(writers[i].good, writers[i].writes);
+        written += writers[i].writes;
         unknown |= writers[i].unknown;
     }
     assert_true(unknown); /* the case was met, */
-    assert_int_equal(config_rows(world->members[leader_of(world)].db, DB_LINEARIZABLE), 24 * 60 + 1); /* and nothing doubled */
+    assert_int_equal(config_rows(world->members[leader_of(world)].db, DB_LINEARIZABLE), written + 1); /* and nothing doubled */
     all_equal(world);
     digest_round(world);
     world_close(world);
@@ -1038,8 +1076,10 @@ static void lagging_member(void **state)
     replays(world->members[3].db, "after", "after=2");
     for (uint64_t id = 1; id <= MEMBERS; id++) /* all start again, from snapshot and log */
         member_close(world, id);
+    elections_begin(world);
     for (uint64_t id = 1; id <= MEMBERS; id++)
         member_open(world, id);
+    elections_end(world);
     all_equal(world);
     world_close(world);
 }

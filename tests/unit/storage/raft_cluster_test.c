@@ -1,6 +1,6 @@
 /* Several Raft participants in one process over a network in memory that can lose frames and be cut: elections, restarts, snapshots to members that
  * lag, membership, transfer, proof of leadership. What was acknowledged must be there, once, in the same order everywhere. */
-#include "storage/raft_node.h"
+#include "elections.h"
 #include <pthread.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -49,6 +49,7 @@ struct member {
 
 static struct member members[NODES_MAX + 1];
 static char *root;
+static bool electing; /* between elections_begin and elections_end; at other times the leader changes only by a transfer */
 
 struct ticket { atomic_int outcome; uint64_t number; }; /* 0 pending, 1 applied, 2 refused, 3 unknown */
 
@@ -214,6 +215,7 @@ static void member_start(uint64_t id)
     if (raft_node_start(&config, &node, &err) != STATUS_OK) {
         fail_msg("start %d: %s", (int)id, err.text);
     }
+    elections_allow(node, electing);
     pthread_rwlock_wrlock(&m->alive);
     m->node = node;
     pthread_rwlock_unlock(&m->alive);
@@ -254,6 +256,28 @@ static uint64_t leader_now(void)
             usleep(2000);                                                      \
         }                                                                      \
     } while (0)
+
+static void elections_begin(void)
+{
+    electing = true;
+    for (uint64_t id = 1; id <= NODES_MAX; id++) {
+        elections_allow(members[id].node, true);
+    }
+}
+
+/* Waits until the connected members agree on a leader, which then stays. */
+static uint64_t elections_end(void)
+{
+    struct raft_node *nodes[NODES_MAX];
+    uint64_t leader = 0;
+    for (uint64_t id = 1; id <= NODES_MAX; id++) {
+        nodes[id - 1] = net.cut[id] ? NULL : members[id].node;
+    }
+    WAIT((leader = elections_settle(nodes, NODES_MAX)) != 0);
+    WAIT(leader_now() == leader);
+    electing = false;
+    return leader;
+}
 
 static atomic_ulong numbers;
 
@@ -355,7 +379,9 @@ static int setup(void **state)
     assert_non_null(mkdtemp(root));
     net.head = NULL;
     net.tail = &net.head;
-    net.stop = net.lose_chunks = false;
+    net.stop = false;
+    net.lose_chunks = false;
+    electing = false;
     net.loss_percent = net.chunks = 0;
     net.seed = 1;
     memset(net.cut, 0, sizeof net.cut);
@@ -419,6 +445,20 @@ static void converge(unsigned count)
     }
 }
 
+static void hand_over(uint64_t from, uint64_t to)
+{
+    WAIT(leader_now() == to || raft_node_transfer(members[from].node, to, ERROR_IGNORED) == STATUS_OK);
+    WAIT(leader_now() == to);
+}
+
+/* Member 1 leads in a new term, in which it has not heard from a member that is away. It would otherwise send that member a snapshot in vain, and
+ * no other one for RAFT_INSTALL_QUIET_MS. */
+static void forget_absent_member(void)
+{
+    hand_over(1, 2);
+    hand_over(2, 1);
+}
+
 /* ---- tests ---- */
 
 static void test_replicates(void **state)
@@ -459,6 +499,7 @@ static void test_keeps_what_it_acknowledged(void **state)
     size_t acked = 0, unknown = 0;
     unsigned seed = 7;
     form(3, 300);
+    elections_begin();
     net.loss_percent = 3;
     for (int i = 0; i < 4; i++) {
         writers[i].stop = &stop;
@@ -488,6 +529,7 @@ static void test_keeps_what_it_acknowledged(void **state)
         pthread_join(writers[i].thread, NULL);
     }
     net.loss_percent = 0;
+    elections_end();
     write_many(10);
     converge(3);
     for (int i = 0; i < 4; i++) {
@@ -506,14 +548,15 @@ static void test_snapshot_to_lagging_member(void **state)
 {
     form(3, 500);
     net_cut(3, true);
+    forget_absent_member();
     write_many(60000); /* 1.4 MB: three chunks */
     write_many(3000);
+    WAIT(snapshot_of(1) > 60000);
     assert_true(state_len(3) < state_len(1));
-    unsigned vain = net.chunks; /* sent before its silence was noticed: one transfer per snapshot taken meanwhile */
     net_cut(3, false);
     WAIT(same_state(1, 3));
     assert_true(members[3].restored >= 1);
-    assert_true(net.chunks - vain >= 3 && net.chunks - vain <= 9); /* N8: no storm */
+    assert_true(net.chunks >= 3 && net.chunks <= 9); /* N8: no storm */
     write_many(100);
     converge(3);
     member_stop(3);
@@ -525,6 +568,7 @@ static void test_snapshot_survives_loss(void **state)
 {
     form(3, 500);
     member_stop(3);
+    forget_absent_member();
     write_many(60000);
     net.loss_percent = 10;
     member_start(3);
@@ -538,6 +582,7 @@ static void test_lost_snapshot_is_overtaken(void **state)
 {
     form(3, 500);
     member_stop(3);
+    forget_absent_member();
     write_many(3000);
     WAIT(snapshot_of(1) > 2000);
     net.lose_chunks = true;
@@ -574,7 +619,8 @@ static void test_membership(void **state)
     assert_int_equal(status.server_count, 3);
     raft_node_status_free(&status);
     member_stop(1); /* 2 and 4 go on */
-    WAIT(leader_now() != 0);
+    elections_begin();
+    elections_end();
     write_many(200);
     WAIT(same_state(2, 4));
 }
@@ -617,10 +663,7 @@ static void test_change_missed_by_a_member(void **state)
     write_many(50);
     member_start(2);
     WAIT(same_state(1, 2));
-    for (int i = 0; i < 50 && raft_node_transfer(members[1].node, 2, &err) != STATUS_OK; i++) {
-        usleep(100000);
-    }
-    WAIT(leader_now() == 2);
+    hand_over(1, 2);
     must(raft_node_assign(members[2].node, 4, RAFT_NODE_STANDBY, &err), &err); /* CANTCHANGE for ever without the guard */
     must(raft_node_remove(members[2].node, 4, &err), &err);
 }
@@ -680,9 +723,9 @@ static void test_confirm_leader(void **state)
         WAIT(atomic_load(&results[i]) == STATUS_OK);
     }
     net_cut(1, true); /* it still believes that it leads */
+    elections_begin();
     assert_int_equal(confirm(1), STATUS_UNAVAILABLE);
-    WAIT(leader_now() > 1);
-    assert_int_equal(confirm(leader_now()), STATUS_OK);
+    assert_int_equal(confirm(elections_end()), STATUS_OK);
     net_cut(1, false);
     WAIT(members[1].leader_id > 1);
     assert_int_equal(confirm(1), STATUS_UNAVAILABLE);
@@ -702,8 +745,8 @@ static void test_cut_leader_gives_up_its_proposals(void **state)
         entry_fill(entry, &lost[i]);
         raft_node_propose(members[1].node, entry, sizeof entry, &lost[i]);
     }
-    WAIT(leader_now() > 1);
-    assert_int_equal(write_on(leader_now(), &number), 1);
+    elections_begin();
+    assert_int_equal(write_on(elections_end(), &number), 1);
     write_many(50);
     net_cut(1, false);
     converge(3);
@@ -810,18 +853,20 @@ static void test_voter_that_forgot(void **state)
     fail_power(2);
     member_stop(1);
     garble_last_sector(members[2].dir);
+    elections_begin();
     member_start(2);
     net_cut(3, false);
     for (int64_t until = time_mono_ms() + 3 * RAFT_ELECTION_TIMEOUT_MS; time_mono_ms() < until; usleep(10000)) {
         assert_int_equal(leader_now(), 0);
     }
     member_start(1); /* has everything */
-    WAIT(leader_now() != 0);
+    elections_end();
     write_many(1);
     converge(3);
     assert_int_equal(occurrences(3, number), 1);
     member_stop(1); /* and the one that forgot is a voter like others again */
-    WAIT(leader_now() > 1);
+    elections_begin();
+    elections_end();
     write_many(1);
 }
 
