@@ -9,6 +9,7 @@
 #include "server/agent/lxc/seccomp.h"
 #include "server/agent/network/networks.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/storage/drivers/drivers.h"
 #include "server/agent/storage/own_folders.h"
 #include "server/agent/storage/owners.h"
 #include "server/agent/storage/pools.h"
@@ -25,6 +26,12 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+
+static void tick(struct host *host)
+{
+    transfers__tick(host);
+    drivers__tick(host);
+}
 
 static int make_directory(const struct host *host, const char *name, mode_t mode, struct error *err)
 {
@@ -115,7 +122,7 @@ static int start_parts(struct host *host, struct error *err)
         return (int)err->code;
     }
     networks__watch_forwards(host, hairpin__apply_all);
-    return watcher__start(host, transfers__tick, err);
+    return watcher__start(host, tick, err);
 }
 
 int host_start(const struct host_config *config, struct host **out, struct error *err)

@@ -3,6 +3,7 @@ import contextlib
 import ctypes
 import http.client
 import os
+import pathlib
 import select
 import subprocess
 import tarfile
@@ -25,6 +26,23 @@ def run(member, name, command, code=0):
 
 def pool_size(member, name, target=""):
     return member.rest.get(f"/1.0/storage-pools/{name}/resources{target}")["space"]["total"]
+
+
+def suspended_quotas(member):
+    """The kernel stops counting usage when it marks the quotas as inconsistent. The member has them counted again."""
+    pool = f"{member.dir}/storage-pools/fast"
+    member.lxc("launch", "busybox", "counted", "-d", "root,size=30MiB")
+    volume = f"{member.dir}/containers/counted/rootfs"
+    uuid = subprocess.check_output(["findmnt", "-no", "UUID", pool], text=True).strip()
+    number = subprocess.check_output(["btrfs", "inspect-internal", "rootid", volume], text=True).strip()
+    subprocess.run(["btrfs", "qgroup", "create", "1/1", pool], check=True)
+    # This fails with a warning about the inconsistency in some versions.
+    subprocess.run(["btrfs", "qgroup", "assign", "--no-rescan", f"0/{number}", "1/1", pool], check=False)
+    flag = pathlib.Path(f"/sys/fs/btrfs/{uuid}/qgroups/inconsistent")
+    wait_until(lambda: flag.read_text(encoding="ascii") == "0\n", 30, "a rescan")
+    run(member, "counted", "dd if=/dev/zero of=/root/big bs=1M count=20 && sync")
+    run(member, "counted", "dd if=/dev/zero of=/root/more bs=1M count=15 && sync", 1)
+    member.lxc("delete", "-f", "counted")
 
 
 def full_instance(member):
@@ -200,6 +218,8 @@ def btrfs_pools():
     assert pool_size(first, "fast") == 400 * MIB
     refused((400, 500), "can only grow", first.rest.patch, "/1.0/storage-pools/fast", {"config": {"size": "200MiB"}})
     assert first.rest.get("/1.0/storage-pools/fast")["config"]["size"] == "400MiB"
+
+    suspended_quotas(first)
 
     first.lxc("storage", "set", "fast", "btrfs.mount_options", "noatime")
     with open("/proc/mounts", encoding="utf-8") as mounts:

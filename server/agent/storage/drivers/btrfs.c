@@ -1,5 +1,5 @@
 /* The `btrfs` driver: each volume is a subvolume. Snapshots and clones include nested subvolumes, share their data and
- * take constant time. Limits use quota groups, which are enabled when a pool gets its first limit. Any thread. */
+ * take constant time. Any thread. */
 #include "btrfs.h"
 
 #include "server/agent/system/kernel_modules.h"
@@ -7,15 +7,10 @@
 #include "server/agent/system/tools.h"
 #include <btrfsutil.h>
 #include <errno.h>
-#include <fcntl.h>
-#include <linux/btrfs.h>
-#include <linux/btrfs_tree.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/ioctl.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
 enum { VERSION_BYTES_MAX = 4096, FILESYSTEMS_BYTES_MAX = 64 << 10 };
 
@@ -60,8 +55,6 @@ static int create_volume(const struct pool *pool, const char *path, int64_t byte
     return chmod(path, 0700) < 0 ? error_errno(err, errno, "Failed to set the mode of %s", path) : STATUS_OK;
 }
 
-static int resize_volume(const char *path, int64_t bytes, struct error *err);
-
 static int clone_volume(const struct pool *pool, const char *from, const char *to, struct error *err)
 {
     bool has_inner = btrfs__has_inner(from);
@@ -69,7 +62,7 @@ static int clone_volume(const struct pool *pool, const char *from, const char *t
         btrfs_util_create_snapshot(from, to, has_inner ? BTRFS_UTIL_CREATE_SNAPSHOT_RECURSIVE : 0, NULL, NULL);
     if (code)
         return btrfs__error(code, "clone the volume", err);
-    int status = resize_volume(to, 0, err); /* the clone has inherited the original's limit */
+    int status = btrfs__limit(to, 0, err); /* the clone has inherited the original's limit */
     return !status && has_inner ? btrfs__copy_read_only(from, to, true, err) : status;
 }
 
@@ -104,77 +97,6 @@ static int remove_volume(struct host *host, const char *path, struct error *err)
     return status;
 }
 
-/* ---- limits ---- */
-
-static int set_qgroup_limit(int fd, uint64_t id, int64_t bytes)
-{
-    struct btrfs_ioctl_qgroup_limit_args args = {
-        .qgroupid = id,
-        .lim = {.flags = BTRFS_QGROUP_LIMIT_MAX_RFER, .max_rfer = bytes ? (uint64_t)bytes : UINT64_MAX}};
-    return ioctl(fd, BTRFS_IOC_QGROUP_LIMIT, &args);
-}
-
-static int enable_quotas(int fd, struct error *err)
-{
-    struct btrfs_ioctl_quota_ctl_args args = {.cmd = BTRFS_QUOTA_CTL_ENABLE};
-    if (ioctl(fd, BTRFS_IOC_QUOTA_CTL, &args) < 0)
-        return error_errno(err, errno, "Failed to enable quotas");
-    if (ioctl(fd, BTRFS_IOC_QUOTA_RESCAN_WAIT) < 0) /* wait until existing data has been counted */
-        return error_errno(err, errno, "Failed to scan the pool for quotas");
-    return STATUS_OK;
-}
-
-static int resize_volume(const char *path, int64_t bytes, struct error *err)
-{
-    uint64_t id;
-    int status = STATUS_OK, fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
-        return error_errno(err, errno, "Failed to open %s", path);
-    enum btrfs_util_error code = btrfs_util_subvolume_id_fd(fd, &id);
-    if (code)
-        status = btrfs__error(code, "set the volume's quota", err);
-    else if (set_qgroup_limit(fd, id, bytes) < 0 && bytes) { /* if quotas are off, there is no limit to remove */
-        status = enable_quotas(fd, err);
-        if (!status && set_qgroup_limit(fd, id, bytes) < 0)
-            status = error_errno(err, errno, "Failed to set the volume's quota");
-    }
-    close(fd);
-    return status;
-}
-
-/* Reads the quota tree. The figure dates from the last commit of the file system, at most 30 s ago. */
-static int64_t volume_used(const char *path)
-{
-    struct btrfs_ioctl_search_args args = {0};
-    uint64_t id;
-    int64_t bytes = -1;
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
-        return -1;
-    if (btrfs_util_subvolume_id_fd(fd, &id) == BTRFS_UTIL_OK) {
-        args.key = (struct btrfs_ioctl_search_key){
-            .tree_id = BTRFS_QUOTA_TREE_OBJECTID,
-            .min_type = BTRFS_QGROUP_INFO_KEY,
-            .max_type = BTRFS_QGROUP_INFO_KEY,
-            .min_offset = id,
-            .max_offset = id,
-            .max_transid = UINT64_MAX,
-            .nr_items = 1,
-        };
-        struct btrfs_ioctl_search_header header;
-        struct btrfs_qgroup_info_item item;
-        if (ioctl(fd, BTRFS_IOC_TREE_SEARCH, &args) == 0 && args.key.nr_items == 1) {
-            memcpy(&header, args.buf, sizeof(header));
-            if (header.type == BTRFS_QGROUP_INFO_KEY && header.offset == id && header.len >= sizeof(item)) {
-                memcpy(&item, args.buf + sizeof(header), sizeof(item));
-                bytes = (int64_t)le64toh(item.rfer);
-            }
-        }
-    }
-    close(fd);
-    return bytes;
-}
-
 const struct storage_driver driver_btrfs = {
     .name = "btrfs",
     .cheap_snapshots = true,
@@ -184,13 +106,14 @@ const struct storage_driver driver_btrfs = {
     .mount = btrfs__mount,
     .remove = btrfs__remove,
     .update = btrfs__update,
+    .tick = btrfs__watch_quotas,
     .volume_make = create_volume,
     .volume_clone = clone_volume,
     .volume_open = open_clone,
     .volume_needs_rest = btrfs__has_inner,
     .volume_remove = remove_volume,
-    .volume_resize = resize_volume,
-    .volume_used = volume_used,
+    .volume_resize = btrfs__limit,
+    .volume_used = btrfs__used,
     .stream_still = btrfs__snapshot_to_send,
     .stream_related = btrfs__related,
     .stream_send = btrfs__send,

@@ -22,6 +22,14 @@ int btrfs__inner_lock(const char *volume, const char *path, bool read_only, stru
 /* For each nested subvolume that is read-only in `from`, sets the read-only flag of its counterpart in `to`. */
 int btrfs__copy_read_only(const char *from, const char *to, bool read_only, struct error *err);
 
+/* ---- btrfs_quotas.c ---- */
+int btrfs__limit(const char *path, int64_t bytes, struct error *err);
+int64_t btrfs__used(const char *path);
+/* Starts a rescan if the directory's file system has inconsistent quotas. `only_with_limits` leaves a file system
+ * without any limit alone, because it may be the administrator's. */
+void btrfs__repair_quotas(const char *folder, bool only_with_limits);
+void btrfs__watch_quotas(struct host *host);
+
 /* ---- btrfs_stream.c ---- */
 int btrfs__snapshot_to_send(const char *path, const char *to, struct error *err);
 bool btrfs__related(const char *a, const char *b);

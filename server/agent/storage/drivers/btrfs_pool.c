@@ -132,6 +132,8 @@ int btrfs__mount(const struct pool *pool, struct error *err)
         status = error_prefix(err, "Failed to mount storage pool \"%s\"", pool->spec->name);
     else if (RUN(NULL, ERROR_IGNORED, "btrfs", "qgroup", "clear-stale", pool->folder)) /* left by removed volumes */
         log_debug("pool.quotas", "pool=%s text=\"quotas are not enabled\"", pool->spec->name);
+    if (status == STATUS_OK)
+        btrfs__repair_quotas(pool->folder, false);
     free(loop);
     free(what);
     free(options);

@@ -58,6 +58,7 @@ struct storage_driver {
     /* Reports bytes. If it is NULL, the figures come from the file system of the pool's directory. */
     int (*space)(const struct pool *pool, int64_t *used, int64_t *total, struct error *err);
     bool (*clones)(const struct pool *pool); /* whether volume_clone works in this pool; NULL means always */
+    void (*tick)(struct host *host);         /* optional; called about every second, and must not block */
 
     /* Volumes are directories that can be renamed within their parent. `volume_make` creates an empty one with mode
      * 0700; `bytes` is 0 if no size is known. Without `volume_clone`, files are copied. */
@@ -104,6 +105,7 @@ struct storage_driver {
 
 /* Returns the driver with that name, or NULL with an error if it is unknown or not implemented. */
 const struct storage_driver *driver__find(const char *name, struct error *err);
+void drivers__tick(struct host *host);
 /* These act on a volume of any driver, for callers that know only its path. */
 int driver__remove_volume(struct host *host, const char *path, struct error *err);
 int driver__forget_volume(const char *path, struct error *err);

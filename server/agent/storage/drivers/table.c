@@ -74,6 +74,15 @@ int driver__keep_volume(const char *path, struct error *err)
     return status;
 }
 
+void drivers__tick(struct host *host)
+{
+    for (size_t i = 0; i < DRIVERS; i++) {
+        if (drivers[i]->tick != NULL) {
+            drivers[i]->tick(host);
+        }
+    }
+}
+
 size_t host_storage_drivers(struct host_storage_driver out[HOST_STORAGE_DRIVERS_MAX])
 {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* protects the next two variables */

@@ -1,0 +1,180 @@
+/* Size limits of btrfs volumes. They use quota groups, which are enabled when a pool gets its first limit. Any thread. */
+#include "btrfs.h"
+
+#include "server/agent/system/threads.h"
+#include <btrfsutil.h>
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <glob.h>
+#include <linux/btrfs.h>
+#include <linux/btrfs_tree.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <unistd.h>
+
+enum { WATCH_INTERVAL_MS = 5000, ATTRIBUTE_BYTES_MAX = 64 };
+
+static int set_qgroup_limit(int fd, uint64_t id, int64_t bytes)
+{
+    struct btrfs_ioctl_qgroup_limit_args args = {
+        .qgroupid = id,
+        .lim = {.flags = BTRFS_QGROUP_LIMIT_MAX_RFER, .max_rfer = bytes ? (uint64_t)bytes : UINT64_MAX}};
+    return ioctl(fd, BTRFS_IOC_QGROUP_LIMIT, &args);
+}
+
+static int enable_quotas(int fd, struct error *err)
+{
+    struct btrfs_ioctl_quota_ctl_args args = {.cmd = BTRFS_QUOTA_CTL_ENABLE};
+    if (ioctl(fd, BTRFS_IOC_QUOTA_CTL, &args) < 0)
+        return error_errno(err, errno, "Failed to enable quotas");
+    if (ioctl(fd, BTRFS_IOC_QUOTA_RESCAN_WAIT) < 0) /* wait until existing data has been counted */
+        return error_errno(err, errno, "Failed to scan the pool for quotas");
+    return STATUS_OK;
+}
+
+int btrfs__limit(const char *path, int64_t bytes, struct error *err)
+{
+    uint64_t id;
+    int status = STATUS_OK, fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return error_errno(err, errno, "Failed to open %s", path);
+    enum btrfs_util_error code = btrfs_util_subvolume_id_fd(fd, &id);
+    if (code)
+        status = btrfs__error(code, "set the volume's quota", err);
+    else if (set_qgroup_limit(fd, id, bytes) < 0 && bytes) { /* if quotas are off, there is no limit to remove */
+        status = enable_quotas(fd, err);
+        if (!status && set_qgroup_limit(fd, id, bytes) < 0)
+            status = error_errno(err, errno, "Failed to set the volume's quota");
+    }
+    close(fd);
+    return status;
+}
+
+/* Reads the quota tree. The figure dates from the last commit of the file system, at most 30 s ago. */
+int64_t btrfs__used(const char *path)
+{
+    struct btrfs_ioctl_search_args args = {0};
+    uint64_t id;
+    int64_t bytes = -1;
+    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return -1;
+    if (btrfs_util_subvolume_id_fd(fd, &id) == BTRFS_UTIL_OK) {
+        args.key = (struct btrfs_ioctl_search_key){
+            .tree_id = BTRFS_QUOTA_TREE_OBJECTID,
+            .min_type = BTRFS_QGROUP_INFO_KEY,
+            .max_type = BTRFS_QGROUP_INFO_KEY,
+            .min_offset = id,
+            .max_offset = id,
+            .max_transid = UINT64_MAX,
+            .nr_items = 1,
+        };
+        struct btrfs_ioctl_search_header header;
+        struct btrfs_qgroup_info_item item;
+        if (ioctl(fd, BTRFS_IOC_TREE_SEARCH, &args) == 0 && args.key.nr_items == 1) {
+            memcpy(&header, args.buf, sizeof(header));
+            if (header.type == BTRFS_QGROUP_INFO_KEY && header.offset == id && header.len >= sizeof(item)) {
+                memcpy(&item, args.buf + sizeof(header), sizeof(item));
+                bytes = (int64_t)le64toh(item.rfer);
+            }
+        }
+    }
+    close(fd);
+    return bytes;
+}
+
+/* ---- inconsistent quotas ----
+ * Linux 6.1 and later stop counting usage, and so stop enforcing limits, once they mark the quotas as inconsistent.
+ * Removing a large volume or a stale quota group can cause that, and only a rescan ends it. */
+
+/* Whether a sysfs attribute of the quota groups is not 0. `uuid` and `name` may contain wildcards. */
+static bool any_attribute_set(const char *uuid, const char *name)
+{
+    char *pattern = xasprintf("/sys/fs/btrfs/%s/qgroups/%s", uuid, name);
+    bool set = false;
+    glob_t found;
+    if (glob(pattern, GLOB_NOSORT, NULL, &found) == 0) {
+        for (size_t i = 0; i < found.gl_pathc && !set; i++) {
+            struct buf text = {0};
+            set = file_read(found.gl_pathv[i], ATTRIBUTE_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK &&
+                  text.len > 0 && text.data[0] != '0';
+            buf_free(&text);
+        }
+        globfree(&found);
+    }
+    free(pattern);
+    return set;
+}
+
+/* Returns NULL if the directory is not on btrfs. The caller frees the result. */
+static char *file_system_uuid(int fd)
+{
+    struct btrfs_ioctl_fs_info_args info = {0};
+    struct buf text = {0};
+    if (ioctl(fd, BTRFS_IOC_FS_INFO, &info) < 0) {
+        return NULL;
+    }
+    for (size_t i = 0; i < sizeof info.fsid; i++) {
+        buf_printf(&text, "%s%02x", i == 4 || i == 6 || i == 8 || i == 10 ? "-" : "", info.fsid[i]);
+    }
+    return buf_take(&text);
+}
+
+void btrfs__repair_quotas(const char *folder, bool only_with_limits)
+{
+    const int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0) {
+        return;
+    }
+    char *uuid = file_system_uuid(fd);
+    struct btrfs_ioctl_quota_rescan_args args = {0};
+    if (uuid != NULL && any_attribute_set(uuid, "inconsistent") &&
+        (!only_with_limits || any_attribute_set(uuid, "*/max_referenced"))) {
+        if (ioctl(fd, BTRFS_IOC_QUOTA_RESCAN, &args) == 0) {
+            log_info("pool.quotas", "path=%s text=\"the quotas are inconsistent, and usage is counted again\"", folder);
+        } else if (errno != EINPROGRESS) {
+            log_warn("pool.quotas", "path=%s text=\"size limits are not enforced: the rescan failed: %s\"", folder,
+                     strerror(errno));
+        }
+    }
+    free(uuid);
+    close(fd);
+}
+
+static atomic_bool repairing;
+
+static void repair_pools(struct host *host, void *arg)
+{
+    char *pools = xasprintf("%s/storage-pools", host->state_dir);
+    DIR *dir = opendir(pools);
+    for (struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
+        if (host__name_ok(entry->d_name)) {
+            char *folder = xasprintf("%s/%s", pools, entry->d_name);
+            btrfs__repair_quotas(folder, true);
+            free(folder);
+        }
+    }
+    if (dir != NULL) {
+        closedir(dir);
+    }
+    free(pools);
+    repairing = false;
+}
+
+void btrfs__watch_quotas(struct host *host)
+{
+    static _Atomic int64_t next_ms;
+    const int64_t now = time_mono_ms();
+    if (now < next_ms) {
+        return;
+    }
+    next_ms = now + WATCH_INTERVAL_MS;
+    /* Starting a rescan waits for the disk, so it needs a thread. */
+    if (any_attribute_set("*", "inconsistent") && !atomic_exchange(&repairing, true) &&
+        host__thread(host, repair_pools, NULL, ERROR_IGNORED) != STATUS_OK) {
+        repairing = false;
+    }
+}
