@@ -31,7 +31,7 @@ enum {
 enum { LEADERSHIP_TEXT_MAX = 48 };
 
 /* ---- view_build.c ---- */
-/* Makes a view from the database (leader). The message lives in arena. */
+/* Makes a view from the database; UNAVAILABLE unless this member leads. The message lives in arena. */
 int view_build(struct sql *sql, struct daemon *daemon, struct arena *arena, Covey__Internal__V1__View **out, struct error *err);
 
 /* ---- address.c: members that were moved ---- */

@@ -104,7 +104,7 @@ uint64_t controller_refresh_view(struct daemon *daemon)
         certificate_lead(daemon); /* before the others: they may ask this member for it */
         attach_view_changed();
         view_persist(daemon);
-    } else if (err.code != STATUS_OK) {
+    } else if (err.code != STATUS_OK && !err.not_leader) {
         log_warn("controller.view", "error=\"%s\"", err.text);
     }
     arena_clear(&build.arena);
@@ -383,9 +383,9 @@ static void follow_serving(struct daemon *daemon)
 /* Takes over or lets go; true while leading. */
 static bool follow_leadership(struct daemon *daemon)
 {
-    bool leads = daemon_leads(daemon);
-    uint64_t term = daemon_term(daemon);
-    if (controller.led_term != 0 && (!leads || term != controller.led_term)) {
+    uint64_t term = daemon_leading_term(daemon);
+    bool leads = term != 0;
+    if (controller.led_term != 0 && term != controller.led_term) {
         log_info("leader.lost", "term=%" PRIu64, controller.led_term);
         controller.led_term = 0;
         follow_serving(daemon);

@@ -143,11 +143,16 @@ static int build_levels(struct sql *sql, Covey__Internal__V1__View *view, struct
 
 int view_build(struct sql *sql, struct daemon *daemon, struct arena *arena, Covey__Internal__V1__View **out, struct error *err)
 {
+    /* A view with the term of this member's successor would supersede the successor's own views. */
+    const uint64_t term = daemon_leading_term(daemon);
+    if (term == 0) {
+        return error_not_leader(err, daemon_leader_id(daemon));
+    }
     Covey__Internal__V1__View *view = arena_alloc(arena, sizeof *view);
     covey__internal__v1__view__init(view);
     view->epoch = state_epoch();
     view->refused_epoch = view_refused_epoch();
-    view->term = daemon_term(daemon);
+    view->term = term;
     view->leader_id = daemon_id(daemon);
     int status = build_members(sql, daemon, arena, view, err);
     if (status == STATUS_OK) {
