@@ -109,6 +109,11 @@ void rpc_channel_unref(struct rpc_channel *channel)
     free(channel);
 }
 
+void rpc_channel_connect(struct rpc_channel *channel)
+{
+    grpc_channel_check_connectivity_state(channel->channel, 1);
+}
+
 void rpc_channel_end_backoff(struct rpc_channel *channel)
 {
     grpc_channel_reset_connect_backoff(channel->channel);

@@ -2,6 +2,7 @@
  * database. The phases of the state are told in join.c. Everything here may be repeated. Thread: whoever has forming_begin, or the start of the daemon. */
 #include "join.h"
 
+#include "proto/rpc/backoff.h"
 #include "server/core/base/identity.h"
 #include "server/core/base/state.h"
 #include <errno.h>
@@ -97,6 +98,16 @@ static int move(const char *from, const char *to, struct error *err)
     return STATUS_OK;
 }
 
+/* Lets the TLS handshake run while the database opens, which mostly waits for the kernel. The Attach stream reports any failure. */
+static void connect_to_leader(struct daemon *daemon, uint64_t leader)
+{
+    struct rpc_channel *channel = member_channel(daemon, leader, ERROR_IGNORED);
+    if (channel != NULL) {
+        rpc_channel_connect(channel);
+        rpc_channel_unref(channel);
+    }
+}
+
 int join__switch_over(struct daemon *daemon, struct join *join, struct error *err)
 {
     char *now = xasprintf("%s/database/global", daemon->dir), *before = xasprintf("%s/database/global.before", daemon->dir);
@@ -122,6 +133,7 @@ int join__switch_over(struct daemon *daemon, struct join *join, struct error *er
             view_forget(daemon); /* the standalone server's terms mean nothing here */
             view_install(daemon, join->view);
             view_persist(daemon);
+            connect_to_leader(daemon, join->view->leader_id);
         }
         crash_point("join:view");
         status = state_open_database(daemon, err);
