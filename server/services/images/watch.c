@@ -12,8 +12,20 @@ static void remove_unknown(void)
     images_remove_unknown(the_daemon);
 }
 
+static int read_has_images(struct sql *sql, void *ud, struct error *err)
+{
+    return sql_get_int(sql, ud, err, "SELECT EXISTS (SELECT 1 FROM images)", "");
+}
+
 static void synchronize(void)
 {
+    /* An operation sends events to every member. A cluster that is being formed has no images and does not need one for
+     * each join. If the read fails, the operation decides. */
+    int64_t has_images = 0;
+    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_has_images, &has_images, NULL, ERROR_IGNORED);
+    if (status == STATUS_OK && has_images == 0) {
+        return;
+    }
     struct error err = ERROR_INIT;
     if (images_synchronize(the_daemon, &err) != STATUS_OK) {
         log_warn("images.synchronize", "error=\"%s\"", err.text);
