@@ -363,6 +363,9 @@ static void *hook_main(void *ud)
 
 static void on_view(void)
 {
+    if (!others_are_newer(the_daemon)) { /* waking the thread costs more than this check */
+        return;
+    }
     pthread_mutex_lock(&hook.lock);
     if (hook.started) {
         hook.dirty = true;
