@@ -18,8 +18,9 @@
 #include <string.h>
 
 enum {
-    SEND_PAUSE_MS = 10,  /* between two rounds of the sender: what comes meanwhile goes together */
+    SEND_PAUSE_MS = 10,  /* between two rounds of the sender, unless a write waits: what comes meanwhile goes together */
     VIEW_HELD_MS = 1000, /* the longest time for which a view is held back from spares; well below JOIN_TRUST_MS */
+    ACCEPT_HELD_MS = 20, /* for a view with a new pending member: spares apply it while the joiner exchanges its database, instead of delaying Accept */
 };
 
 void attach__drop(struct peer *peer)
@@ -240,14 +241,15 @@ struct change { /* of one round of the sender: nearly all members have the same 
     struct arena arena;
     const struct view *base; /* the message borrows from it */
     Covey__Internal__V1__View *message;
-    bool minor; /* it is a step of a join that spares need not know at once */
+    int64_t hold_ms; /* for how long spares need not know it; 0 unless it is a step of a join */
 };
 
 struct round { /* of the sender */
     const struct view *view;
     uint64_t last_event;
     struct change change;
-    bool may_hold, held; /* a minor change may be held back; one was */
+    bool may_hold;   /* a step of a join may be held back */
+    int64_t hold_ms; /* the shortest time for which one was held back; 0 if none was */
 };
 
 static void change_clear(struct change *change)
@@ -268,7 +270,9 @@ static Covey__Internal__V1__View *view_for(const struct peer *peer, const struct
         change_clear(change);
         change->base = view_ref(peer->view_sent);
         change->message = view_difference(change->base->message, view->message, &change->arena);
-        change->minor = view->message->n_members == change->base->message->n_members && join_view_is_only_joins(change->base->message, change->message);
+        if (join_view_is_only_joins(change->base->message, change->message)) {
+            change->hold_ms = view->message->n_members == change->base->message->n_members ? VIEW_HELD_MS : ACCEPT_HELD_MS;
+        }
     }
     return change->message;
 }
@@ -276,7 +280,7 @@ static Covey__Internal__V1__View *view_for(const struct peer *peer, const struct
 /* Whether the view can wait for the next message to this member. Each message costs it two wake-ups, and a large cluster consists of spares. */
 static bool can_hold(const struct peer *peer, const struct round *round, const Covey__Internal__V1__View *message)
 {
-    if (!round->may_hold || message != round->change.message || !round->change.minor || peer->view_wanted > peer->view_sent->message->revision) {
+    if (!round->may_hold || message != round->change.message || round->change.hold_ms == 0 || peer->view_wanted > peer->view_sent->message->revision) {
         return false;
     }
     const Covey__Internal__V1__ViewMember *member = view_member_by_id(peer->view_sent, peer->id);
@@ -317,7 +321,9 @@ static bool feed(struct peer *peer, struct round *round)
         report.events_until = range.until;
         report.events_logged = (uint32_t)range.logged;
     }
-    round->held = round->held || (report.view != NULL && !due);
+    if (report.view != NULL && !due && (round->hold_ms == 0 || round->change.hold_ms < round->hold_ms)) {
+        round->hold_ms = round->change.hold_ms;
+    }
     if (ok && due) {
         report.sequence = peer->sequence;
         report.term = view->message->term;
@@ -335,8 +341,8 @@ static bool feed(struct peer *peer, struct round *round)
     return ok;
 }
 
-/* Feeds every stream once, and returns whether a view was held back. */
-static bool send_round(bool may_hold)
+/* Feeds every stream once, and returns after how long a view that was held back is due, or 0 if none was. */
+static int64_t send_round(bool may_hold)
 {
     struct round round = {.view = view_get(), .last_event = events_last(), .may_hold = may_hold};
     arena_init(&round.change.arena);
@@ -354,7 +360,7 @@ static bool send_round(bool may_hold)
     pthread_mutex_unlock(&attach.lock);
     change_clear(&round.change);
     view_unref(round.view);
-    return round.held;
+    return round.hold_ms;
 }
 
 /* Under attach.lock. Waits for a signal, or until the monotonic time; INT64_MAX is never. */
@@ -377,7 +383,7 @@ static void *sender_main(void *ud)
     pthread_mutex_lock(&attach.lock);
     while (!attach.stop) {
         int64_t now = time_mono_ms();
-        if (now < next_ms) {
+        if (now < next_ms && !attach.awaited) {
             sender_wait(next_ms);
             continue;
         }
@@ -388,13 +394,15 @@ static void *sender_main(void *ud)
         }
         atomic_store(&attach.awake, true);
         seen = attach.generation;
+        attach.awaited = false;
         next_ms = now + SEND_PAUSE_MS;
         bool leading = attach.leading;
         pthread_mutex_unlock(&attach.lock);
-        if (!leading || !send_round(now < held_until_ms)) {
+        int64_t hold_ms = leading ? send_round(now < held_until_ms) : 0;
+        if (hold_ms == 0) {
             held_until_ms = INT64_MAX;
-        } else if (held_until_ms == INT64_MAX) {
-            held_until_ms = now + VIEW_HELD_MS;
+        } else if (now + hold_ms < held_until_ms) {
+            held_until_ms = now + hold_ms;
         }
         pthread_mutex_lock(&attach.lock);
     }

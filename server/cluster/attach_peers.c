@@ -373,7 +373,7 @@ static bool is_listed(const uint64_t *members, uint64_t id)
     return members == NULL || *members == id;
 }
 
-/* Makes the sender deliver this view revision to the members now, if it was holding it back. */
+/* Makes the sender deliver this view revision to the members now, even if it is pausing or holding it back. */
 static void request_view(const uint64_t *members, uint64_t revision)
 {
     bool unsent = false;
@@ -384,10 +384,12 @@ static void request_view(const uint64_t *members, uint64_t revision)
             unsent = unsent || (peer->view_sent != NULL && peer->view_sent->message->revision < revision);
         }
     }
-    pthread_mutex_unlock(&attach.lock);
     if (unsent) {
-        attach_view_changed();
+        attach.awaited = true;
+        attach.generation++;
+        pthread_cond_broadcast(&attach.changed);
     }
+    pthread_mutex_unlock(&attach.lock);
 }
 
 /* Returns the deadline for members that have not applied this view revision, or 0 if all have. A member without a

@@ -56,6 +56,7 @@ struct attach_state {
     int64_t led_since_ms;
     _Atomic uint64_t generation; /* incremented whenever there is something to send */
     atomic_bool awake;           /* the sender will check `generation` before it waits */
+    bool awaited;                /* a write waits for a view that has not been sent, so the sender must not pause */
     struct peer *peers;
     pthread_t sender;
     bool started;
