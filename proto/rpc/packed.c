@@ -2,12 +2,18 @@
 #include "packed.h"
 
 #include "rpc_private.h"
+#include "trim.h"
 #include <stdlib.h>
 
 static struct rpc_range *ranges_of(const struct rpc_parts *parts, size_t *count)
 {
     *count = parts->ranges.len / sizeof(struct rpc_range);
     return (struct rpc_range *)parts->ranges.data;
+}
+
+struct rpc_parts rpc_parts_for_list(void)
+{
+    return (struct rpc_parts){.bytes = trim__reuse_buffer()};
 }
 
 void rpc_parts_add(struct rpc_parts *parts, struct rpc_range range)
@@ -24,16 +30,25 @@ void rpc_parts_add(struct rpc_parts *parts, struct rpc_range range)
 
 void rpc_parts_free(struct rpc_parts *parts)
 {
-    buf_free(&parts->bytes);
+    trim__release_buffer(&parts->bytes);
     buf_free(&parts->ranges);
+}
+
+static void release_bytes(void *ud)
+{
+    trim__release_buffer(ud);
+    free(ud);
 }
 
 static grpc_byte_buffer *take_parts(struct rpc_parts *parts)
 {
     size_t count = 0;
     const struct rpc_range *ranges = ranges_of(parts, &count);
-    const size_t size = parts->bytes.len;
-    const grpc_slice whole = grpc_slice_new(buf_take(&parts->bytes), size, free);
+    struct buf *bytes = xmalloc(sizeof *bytes);
+    (void)buf_grow(&parts->bytes, 0); /* a slice needs an address */
+    *bytes = parts->bytes;
+    parts->bytes = (struct buf){0};
+    const grpc_slice whole = grpc_slice_new_with_user_data(bytes->data, bytes->len, release_bytes, bytes);
     grpc_byte_buffer *buffer = grpc_raw_byte_buffer_create(NULL, 0);
     for (size_t i = 0; i < count; i++) {
         grpc_slice_buffer_add_indexed(&buffer->data.raw.slice_buffer,

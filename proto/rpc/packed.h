@@ -13,6 +13,8 @@ struct rpc_parts {
     struct buf bytes;
     struct buf ranges; /* private */
 };
+/* Returns empty parts for a message that may become long. They reuse the memory of a recent long response. */
+struct rpc_parts rpc_parts_for_list(void);
 /* Makes this range of `bytes` the next part of the message. */
 void rpc_parts_add(struct rpc_parts *parts, struct rpc_range range);
 void rpc_parts_free(struct rpc_parts *parts);

@@ -11,9 +11,38 @@ enum {
 
 static atomic_bool scheduled;
 
+/* The allocator unmaps a long buffer at once, and the next response would take a page fault for each of its pages. */
+static struct {
+    pthread_mutex_t lock; /* protects buffer */
+    struct buf buffer;
+} spare = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+void trim__release_buffer(struct buf *buffer)
+{
+    pthread_mutex_lock(&spare.lock);
+    if (buffer->cap >= TRIM_RESPONSE_BYTES_MIN && spare.buffer.data == NULL && atomic_load(&scheduled)) {
+        spare.buffer = (struct buf){.data = buffer->data, .cap = buffer->cap};
+        spare.buffer.data[0] = '\0';
+        *buffer = (struct buf){0};
+    }
+    pthread_mutex_unlock(&spare.lock);
+    buf_free(buffer);
+}
+
+struct buf trim__reuse_buffer(void)
+{
+    pthread_mutex_lock(&spare.lock);
+    const struct buf buffer = spare.buffer;
+    spare.buffer = (struct buf){0};
+    pthread_mutex_unlock(&spare.lock);
+    return buffer;
+}
+
 static void trim(struct task *task)
 {
-    atomic_store(&scheduled, false);
+    atomic_store(&scheduled, false); /* first, so that no buffer is kept after the next line */
+    struct buf unused = trim__reuse_buffer();
+    buf_free(&unused);
     malloc_trim(0);
 }
 

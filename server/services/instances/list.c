@@ -431,7 +431,8 @@ int list_instances(struct rpc_call *call, const Covey__V1__ListInstancesRequest 
     if (str_eq(request->instance_type, "virtual-machine")) {
         return STATUS_OK; /* there are none */
     }
-    struct listing in = {.settings = request->recursion != 0 || !str_empty(request->filter),
+    struct listing in = {.packed = rpc_parts_for_list(),
+                         .settings = request->recursion != 0 || !str_empty(request->filter),
                          .full = request->recursion > 1,
                          .caller = rpc_caller(call),
                          .filter_text = request->filter};
