@@ -80,21 +80,15 @@ int limits__remember(struct host *host, const InstanceSpec *spec, struct error *
     return status;
 }
 
-static int validate_limits(const struct host *host, const InstanceSpec *spec, struct error *err)
-{
-    *err = (struct error)ERROR_INIT;
-    json_t *values = compute_limits(host, spec, err);
-    json_decref(values);
-    return err->code;
-}
-
 int instances__judge(struct host *host, const InstanceSpec *spec, struct error *err)
 {
     struct arena arena;
     size_t count;
     arena_init(&arena);
     const struct device *devices = config__devices(spec, &arena, &count);
-    int status = validate_limits(host, spec, err);
+    const struct host_groups groups = {GROUPS_ROOT, host->kernel.cgroup2};
+    *err = (struct error)ERROR_INIT;
+    int status = group_limits_check(&groups, spec, &arena, err);
     if (!status)
         status = idmap__judge(host, spec, err);
     if (!status)

@@ -33,6 +33,7 @@ struct limits_builder {
     struct arena *arena;
     struct group_value *out;
     size_t count;
+    bool skips_defaults; /* a default cannot fail */
 };
 
 /* The root group of cgroup v2 has no limit files, so a child group shows whether the kernel accounts for swap. */
@@ -73,6 +74,9 @@ static int add_value(struct limits_builder *b, const char *key, const struct cgr
                      struct error *err)
 {
     const struct cgroup_file *place = &places[b->groups->v2];
+    if (value == NULL && b->skips_defaults) {
+        return STATUS_OK;
+    }
     if (!place->file || !has_file(b, place->file))
         return value ? error_set(err, STATUS_FAILED_PRECONDITION,
                                  "Cannot apply %s: the cgroups of this host have no \"%s\"", key,
@@ -267,17 +271,30 @@ static int add_hugepages(struct limits_builder *b, struct error *err)
     return STATUS_OK;
 }
 
+static int add_limits(struct limits_builder *b, struct error *err)
+{
+    static const struct cgroup_file processes[] = {{"pids.max", "max"}, {"pids.max", "max"}};
+    const char *process_limit = config__get(b->spec, "limits.processes");
+    if (add_value(b, "limits.processes", processes, str_eq(process_limit, "-1") ? NULL : process_limit, err) ||
+        add_memory(b, err) || add_cpus(b, err) || add_cpu_time(b, err) || add_disk_priority(b, err) ||
+        add_hugepages(b, err))
+        return err->code;
+    return STATUS_OK;
+}
+
 int group_limits(const struct host_groups *groups, const InstanceSpec *spec, struct arena *arena,
                  struct group_value out[GROUP_VALUES_MAX], size_t *count, struct error *err)
 {
-    static const struct cgroup_file processes[] = {{"pids.max", "max"}, {"pids.max", "max"}};
-    const char *process_limit = config__get(spec, "limits.processes");
     struct limits_builder b = {.groups = groups, .spec = spec, .arena = arena, .out = out};
-    *count = 0;
-    if (add_value(&b, "limits.processes", processes, str_eq(process_limit, "-1") ? NULL : process_limit, err) ||
-        add_memory(&b, err) || add_cpus(&b, err) || add_cpu_time(&b, err) || add_disk_priority(&b, err) ||
-        add_hugepages(&b, err))
-        return err->code;
-    *count = b.count;
-    return STATUS_OK;
+    const int status = add_limits(&b, err);
+    *count = status == STATUS_OK ? b.count : 0;
+    return status;
+}
+
+int group_limits_check(const struct host_groups *groups, const InstanceSpec *spec, struct arena *arena,
+                       struct error *err)
+{
+    struct group_value unused[GROUP_VALUES_MAX];
+    struct limits_builder b = {.groups = groups, .spec = spec, .arena = arena, .out = unused, .skips_defaults = true};
+    return add_limits(&b, err);
 }

@@ -22,5 +22,8 @@ enum { GROUP_VALUES_MAX = 16 };
  * apply. */
 int group_limits(const struct host_groups *groups, const InstanceSpec *spec, struct arena *arena,
                  struct group_value out[GROUP_VALUES_MAX], size_t *count, struct error *err);
+/* Returns the same status, and reads only what the limits that are set need. */
+int group_limits_check(const struct host_groups *groups, const InstanceSpec *spec, struct arena *arena,
+                       struct error *err);
 
 #endif

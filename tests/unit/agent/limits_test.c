@@ -91,7 +91,10 @@ static void test_unavailable(void **state)
     Spec *spec = spec_of("default", "c1");
     OK(group_limits(&groups, spec, &w.arena, values, &count, &w.err));
     assert_int_equal(count, 2); /* cpu.max, cpu.weight */
+    OK(group_limits_check(&groups, spec, &w.arena, &w.err));
     spec_config(spec, "limits.memory", "1GiB");
+    FAILS(STATUS_FAILED_PRECONDITION, "Cannot apply limits.memory",
+          group_limits_check(&groups, spec, &w.arena, &w.err));
     FAILS(STATUS_FAILED_PRECONDITION, "Cannot apply limits.memory: the cgroups of this host have no \"memory.max\"",
           group_limits(&groups, spec, &w.arena, values, &count, &w.err));
     spec = spec_of("default", "c1");
