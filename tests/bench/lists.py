@@ -13,7 +13,7 @@ from loads import cpu_of, peak_mib, private_mib, version_in
 FULL = "/1.0/instances?recursion=1"
 BY_NAME = FULL + "&filter=" + urllib.parse.quote("name eq r77")
 ROUNDS = 9
-FILTERED_REQUESTS = 3  # in one round
+FILTERED_REQUESTS = 5  # in one round
 NEW_LEADER_SECONDS = 13  # within this time a new leader starts to describe every instance, which is no cost of a list
 SETTLE_SECONDS = 7  # the daemon and the gateway return free memory within this time
 
