@@ -33,6 +33,7 @@ target_link_options(test_server_state PRIVATE "LINKER:--wrap=db_open,--wrap=db_c
 target_link_options(test_server_change PRIVATE "LINKER:--wrap=raft_node_propose")
 target_link_options(test_server_own_volumes PRIVATE
   "LINKER:--wrap=member_channel,--wrap=rpc_channel_unref,--wrap=rpc_unary,--wrap=host_folder_move")
+target_link_options(test_server_operation_load PRIVATE "LINKER:--wrap=daemon_read")
 target_link_options(test_server_remote_volumes PRIVATE "LINKER:--wrap=daemon_read")
 target_link_options(test_server_scheduler PRIVATE
   "LINKER:--wrap=background_start,--wrap=daemon_read,--wrap=self_request_send")

@@ -186,6 +186,7 @@ static int begin(struct rpc_call *call, const struct op_spec *spec, struct op *o
     if (leading && loaded == NULL) {
         op__list_locked(op);
     }
+    ops.missed += !leading;
     pthread_mutex_unlock(&ops.lock);
     if (!leading || loaded != NULL) {
         op__unref(op);
@@ -383,6 +384,7 @@ void op_token_ended(const char *uuid, enum op_status status)
     struct waiter *waiters = NULL;
     pthread_mutex_lock(&ops.lock);
     struct op *op = op__find_locked(uuid);
+    ops.missed += !ops.leading;
     if (op != NULL && !op_final(op)) {
         op__ref_locked(op);
         waiters = op__end_locked(op, status, "", 0);
@@ -441,17 +443,20 @@ static void take_up(void)
 {
     struct load load = {0};
     struct error err = ERROR_INIT;
+    pthread_mutex_lock(&ops.lock);
+    const unsigned missed = ops.missed;
+    pthread_mutex_unlock(&ops.lock);
     int status = daemon_read(ops.daemon, DB_LINEARIZABLE, read_rows, &load, NULL, &err);
     if (status != STATUS_OK) {
         log_warn("operations.load", "error=\"%s\"", err.text); /* leadership is lost again, or the timer tries once more */
     }
     pthread_mutex_lock(&ops.lock);
-    bool use = status == STATUS_OK && !ops.leading;
+    bool use = status == STATUS_OK && ops.load_wanted && ops.missed == missed;
     for (size_t i = 0; i < load.count && use; i++) {
         take_up_locked(load.list[i]);
     }
     ops.leading = ops.leading || use;
-    ops.load_wanted = !ops.leading;
+    ops.load_wanted = ops.load_wanted && !use;
     op__timer_wake_locked(ops.load_wanted ? time_mono_ms() + OPERATION_RETRY_MS : INT64_MAX);
     pthread_cond_broadcast(&ops.changed);
     pthread_mutex_unlock(&ops.lock);
@@ -469,7 +474,7 @@ static void let_go(void)
     error_not_leader(&gone, daemon_leader_id(ops.daemon));
     struct op *left = NULL, *op, *next;
     pthread_mutex_lock(&ops.lock);
-    ops.leading = ops.load_wanted = false;
+    ops.leading = false;
     HASH_ITER(hh, ops.table, op, next) {
         if (op->local) {
             continue;
@@ -500,6 +505,10 @@ static void let_go(void)
 
 void operations_lead(bool leader)
 {
+    pthread_mutex_lock(&ops.lock);
+    ops.missed++; /* the timer may be loading the records of an earlier term */
+    ops.load_wanted = leader && !ops.leading;
+    pthread_mutex_unlock(&ops.lock);
     if (leader) {
         take_up();
     } else {

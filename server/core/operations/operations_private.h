@@ -77,7 +77,8 @@ struct ops {
     const struct op_kind *kinds[OPERATION_KINDS_MAX];
     size_t kind_count;
     bool leading;     /* and the records are loaded */
-    bool load_wanted; /* leads, but loading failed: the timer tries again */
+    bool load_wanted; /* leads, but the records are not loaded yet: the timer tries again */
+    unsigned missed;  /* counts changes that the table did not get; a load that overlaps one is discarded */
     struct op *table;
     struct op *stale; /* running ones of former leaderships */
     struct op *queue, **queue_tail;
