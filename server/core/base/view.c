@@ -238,6 +238,10 @@ void view_install(struct daemon *daemon, const Covey__Internal__V1__View *messag
 
 bool view_follow(struct daemon *daemon, const struct view **last, const Covey__Internal__V1__View *message, bool *growth)
 {
+    /* A stream belongs to one term. A leader of an older version may label its last view with its successor's term. */
+    if (*last != NULL && (*last)->message->term != message->term) {
+        return false;
+    }
     const Covey__Internal__V1__View *whole = message;
     struct arena arena;
     arena_init(&arena);

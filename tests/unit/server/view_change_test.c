@@ -102,6 +102,25 @@ static void a_change_to_another_view_is_refused(void **state)
     arena_clear(&arena);
 }
 
+static void a_stream_cannot_change_its_term(void **state)
+{
+    struct arena arena;
+    const struct view *last = NULL;
+    bool growth = false;
+    arena_init(&arena);
+    Covey__Internal__V1__View *mislabelled = view(&arena, 7, 7, 0), *successors = view(&arena, 1, 7, 0);
+    mislabelled->term = successors->term = 4;
+    assert_true(view_follow(NULL, &last, view(&arena, 5, 7, 0), &growth));
+    assert_true(view_follow(NULL, &last, view(&arena, 6, 7, 0), &growth));
+    assert_false(view_follow(NULL, &last, mislabelled, &growth));
+    view_install(NULL, successors);
+    const struct view *current = view_get();
+    assert_int_equal(current->message->revision, 1);
+    view_unref(current);
+    view_unref(last);
+    arena_clear(&arena);
+}
+
 /* By epoch, then by term, then by revision. Also what refuses the requests of former leaders. */
 static void later_views_supersede(void **state)
 {
@@ -121,6 +140,7 @@ int main(void)
         cmocka_unit_test(a_change_makes_the_next_view),
         cmocka_unit_test(only_what_changed_travels),
         cmocka_unit_test(a_change_to_another_view_is_refused),
+        cmocka_unit_test(a_stream_cannot_change_its_term),
         cmocka_unit_test(later_views_supersede),
     };
     registry_init();
