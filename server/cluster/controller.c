@@ -86,9 +86,9 @@ static bool is_current(Covey__Internal__V1__View *built)
     return same;
 }
 
-uint64_t controller_refresh_view(struct daemon *daemon)
+/* With `refresh`. */
+static uint64_t refresh_view(struct daemon *daemon)
 {
-    pthread_mutex_lock(&controller.refresh); /* so that an older reading never overtakes a newer one */
     struct build build = {.daemon = daemon};
     arena_init(&build.arena);
     struct error err = ERROR_INIT;
@@ -106,8 +106,23 @@ uint64_t controller_refresh_view(struct daemon *daemon)
         view_persist(daemon);
     } else if (err.code != STATUS_OK && !err.not_leader) {
         log_warn("controller.view", "error=\"%s\"", err.text);
+        pthread_mutex_lock(&controller.lock);
+        controller.dirty = true; /* tried again at the next tick */
+        pthread_mutex_unlock(&controller.lock);
     }
     arena_clear(&build.arena);
+    return made;
+}
+
+uint64_t controller_refresh_view(struct daemon *daemon)
+{
+    uint64_t made = 0;
+    pthread_mutex_lock(&controller.refresh); /* so that an older reading never overtakes a newer one */
+    /* A join must not replace the database until the view is installed: its term could supersede the cluster's. */
+    if (state_enter_db(ERROR_IGNORED) != NULL) {
+        made = refresh_view(daemon);
+        state_leave_db();
+    }
     pthread_mutex_unlock(&controller.refresh);
     return made;
 }
