@@ -454,6 +454,7 @@ void attach_lead(struct daemon *daemon, bool leader)
     arena_init(&arena);
     Covey__Internal__V1__InstanceStatus **own = NULL;
     size_t own_count = 0;
+    pthread_mutex_lock(&attach.own_statuses);
     host_instances(daemon->host, &arena, &own, &own_count);
     pthread_mutex_lock(&attach.lock);
     struct peer *peer, *next;
@@ -477,6 +478,7 @@ void attach_lead(struct daemon *daemon, bool leader)
     pthread_cond_broadcast(&attach.changed);
     pthread_cond_broadcast(&attach.reported);
     pthread_mutex_unlock(&attach.lock);
+    pthread_mutex_unlock(&attach.own_statuses);
     arena_clear(&arena);
     view_unref(view);
 }

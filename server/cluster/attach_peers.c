@@ -14,7 +14,7 @@ enum {
     STATUS_WAIT_MS = 1000,    /* wait for the members' first reports after a leader change */
 };
 
-struct attach_state attach = {.lock = PTHREAD_MUTEX_INITIALIZER};
+struct attach_state attach = {.own_statuses = PTHREAD_MUTEX_INITIALIZER, .lock = PTHREAD_MUTEX_INITIALIZER};
 
 struct peer *attach__find(uint64_t id)
 {
@@ -436,9 +436,11 @@ void attach_wait_view(uint64_t revision, int64_t ms)
 
 void attach__own_instance(const Covey__Internal__V1__InstanceStatus *status)
 {
+    pthread_mutex_lock(&attach.own_statuses);
     pthread_mutex_lock(&attach.lock);
     if (attach.leading) {
         attach__put_instance(attach__get(daemon_id(attach.daemon)), status);
     }
     pthread_mutex_unlock(&attach.lock);
+    pthread_mutex_unlock(&attach.own_statuses);
 }

@@ -49,6 +49,8 @@ struct peer { /* protected by attach.lock */
 
 struct attach_state {
     struct daemon *daemon;
+    /* Delays changes of this member's containers while a new leader copies their statuses. Taken before `lock`. */
+    pthread_mutex_t own_statuses;
     pthread_mutex_t lock;
     pthread_cond_t changed;  /* signals work for the sender, or shutdown */
     pthread_cond_t reported; /* signals that a member applied a view or disconnected */
