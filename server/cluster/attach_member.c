@@ -61,6 +61,13 @@ static void follow(struct rpc_call *call)
     pthread_mutex_unlock(&following.lock);
 }
 
+void attach_without_views(void (*change)(struct daemon *daemon), struct daemon *daemon)
+{
+    pthread_mutex_lock(&following.lock);
+    change(daemon);
+    pthread_mutex_unlock(&following.lock);
+}
+
 static bool is_spare(const struct view *view)
 {
     const Covey__Internal__V1__ViewMember *self = view_member_by_id(view, daemon_id(own.daemon));
@@ -73,7 +80,7 @@ static bool take_view(struct rpc_call *call, const Covey__Internal__V1__View *me
     bool growth = false;
     pthread_mutex_lock(&following.lock);
     bool joins = following.last != NULL && is_spare(following.last) && join_view_is_only_joins(following.last->message, message);
-    bool good = following.call == call && view_follow(own.daemon, &following.last, message, &growth);
+    bool good = following.call == call && daemon_clustered(own.daemon) && view_follow(own.daemon, &following.last, message, &growth);
     pthread_mutex_unlock(&following.lock);
     if (!good) {
         return false;

@@ -143,6 +143,13 @@ int join__switch_over(struct daemon *daemon, struct join *join, struct error *er
     return status;
 }
 
+static void become_standalone(struct daemon *daemon)
+{
+    identity_drop_cluster(daemon);
+    state_set_identity(daemon, 1, false, "");
+    view_forget(daemon);
+}
+
 int join__switch_back(struct daemon *daemon, struct error *err)
 {
     char *now = xasprintf("%s/database/global", daemon->dir), *before = xasprintf("%s/database/global.before", daemon->dir);
@@ -158,9 +165,7 @@ int join__switch_back(struct daemon *daemon, struct error *err)
     if (status == STATUS_OK) {
         status = cluster_local_state(daemon, NULL, NULL, 0, 1, err);
     }
-    identity_drop_cluster(daemon);
-    state_set_identity(daemon, 1, false, "");
-    view_forget(daemon);
+    attach_without_views(become_standalone, daemon);
     if (status == STATUS_OK) {
         status = state_open_database(daemon, err);
     }
