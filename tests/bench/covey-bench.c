@@ -40,6 +40,7 @@ struct connection {
     char *reply;
     size_t reply_bytes, reply_room;
     int64_t started_ns;
+    bool greeting;   /* the request only makes the server recognize the client, and is not measured */
     bool waiting;    /* the request is the wait for an operation */
     uint32_t events; /* what epoll waits for */
 };
@@ -103,7 +104,7 @@ static void make_request(struct connection *connection)
     if (expand(path, sizeof path, bench.path, number) < 0 || expand(body, sizeof body, bench.body, number) < 0)
         errx(2, "path or body too long");
     set_request(connection, bench.method, path, body);
-    connection->waiting = false;
+    connection->greeting = connection->waiting = false;
     connection->started_ns = load_now_ns();
 }
 
@@ -196,6 +197,11 @@ static int reply_complete(const struct connection *connection)
 
 static void finish_request(struct connection *connection)
 {
+    if (connection->greeting) {
+        make_request(connection);
+        watch(connection, EPOLLIN | EPOLLOUT);
+        return;
+    }
     bool good = connection->reply_bytes > 12 && connection->reply[9] == '2';
     if (good && bench.wait && !connection->waiting && make_wait(connection)) {
         watch(connection, EPOLLIN | EPOLLOUT);
@@ -259,6 +265,14 @@ static bool receive_some(struct connection *connection)
     }
 }
 
+/* Until its first request a connection counts as untrusted, and the server keeps few of those from one address. */
+static bool greet(struct connection *connection)
+{
+    set_request(connection, "GET", "/", "");
+    connection->greeting = true;
+    return send_some(connection);
+}
+
 static int run(void)
 {
     struct connection *connections = calloc((size_t)bench.connection_count, sizeof *connections);
@@ -266,7 +280,7 @@ static int run(void)
         errx(2, "out of memory");
     for (int i = 0; i < bench.connection_count; i++) {
         connections[i].address = &bench.addresses[i % bench.address_count];
-        if (!open_connection(&connections[i]))
+        if (!open_connection(&connections[i]) || !greet(&connections[i]))
             errx(2, "cannot connect, or the server refused the handshake");
     }
     load_begin();
