@@ -1,4 +1,5 @@
-/* Size limits of btrfs volumes. They use quota groups, which are enabled when a pool gets its first limit. Any thread. */
+/* Size limits of btrfs volumes. They use quota groups, which are enabled when a pool gets its first limit.
+ * Any thread. */
 #include "btrfs.h"
 
 #include "server/agent/system/threads.h"
