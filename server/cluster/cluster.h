@@ -48,7 +48,7 @@ Internal_Membership_Attach attach_serve;
 uint64_t attach_known_leader(void);  /* of a member that is no replica: the leader that it found by asking; 0 = none */
 void attach_start(struct daemon *daemon); /* the member's side: a thread that keeps a stream to the leader */
 void attach_stop(void);
-/* Calls `change` while no view from a leader is being installed. A server that is not clustered installs none afterwards. */
+/* Calls `change`, which must not block, while no view from a leader is being installed. A server that is not clustered installs none afterwards. */
 void attach_without_views(void (*change)(struct daemon *daemon), struct daemon *daemon);
 /* On the leader: forget everything and give each member of the view a full threshold of grace; or end all streams. */
 void attach_lead(struct daemon *daemon, bool leader);

@@ -145,9 +145,7 @@ int join__switch_over(struct daemon *daemon, struct join *join, struct error *er
 
 static void become_standalone(struct daemon *daemon)
 {
-    identity_drop_cluster(daemon);
     state_set_identity(daemon, 1, false, "");
-    view_forget(daemon);
 }
 
 int join__switch_back(struct daemon *daemon, struct error *err)
@@ -165,7 +163,9 @@ int join__switch_back(struct daemon *daemon, struct error *err)
     if (status == STATUS_OK) {
         status = cluster_local_state(daemon, NULL, NULL, 0, 1, err);
     }
+    identity_drop_cluster(daemon);
     attach_without_views(become_standalone, daemon);
+    view_forget(daemon);
     if (status == STATUS_OK) {
         status = state_open_database(daemon, err);
     }

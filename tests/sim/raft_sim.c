@@ -1,5 +1,5 @@
 /* Deterministic simulation of a Raft cluster on raft_step; see README.md. One thread, no clock, no disk. Exits 1 at the first broken rule.
- * The guards that concern messages (N3, R4, N9, N13, N14, N20 of storage/raft_shim.c) are applied here in the same way. */
+ * The guards N3, R4, N9, N13, N14 and N20 of storage/raft_shim.c are applied here in the same way. */
 #include "proto/core/core.h"
 #include <getopt.h>
 #include <raft.h>
