@@ -31,15 +31,18 @@ static grpc_ssl_roots_override_result give_root(char **roots)
     return GRPC_SSL_ROOTS_OVERRIDE_OK;
 }
 
+/* gRPC's threads may briefly outlive grpc_shutdown_blocking(), so OpenSSL must not free its state at exit(). The option only works before the
+ * first use of OpenSSL, which may precede rpc_init(). */
+__attribute__((constructor)) static void keep_openssl_at_exit(void)
+{
+    OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
+}
+
 /* TLS 1.3 only. libgrpc 1.51 has no C function for the lowest version, and its C++ one does not reach servers with a config fetcher (tried). But
  * the cipher list of TLS 1.2 can be set, TLS 1.3 has its own: a list that nobody can use (there are no pre-shared keys) leaves only TLS 1.3. Must
- * run before gRPC makes its first credentials, and while the process has one thread.
- *
- * gRPC's threads may outlive grpc_shutdown_blocking() by moments. OpenSSL's own cleaning at exit() would pull away what they work with, and never
- * free what it keeps for each of them: left out. */
+ * run before gRPC makes its first credentials, and while the process has one thread. */
 void tls_init(void)
 {
-    OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL); /* without effect if the program has used OpenSSL before */
     if (setenv("GRPC_SSL_CIPHER_SUITES", "PSK-AES256-GCM-SHA384", 1) != 0)
         core_oom();
     unsetenv("GRPC_DEFAULT_SSL_ROOTS_FILE_PATH"); /* it would win */

@@ -438,6 +438,7 @@ static void tls_works_to_the_end(void)
 int main(void)
 {
     atexit(tls_works_to_the_end);
+    tls_works_to_the_end(); /* some programs use OpenSSL before rpc_init() */
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(trusted_certificate_is_its_class),
         cmocka_unit_test(untrusted_and_missing_certificates_are_nobody),
