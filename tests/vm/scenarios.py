@@ -77,6 +77,11 @@ def ci_lvm_suite():
 
 
 @scenario(HOUR)
+def lvm_damaged_volume():
+    in_machine(USER_MODE, script("lvm-damage"))
+
+
+@scenario(HOUR)
 def lvm_life_cycle():
     in_machine(USER_MODE, script("life-cycle"), "lvm", "size=4GiB")
 

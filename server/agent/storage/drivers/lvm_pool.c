@@ -253,6 +253,16 @@ static int activate_volumes(const struct pool *pool, const char *group, struct e
     char *selection = xasprintf("lv_name=~\"^covey-\" || lv_name=\"%s\"", thin ? thin : "");
     int status = RUN(NULL, err, "lvchange", "--activate", "y", "--select", selection, group);
     free(selection);
+    /* lvchange continues after a volume that fails, such as one whose creation a power loss interrupted. The pool is
+     * usable if the volume of its directory is active. */
+    char *name = directory_volume_name(pool), *device = xasprintf("/dev/%s/%s", group, name);
+    if (status != STATUS_OK && access(device, F_OK) == 0) {
+        log_warn("pool.activate", "pool=%s text=\"%s\"", pool->spec->name, err->text);
+        *err = (struct error)ERROR_INIT;
+        status = STATUS_OK;
+    }
+    free(device);
+    free(name);
     return status;
 }
 
