@@ -127,6 +127,8 @@ int folder__remove_empty(const char *path, struct error *err);        /* succeed
 int folder__check_given(const struct host *host, const char *path, struct error *err);
 /* Mounts those volumes of a pool that have their own file systems (own_mount.c). Failures are logged and skipped. */
 void own_mount__begin_all(const char *pool);
+/* Fails if a complete volume of the pool is not mounted. */
+int own_mount__check_all(const char *pool, struct error *err);
 int own_mount__end_all(const char *pool, struct error *err);
 /* recursive; DEADLINE_EXCEEDED means "call again" */
 int folder__remove(struct host *host, const char *path, struct error *err);

@@ -253,16 +253,6 @@ static int activate_volumes(const struct pool *pool, const char *group, struct e
     char *selection = xasprintf("lv_name=~\"^covey-\" || lv_name=\"%s\"", thin ? thin : "");
     int status = RUN(NULL, err, "lvchange", "--activate", "y", "--select", selection, group);
     free(selection);
-    /* lvchange continues after a volume that fails, such as one whose creation a power loss interrupted. The pool is
-     * usable if the volume of its directory is active. */
-    char *name = directory_volume_name(pool), *device = xasprintf("/dev/%s/%s", group, name);
-    if (status != STATUS_OK && access(device, F_OK) == 0) {
-        log_warn("pool.activate", "pool=%s text=\"%s\"", pool->spec->name, err->text);
-        *err = (struct error)ERROR_INIT;
-        status = STATUS_OK;
-    }
-    free(device);
-    free(name);
     return status;
 }
 
@@ -296,19 +286,40 @@ static int activate_pool(const struct pool *pool, const char *group, struct erro
     return activate_volumes(pool, group, err);
 }
 
+/* For a mounted pool in which some volume could not be activated. That is harmless if a power loss interrupted the
+ * volume's creation. A complete volume would appear to be empty, so the pool is then unmounted again. */
+static int keep_if_complete(const struct pool *pool, const struct error *inactive, struct error *err)
+{
+    if (own_mount__check_all(pool->folder, ERROR_IGNORED) == STATUS_OK) {
+        log_warn("pool.activate", "pool=%s text=\"%s\"", pool->spec->name, inactive->text);
+        return STATUS_OK;
+    }
+    if (own_mount__end_all(pool->folder, err) == STATUS_OK && disks__unmount(pool->folder, err) == STATUS_OK) {
+        *err = *inactive;
+    }
+    return (int)err->code;
+}
+
 int lvm__mount(const struct pool *pool, struct error *err)
 {
     const char *group = lvm__group(pool->host, pool->spec);
     if (disks__mounted(pool->folder))
         return STATUS_OK;
-    if (dir_make(pool->folder, 0711, err) || activate_pool(pool, group, err))
+    if (dir_make(pool->folder, 0711, err))
         return err->code;
     char *name = directory_volume_name(pool), *device = xasprintf("/dev/%s/%s", group, name);
-    int status = RUN(NULL, err, "mount", "-t", "ext4", device, pool->folder);
-    if (status)
+    struct error inactive = ERROR_INIT;
+    const int activated = activate_pool(pool, group, &inactive);
+    int status = STATUS_OK;
+    if (activated != STATUS_OK && access(device, F_OK) < 0) {
+        *err = inactive;
+        status = activated;
+    } else if (RUN(NULL, err, "mount", "-t", "ext4", device, pool->folder)) {
         status = error_prefix(err, "Failed to mount storage pool \"%s\"", pool->spec->name);
-    else
+    } else {
         own_mount__begin_all(pool->folder);
+        status = activated == STATUS_OK ? STATUS_OK : keep_if_complete(pool, &inactive, err);
+    }
     free(name);
     free(device);
     return status;

@@ -144,6 +144,26 @@ void own_mount__begin_all(const char *pool)
     for_each_volume(pool, false, mount_volume, ERROR_IGNORED);
 }
 
+static int check_mounted(const char *volume, struct error *err)
+{
+    struct own_mount mount;
+    if (own_mount__read(volume, &mount, ERROR_IGNORED) != STATUS_OK) {
+        return STATUS_OK;
+    }
+    char *root = xasprintf("%s/rootfs", volume);
+    const int status = disks__mounted(root)
+                           ? STATUS_OK
+                           : error_set(err, STATUS_FAILED_PRECONDITION, "%s is not mounted", mount.device);
+    free(root);
+    own_mount__free(&mount);
+    return status;
+}
+
+int own_mount__check_all(const char *pool, struct error *err)
+{
+    return for_each_volume(pool, false, check_mounted, err);
+}
+
 int own_mount__end_all(const char *pool, struct error *err)
 {
     return for_each_volume(pool, true, own_mount__end, err);
