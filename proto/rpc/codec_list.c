@@ -73,36 +73,55 @@ static inline void put_char(struct buf *out, char c)
     *append(out, 1) = c;
 }
 
-/* Whether one of eight bytes is a control character, a quote, a backslash or not ASCII. */
-static inline bool word_is_special(uint64_t word)
+/* Sixteen bytes that the compiler handles at once. They are signed, so those beyond ASCII are less than a space. */
+typedef int8_t byte_vector __attribute__((vector_size(16)));
+typedef uint64_t word_vector __attribute__((vector_size(16)));
+
+/* Marks control characters, quotes, backslashes and what is not ASCII. */
+static inline word_vector special_bytes(word_vector words)
 {
-    const uint64_t ones = UINT64_MAX / 0xff;
-    const uint64_t below = (word - ones * ' ') | ((word ^ ones * '"') - ones) | ((word ^ ones * '\\') - ones);
-    return ((below | word) & ones * 0x80) != 0;
+    const byte_vector bytes = (byte_vector)words;
+    return (word_vector)((bytes < ' ') | (bytes == '"') | (bytes == '\\'));
 }
 
-/* Copies the text, unless it has a special byte. */
-static inline bool copy_plain(char *to, const uint8_t *from, size_t len)
+static inline word_vector copy_vector(char *to, const uint8_t *from)
+{
+    word_vector words;
+    memcpy(&words, from, sizeof words);
+    memcpy(to, &words, sizeof words);
+    return words;
+}
+
+static inline uint64_t copy_word(char *to, const uint8_t *from)
 {
     uint64_t word = 0;
-    if (len < sizeof word) {
+    memcpy(&word, from, sizeof word);
+    memcpy(to, &word, sizeof word);
+    return word;
+}
+
+/* Copies the text. Returns false if it has a special byte. The last step of a copy may overlap the one before it. */
+static inline bool copy_plain(char *to, const uint8_t *from, size_t len)
+{
+    word_vector special = {0};
+    if (len >= sizeof(word_vector)) {
+        const size_t last = len - sizeof(word_vector);
+        for (size_t i = 0; i < last; i += sizeof(word_vector)) {
+            special |= special_bytes(copy_vector(to + i, from + i));
+        }
+        special |= special_bytes(copy_vector(to + last, from + last));
+    } else if (len >= sizeof(uint64_t)) {
+        const size_t last = len - sizeof(uint64_t);
+        special = special_bytes((word_vector){copy_word(to, from), copy_word(to + last, from + last)});
+    } else {
         for (size_t i = 0; i < len; i++) {
             if (from[i] < ' ' || from[i] >= 0x80 || from[i] == '"' || from[i] == '\\') {
                 return false;
             }
             to[i] = (char)from[i];
         }
-        return true;
     }
-    for (size_t i = 0; i < len; i += sizeof word) {
-        const size_t at = i + sizeof word <= len ? i : len - sizeof word; /* the last word may overlap */
-        memcpy(&word, from + at, sizeof word);
-        if (word_is_special(word)) {
-            return false;
-        }
-        memcpy(to + at, &word, sizeof word);
-    }
-    return true;
+    return (special[0] | special[1]) == 0;
 }
 
 static bool put_escaped(struct span text, struct buf *out)
@@ -179,32 +198,63 @@ static inline bool sorts_before(struct span a, struct span b)
     return order != 0 ? order < 0 : x < y;
 }
 
+/* Most of a list's bytes are entries of text maps that need no escapes and whose lengths fit in one byte. If `entry` is
+ * one, this writes "key":"value", and sets `key`. */
+static inline bool put_short_entry(struct span entry, struct span *key, struct buf *out)
+{
+    enum { KEY_TAG = 1 << 3 | PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED, VALUE_TAG = KEY_TAG + (1 << 3), HEADER_BYTES = 2 };
+    const size_t size = span_size(entry), headers = 2 * (size_t)HEADER_BYTES;
+    if (size < headers || size >= 0x80 || entry.at[0] != KEY_TAG || entry.at[1] > size - headers) {
+        return false;
+    }
+    const size_t key_len = entry.at[1], value_len = size - headers - key_len, len = key_len + value_len + 5;
+    const uint8_t *key_text = entry.at + HEADER_BYTES, *second = key_text + key_len;
+    if (second[0] != VALUE_TAG || second[1] != value_len) {
+        return false;
+    }
+    char *to = append(out, len), *middle = to + 1 + key_len;
+    if (!copy_plain(to + 1, key_text, key_len) || !copy_plain(middle + 3, second + HEADER_BYTES, value_len)) {
+        out->len -= len;
+        return false;
+    }
+    to[0] = middle[0] = middle[2] = to[len - 1] = '"';
+    middle[1] = ':';
+    *key = (struct span){key_text, second};
+    return true;
+}
+
+static bool put_entry(const struct message_info *info, struct span entry, struct span *key, struct buf *out,
+                      unsigned depth)
+{
+    const struct field_info *keys = &info->fields[0], *values = &info->fields[1];
+    struct span value;
+    if (keys->field->type != PROTOBUF_C_TYPE_STRING || !take_bytes(&entry, keys->field->id, key) ||
+        !take_bytes(&entry, values->field->id, &value) || entry.at != entry.end || !put_text(*key, out)) {
+        return false;
+    }
+    put_char(out, ':');
+    return put_value(values, value, out, depth + 1);
+}
+
 static bool put_map(const struct field_info *field, struct span *in, struct buf *out, unsigned depth)
 {
-    const struct field_info *keys = &field->message->fields[0], *values = &field->message->fields[1];
-    struct span entry, previous = {0};
+    const struct message_info *info = field->message;
+    const bool is_text =
+        info->fields[0].field->type == PROTOBUF_C_TYPE_STRING && info->fields[1].field->type == PROTOBUF_C_TYPE_STRING;
+    const uint32_t id = field->field->id;
+    struct span rest = *in, entry, key, previous = {0};
     put_char(out, '{');
-    while (take_bytes(in, field->field->id, &entry)) {
-        struct span key, value;
-        if (keys->field->type != PROTOBUF_C_TYPE_STRING || !take_bytes(&entry, keys->field->id, &key) ||
-            !take_bytes(&entry, values->field->id, &value) || entry.at != entry.end) {
-            return false;
-        }
+    while (take_bytes(&rest, id, &entry)) {
         if (previous.at != NULL) {
-            if (!sorts_before(previous, key)) {
-                return false;
-            }
             put_char(out, ',');
         }
+        const bool written = (is_text && put_short_entry(entry, &key, out)) || put_entry(info, entry, &key, out, depth);
+        if (!written || (previous.at != NULL && !sorts_before(previous, key))) {
+            return false;
+        }
         previous = key;
-        if (!put_text(key, out)) {
-            return false;
-        }
-        put_char(out, ':');
-        if (!put_value(values, value, out, depth + 1)) {
-            return false;
-        }
     }
+    *in = rest;
     put_char(out, '}');
     return true;
 }

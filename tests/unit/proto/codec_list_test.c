@@ -35,14 +35,14 @@ static void add_bytes(struct buf *out, uint32_t id, const void *data, size_t len
     buf_add(out, data, len);
 }
 
-/* Text of any length up to three words, now and then with a character that needs attention at any position. */
+/* Mostly short text, now and then with a character that needs attention at any position. */
 static void add_text(struct buf *out, uint32_t id, unsigned position)
 {
     static const char *const special[] = {"\"", "\\", "\n", "\x01", "\x1f", "\x7f", " ", "é", "€", "/"};
     struct buf text = {0};
     *buf_grow(&text, 1) = (char)('a' + position);
-    for (unsigned left = pick(24); left > 0; left--) {
-        buf_puts(&text, pick(30) == 0 ? special[pick(sizeof special / sizeof *special)] : "x");
+    for (unsigned left = pick(pick(4) == 0 ? 140 : 24); left > 0; left--) {
+        buf_puts(&text, pick(60) == 0 ? special[pick(sizeof special / sizeof *special)] : "x");
     }
     add_bytes(out, id, text.data, text.len);
     buf_free(&text);
@@ -156,6 +156,37 @@ static void invalid_lists_are_refused(void **state)
     expect_refusal("\x12\x0b\x5a\x09xxxxxxxx\0", 13, "NUL");
 }
 
+/* Keys and values of each length around the steps of a copy, plain and with one special byte at each position. */
+static void text_maps(void **state)
+{
+    enum { LIST_INSTANCES = 2, INSTANCE_CONFIG = 2, KEY = 1, VALUE = 2, TEXT_BYTES_MAX = 132 };
+    static const char special[] = {'"', '\\', '\x1f', '\0', '\x80'}; /* the last two are invalid */
+    const struct method *method = registry_method_by_name("covey.v1.Instances", "ListInstances");
+    const struct field_info *field = codec_list_field(method->output, method->metadata_field);
+    struct buf entry = {0}, instance = {0}, wire = {0}, out = {0};
+    for (size_t len = 0; len < TEXT_BYTES_MAX; len++) {
+        for (size_t at = 0; at <= len; at++) {
+            for (size_t i = 0; i < 2 * sizeof special; i++) {
+                char text[TEXT_BYTES_MAX];
+                memset(text, 'a' + (int)(at % 26), sizeof text);
+                text[at] = special[i / 2];
+                entry.len = instance.len = wire.len = out.len = 0;
+                add_bytes(&entry, KEY, i % 2 == 0 ? text : "k", i % 2 == 0 ? len : 1);
+                add_bytes(&entry, VALUE, i % 2 == 0 ? "v" : text, i % 2 == 0 ? 1 : len);
+                add_bytes(&instance, INSTANCE_CONFIG, entry.data, entry.len);
+                add_bytes(&wire, LIST_INSTANCES, instance.data, instance.len);
+                if (!compare(method, field, &wire)) {
+                    assert_int_equal(convert(field, &wire, wire.len, &out, ERROR_IGNORED), STATUS_INVALID_ARGUMENT);
+                }
+            }
+        }
+    }
+    buf_free(&entry);
+    buf_free(&instance);
+    buf_free(&wire);
+    buf_free(&out);
+}
+
 static void only_lists_of_messages(void **state)
 {
     assert_null(codec_list_field(&covey__v1__list_instances_response__descriptor, "urls"));
@@ -168,6 +199,6 @@ int main(void)
 {
     registry_init();
     const struct CMUnitTest tests[] = {cmocka_unit_test(same_as_unpacked), cmocka_unit_test(invalid_lists_are_refused),
-                                       cmocka_unit_test(only_lists_of_messages)};
+                                       cmocka_unit_test(text_maps), cmocka_unit_test(only_lists_of_messages)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
