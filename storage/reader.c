@@ -1,5 +1,6 @@
 /* Reads: a pool of read connections, and the confirmation that this member still leads. Thread: the callers'. */
 #include "db_private.h"
+#include "parallel_read.h"
 
 #include <errno.h>
 #include <string.h>
@@ -98,8 +99,8 @@ static int reader_open(struct db *db, struct reader **out, struct error *err)
     return status;
 }
 
-/* Waits for the schema and for a free connection. */
-static int reader_take(struct db *db, enum db_consistency consistency, struct reader **out, struct error *err)
+/* Waits for the schema and for a free connection. An `optional` one is refused unless many are free. */
+static int reader_take(struct db *db, enum db_consistency consistency, bool optional, struct reader **out, struct error *err)
 {
     struct timespec deadline;
     int status = STATUS_OK;
@@ -112,6 +113,8 @@ static int reader_take(struct db *db, enum db_consistency consistency, struct re
             status = error_set(err, STATUS_UNAVAILABLE, "The database is closing");
         else if (consistency == DB_LINEARIZABLE && !db->leader)
             status = error_not_leader(err, db->leader_id);
+        else if (optional && (db->gate || db->readers_busy >= DB_READERS_MAX / 2))
+            status = error_set(err, STATUS_UNAVAILABLE, "No read connection is spare");
         if (status != STATUS_OK || (schema && !db->gate && (db->idle_readers || db->readers_open < DB_READERS_MAX)))
             break;
         if (pthread_cond_timedwait(&db->changed, &db->lock, &deadline) == ETIMEDOUT) {
@@ -164,6 +167,13 @@ void readers_close(struct db *db)
     }
 }
 
+struct read_state {
+    struct db *db;
+    uint64_t revision;
+};
+
+static _Thread_local struct read_state thread_read; /* while the function of a read runs */
+
 /* One read transaction with the revision that it sees. */
 static int read_run(struct db *db, struct reader *reader, db_read_fn fn, void *ud, uint64_t *revision, struct error *err)
 {
@@ -176,7 +186,10 @@ static int read_run(struct db *db, struct reader *reader, db_read_fn fn, void *u
         db__check_file(db, status, &own);
         *err = own;
     } else {
+        const struct read_state outer = thread_read;
+        thread_read = (struct read_state){db, seen};
         status = fn(reader->sql, ud, err);
+        thread_read = outer;
         if (status == STATUS_DATA_LOSS) /* if SQLite says so, not fn of some row */
             db__check_file(db, sql__error(reader->sql, sqlite3_extended_errcode(sql_handle(reader->sql)), &own), &own);
     }
@@ -214,12 +227,60 @@ int db_read(struct db *db, enum db_consistency consistency, db_read_fn fn, void 
             status = db__confirm(db, err);
     }
     if (status == STATUS_OK)
-        status = reader_take(db, consistency, &reader, err);
+        status = reader_take(db, consistency, false, &reader, err);
     if (status == STATUS_OK) {
         status = read_run(db, reader, fn, ud, revision, err);
         reader_give(db, reader);
     }
     db__leave(db);
+    return status;
+}
+
+/* ---- parallel reads ---- */
+struct read_thread {
+    pthread_t thread;
+    struct read_state state; /* of the read that it joins, which keeps the database open */
+    db_read_fn fn;
+    void *ud;
+    int status;
+    struct error err;
+};
+
+static int read_if_same_state(struct sql *sql, void *ud, struct error *err)
+{
+    const struct read_thread *self = ud;
+    return thread_read.revision == self->state.revision ? self->fn(sql, self->ud, err) : STATUS_OK;
+}
+
+static void *read_thread_main(void *ud)
+{
+    struct read_thread *self = ud;
+    struct reader *reader = NULL;
+    if (reader_take(self->state.db, DB_LOCAL, true, &reader, ERROR_IGNORED) != STATUS_OK)
+        return NULL; /* the other threads do its work */
+    self->status = read_run(self->state.db, reader, read_if_same_state, self, NULL, &self->err);
+    reader_give(self->state.db, reader);
+    return NULL;
+}
+
+int db_read_parallel(struct sql *sql, db_read_fn fn, void *const *uds, size_t count, struct error *err)
+{
+    struct read_thread threads[DB_READ_THREADS_MAX - 1];
+    size_t started = 0;
+    covey_assert(thread_read.db != NULL && count >= 1 && count <= DB_READ_THREADS_MAX);
+    for (size_t i = 1; i < count; i++) {
+        struct read_thread *one = &threads[started];
+        *one = (struct read_thread){.state = thread_read, .fn = fn, .ud = uds[i], .err = ERROR_INIT};
+        started += pthread_create(&one->thread, NULL, read_thread_main, one) == 0;
+    }
+    int status = fn(sql, uds[0], err);
+    for (size_t i = 0; i < started; i++) {
+        pthread_join(threads[i].thread, NULL);
+        if (status == STATUS_OK && threads[i].status != STATUS_OK) {
+            status = threads[i].status;
+            *err = threads[i].err;
+        }
+    }
     return status;
 }
 

@@ -2,6 +2,7 @@
  * of queues. Every wait is a condition with a limit. */
 #include "elections.h"
 #include "proto/rpc/defer.h"
+#include "storage/parallel_read.h"
 #include "storage/rowlog.h"
 
 #include <setjmp.h>
@@ -309,6 +310,56 @@ static void write_read_reopen(void **state)
     ok(db_write(world->members[1].db, "k1", set_key, "second", &result, &replayed, NULL, &err)); /* remembered over restarts */
     assert_true(replayed);
     buf_free(&result);
+    world_close(world);
+}
+
+struct parallel {
+    struct db *db;
+    unsigned outer_reads;              /* that hold a connection meanwhile */
+    const char *key;                   /* written after the read has begun; may be NULL */
+    int64_t rows[DB_READ_THREADS_MAX]; /* -1: the run was left out */
+};
+
+enum { RUN_FAILS = -2 };
+
+static int count_or_fail(struct sql *sql, void *ud, struct error *err)
+{
+    return *(int64_t *)ud == RUN_FAILS ? error_set(err, STATUS_ABORTED, "this run fails") : count_config(sql, ud, err);
+}
+
+static int read_in_parallel(struct sql *sql, void *ud, struct error *err)
+{
+    struct parallel *in = ud;
+    void *uds[DB_READ_THREADS_MAX];
+    if (in->outer_reads > 0) {
+        in->outer_reads--;
+        return db_read(in->db, DB_LOCAL, read_in_parallel, in, NULL, err);
+    }
+    if (in->key != NULL && db_write(in->db, NULL, set_key, (void *)in->key, NULL, NULL, NULL, err) != STATUS_OK)
+        return (int)err->code;
+    for (size_t i = 0; i < DB_READ_THREADS_MAX; i++)
+        uds[i] = &in->rows[i];
+    return db_read_parallel(sql, count_or_fail, uds, DB_READ_THREADS_MAX, err);
+}
+
+static void parallel_reads_see_one_state(void **state)
+{
+    struct error err = ERROR_INIT;
+    struct world *world = world_open();
+    assert_int_equal(write_surely(world, NULL, set_key, "first", NULL), STATUS_OK);
+    struct db *db = world->members[1].db;
+    struct parallel all = {db, .rows = {-1, -1, -1, -1}}, failing = {db, .rows = {-1, -1, RUN_FAILS, -1}};
+    struct parallel crowded = {db, .outer_reads = DB_READERS_MAX - 1, .rows = {-1, -1, -1, -1}};
+    struct parallel overtaken = {db, .key = "second", .rows = {-1, -1, -1, -1}};
+    const int64_t everywhere[] = {1, 1, 1, 1}, alone[] = {1, -1, -1, -1};
+    ok(db_read(db, DB_LINEARIZABLE, read_in_parallel, &all, NULL, &err));
+    assert_memory_equal(all.rows, everywhere, sizeof everywhere);
+    ok(db_read(db, DB_LINEARIZABLE, read_in_parallel, &crowded, NULL, &err));
+    assert_memory_equal(crowded.rows, alone, sizeof alone);
+    ok(db_read(db, DB_LINEARIZABLE, read_in_parallel, &overtaken, NULL, &err));
+    assert_memory_equal(overtaken.rows, alone, sizeof alone);
+    assert_int_equal(db_read(db, DB_LINEARIZABLE, read_in_parallel, &failing, NULL, &err), STATUS_ABORTED);
+    assert_string_equal(err.text, "this run fails");
     world_close(world);
 }
 
@@ -1090,7 +1141,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(write_read_reopen), cmocka_unit_test(refusals), cmocka_unit_test(many_writers),
         cmocka_unit_test(void_entry), cmocka_unit_test(old_requests), cmocka_unit_test(wal_is_bounded), cmocka_unit_test(snapshot_holds_up_nobody), cmocka_unit_test(full_while_executing), cmocka_unit_test(file_gone), cmocka_unit_test(digest_without_descriptors),
-        cmocka_unit_test(schema_gate), cmocka_unit_test(stop_answers), cmocka_unit_test(come_together),
+        cmocka_unit_test(schema_gate), cmocka_unit_test(stop_answers), cmocka_unit_test(come_together), cmocka_unit_test(parallel_reads_see_one_state),
         cmocka_unit_test(leader_lost), cmocka_unit_test(lagging_member), cmocka_unit_test(requests_remembered),
     };
     const struct CMUnitTest all_steps[] = {
