@@ -11,26 +11,33 @@ static struct rpc_range *ranges_of(const struct rpc_parts *parts, size_t *count)
     return (struct rpc_range *)parts->ranges.data;
 }
 
-struct rpc_parts rpc_parts_for_list(void)
+struct buf rpc_list_buffer(void)
 {
-    return (struct rpc_parts){.bytes = trim__reuse_buffer()};
+    return trim__reuse_buffer();
+}
+
+void rpc_list_buffer_free(struct buf *buffer)
+{
+    trim__release_buffer(buffer);
 }
 
 void rpc_parts_add(struct rpc_parts *parts, struct rpc_range range)
 {
+    if (range.len == 0) {
+        return;
+    }
+    covey_assert(range.offset + range.len <= range.bytes->len);
     size_t count = 0;
-    struct rpc_range *ranges = ranges_of(parts, &count);
-    covey_assert(range.offset + range.len <= parts->bytes.len);
-    if (count > 0 && ranges[count - 1].offset + ranges[count - 1].len == range.offset) {
-        ranges[count - 1].len += range.len;
-    } else if (range.len > 0) {
+    struct rpc_range *ranges = ranges_of(parts, &count), *last = count > 0 ? &ranges[count - 1] : NULL;
+    if (last != NULL && last->bytes == range.bytes && last->offset + last->len == range.offset) {
+        last->len += range.len;
+    } else {
         buf_add(&parts->ranges, &range, sizeof range);
     }
 }
 
 void rpc_parts_free(struct rpc_parts *parts)
 {
-    trim__release_buffer(&parts->bytes);
     buf_free(&parts->ranges);
 }
 
@@ -40,21 +47,43 @@ static void release_bytes(void *ud)
     free(ud);
 }
 
+struct taken_buffers {
+    size_t count;
+    const struct buf *from[RPC_LIST_BUFFERS_MAX];
+    grpc_slice slices[RPC_LIST_BUFFERS_MAX];
+};
+
+/* Returns the slice that has the buffer's content. The first call for a buffer moves the content there. */
+static grpc_slice take_buffer(struct taken_buffers *taken, struct buf *buffer)
+{
+    for (size_t i = 0; i < taken->count; i++) {
+        if (taken->from[i] == buffer) {
+            return taken->slices[i];
+        }
+    }
+    covey_assert(taken->count < RPC_LIST_BUFFERS_MAX);
+    struct buf *bytes = xmalloc(sizeof *bytes);
+    *bytes = *buffer;
+    *buffer = (struct buf){0};
+    taken->from[taken->count] = buffer;
+    taken->slices[taken->count] = grpc_slice_new_with_user_data(bytes->data, bytes->len, release_bytes, bytes);
+    return taken->slices[taken->count++];
+}
+
 static grpc_byte_buffer *take_parts(struct rpc_parts *parts)
 {
     size_t count = 0;
     const struct rpc_range *ranges = ranges_of(parts, &count);
-    struct buf *bytes = xmalloc(sizeof *bytes);
-    (void)buf_grow(&parts->bytes, 0); /* a slice needs an address */
-    *bytes = parts->bytes;
-    parts->bytes = (struct buf){0};
-    const grpc_slice whole = grpc_slice_new_with_user_data(bytes->data, bytes->len, release_bytes, bytes);
+    struct taken_buffers taken = {0};
     grpc_byte_buffer *buffer = grpc_raw_byte_buffer_create(NULL, 0);
     for (size_t i = 0; i < count; i++) {
+        const grpc_slice whole = take_buffer(&taken, ranges[i].bytes);
         grpc_slice_buffer_add_indexed(&buffer->data.raw.slice_buffer,
                                       grpc_slice_sub(whole, ranges[i].offset, ranges[i].offset + ranges[i].len));
     }
-    grpc_slice_unref(whole);
+    for (size_t i = 0; i < taken.count; i++) {
+        grpc_slice_unref(taken.slices[i]);
+    }
     return buffer;
 }
 

@@ -4,23 +4,27 @@
 
 #include "rpc.h"
 
+enum { RPC_LIST_BUFFERS_MAX = 4 }; /* in which one response may lie */
+
+/* Returns an empty buffer for a response that may become long. It reuses the memory of a recent long response. */
+struct buf rpc_list_buffer(void);
+void rpc_list_buffer_free(struct buf *buffer);
+
 struct rpc_range {
+    struct buf *bytes;
     size_t offset, len;
 };
 
-/* A packed message whose parts lie in a buffer in any order. Zero-initialize it. */
+/* A packed message whose parts lie in the caller's buffers, in any order. Zero-initialize it. */
 struct rpc_parts {
-    struct buf bytes;
     struct buf ranges; /* private */
 };
-/* Returns empty parts for a message that may become long. They reuse the memory of a recent long response. */
-struct rpc_parts rpc_parts_for_list(void);
-/* Makes this range of `bytes` the next part of the message. */
+/* Makes this range the next part of the message. Its buffer may still grow. */
 void rpc_parts_add(struct rpc_parts *parts, struct rpc_range range);
 void rpc_parts_free(struct rpc_parts *parts);
 
-/* For the handler of a unary method, which returns the result: responds with the message, without copying it. May take
- * the bytes; the caller frees `parts` in every case. Sets `*response` if the call came from rpc_here(). */
+/* For the handler of a unary method, which returns the result: responds with the message, without copying it. Takes the
+ * content of the buffers; the caller frees them and `parts`. Sets `*response` if the call came from rpc_here(). */
 int rpc_finish_packed(struct rpc_call *call, struct rpc_parts *parts, ProtobufCMessage **response, struct error *err);
 
 /* A response that has not been unpacked or validated. */

@@ -1,6 +1,7 @@
 /* See trim.h. */
 #include "trim.h"
 
+#include "packed.h"
 #include "rpc_private.h"
 #include <malloc.h>
 
@@ -13,16 +14,17 @@ static atomic_bool scheduled;
 
 /* The allocator unmaps a long buffer at once, and the next response would take a page fault for each of its pages. */
 static struct {
-    pthread_mutex_t lock; /* protects buffer */
-    struct buf buffer;
+    pthread_mutex_t lock; /* protects the rest */
+    size_t count;
+    struct buf buffers[RPC_LIST_BUFFERS_MAX];
 } spare = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 void trim__release_buffer(struct buf *buffer)
 {
     pthread_mutex_lock(&spare.lock);
-    if (buffer->cap >= TRIM_RESPONSE_BYTES_MIN && spare.buffer.data == NULL && atomic_load(&scheduled)) {
-        spare.buffer = (struct buf){.data = buffer->data, .cap = buffer->cap};
-        spare.buffer.data[0] = '\0';
+    if (buffer->cap >= TRIM_RESPONSE_BYTES_MIN && spare.count < RPC_LIST_BUFFERS_MAX && atomic_load(&scheduled)) {
+        buffer->data[0] = '\0';
+        spare.buffers[spare.count++] = (struct buf){.data = buffer->data, .cap = buffer->cap};
         *buffer = (struct buf){0};
     }
     pthread_mutex_unlock(&spare.lock);
@@ -32,8 +34,7 @@ void trim__release_buffer(struct buf *buffer)
 struct buf trim__reuse_buffer(void)
 {
     pthread_mutex_lock(&spare.lock);
-    const struct buf buffer = spare.buffer;
-    spare.buffer = (struct buf){0};
+    const struct buf buffer = spare.count > 0 ? spare.buffers[--spare.count] : (struct buf){0};
     pthread_mutex_unlock(&spare.lock);
     return buffer;
 }
@@ -41,8 +42,10 @@ struct buf trim__reuse_buffer(void)
 static void trim(struct task *task)
 {
     atomic_store(&scheduled, false); /* first, so that no buffer is kept after the next line */
-    struct buf unused = trim__reuse_buffer();
-    buf_free(&unused);
+    for (size_t i = 0; i < RPC_LIST_BUFFERS_MAX; i++) {
+        struct buf unused = trim__reuse_buffer();
+        buf_free(&unused);
+    }
     malloc_trim(0);
 }
 

@@ -7,9 +7,9 @@
 /* A response of this size has been sent or forwarded. Any thread; does not block. */
 void trim__after_response(size_t bytes);
 
-/* Takes a response's buffer. One long buffer is kept until the memory is returned; others are freed. Any thread. */
+/* Takes a response's buffer. A few long ones are kept until the memory is returned; others are freed. Any thread. */
 void trim__release_buffer(struct buf *buffer);
-/* Returns the kept buffer without its content, or an empty one. The caller owns it. Any thread. */
+/* Returns a kept buffer without its content, or an empty one. The caller owns it. Any thread. */
 struct buf trim__reuse_buffer(void);
 
 #endif

@@ -98,10 +98,19 @@ size_t attach_take_halted(struct attach_halted **out, struct arena *arena)
     return count;
 }
 
+/* A list makes one key for each instance, and snprintf() would cost more than the lookup. */
+static void instance_key(char key[INSTANCE_KEY_BYTES], const char *project, const char *name)
+{
+    char *at = mempcpy(key, project, strnlen(project, INSTANCE_KEY_BYTES - 2));
+    *at++ = '/';
+    at = mempcpy(at, name, strnlen(name, (size_t)(key + INSTANCE_KEY_BYTES - 1 - at)));
+    *at = '\0';
+}
+
 void attach__put_instance(struct peer *peer, const Covey__Internal__V1__InstanceStatus *status)
 {
     char key[INSTANCE_KEY_BYTES];
-    snprintf(key, sizeof key, "%s/%s", status->project, status->name);
+    instance_key(key, status->project, status->name);
     struct instance_entry *entry = NULL;
     HASH_FIND_STR(peer->instances, key, entry);
     note_halt(peer, entry, key, status);
@@ -309,8 +318,11 @@ bool member_online(struct daemon *daemon, uint64_t id)
  * attach.lock. */
 static struct peer *await_instance_report(uint64_t id)
 {
-    int64_t begin = time_mono_ms();
     struct peer *peer = attach__find(id);
+    if (peer != NULL && peer->told) {
+        return peer;
+    }
+    int64_t begin = time_mono_ms();
     while ((peer == NULL || !peer->told) &&
            wait_reported_locked(attach.leading ? attach.led_since_ms : begin, STATUS_WAIT_MS)) {
         peer = attach__find(id);
@@ -321,7 +333,7 @@ static struct peer *await_instance_report(uint64_t id)
 int64_t instance_reported_status(uint64_t member, const char *project, const char *name, int64_t *pid)
 {
     char key[INSTANCE_KEY_BYTES];
-    snprintf(key, sizeof key, "%s/%s", project, name);
+    instance_key(key, project, name);
     int64_t status = CODE_STOPPED;
     pthread_mutex_lock(&attach.lock);
     struct peer *peer = await_instance_report(member);

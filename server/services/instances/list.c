@@ -1,6 +1,6 @@
 /* Reading instances: lists, one instance, live state. One transaction packs what the database knows (record.h); the status is added after it,
  * because that may have to wait. Members are asked in parallel and for a bounded time; one that does not answer costs its own
- * instances' state only. Handlers run on the leader, on worker threads. */
+ * instances' state only. Handlers run on the leader, on worker threads; several threads read a long list. */
 #include "handlers.h"
 #include "ready.h"
 #include "record.h"
@@ -13,19 +13,37 @@
 #include "server/core/base/project.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/reported.h"
+#include "storage/parallel_read.h"
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
+#include <unistd.h>
+
+enum { INSTANCES_PER_THREAD_MIN = 500, CACHE_LINE_BYTES = 64 };
+_Static_assert((int)DB_READ_THREADS_MAX <= (int)RPC_LIST_BUFFERS_MAX, "each thread packs into its own buffer");
 
 struct listed { /* an instance of the answer */
     struct instance_summary summary;
     uint64_t member;
     bool ready;
-    struct rpc_range settings, snapshots;    /* packed, in the listing's bytes */
+    struct rpc_range settings, snapshots;    /* packed, in a share's bytes */
     Covey__V1__InstanceState *state;         /* as its member reported it; NULL = not asked, or no answer */
 };
 
+struct share { /* what one thread reads of a listing */
+    _Alignas(CACHE_LINE_BYTES) struct listing *listing;
+    struct arena arena;
+    struct buf bytes;
+    struct listed **items;
+    size_t count;
+    struct filter *filter; /* NULL = none. A filter cannot be shared between threads */
+    struct sql *sql;
+    int64_t next_with_snapshots; /* no instance from the last one read up to this ID has any */
+};
+
 struct listing {
+    struct share shares[DB_READ_THREADS_MAX]; /* the first is that of the handler's thread */
     struct arena arena;
     struct rpc_parts packed;
     struct buf scratch;
@@ -33,10 +51,10 @@ struct listing {
     size_t count;
     bool settings, full; /* what is read besides the summary; full: state and snapshots */
     const struct caller *caller;
+    const char *project; /* NULL = all */
     const char *filter_text;
-    struct filter *filter; /* NULL = none */
-    struct sql *sql;
-    int64_t next_with_snapshots; /* no instance from the last one read up to this ID has any */
+    const struct filter *filter; /* that of the first share */
+    struct instance_selection selection;
 };
 
 /* Ready is shown in place of Running; nothing else in the server tells the two apart. */
@@ -198,13 +216,13 @@ static void add_states(struct listing *in)
 
 /* ---- inside the transaction ---- */
 
-static struct rpc_range packed_since(const struct listing *in, size_t offset)
+static struct rpc_range packed_since(struct buf *bytes, size_t offset)
 {
-    return (struct rpc_range){offset, in->packed.bytes.len - offset};
+    return (struct rpc_range){bytes, offset, bytes->len - offset};
 }
 
 /* Instances come in the order of their IDs, so one query passes all those that have no snapshots. */
-static int find_next_with_snapshots(struct listing *in, int64_t id, struct error *err)
+static int find_next_with_snapshots(struct share *in, int64_t id, struct error *err)
 {
     bool known = false;
     in->next_with_snapshots = INT64_MAX;
@@ -215,7 +233,7 @@ static int find_next_with_snapshots(struct listing *in, int64_t id, struct error
                                 INT64_MAX);
 }
 
-static int read_snapshots(struct listing *in, int64_t id, struct listed *out, struct error *err)
+static int read_snapshots(struct share *in, int64_t id, struct listed *out, struct error *err)
 {
     if (in->next_with_snapshots < id && find_next_with_snapshots(in, id, err) != STATUS_OK) {
         return (int)err->code;
@@ -228,16 +246,16 @@ static int read_snapshots(struct listing *in, int64_t id, struct listed *out, st
     struct arena arena;
     arena_init(&arena);
     const int status = snapshots_load(in->sql, &(struct snapshot_filter){.instance = id, .operation = ""}, &arena, &snapshots, &count, err);
-    const size_t offset = in->packed.bytes.len;
+    const size_t offset = in->bytes.len;
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        record_add_snapshot(&in->packed.bytes, snapshot_show(&snapshots[i], &arena));
+        record_add_snapshot(&in->bytes, snapshot_show(&snapshots[i], &arena));
     }
-    out->snapshots = packed_since(in, offset);
+    out->snapshots = packed_since(&in->bytes, offset);
     arena_clear(&arena);
     return status;
 }
 
-static int add_instance(struct listing *in, const struct instance *instance, struct error *err)
+static int add_instance(struct share *in, const struct instance *instance, struct error *err)
 {
     struct listed *one = arena_alloc(&in->arena, sizeof *one);
     one->summary = (struct instance_summary){.name = arena_strdup(&in->arena, instance->name),
@@ -248,12 +266,12 @@ static int add_instance(struct listing *in, const struct instance *instance, str
     one->ready = instance_is_ready(instance);
     in->items = arena_grow(&in->arena, in->items, in->count, sizeof *in->items);
     in->items[in->count++] = one;
-    if (in->settings) {
-        const size_t offset = in->packed.bytes.len;
-        record_add_settings(&in->packed.bytes, instance);
-        one->settings = packed_since(in, offset);
+    if (in->listing->settings) {
+        const size_t offset = in->bytes.len;
+        record_add_settings(&in->bytes, instance);
+        one->settings = packed_since(&in->bytes, offset);
     }
-    return in->full ? read_snapshots(in, instance->id, one, err) : STATUS_OK;
+    return in->listing->full ? read_snapshots(in, instance->id, one, err) : STATUS_OK;
 }
 
 /* `location` is NULL while it is not known. */
@@ -271,7 +289,7 @@ static bool wanted_in_list(void *ud, const char *project, const char *name)
 
 static int add_to_list(void *ud, const struct instance *instance, struct error *err)
 {
-    struct listing *in = ud;
+    struct share *in = ud;
     const bool leftover = instance->phase == PHASE_DELETING && instance->operation[0] == '\0'; /* the sweep removes it */
     if (leftover || match_summary(in->filter, instance->project, instance->name, instance->member_name) == FILTER_EXCLUDES) {
         return STATUS_OK;
@@ -279,23 +297,84 @@ static int add_to_list(void *ud, const struct instance *instance, struct error *
     return add_instance(in, instance, err);
 }
 
+static int by_name(const void *a, const void *b)
+{
+    const struct instance_summary *x = &(*(struct listed *const *)a)->summary, *y = &(*(struct listed *const *)b)->summary;
+    const int order = strcmp(x->name, y->name);
+    return order != 0 ? order : strcmp(x->project, y->project);
+}
+
+static int read_share(struct sql *sql, void *ud, struct error *err)
+{
+    struct share *in = ud;
+    struct listing *listing = in->listing;
+    const struct instance_scan scan = {.specs = listing->settings, .visit = add_to_list, .ud = in};
+    in->sql = sql;
+    in->bytes = rpc_list_buffer();
+    if ((listing->filter != NULL && in->filter == NULL && filter_parse(listing->filter_text, &in->filter, err) != STATUS_OK) ||
+        instances_visit(sql, &scan, &listing->selection, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in->count > 1) {
+        qsort(in->items, in->count, sizeof *in->items, by_name);
+    }
+    return STATUS_OK;
+}
+
+static size_t thread_count(size_t instances)
+{
+    const size_t wanted = MIN(instances / INSTANCES_PER_THREAD_MIN, (size_t)DB_READ_THREADS_MAX);
+    const long cores = wanted > 1 ? sysconf(_SC_NPROCESSORS_ONLN) : 1;
+    return cores > 1 ? MIN(wanted, (size_t)cores) : 1;
+}
+
 static int read_list(struct sql *sql, void *ud, struct error *err)
 {
-    struct instance_scan *scan = ud;
-    struct listing *in = scan->ud;
+    struct listing *in = ud;
+    struct instance_scan scan = {.filter.project = in->project, .wanted = wanted_in_list, .ud = in};
     int64_t id = 0;
-    in->sql = sql;
     if (!str_empty(in->filter_text)) { /* an unknown project is reported before an invalid filter */
-        if ((scan->filter.project != NULL && project_id(sql, scan->filter.project, &id, err) != STATUS_OK) ||
-            filter_parse(in->filter_text, &in->filter, err) != STATUS_OK) {
+        if ((in->project != NULL && project_id(sql, in->project, &id, err) != STATUS_OK) ||
+            filter_parse(in->filter_text, &in->shares[0].filter, err) != STATUS_OK) {
             return (int)err->code;
         }
-        scan->name_in_any_case = filter_required_word(in->filter, "name"); /* names are ASCII */
+        in->filter = in->shares[0].filter;
+        scan.name_in_any_case = filter_required_word(in->filter, "name"); /* names are ASCII */
     }
-    return instances_scan(sql, scan, err);
+    if (instances_select(sql, &scan, &in->selection, &in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    void *shares[DB_READ_THREADS_MAX];
+    for (size_t i = 0; i < DB_READ_THREADS_MAX; i++) {
+        shares[i] = &in->shares[i];
+    }
+    return db_read_parallel(sql, read_share, shares, thread_count(in->selection.count), err);
 }
 
 /* ---- the answer ---- */
+
+/* The shares are sorted, and so is the result. */
+static void merge_shares(struct listing *in)
+{
+    size_t at[DB_READ_THREADS_MAX] = {0};
+    for (;;) {
+        struct listed **least = NULL;
+        size_t from = 0;
+        for (size_t i = 0; i < DB_READ_THREADS_MAX; i++) {
+            const struct share *share = &in->shares[i];
+            if (at[i] < share->count && (least == NULL || by_name(&share->items[at[i]], least) < 0)) {
+                least = &share->items[at[i]];
+                from = i;
+            }
+        }
+        if (least == NULL) {
+            return;
+        }
+        at[from]++;
+        in->items = arena_grow(&in->arena, in->items, in->count, sizeof *in->items);
+        in->items[in->count++] = *least;
+    }
+}
 
 /* Appends the fields between the settings and the snapshots to the scratch buffer. */
 static void pack_rest(struct listing *in, const struct listed *one, bool full)
@@ -315,29 +394,38 @@ static void pack_rest(struct listing *in, const struct listed *one, bool full)
     }
 }
 
+static void add_range(struct buf *out, struct rpc_range range)
+{
+    if (range.len > 0) {
+        buf_add(out, range.bytes->data + range.offset, range.len);
+    }
+}
+
 static Covey__V1__Instance *show_listed(struct listing *in, const struct listed *one, bool full, struct arena *arena)
 {
     in->scratch.len = 0;
-    buf_add(&in->scratch, in->packed.bytes.data + one->settings.offset, one->settings.len);
+    add_range(&in->scratch, one->settings);
     pack_rest(in, one, full);
-    buf_add(&in->scratch, in->packed.bytes.data + one->snapshots.offset, full ? one->snapshots.len : 0);
+    if (full) {
+        add_range(&in->scratch, one->snapshots);
+    }
     return record_unpack(&in->scratch, arena);
 }
 
 static void pack_list(struct listing *in)
 {
-    struct buf *bytes = &in->packed.bytes;
+    struct buf *bytes = &in->shares[0].bytes;
     for (size_t i = 0; i < in->count; i++) {
         const struct listed *one = in->items[i];
         in->scratch.len = 0;
         pack_rest(in, one, in->full);
         size_t offset = bytes->len;
         record_begin_in_list(bytes, one->settings.len + in->scratch.len + one->snapshots.len);
-        rpc_parts_add(&in->packed, packed_since(in, offset));
+        rpc_parts_add(&in->packed, packed_since(bytes, offset));
         rpc_parts_add(&in->packed, one->settings);
         offset = bytes->len;
         buf_add(bytes, in->scratch.data, in->scratch.len);
-        rpc_parts_add(&in->packed, packed_since(in, offset));
+        rpc_parts_add(&in->packed, packed_since(bytes, offset));
         rpc_parts_add(&in->packed, one->snapshots);
     }
 }
@@ -356,14 +444,7 @@ static bool matches_filter(struct listing *in, const struct listed *one)
     return matches;
 }
 
-static int by_name(const void *a, const void *b)
-{
-    const struct instance_summary *x = &(*(struct listed *const *)a)->summary, *y = &(*(struct listed *const *)b)->summary;
-    const int order = strcmp(x->name, y->name);
-    return order != 0 ? order : strcmp(x->project, y->project);
-}
-
-static void filter_and_sort(struct listing *in)
+static void apply_filter(struct listing *in)
 {
     size_t kept = 0;
     for (size_t i = 0; i < in->count; i++) {
@@ -372,17 +453,27 @@ static void filter_and_sort(struct listing *in)
         }
     }
     in->count = kept;
-    if (kept > 1) {
-        qsort(in->items, kept, sizeof *in->items, by_name);
+}
+
+static void listing_init(struct listing *in)
+{
+    arena_init(&in->arena);
+    for (size_t i = 0; i < DB_READ_THREADS_MAX; i++) {
+        in->shares[i].listing = in;
+        arena_init(&in->shares[i].arena);
     }
 }
 
 static void listing_clear(struct listing *in)
 {
+    for (size_t i = 0; i < DB_READ_THREADS_MAX; i++) {
+        arena_clear(&in->shares[i].arena);
+        rpc_list_buffer_free(&in->shares[i].bytes);
+        filter_free(in->shares[i].filter);
+    }
     arena_clear(&in->arena);
     rpc_parts_free(&in->packed);
     buf_free(&in->scratch);
-    filter_free(in->filter);
 }
 
 /* ---- handlers ---- */
@@ -391,18 +482,14 @@ static void listing_clear(struct listing *in)
 static int make_list(struct rpc_call *call, const Covey__V1__ListInstancesRequest *request, struct listing *in,
                      Covey__V1__ListInstancesResponse **response, struct error *err)
 {
-    struct instance_scan scan = {.filter.project = request->all_projects ? NULL : project_or_default(request->project),
-                                 .specs = in->settings,
-                                 .wanted = wanted_in_list,
-                                 .visit = add_to_list,
-                                 .ud = in};
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_list, &scan, NULL, err) != STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_list, in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
+    merge_shares(in);
     if (in->settings) {
         add_status(in);
     }
-    filter_and_sort(in);
+    apply_filter(in);
     if (in->full) {
         add_states(in);
     }
@@ -431,31 +518,31 @@ int list_instances(struct rpc_call *call, const Covey__V1__ListInstancesRequest 
     if (str_eq(request->instance_type, "virtual-machine")) {
         return STATUS_OK; /* there are none */
     }
-    struct listing in = {.packed = rpc_parts_for_list(),
-                         .settings = request->recursion != 0 || !str_empty(request->filter),
+    struct listing in = {.settings = request->recursion != 0 || !str_empty(request->filter),
                          .full = request->recursion > 1,
                          .caller = rpc_caller(call),
+                         .project = request->all_projects ? NULL : project_or_default(request->project),
                          .filter_text = request->filter};
-    arena_init(&in.arena);
+    listing_init(&in);
     const int status = make_list(call, request, &in, response, err);
     listing_clear(&in);
     return status;
 }
 
 struct finding {
-    const Covey__V1__GetInstanceRequest *request;
     struct listing listing;
+    const Covey__V1__GetInstanceRequest *request;
     struct instance *instance;
 };
 
 static int read_one(struct sql *sql, void *ud, struct error *err)
 {
     struct finding *in = ud;
-    in->listing.sql = sql;
+    in->listing.shares[0].sql = sql;
     if (instance_load(sql, in->request->project, in->request->name, &in->listing.arena, &in->instance, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return add_instance(&in->listing, in->instance, err);
+    return add_instance(&in->listing.shares[0], in->instance, err);
 }
 
 int get_instance(struct rpc_call *call, const Covey__V1__GetInstanceRequest *request,
@@ -463,12 +550,13 @@ int get_instance(struct rpc_call *call, const Covey__V1__GetInstanceRequest *req
 {
     struct finding in = {.request = request, .listing = {.settings = true, .full = request->recursion != 0}};
     struct listing *listing = &in.listing;
-    arena_init(&listing->arena);
+    listing_init(listing);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_one, &in, NULL, err);
     if (status == STATUS_OK && !listing->full) {
         status = instance_reachable(in.instance, err);
     }
     if (status == STATUS_OK) {
+        merge_shares(listing);
         add_status(listing);
         if (listing->full) {
             add_states(listing);

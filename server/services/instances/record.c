@@ -139,14 +139,51 @@ static void add_message(struct buf *out, unsigned field, const ProtobufCMessage 
 
 /* ---- maps ---- */
 
+static void add_entry(struct buf *out, unsigned field, const struct setting *item)
+{
+    const size_t key = strlen(item->key), value = strlen(item->value), size = text_size(key) + text_size(value);
+    char *at = put_header(reserve(out, HEADER_BYTES_MAX + size), field, size);
+    at = key > 0 ? put_bytes(at, ENTRY_KEY, item->key, key) : at;
+    commit(out, value > 0 ? put_bytes(at, ENTRY_VALUE, item->value, value) : at);
+}
+
 static void add_map(struct buf *out, unsigned field, const struct settings *settings)
 {
     for (size_t i = 0; i < settings->count; i++) {
-        const struct setting *item = &settings->items[i];
-        const size_t key = strlen(item->key), value = strlen(item->value), size = text_size(key) + text_size(value);
-        char *at = put_header(reserve(out, HEADER_BYTES_MAX + size), field, size);
-        at = key > 0 ? put_bytes(at, ENTRY_KEY, item->key, key) : at;
-        commit(out, value > 0 ? put_bytes(at, ENTRY_VALUE, item->value, value) : at);
+        add_entry(out, field, &settings->items[i]);
+    }
+}
+
+/* The size of a packed field with a number below 16 and a length. */
+static size_t packed_size(const char *field)
+{
+    size_t len = 0;
+    for (unsigned i = 1;; i++) {
+        len |= (size_t)(field[i] & 0x7f) << 7 * (i - 1);
+        if ((field[i] & 0x80) == 0) {
+            return i + 1 + len;
+        }
+    }
+}
+
+/* Entries that the expansion borrows from the instance's own configuration are copied from its packed form, which
+ * begins at `offset`. They differ only in the tag. */
+static void add_expanded_config(struct buf *out, const struct instance *instance, size_t offset)
+{
+    const struct settings *own = &instance->own.config, *expanded = &instance->expanded.config;
+    size_t next = 0; /* of `own` */
+    for (size_t i = 0; i < expanded->count; i++) {
+        const struct setting *item = &expanded->items[i];
+        if (next == own->count || item->key != own->items[next].key || item->value != own->items[next].value) {
+            add_entry(out, FIELD_EXPANDED_CONFIG, item);
+            continue;
+        }
+        const size_t size = packed_size(out->data + offset);
+        char *at = reserve(out, size);
+        commit(out, mempcpy(at, out->data + offset, size));
+        *at = FIELD_EXPANDED_CONFIG << 3 | PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED;
+        offset += size;
+        next++;
     }
 }
 
@@ -171,6 +208,7 @@ static void add_devices(struct buf *out, unsigned field, const struct device_set
 void record_add_settings(struct buf *out, const struct instance *instance)
 {
     add_text(out, FIELD_ARCHITECTURE, architecture_name((int)instance->architecture));
+    const size_t config_offset = out->len;
     add_map(out, FIELD_CONFIG, &instance->own.config);
     add_devices(out, FIELD_DEVICES, &instance->own.devices);
     add_number(out, FIELD_EPHEMERAL, instance->ephemeral);
@@ -182,7 +220,7 @@ void record_add_settings(struct buf *out, const struct instance *instance)
     if (instance->created_ns > 0) {
         add_time(out, FIELD_CREATED_AT, instance->created_ns);
     }
-    add_map(out, FIELD_EXPANDED_CONFIG, &instance->expanded.config);
+    add_expanded_config(out, instance, config_offset);
     add_devices(out, FIELD_EXPANDED_DEVICES, &instance->expanded.devices);
 }
 

@@ -6,7 +6,11 @@
 #include <string.h>
 #include <uthash.h>
 
-enum { SKIPPED_ROWS_MAX = 12 }; /* stepping over more rows costs more than starting the query again */
+enum {
+    SKIPPED_ROWS_MAX = 12,      /* stepping over more rows costs more than starting the query again */
+    TAKEN_AT_ONCE = 128,        /* instances that a thread takes from a selection */
+    VISITED_BYTES_MAX = 6 << 10 /* of visited instances that are freed together, which spares the allocator's lock */
+};
 
 /* ---- profiles and expansion ---- */
 
@@ -304,36 +308,21 @@ static int visit_instance(struct reading *in, const struct instance_scan *scan, 
 
 /* ---- many instances ---- */
 
-struct selection {
-    int64_t *ids;
-    size_t count;
-};
-
 static int by_id(const void *a, const void *b)
 {
     const int64_t x = *(const int64_t *)a, y = *(const int64_t *)b;
     return (x > y) - (x < y);
 }
 
-/* The index of names is case-sensitive. This query extends the prefixes that occur in it by one letter at a time, in
- * both cases, and so takes a few lookups per letter however many instances there are. */
-static const char name_in_any_case[] =
-    "WITH RECURSIVE prefixes(project, prefix) AS ("
-    "SELECT id, '' FROM projects WHERE ?1 IN (0, id)"
-    " UNION SELECT project, prefix || substr(word, length(prefix) + 1, 1)"
-    " FROM prefixes, (SELECT lower(?2) AS word UNION ALL SELECT upper(?2))"
-    " WHERE EXISTS (SELECT 1 FROM instances WHERE project_id = project"
-    " AND name >= prefix || substr(word, length(prefix) + 1, 1)"
-    " AND name < prefix || substr(word, length(prefix) + 1, 1) || char(127)))"
-    " SELECT i.id, i.name, p.name FROM prefixes CROSS JOIN instances i ON i.project_id = project AND i.name = prefix"
-    " CROSS JOIN projects p ON p.id = project WHERE length(prefix) = length(?2)";
-
 /* The columns are the ID, the name and, at least if the filter has no project, the project's name. */
 static struct sql_stmt *query_names(struct sql *sql, const struct instance_scan *scan, int64_t project)
 {
     const struct instance_filter *filter = &scan->filter;
     if (scan->name_in_any_case != NULL) {
-        return sql_query(sql, name_in_any_case, "is", project, scan->name_in_any_case);
+        return sql_query(sql,
+                         "SELECT i.id, i.name, p.name FROM instances i CROSS JOIN projects p ON p.id = i.project_id"
+                         " WHERE i.name = ?2 COLLATE NOCASE AND ?1 IN (0, p.id)",
+                         "is", project, scan->name_in_any_case);
     }
     if (filter->name != NULL) {
         return sql_query(sql, "SELECT id, name FROM instances WHERE project_id = ?1 AND name = ?2", "is", project,
@@ -352,9 +341,10 @@ static struct sql_stmt *query_names(struct sql *sql, const struct instance_scan 
                      "");
 }
 
-static int select_ids(struct sql *sql, const struct instance_scan *scan, struct selection *out, struct arena *arena,
-                      struct error *err)
+int instances_select(struct sql *sql, const struct instance_scan *scan, struct instance_selection *out,
+                     struct arena *arena, struct error *err)
 {
+    *out = (struct instance_selection){0};
     const char *project = scan->filter.project;
     int64_t id = 0;
     if (project != NULL && project_id(sql, project, &id, err) != STATUS_OK) {
@@ -374,13 +364,12 @@ static int select_ids(struct sql *sql, const struct instance_scan *scan, struct 
     return sql_done(s, err);
 }
 
-/* Profiles are loaded into `kept`. Each instance goes into `each`, which is cleared afterwards unless it is `kept`. */
-static int run_scan(struct sql *sql, const struct instance_scan *scan, struct arena *kept, struct arena *each,
-                    struct error *err)
+/* Profiles are loaded into `kept`. Instances go into `each`, which is cleared in between unless it is `kept`. */
+static int run_scan(struct sql *sql, const struct instance_scan *scan, struct instance_selection *selection,
+                    struct arena *kept, struct arena *each, struct error *err)
 {
-    struct selection selection = {0};
     bool has_volumes = false;
-    if (select_ids(sql, scan, &selection, kept, err) != STATUS_OK || volume_ids(sql, &has_volumes, err) != STATUS_OK) {
+    if (volume_ids(sql, &has_volumes, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct reading in = {.sql = sql, .arena = each, .profiles = {.sql = sql, .arena = kept, .filter = &scan->filter}};
@@ -393,21 +382,26 @@ static int run_scan(struct sql *sql, const struct instance_scan *scan, struct ar
     in.cursors[TABLE_PROFILES].query = "SELECT instance_id, profile_id, apply_order, id FROM instances_profiles"
                                        " WHERE instance_id >= ?1 ORDER BY instance_id";
     int status = STATUS_OK;
-    for (size_t i = 0; i < selection.count && status == STATUS_OK; i++) {
-        status = visit_instance(&in, scan, selection.ids[i], err);
-        if (each != kept) {
-            arena_clear(each);
+    size_t next = 0;
+    while (status == STATUS_OK && (next = atomic_fetch_add(&selection->taken, TAKEN_AT_ONCE)) < selection->count) {
+        for (size_t i = next; i < next + TAKEN_AT_ONCE && i < selection->count && status == STATUS_OK; i++) {
+            status = visit_instance(&in, scan, selection->ids[i], err);
+            if (each != kept && each->bytes > VISITED_BYTES_MAX) {
+                arena_clear(each);
+            }
         }
     }
     return reading_end(&in, status, err);
 }
 
-int instances_scan(struct sql *sql, const struct instance_scan *scan, struct error *err)
+int instances_visit(struct sql *sql, const struct instance_scan *scan, struct instance_selection *selection,
+                    struct error *err)
 {
     struct arena kept, each;
     arena_init(&kept);
     arena_init(&each);
-    const int status = run_scan(sql, scan, &kept, &each, err);
+    const int status = run_scan(sql, scan, selection, &kept, &each, err);
+    arena_clear(&each);
     arena_clear(&kept);
     return status;
 }
@@ -438,9 +432,11 @@ int instances_load(struct sql *sql, const struct instance_filter *filter, bool s
 {
     struct loaded loaded = {.arena = arena};
     const struct instance_scan scan = {.filter = *filter, .specs = specs, .visit = keep_instance, .ud = &loaded};
+    struct instance_selection selection;
     *out = NULL;
     *count = 0;
-    if (run_scan(sql, &scan, arena, arena, err) != STATUS_OK) {
+    if (instances_select(sql, &scan, &selection, arena, err) != STATUS_OK ||
+        run_scan(sql, &scan, &selection, arena, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (loaded.count > 1) {

@@ -4,6 +4,7 @@
 #define COVEY_SERVER_INSTANCES_SCAN_H
 
 #include "instance.h"
+#include <stdatomic.h>
 
 struct instance_scan {
     struct instance_filter filter;
@@ -17,8 +18,19 @@ struct instance_scan {
     void *ud;
 };
 
-/* Visits the selected instances in the order of their IDs. After an error, the last ones may have been incomplete.
- * NOT_FOUND if the filter names an unknown project. */
-int instances_scan(struct sql *sql, const struct instance_scan *scan, struct error *err);
+struct instance_selection {
+    int64_t *ids; /* ascending */
+    size_t count;
+    atomic_size_t taken; /* by instances_visit() */
+};
+
+/* Finds the instances that the scan wants. NOT_FOUND if the filter names an unknown project. */
+int instances_select(struct sql *sql, const struct instance_scan *scan, struct instance_selection *out,
+                     struct arena *arena, struct error *err);
+/* Visits selected instances in the order of their IDs until none is left. Threads that see the same state of the
+ * database may share a selection; each instance is then visited by one of them. After an error, the last ones may have
+ * been incomplete. */
+int instances_visit(struct sql *sql, const struct instance_scan *scan, struct instance_selection *selection,
+                    struct error *err);
 
 #endif

@@ -9,8 +9,9 @@ from harness import ROOT, Cluster, main, needs_covey, refused, test
 sys.path.append(os.path.join(ROOT, "tests", "bench"))
 import records  # noqa: E402
 
-RECORDS = 1500  # more than a megabyte
+RECORDS = 1500  # more than a megabyte, and enough for several threads
 ALL = "/1.0/instances?all-projects=true"
+OWN_CONFIG = {"user.aa": "x" * 200, "user.b": "own", "user.bb": "y" * 20_000, "user.c": "z"}  # among the profiles' keys
 
 
 def create(member, name, project="default", **fields):
@@ -24,7 +25,7 @@ def populate(member):
         disk = {"type": "disk", "source": "/tmp", "path": f"/{name}"}
         member.rest.post("/1.0/profiles", {"name": name, "config": {"user.both": value, f"user.{name}": value},
                                            "devices": {"data": disk, name: {**disk, "path": f"/own-{name}"}}})
-    create(member, "web", "shop", profiles=["default", "b", "a"], description='"naïve"\n', config={"user.b": "own"})
+    create(member, "web", "shop", profiles=["default", "b", "a"], description='"naïve"\n', config=OWN_CONFIG)
     records.fill(member, RECORDS)
     create(member, "Web-2", "shop", profiles=["a", "default", "b"], devices={"a": {"type": "none"}})
     create(member, "web")
@@ -43,6 +44,7 @@ def check_contents(member):
     second, first = member.rest.get("/1.0/instances?project=shop&recursion=1")
     assert first["profiles"] == ["default", "b", "a"] and first["description"] == '"naïve"\n', first
     assert [first["expanded_config"][f"user.{key}"] for key in ("a", "b", "both")] == ["1", "own", "1"], first
+    assert OWN_CONFIG.items() <= first["config"].items() <= first["expanded_config"].items(), first
     assert first["expanded_devices"]["data"]["path"] == "/a" and second["expanded_devices"]["data"]["path"] == "/b"
     assert list(second["expanded_devices"]) == ["b", "data", "root"] and second["devices"] == {"a": {"type": "none"}}
     return listed
