@@ -2,6 +2,7 @@
 
 The cost of a list is the CPU time of all three members, for a client with TLS. The records are those of records.py.
 Two versions run at the same time and answer in turns, as in writes.py."""
+import re
 import statistics
 import time
 import urllib.parse
@@ -13,6 +14,7 @@ from loads import cpu_of, peak_mib, private_mib, version_in
 FULL = "/1.0/instances?recursion=1"
 BY_NAME = FULL + "&filter=" + urllib.parse.quote("name eq r77")
 ROUNDS = 9
+TLS_RECORD_BYTES = 16384
 FILTERED_REQUESTS = 5  # in one round
 NEW_LEADER_SECONDS = 13  # within this time a new leader starts to describe every instance, which is no cost of a list
 SETTLE_SECONDS = 7  # the daemon and the gateway return free memory within this time
@@ -22,12 +24,28 @@ def add_options(parser):
     parser.add_argument("--records", type=int, nargs="+", default=[5000, 50_000], help="sizes of the part lists")
 
 
+def discard_response(connection, path):
+    """Receives a response into one small buffer. With http.client, the client would take longer than the gateway."""
+    connection.sendall(f"GET {path} HTTP/1.1\r\nHost: bench\r\n\r\n".encode())
+    record, start = bytearray(TLS_RECORD_BYTES), b""
+    while b"\r\n\r\n" not in start:
+        received = connection.read(len(record), record)
+        assert received, "the connection was closed"
+        start += record[:received]
+    head, _, body = start.partition(b"\r\n\r\n")
+    assert head.startswith(b"HTTP/1.1 200 "), start[:500]
+    left = int(re.search(rb"Content-Length: (\d+)", head)[1]) - len(body)
+    while left > 0:
+        received = connection.read(len(record), record)
+        assert received, "the connection was closed"
+        left -= received
+
+
 def request_cost(them, client, path, requests):
     """CPU seconds of all members and elapsed seconds for one request."""
     spent, started = cpu_of(them.processes), time.monotonic()
     for _ in range(requests):
-        reply = client.request("GET", path)
-        assert reply.code == 200, reply.body[:300]
+        discard_response(client.connection.sock, path)
     return (cpu_of(them.processes) - spent) / requests, (time.monotonic() - started) / requests
 
 
