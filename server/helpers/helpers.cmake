@@ -38,6 +38,8 @@ foreach(program ${helper_programs})
 endforeach()
 
 covey_unit_test(helpers/open_within covey_helper)
+covey_unit_test(helpers/syscall_input covey_helper)
+target_link_options(test_helpers_syscall_input PRIVATE "LINKER:--wrap=file_read")
 
 # Replacements for newuidmap and newgidmap that are not setuid, for liblxc (container.c).
 set(uidmap_dir "${PROJECT_BINARY_DIR}/libexec/covey/uidmap")

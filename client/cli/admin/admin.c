@@ -7,6 +7,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/yaml_json.h"
+#include "proto/core/proc.h"
 #include <errno.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -63,16 +64,10 @@ int run_admin_waitready(struct cli *cli, struct error *err)
 /* A process that its parent has not waited for yet has ended all the same. */
 static bool process_ended(pid_t pid)
 {
-    char path[64], text[512];
-    snprintf(path, sizeof path, "/proc/%d/stat", (int)pid);
-    FILE *file = fopen(path, "re");
-    if (file == NULL)
+    struct proc_stat process;
+    if (!proc_read_stat(pid, &process))
         return kill(pid, 0) < 0 && errno == ESRCH;
-    size_t n = fread(text, 1, sizeof text - 1, file);
-    fclose(file);
-    text[n] = '\0';
-    const char *name_end = strrchr(text, ')'); /* "pid (name) state …" */
-    return name_end != NULL && (name_end[2] == 'Z' || name_end[2] == 'X');
+    return process.state == 'Z' || process.state == 'X';
 }
 
 static bool daemon_gone(struct cli *cli, pid_t pid)

@@ -184,7 +184,8 @@ struct node *node_search_infiniband(const char *root, const char *interface, str
 {
     struct sysfs_search search = {root, NULL, arena, NULL, 0};
     const char *folder = arena_printf(arena, "/sys/class/net/%s/device/infiniband", interface);
-    int64_t port = 1 + sysfs_number(root, 0, "/sys/class/net/%s/dev_port", interface);
+    const int64_t port =
+        1 + (uint16_t)sysfs_number(root, 0, "/sys/class/net/%s/dev_port", interface); /* the kernel's type */
     json_t *cards = sysfs_names(root, folder, ""), *card = NULL;
     size_t i = 0;
     json_array_foreach(cards, i, card)

@@ -1,6 +1,6 @@
 /* What a running container uses: the helper's answer as the API's message. */
 #include "instance.h"
-#include "server/agent/registry/exit_reason.h"
+#include "proto/core/proc.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
@@ -95,11 +95,12 @@ static void disk(struct host *host, const InstanceSpec *spec, struct arena *aren
 /* When a process started; NULL when it is gone. The kernel counts that in clock ticks since the boot. */
 static Google__Protobuf__Timestamp *started_at(int64_t pid, struct arena *arena)
 {
-    const int64_t second_ns = 1000000000, tick_ns = second_ns / sysconf(_SC_CLK_TCK), ticks = exit_reason__start_ticks(pid);
+    const int64_t second_ns = 1000000000, tick_ns = second_ns / sysconf(_SC_CLK_TCK);
+    struct proc_stat process;
     struct timespec up;
-    if (ticks < 0 || clock_gettime(CLOCK_BOOTTIME, &up) < 0)
+    if (!proc_read_stat(pid, &process) || clock_gettime(CLOCK_BOOTTIME, &up) < 0)
         return NULL;
-    const int64_t boot_ticks = (time_unix_ns() - up.tv_sec * second_ns - up.tv_nsec) / tick_ns, ns = (boot_ticks + ticks) * tick_ns;
+    const int64_t boot_ticks = (time_unix_ns() - up.tv_sec * second_ns - up.tv_nsec) / tick_ns, ns = (boot_ticks + process.start_ticks) * tick_ns;
     Google__Protobuf__Timestamp *out = arena_alloc(arena, sizeof(*out));
     google__protobuf__timestamp__init(out);
     out->seconds = ns / second_ns;

@@ -3,8 +3,8 @@
 
 #include "server/agent/devices/devices.h"
 #include "server/agent/registry/statuses.h"
-#include "server/agent/system/group_limits.h"
 #include "server/agent/system/host_context.h"
+#include "server/helpers/common/own_groups.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -30,36 +30,6 @@ static uint64_t read_number(const char *path, const char *word)
     return number;
 }
 
-char *host_group_of(int64_t pid, const char *controller, bool *v2)
-{
-    struct buf text = {0};
-    char *file = xasprintf("/proc/%lld/cgroup", (long long)pid), *found = NULL;
-    if (file_read(file, FILE_MAX, &text, ERROR_IGNORED) != STATUS_OK) {
-        free(file);
-        return NULL;
-    }
-    free(file);
-    char *next = NULL;
-    for (char *line = strtok_r(text.data, "\n", &next); line; line = strtok_r(NULL, "\n", &next)) {
-        char *controllers = strchr(line, ':'), *path = controllers ? strchr(controllers + 1, ':') : NULL;
-        if (!path)
-            continue;
-        *path++ = '\0';
-        bool unified = !controllers[1];
-        if ((!unified && !strstr(controllers + 1, controller)) || (unified && found))
-            continue;
-        char *own = strstr(path, "/lxc.payload");
-        if (!own)
-            continue;
-        own[1 + strcspn(own + 1, "/")] = '\0';
-        free(found);
-        *v2 = unified;
-        found = unified ? xasprintf(GROUPS_ROOT "%s", path) : xasprintf(GROUPS_ROOT "/%s%s", controller, path);
-    }
-    buf_free(&text);
-    return found;
-}
-
 static uint64_t read_group_number(const char *group, const char *file, const char *word)
 {
     char *path = xasprintf("%s/%s", group, file);
@@ -71,7 +41,7 @@ static uint64_t read_group_number(const char *group, const char *file, const cha
 static uint64_t memory_used(int64_t pid)
 {
     bool v2 = false;
-    char *group = host_group_of(pid, "memory", &v2);
+    char *group = own_groups__directory(pid, "memory", &v2);
     if (!group)
         return 0;
     uint64_t all = read_group_number(group, v2 ? "memory.current" : "memory.usage_in_bytes", NULL);
@@ -84,7 +54,7 @@ static uint64_t cpu_time_used(int64_t pid)
 {
     enum { NS_PER_US = 1000 };
     bool v2 = false;
-    char *group = host_group_of(pid, "cpuacct", &v2);
+    char *group = own_groups__directory(pid, "cpuacct", &v2);
     if (!group)
         return 0;
     uint64_t used = v2 ? read_group_number(group, "cpu.stat", "usage_usec ") * NS_PER_US

@@ -6,9 +6,6 @@
 
 void host__usage(struct host *host, struct arena *arena, Covey__Internal__V1__HostUsage *out);
 
-/* Returns the container's top cgroup in a controller's hierarchy, or NULL. Its init process may be in a child of that
- * cgroup. The caller frees the path. *v2 reports the unified hierarchy. */
-char *host_group_of(int64_t pid, const char *controller, bool *v2);
 /* Returns the number after `word` at the start of a line, or 0. If `word` is NULL, the text is the number. */
 uint64_t host_number_after(const char *text, const char *word);
 

@@ -1,6 +1,7 @@
 /* The DHCP and DNS server of a bridge: one dnsmasq per network. It makes itself a daemon, so it outlives ours and is taken over at the next start: known
  * by its pid file, its command line and, from then on, a pidfd. A server with other arguments than wanted is replaced. Under networks->lock. */
 #include "network_private.h"
+#include "proto/core/proc.h"
 #include "server/agent/system/detached.h"
 #include <errno.h>
 #include <signal.h>
@@ -12,7 +13,6 @@
 
 enum {
     ARGUMENTS_MAX = 160,
-    STAT_BYTES_MAX = 4096,
     IDLE_POLL_MS = 2,
     IDLE_POLLS_MAX = 250, /* the networks' lock is held meanwhile */
 };
@@ -225,13 +225,8 @@ int dns__pid(const struct network *network)
 /* dnsmasq has one thread, which sleeps interruptibly only when it has no message to handle. */
 static bool is_busy(int pid)
 {
-    char *path = xasprintf("/proc/%d/stat", pid);
-    struct buf text = {0};
-    const char *name_end = file_read(path, STAT_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK && text.len ? strrchr(text.data, ')') : NULL;
-    bool busy = name_end && !str_prefix(name_end, ") S") && !str_prefix(name_end, ") Z");
-    buf_free(&text);
-    free(path);
-    return busy;
+    struct proc_stat process;
+    return proc_read_stat(pid, &process) && process.state != 'S' && process.state != 'Z';
 }
 
 void dns__await_idle(int pid)
@@ -341,8 +336,10 @@ int dns__leases(const struct network *network, struct arena *arena, Covey__V1__L
     char *path = xasprintf("%s/dnsmasq.leases", network->dir), *save = NULL;
     struct buf text = {0};
     int rc = file_read(path, NETWORK_LEASE_FILE_BYTES_MAX, &text, err);
-    if (rc == STATUS_NOT_FOUND) /* nobody has asked yet */
+    if (rc == STATUS_NOT_FOUND) { /* nobody has asked yet */
+        *err = (struct error)ERROR_INIT;
         rc = STATUS_OK;
+    }
     size_t lines = 1;
     for (const char *c = text.data; !rc && c && *c; c++)
         lines += *c == '\n';

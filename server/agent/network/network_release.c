@@ -12,7 +12,7 @@
 
 enum {
     MESSAGE_BYTES = 576,
-    ID_BYTES = 130, /* of a client's or a server's identifier */
+    ID_BYTES = 255, /* of a client's or a server's identifier, as dnsmasq stores it */
     FIXED_BYTES = 236,
     SERVER_V4 = 67,
     SERVER_V6 = 547,
@@ -153,16 +153,15 @@ void dns__release(const struct network *network, const char *hwaddr)
     struct error err = ERROR_INIT;
     const int pid = dns__pid(network);
     const bool known = read_leases(pid, path, hwaddr, &text);
-    const char *duid = known ? strstr(text.data, "duid ") : NULL;
     bool edited = false;
-    if (duid != NULL) {
-        sscanf(duid, "duid %390s", server);
-    }
     for (char *line = known ? strtok_r(text.data, "\n", &save) : NULL; line != NULL;
          line = strtok_r(NULL, "\n", &save)) {
         char field[4][3 * ID_BYTES + 1];
         const struct lease lease = {field[0], field[1], field[3], server};
-        if (sscanf(line, "%*s %390s %390s %390s %390s", field[0], field[1], field[2], field[3]) != 4 ||
+        if (str_prefix(line, "duid ")) { /* dnsmasq writes its own identifier before the IPv6 leases. */
+            snprintf(server, sizeof server, "%s", line + strlen("duid "));
+        }
+        if (sscanf(line, "%*s %765s %765s %765s %765s", field[0], field[1], field[2], field[3]) != 4 ||
             !belongs_to(&lease, hwaddr)) {
             buf_printf(&kept, "%s\n", line);
         } else if (pid == 0) {

@@ -5,6 +5,7 @@
 #include "exit_reason.h"
 
 #include "proto/core/passing.h"
+#include "proto/core/proc.h"
 #include "server/agent/system/host_context.h"
 #include "statuses.h"
 #include <errno.h>
@@ -15,9 +16,8 @@
 
 enum {
     RUN_BYTES_MAX = 64 << 10,
-    STAT_BYTES_MAX = 4096,
+    BOOT_ID_BYTES_MAX = 4096,
     HOST_RUN_BYTES_MAX = 128,
-    START_FIELD = 20 /* counted after the name in /proc/PID/stat */
 };
 
 static char *run_path(const struct host *host, const char *key)
@@ -48,29 +48,13 @@ static char *first_line(const char *path, size_t size_max)
     return line;
 }
 
-int64_t exit_reason__start_ticks(int64_t pid)
-{
-    char *path = xasprintf("/proc/%lld/stat", (long long)pid), *line = first_line(path, STAT_BYTES_MAX), *save = NULL;
-    char *field = strrchr(line, ')');
-    int64_t ticks = -1;
-    field = field != NULL ? strtok_r(field + 1, " ", &save) : NULL;
-    for (int i = 1; i < START_FIELD && field != NULL; i++) {
-        field = strtok_r(NULL, " ", &save);
-    }
-    if (field == NULL || parse_i64(field, 0, INT64_MAX, &ticks) != 0) {
-        ticks = -1;
-    }
-    free(line);
-    free(path);
-    return ticks;
-}
-
 /* Identifies the host's current run by the kernel's boot ID and the start time of process 1. A host that is itself a
  * container restarts without a boot. */
 static char *host_run(void)
 {
-    char *boot = first_line("/proc/sys/kernel/random/boot_id", STAT_BYTES_MAX);
-    char *run = xasprintf("%s %lld", boot, (long long)exit_reason__start_ticks(1));
+    char *boot = first_line("/proc/sys/kernel/random/boot_id", BOOT_ID_BYTES_MAX);
+    struct proc_stat init;
+    char *run = xasprintf("%s %lld", boot, proc_read_stat(1, &init) ? (long long)init.start_ticks : -1);
     free(boot);
     return run;
 }

@@ -15,7 +15,5 @@ void exit_reason__record_final_stop(const struct host *host, const char *key);
 /* Whether the container stopped without a request. With `seen`, this process watched it exit, so a killed monitor
  * counts too. */
 bool exit_reason__was_unrequested(const struct host *host, const char *key, bool seen);
-/* Returns the start time of a process in clock ticks since the boot, or -1 if it is gone. */
-int64_t exit_reason__start_ticks(int64_t pid);
 
 #endif

@@ -125,8 +125,8 @@ static int64_t first_missing(const char *text, int64_t first, int64_t end)
         for (const char *line = text ? text : ""; *line; line += strcspn(line, "\n"), line += *line == '\n') {
             long long base, size;
             if ((sscanf(line, "root:%lld:%lld", &base, &size) == 2 || sscanf(line, "0:%lld:%lld", &base, &size) == 2) &&
-                first >= base && first - base < size) {
-                first = base + size;
+                base >= 0 && first >= base && first - base < size) {
+                first = size < end - base ? base + size : end;
                 found = true;
             }
         }

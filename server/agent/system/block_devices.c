@@ -25,8 +25,10 @@ static bool find_mount_source(const char *path, struct mount_source *out)
     char *rest = NULL;
     bool found = false;
     if (statx(AT_FDCWD, path, 0, STATX_MNT_ID, &at) < 0 ||
-        file_read("/proc/self/mountinfo", MOUNTS_BYTES_MAX, &text, ERROR_IGNORED) || !text.data)
+        file_read("/proc/self/mountinfo", MOUNTS_BYTES_MAX, &text, ERROR_IGNORED) || !text.data) {
+        buf_free(&text);
         return false;
+    }
     for (char *line = strtok_r(text.data, "\n", &rest); line && !found; line = strtok_r(NULL, "\n", &rest)) {
         const char *dash = strstr(line, " - ");
         found = strtoull(line, NULL, 10) == at.stx_mnt_id && dash &&

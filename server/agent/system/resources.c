@@ -8,6 +8,12 @@
 #include <string.h>
 #include <sys/utsname.h>
 
+int64_t resources__bytes(int64_t count, int64_t unit)
+{
+    const int64_t bytes_max = INT64_C(1) << 60; /* so that sums of a few amounts cannot overflow */
+    return count > 0 && unit > 0 && count <= bytes_max / unit ? count * unit : 0;
+}
+
 /* ---- processors ---- */
 
 /* The element of `list` whose `key` is `id`; made with the fields of `fresh` (taken) if there is none. */
@@ -51,7 +57,7 @@ static json_t *caches(const char *root, const char *cpu)
     json_array_foreach(names, index, name) {
         const char *one = json_string_value(name);
         char *type = sysfs_text(root, "%s/%s/type", folder, one), *size = sysfs_text(root, "%s/%s/size", folder, one), *unit;
-        int64_t bytes = strtoll(size, &unit, 10) * (*unit == 'K' ? 1024 : *unit == 'M' ? 1 << 20 : 1);
+        const int64_t count = strtoll(size, &unit, 10), bytes = resources__bytes(count, *unit == 'K' ? 1024 : *unit == 'M' ? 1 << 20 : 1);
         json_array_append_new(list, json_pack("{s:I,s:s,s:I}", "level", (json_int_t)sysfs_number(root, 0, "%s/%s/level", folder, one), "type", type, "size",
                                               (json_int_t)bytes));
         free(size);
@@ -116,7 +122,7 @@ static int64_t amount(const char *meminfo, const char *key)
 {
     char *text = sysfs_value(meminfo, key);
     char *unit;
-    int64_t value = strtoll(text, &unit, 10) * (strcmp(unit, " kB") == 0 ? 1024 : 1);
+    const int64_t count = strtoll(text, &unit, 10), value = resources__bytes(count, strcmp(unit, " kB") == 0 ? 1024 : 1);
     free(text);
     return value;
 }
@@ -131,7 +137,7 @@ static int64_t blocks(const char *root, const char *folder)
     json_array_foreach(names, index, name) {
         count += sysfs_number(root, 0, "%s/%s/online", folder, json_string_value(name)) == 1;
     }
-    int64_t bytes = count * strtoll(size, NULL, 16);
+    int64_t bytes = resources__bytes(count, strtoll(size, NULL, 16));
     json_decref(names);
     free(size);
     return bytes;
@@ -154,8 +160,8 @@ static json_t *memory_nodes(const char *root, int64_t page)
         }
         int64_t total = blocks(root, folder);
         total = total > 0 ? total : values[0];
-        json_array_append_new(nodes, json_pack("{s:I,s:I,s:I,s:I,s:I}", "numa_node", (json_int_t)id, "hugepages_used", (json_int_t)((values[2] - values[3]) * page),
-                                               "hugepages_total", (json_int_t)(values[2] * page), "used", (json_int_t)(total - values[1]), "total", (json_int_t)total));
+        json_array_append_new(nodes, json_pack("{s:I,s:I,s:I,s:I,s:I}", "numa_node", (json_int_t)id, "hugepages_used", (json_int_t)resources__bytes(values[2] - values[3], page),
+                                               "hugepages_total", (json_int_t)resources__bytes(values[2], page), "used", (json_int_t)(total - values[1]), "total", (json_int_t)total));
         free(text);
     }
     json_decref(names);
@@ -168,8 +174,8 @@ static json_t *memory(const char *root)
     int64_t page = amount(text, "Hugepagesize"), pages = amount(text, "HugePages_Total"), total = blocks(root, "/sys/devices/system/memory");
     int64_t free_bytes = amount(text, "MemFree") + amount(text, "Buffers") + amount(text, "Cached") + amount(text, "SReclaimable");
     total = total > 0 ? total : amount(text, "MemTotal");
-    json_t *out = json_pack("{s:o,s:I,s:I,s:I,s:I,s:I}", "nodes", memory_nodes(root, page), "hugepages_total", (json_int_t)(pages * page), "hugepages_used",
-                            (json_int_t)((pages - amount(text, "HugePages_Free")) * page), "hugepages_size", (json_int_t)page, "used",
+    json_t *out = json_pack("{s:o,s:I,s:I,s:I,s:I,s:I}", "nodes", memory_nodes(root, page), "hugepages_total", (json_int_t)resources__bytes(pages, page), "hugepages_used",
+                            (json_int_t)resources__bytes(pages - amount(text, "HugePages_Free"), page), "hugepages_size", (json_int_t)page, "used",
                             (json_int_t)(total - free_bytes), "total", (json_int_t)total);
     free(text);
     return out;

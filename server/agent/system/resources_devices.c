@@ -248,7 +248,7 @@ static json_t *partitions(const char *root, const char *disk)
             continue;
         }
         json_t *part = json_pack("{s:s,s:b,s:I,s:I}", "id", one, "read_only", sysfs_number(root, 0, "%s/%s/ro", folder, one) == 1, "size",
-                                 (json_int_t)(sysfs_number(root, 0, "%s/%s/size", folder, one) * SECTOR), "partition",
+                                 (json_int_t)resources__bytes(sysfs_number(root, 0, "%s/%s/size", folder, one), SECTOR), "partition",
                                  (json_int_t)sysfs_number(root, 0, "%s/%s/partition", folder, one));
         set(part, "device", sysfs_text(root, "%s/%s/dev", folder, one));
         json_array_append_new(list, part);
@@ -271,7 +271,7 @@ json_t *resources__storage(const char *root)
         }
         int64_t node = sysfs_number(root, 0, "%s/numa_node", below);
         json_t *one = json_pack("{s:s,s:b,s:I,s:b,s:I,s:I,s:I,s:o}", "id", disk, "read_only", sysfs_number(root, 0, "%s/ro", path) == 1, "size",
-                                (json_int_t)(sysfs_number(root, 0, "%s/size", path) * SECTOR), "removable", sysfs_number(root, 0, "%s/removable", path) == 1,
+                                (json_int_t)resources__bytes(sysfs_number(root, 0, "%s/size", path), SECTOR), "removable", sysfs_number(root, 0, "%s/removable", path) == 1,
                                 "numa_node", (json_int_t)(node < 0 ? 0 : node), "block_size", (json_int_t)sysfs_number(root, 0, "%s/queue/logical_block_size", path),
                                 "rpm", (json_int_t)sysfs_number(root, 0, "%s/queue/rotational", path), "partitions", partitions(root, disk));
         set(one, "device", sysfs_text(root, "%s/dev", path));

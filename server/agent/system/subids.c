@@ -33,8 +33,9 @@ int64_t host__ids_owned(const char *own_map, int64_t base, int64_t size)
     if (file_read(own_map, SUBID_FILE_BYTES_MAX, &text, ERROR_IGNORED) != STATUS_OK)
         return size;
     for (const char *line = text.data; line && *line; line = strchr(line, '\n') ? strchr(line, '\n') + 1 : NULL)
-        if (sscanf(line, "%lld %lld %lld", &inside, &outside, &count) == 3 && base >= inside && base < inside + count)
-            size = size < inside + count - base ? size : inside + count - base;
+        if (sscanf(line, "%lld %lld %lld", &inside, &outside, &count) == 3 && inside >= 0 && base >= inside &&
+            base - inside < count)
+            size = size < count - (base - inside) ? size : count - (base - inside);
     buf_free(&text);
     return size;
 }

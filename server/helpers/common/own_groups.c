@@ -4,6 +4,7 @@
 #include "own_groups.h"
 
 #include "proto/core/core.h"
+#include "proto/core/proc.h"
 #include <errno.h>
 #include <ftw.h>
 #include <glob.h>
@@ -15,35 +16,19 @@
 #include <unistd.h>
 
 enum {
-    STAT_BYTES_MAX = 4096,
-    CGROUP_BYTES_MAX = 64 << 10,
     END_MS_MAX = 2000, /* for the last processes to exit */
     POLL_MS = 5,
     OPEN_FOLDERS_MAX = 16,
 };
 
-/* Reads /proc/PID/NAME. The text is empty if the file is missing. */
-static void read_proc(int64_t pid, const char *name, size_t size_max, struct buf *out)
+/* Cuts a path after liblxc's own cgroup, because init creates others below it. Returns false if it has none. */
+static bool cut_after(char *path, const char *kind)
 {
-    char *path = xasprintf("/proc/%lld/%s", (long long)pid, name);
-    if (file_read(path, size_max, out, ERROR_IGNORED) != STATUS_OK) {
-        out->len = 0;
+    char *own = strstr(path, kind);
+    if (own != NULL) {
+        own[1 + strcspn(own + 1, "/")] = '\0';
     }
-    buf_add(out, "", 1);
-    free(path);
-}
-
-static int64_t parent_of(int64_t pid)
-{
-    struct buf text = {0};
-    long long parent = 0;
-    read_proc(pid, "stat", STAT_BYTES_MAX, &text);
-    const char *after = strrchr(text.data, ')');
-    if (!after || sscanf(after + 1, " %*c %lld", &parent) != 1) {
-        parent = 0;
-    }
-    buf_free(&text);
-    return parent;
+    return own != NULL;
 }
 
 /* Adds the cgroup `path` of every hierarchy that has it. */
@@ -66,26 +51,19 @@ static void add_path(json_t *groups, const char *path)
     }
 }
 
-/* Adds the cgroups of a process, each cut at liblxc's own cgroup, because init creates others below it. */
 static void add_process(json_t *groups, int64_t pid, const char *kind)
 {
-    struct buf text = {0};
-    char *save = NULL;
+    char *text = proc_read(pid, "cgroup");
+    char *rest = text;
     json_t *seen = json_object();
-    read_proc(pid, "cgroup", CGROUP_BYTES_MAX, &text);
-    for (char *line = strtok_r(text.data, "\n", &save); line; line = strtok_r(NULL, "\n", &save)) {
-        char *path = strchr(line, '/'), *own = path ? strstr(path, kind) : NULL;
-        if (!own) {
-            continue;
-        }
-        own[1 + strcspn(own + 1, "/")] = '\0';
-        if (!json_object_get(seen, path)) {
-            json_object_set_new(seen, path, json_true());
-            add_path(groups, path);
+    for (struct proc_cgroup group; proc_next_cgroup(&rest, &group);) {
+        if (cut_after(group.path, kind) && !json_object_get(seen, group.path)) {
+            json_object_set_new(seen, group.path, json_true());
+            add_path(groups, group.path);
         }
     }
     json_decref(seen);
-    buf_free(&text);
+    free(text);
 }
 
 json_t *own_groups__find_monitor(int64_t pid)
@@ -97,9 +75,28 @@ json_t *own_groups__find_monitor(int64_t pid)
 
 json_t *own_groups__find(int64_t init)
 {
-    json_t *groups = own_groups__find_monitor(parent_of(init));
+    struct proc_stat process;
+    json_t *groups = proc_read_stat(init, &process) ? own_groups__find_monitor(process.parent) : json_object();
     add_process(groups, init, "/lxc.payload.");
     return groups;
+}
+
+char *own_groups__directory(int64_t init, const char *controller, bool *v2)
+{
+    char *text = proc_read(init, "cgroup");
+    char *rest = text;
+    char *found = NULL;
+    for (struct proc_cgroup group; proc_next_cgroup(&rest, &group);) {
+        const bool unified = *group.controllers == '\0';
+        const bool wanted = unified ? found == NULL : strstr(group.controllers, controller) != NULL;
+        if (wanted && cut_after(group.path, "/lxc.payload")) {
+            free(found);
+            *v2 = unified;
+            found = xasprintf("/sys/fs/cgroup%s%s%s", unified ? "" : "/", unified ? "" : controller, group.path);
+        }
+    }
+    free(text);
+    return found;
 }
 
 static int remove_one(const char *path, const struct stat *st, int kind, struct FTW *where)

@@ -35,7 +35,7 @@ static struct {
     size_t kernel_feature_count, lxc_feature_count;
 } facts;
 
-/* Value of KEY=value or KEY="value" in os-release. */
+/* Value of KEY=value, KEY="value" or KEY='value' in os-release. */
 static void os_value(const char *text, const char *key, char *out, size_t size)
 {
     size_t key_len = strlen(key);
@@ -43,8 +43,9 @@ static void os_value(const char *text, const char *key, char *out, size_t size)
     for (const char *line = text; line != NULL; line = strchr(line, '\n') != NULL ? strchr(line, '\n') + 1 : NULL) {
         if (strncmp(line, key, key_len) == 0 && line[key_len] == '=') {
             const char *value = line + key_len + 1;
-            value += *value == '"';
-            snprintf(out, size, "%.*s", (int)strcspn(value, "\"\n"), value);
+            const char *ends = *value == '"' ? "\"\n" : *value == '\'' ? "'\n" : "\n";
+            value += *ends != '\n';
+            snprintf(out, size, "%.*s", (int)strcspn(value, ends), value);
             return;
         }
     }

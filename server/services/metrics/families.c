@@ -79,6 +79,11 @@ static struct buf *begin_sample(struct metrics *metrics, const struct metrics_ow
 void metrics_add(struct metrics *metrics, const struct metrics_owner *owner, enum family family,
                  const char *const *labels, uint64_t value)
 {
+    for (const char *const *label = labels; label != NULL && label[0] != NULL; label += 2) {
+        if (!utf8_valid(label[1], strlen(label[1]))) {
+            return;
+        }
+    }
     buf_printf(begin_sample(metrics, owner, family, labels), "%" PRIu64 "\n", value);
 }
 

@@ -1,6 +1,7 @@
 /* Measures one running instance from its cgroups (v1 or v2) and /proc; see metrics.h. */
 #include "metrics.h"
 #include "server/agent/instance/usage.h"
+#include "server/helpers/common/own_groups.h"
 
 #include <inttypes.h>
 #include <limits.h>
@@ -54,7 +55,7 @@ static void measure_cpu(const struct target *to)
 {
     struct buf text = {0};
     bool v2 = false;
-    char *group = host_group_of(to->pid, "cpuacct", &v2), *next = NULL;
+    char *group = own_groups__directory(to->pid, "cpuacct", &v2), *next = NULL;
     if (group != NULL && v2 && read_text(group, "cpu.stat", &text)) { /* cgroup v2 has no per-CPU counters */
         add_cpu(to, "0", "system", host_number_after(text.data, "system_usec ") * NS_PER_US);
         add_cpu(to, "0", "user", host_number_after(text.data, "user_usec ") * NS_PER_US);
@@ -115,7 +116,7 @@ static void measure_memory(const struct target *to)
     struct buf text = {0};
     uint64_t found[FAMILIES] = {0};
     bool v2 = false;
-    char *group = host_group_of(to->pid, "memory", &v2);
+    char *group = own_groups__directory(to->pid, "memory", &v2);
     if (group != NULL && read_text(group, "memory.stat", &text)) {
         for (size_t i = 0; i < sizeof memory_words / sizeof *memory_words; i++) {
             enum family family = memory_words[i].family;
@@ -201,7 +202,7 @@ static void measure_disks_v2(const struct target *to, const char *group)
 static void measure_disks(const struct target *to)
 {
     bool v2 = false;
-    char *group = host_group_of(to->pid, "blkio", &v2);
+    char *group = own_groups__directory(to->pid, "blkio", &v2);
     if (group != NULL && v2) {
         measure_disks_v2(to, group);
     } else if (group != NULL) {
@@ -309,7 +310,7 @@ static void measure_network(const struct target *to)
 static void measure_processes(const struct target *to)
 {
     bool v2 = false;
-    char *group = host_group_of(to->pid, "pids", &v2);
+    char *group = own_groups__directory(to->pid, "pids", &v2);
     if (group != NULL) {
         add_sample(to, PROCESSES, read_number(group, "pids.current", NULL));
     }

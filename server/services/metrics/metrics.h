@@ -52,7 +52,9 @@ struct metrics_owner { /* the instance that the samples describe */
 };
 
 /* ---- families.c: pure ---- */
-/* `labels` alternates names and values and ends with NULL. The owner's labels are added. */
+/* `labels` alternates names and values and ends with NULL. The owner's labels are added. A sample is left out if a
+ * value is not UTF-8, such as the name that a container gave to an interface, because that would invalidate the whole
+ * text. */
 void metrics_add(struct metrics *metrics, const struct metrics_owner *owner, enum family family,
                  const char *const *labels, uint64_t value);
 /* Adds a CPU time sample, converting nanoseconds to seconds. */

@@ -361,6 +361,15 @@ static void test_agent_in_a_container(void **state)
     unlink(path);
 }
 
+static void test_largest_numbers(void **state)
+{
+    static const char lines[] = "root:-9223372036854775807:5\nroot:1:9223372036854775807\n1 0 9223372036854775807\n";
+    const char *path = arena_printf(&w.arena, "%s/largest", w.dir);
+    OK(file_write_atomic(path, lines, strlen(lines), 0600, &w.err));
+    OK(idmap__check_allowed(path, false, &(struct id_range){.host = 1000, .size = 10}, &w.err));
+    assert_int_equal(host__ids_owned(path, 1000000, 65536), 65536);
+}
+
 /* These tests use their own /etc/subuid, which delegates the host's user 1000. */
 static int setup(void **state)
 {
@@ -380,12 +389,10 @@ static int setup(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_changes),
-                                       cmocka_unit_test(test_maps),
-                                       cmocka_unit_test(test_long),
-                                       cmocka_unit_test(test_shared_folder),
-                                       cmocka_unit_test(test_allowed),
-                                       cmocka_unit_test(test_lines),
-                                       cmocka_unit_test(test_agent_in_a_container)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_changes),         cmocka_unit_test(test_maps),
+        cmocka_unit_test(test_largest_numbers), cmocka_unit_test(test_long),
+        cmocka_unit_test(test_shared_folder),   cmocka_unit_test(test_allowed),
+        cmocka_unit_test(test_lines),           cmocka_unit_test(test_agent_in_a_container)};
     return cmocka_run_group_tests(tests, setup, world_teardown);
 }

@@ -28,6 +28,7 @@ static struct network network;
 static pid_t server;
 static const char *rewritten; /* the lease file that the busy server is about to write; NULL once it has */
 static int sent;
+static uint8_t last_message[576];
 
 static void write_leases(const char *text)
 {
@@ -48,6 +49,8 @@ int usleep(useconds_t useconds)
 ssize_t sendto(int fd, const void *buf, size_t n, int flags, __CONST_SOCKADDR_ARG addr, socklen_t addr_len)
 {
     sent++;
+    assert_in_range(n, 1, sizeof last_message);
+    memcpy(last_message, buf, n);
     return (ssize_t)n;
 }
 
@@ -98,6 +101,42 @@ static void test_server_is_down(void **state)
     buf_free(&text);
 }
 
+static void test_host_name_is_not_the_server_id(void **state)
+{
+    static const uint8_t option[] = {0, 2, 0, 14, 0, 1, 0, 1, 1, 2, 3, 4, 0, 0x16, 0x3e, 0, 0, 9};
+    start_busy_server("0 00:16:3e:00:00:02 10.9.0.3 duid 01:02\n" SERVER_ID OWN_V6, NULL);
+    dns__release(&network, HWADDR);
+    assert_int_equal(sent, 1);
+    assert_non_null(memmem(last_message, sizeof last_message, option, sizeof option));
+}
+
+static void test_longest_client_id(void **state)
+{
+    struct buf line = {0};
+    uint8_t option[2 + UINT8_MAX] = {61, UINT8_MAX};
+    buf_puts(&line, "0 " HWADDR " 10.9.0.2 c1 ");
+    for (unsigned i = 0; i < UINT8_MAX; i++) {
+        option[2 + i] = (uint8_t)i;
+        buf_printf(&line, "%02x%c", i, i + 1 < UINT8_MAX ? ':' : '\n');
+    }
+    start_busy_server(line.data, NULL);
+    buf_free(&line);
+    dns__release(&network, HWADDR);
+    assert_non_null(memmem(last_message, sizeof last_message, option, sizeof option));
+}
+
+static void test_missing_file_is_no_error(void **state)
+{
+    struct arena arena;
+    struct error err = ERROR_INIT;
+    Covey__V1__ListNetworkLeasesResponse list = COVEY__V1__LIST_NETWORK_LEASES_RESPONSE__INIT;
+    arena_init(&arena);
+    unlink(leases_path);
+    assert_int_equal(dns__leases(&network, &arena, &list, &err), STATUS_OK);
+    assert_int_equal(err.code, STATUS_OK);
+    arena_clear(&arena);
+}
+
 static int set_up(void **state)
 {
     network = (struct network){
@@ -125,6 +164,9 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_lease_is_not_written_yet, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_stop_waits_for_pending_release, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_server_is_down, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_host_name_is_not_the_server_id, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_longest_client_id, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_missing_file_is_no_error, set_up, tear_down),
     };
     if (mkdtemp(directory) == NULL) {
         return 1;

@@ -131,6 +131,21 @@ static void silent_machine(void **state)
     free(text);
 }
 
+static void impossible_amounts(void **state)
+{
+    static const char meminfo[] = "MemTotal: 9223372036854775807 kB\nMemFree: -1 kB\nHugePages_Total: 99999999999\nHugepagesize: 99999999999 kB\n";
+    char *other = xasprintf("%s/other", root), *folder = xasprintf("%s/proc", other), *path = xasprintf("%s/meminfo", folder);
+    assert_int_equal(dir_make(folder, 0700, ERROR_IGNORED), STATUS_OK);
+    assert_int_equal(file_write_atomic(path, meminfo, strlen(meminfo), 0600, ERROR_IGNORED), STATUS_OK);
+    json_t *found = host_resources(other);
+    assert_int_equal(json_integer_value(json_object_get(json_object_get(found, "memory"), "total")), 0);
+    assert_int_equal(json_integer_value(json_object_get(json_object_get(found, "memory"), "hugepages_total")), 0);
+    json_decref(found);
+    free(path);
+    free(folder);
+    free(other);
+}
+
 static int start(void **state)
 {
     registry_init();
@@ -146,6 +161,6 @@ static int stop(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(small_machine), cmocka_unit_test(silent_machine)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(small_machine), cmocka_unit_test(silent_machine), cmocka_unit_test(impossible_amounts)};
     return cmocka_run_group_tests(tests, start, stop);
 }

@@ -43,8 +43,20 @@ static void families_are_written_once(void **state)
     metrics_free(&sets[1]);
 }
 
+/* One invalid byte would make Prometheus refuse the samples of all instances. */
+static void labels_are_utf8(void **state)
+{
+    static const struct metrics_owner owner = {"default", "c1"};
+    struct metrics set = {0};
+    metrics_add(&set, &owner, NETWORK_RECEIVE_BYTES, (const char *const[]){"device", "e\xff", NULL}, 1);
+    metrics_add(&set, &owner, NETWORK_RECEIVE_BYTES, (const char *const[]){"device", "é", NULL}, 2);
+    assert_string_equal(set.samples[NETWORK_RECEIVE_BYTES].data,
+                        "{device=\"é\",name=\"c1\",project=\"default\",type=\"container\"} 2\n");
+    metrics_free(&set);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(families_are_written_once)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(families_are_written_once), cmocka_unit_test(labels_are_utf8)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -3,6 +3,7 @@
 #include "commands.h"
 #include "container.h"
 #include "mounts.h"
+#include "proto/core/proc.h"
 #include "server/helpers/common/own_groups.h"
 #include "server/helpers/instance/syscalls/interception.h"
 #include <errno.h>
@@ -124,23 +125,6 @@ int helper__stop(const json_t *in, json_t *out, struct error *err)
     return rc;
 }
 
-/* Whether bit `signo` of the mask named `field` in /proc/PID/status is set. */
-static bool signal_in_mask(pid_t pid, const char *field, int signo)
-{
-    char path[64], line[256];
-    snprintf(path, sizeof(path), "/proc/%d/status", (int)pid);
-    FILE *file = fopen(path, "re");
-    if (!file)
-        return false;
-    bool found = false;
-    size_t len = strlen(field);
-    while (fgets(line, sizeof(line), file))
-        if (strncmp(line, field, len) == 0 && line[len] == ':')
-            found = (strtoull(line + len + 1, NULL, 16) >> (signo - 1)) & 1;
-    fclose(file);
-    return found;
-}
-
 /* The signal that asks this init to halt: the configured one; SIGRTMIN+3 for an init that waits for it by signalfd (systemd), SIGPWR for one that
  * handles that, SIGUSR2 for one that handles only this (busybox: power off). 0 for an init that handles none. */
 static int halt_signal(struct lxc_container *c, pid_t pid)
@@ -149,11 +133,11 @@ static int halt_signal(struct lxc_container *c, pid_t pid)
     int64_t configured;
     if (c->get_config_item(c, "lxc.signal.halt", text, sizeof(text)) > 0 && parse_i64(text, 1, SIGRTMAX, &configured) == 0)
         return (int)configured;
-    if (signal_in_mask(pid, "SigBlk", SIGRTMIN + 3) || signal_in_mask(pid, "SigCgt", SIGRTMIN + 3))
+    if (proc_has_signal(pid, "SigBlk", SIGRTMIN + 3) || proc_has_signal(pid, "SigCgt", SIGRTMIN + 3))
         return SIGRTMIN + 3;
-    if (signal_in_mask(pid, "SigCgt", SIGPWR) || signal_in_mask(pid, "SigBlk", SIGPWR))
+    if (proc_has_signal(pid, "SigCgt", SIGPWR) || proc_has_signal(pid, "SigBlk", SIGPWR))
         return SIGPWR;
-    if (signal_in_mask(pid, "SigCgt", SIGUSR2) || signal_in_mask(pid, "SigBlk", SIGUSR2))
+    if (proc_has_signal(pid, "SigCgt", SIGUSR2) || proc_has_signal(pid, "SigBlk", SIGUSR2))
         return SIGUSR2;
     return 0;
 }

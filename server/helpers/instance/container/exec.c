@@ -6,6 +6,7 @@
  * The end of the socket (the daemon died or gave up) kills the command. The command dies with this process. */
 #include "commands.h"
 #include "container.h"
+#include "proto/core/proc.h"
 #include "server/helpers/instance/syscalls/interception.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -300,17 +301,8 @@ static int supervise(struct session *s, pid_t pid)
 
 int helper__open_monitor(pid_t init)
 {
-    char path[64], text[512];
-    snprintf(path, sizeof(path), "/proc/%d/stat", (int)init);
-    int fd = open(path, O_RDONLY | O_CLOEXEC), parent = 0;
-    ssize_t n = fd < 0 ? -1 : read(fd, text, sizeof(text) - 1);
-    if (fd >= 0)
-        close(fd);
-    text[n > 0 ? n : 0] = '\0';
-    const char *name_end = strrchr(text, ')');
-    if (!name_end || sscanf(name_end, ") %*c %d", &parent) != 1 || parent <= 1)
-        return -1;
-    return (int)syscall(SYS_pidfd_open, parent, 0);
+    struct proc_stat process;
+    return proc_read_stat(init, &process) && process.parent > 1 ? (int)syscall(SYS_pidfd_open, process.parent, 0) : -1;
 }
 
 /* The monitor lends us a terminal between us and the console's, until we end. It takes over that terminal's size when a signal tells it to look. */

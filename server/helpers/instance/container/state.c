@@ -121,6 +121,18 @@ static void add_link(const struct nlmsghdr *head, json_t *network)
         json_object_set_new(network, name, one);
 }
 
+/* Adds the links of one netlink datagram. Returns true if it ends the dump. */
+static bool add_links(const char *buffer, int left, json_t *network)
+{
+    for (const struct nlmsghdr *head = (const struct nlmsghdr *)buffer; NLMSG_OK(head, left); head = NLMSG_NEXT(head, left)) {
+        if (head->nlmsg_type == NLMSG_DONE || head->nlmsg_type == NLMSG_ERROR)
+            return true;
+        if (head->nlmsg_type == RTM_NEWLINK && head->nlmsg_len >= NLMSG_SPACE(sizeof(struct ifinfomsg)))
+            add_link(head, network);
+    }
+    return false;
+}
+
 /* Dumps the links of the current network namespace. */
 static int dump_links(json_t *network, struct error *err)
 {
@@ -147,13 +159,7 @@ static int dump_links(json_t *network, struct error *err)
             rc = error_errno(err, n < 0 ? errno : EPIPE, "Failed to read netlink");
             break;
         }
-        int left = (int)n;
-        for (struct nlmsghdr *head = (struct nlmsghdr *)buffer; NLMSG_OK(head, left); head = NLMSG_NEXT(head, left)) {
-            if (head->nlmsg_type == NLMSG_DONE || head->nlmsg_type == NLMSG_ERROR)
-                done = true;
-            else if (head->nlmsg_type == RTM_NEWLINK)
-                add_link(head, network);
-        }
+        done = add_links(buffer, (int)n, network);
     }
     free(buffer);
     close(fd);
@@ -170,7 +176,9 @@ static int prefix_length(const uint8_t *mask, size_t len)
 
 static void add_address(const struct ifaddrs *one, json_t *network)
 {
-    json_t *interface = json_object_get(network, one->ifa_name);
+    char name[IF_NAMESIZE];
+    snprintf(name, sizeof(name), "%.*s", (int)strcspn(one->ifa_name, ":"), one->ifa_name); /* an IPv4 address may have a label such as "eth0:1" */
+    json_t *interface = json_object_get(network, name);
     if (!interface || !one->ifa_addr || !one->ifa_netmask)
         return;
     char text[INET6_ADDRSTRLEN], prefix[12];

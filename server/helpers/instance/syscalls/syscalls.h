@@ -38,6 +38,8 @@ struct caller {
     uint32_t uid, gid; /* file system IDs, as the host sees them */
     uint64_t capabilities;
     mode_t umask;
+    int32_t pid;       /* of its process, as the host sees it */
+    int32_t inner_tid; /* of the calling thread, in its own PID namespace */
 };
 struct caller_path {
     int process, folder; /* `folder` is AT_FDCWD or a descriptor of the caller */
@@ -45,6 +47,7 @@ struct caller_path {
     bool make;  /* whether an entry is to be created in it */
     int rights; /* R_OK, W_OK: the permissions that the caller needs */
 };
+bool syscall_read_caller(int process, struct caller *out);
 /* Reads a string from the guest. Returns false if it is longer than the kernel would accept. */
 bool syscall_read_text(int memory, uint64_t address, char *out, size_t size);
 /* Returns a descriptor, or -errno. */
@@ -56,6 +59,8 @@ bool syscall_become(const struct caller_path *place, const struct caller *caller
 
 /* ---- syscalls_mount.c ---- */
 int syscall_mount(const struct caller_files *files, const struct caller *caller, const uint64_t args[5]);
+/* Sets a file system's options from the last argument of mount(), which is split in place. Returns false with errno. */
+bool syscall_set_mount_options(int context, char *data);
 
 /* ---- syscalls_fuse.c ---- */
 struct fuse_mount {
@@ -64,6 +69,8 @@ struct fuse_mount {
 };
 int syscall_mount_by_program(const struct caller_files *files, const struct caller *caller,
                              const struct fuse_mount *mount);
+/* Moves this process into the caller's cgroup in every hierarchy that is mounted below `root`. */
+bool syscall_join_groups(int process, const char *root);
 
 /* ---- syscalls_policy.c ---- */
 /* Reads the file as a libseccomp filter for a program of the container. If it returns NULL, no program may run. */
@@ -75,6 +82,6 @@ int syscall_bpf(const struct seccomp_notif *request, const struct caller_files *
 
 /* syscalls_info.c. `address` is that of the guest's struct sysinfo, and `args` are those of sched_setscheduler. */
 int syscall_sysinfo(const struct caller_files *files, int32_t init, uint64_t address);
-int syscall_scheduler(const struct caller_files *files, const uint64_t args[3]);
+int syscall_scheduler(const struct caller_files *files, const struct caller *caller, const uint64_t args[3]);
 
 #endif

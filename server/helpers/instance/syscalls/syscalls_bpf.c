@@ -27,7 +27,6 @@ enum {
     INSTRUCTIONS_MAX = 1000000, /* the kernel's own limit */
     LOG_BYTES_MAX = 1 << 20,
     LICENSE_BYTES = 128,
-    STATUS_BYTES = 4 << 10,
 };
 
 static bool keep_bpf_capabilities(void)
@@ -106,24 +105,14 @@ static bool is_own_group(const struct caller_files *files, int group)
            syscall_is_mapped(files->process, "uid_map", st.st_uid, NULL);
 }
 
-static int open_process(const struct caller_files *files)
-{
-    char text[STATUS_BYTES];
-    int file = openat(files->process, "status", O_RDONLY | O_CLOEXEC), pid = -1;
-    ssize_t n = file >= 0 ? read(file, text, sizeof text - 1) : 0;
-    text[n > 0 ? n : 0] = '\0';
-    const char *line = strstr(text, "\nTgid:"); /* a thread shares the descriptors of its process */
-    return line != NULL && sscanf(line, "\nTgid: %d", &pid) == 1 ? pidfd_open(pid, 0) : -1;
-}
-
-static int attach_program(const struct seccomp_notif *request, const struct caller_files *files, int command,
-                          const union bpf_attr *asked)
+static int attach_program(const struct seccomp_notif *request, const struct caller_files *files,
+                          const struct caller *caller, int command, const union bpf_attr *asked)
 {
     if (asked->attach_type != BPF_CGROUP_DEVICE ||
         (asked->attach_flags & ~(uint32_t)(BPF_F_ALLOW_OVERRIDE | BPF_F_ALLOW_MULTI)) != 0) {
         return SYSCALL_GO_ON;
     }
-    int process = open_process(files);
+    int process = pidfd_open(caller->pid, 0); /* a thread shares the descriptors of its process */
     if (process < 0 || seccomp_notify_id_valid(files->listener, request->id) < 0) {
         return -EPERM;
     }
@@ -152,7 +141,8 @@ int syscall_bpf(const struct seccomp_notif *request, const struct caller_files *
         !read_memory(files, address, &asked, bytes)) {
         return SYSCALL_GO_ON;
     }
-    return command == BPF_PROG_LOAD                                   ? load_program(request, files, &asked, value)
-           : command == BPF_PROG_ATTACH || command == BPF_PROG_DETACH ? attach_program(request, files, command, &asked)
-                                                                      : SYSCALL_GO_ON;
+    return command == BPF_PROG_LOAD ? load_program(request, files, &asked, value)
+           : command == BPF_PROG_ATTACH || command == BPF_PROG_DETACH
+               ? attach_program(request, files, caller, command, &asked)
+               : SYSCALL_GO_ON;
 }

@@ -2,15 +2,18 @@
  * paths with the caller's own privileges, namespaces and directories, and passes back only what it has opened. So no
  * name from the guest is looked up with the host's privileges. Those are used only for the last step: creating one of a
  * few harmless devices, or setting one attribute on a file that the container owns. */
+#include "proto/core/proc.h"
 #include "server/helpers/common/confine.h"
 #include "syscalls.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
+#include <inttypes.h>
 #include <limits.h>
 #include <linux/capability.h>
 #include <sched.h>
 #include <seccomp.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/fsuid.h>
 #include <sys/prctl.h>
@@ -21,25 +24,10 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
-enum { STATUS_BYTES_MAX = 16 << 10, MAP_BYTES_MAX = 64 << 10, PAGE = 4096 };
+enum { PAGE = 4096 };
 #define OPAQUE "trusted.overlay.opaque" /* marks an overlayfs directory that hides lower layers */
 
 /* ---- the caller ---- */
-
-static bool read_part(int folder, const char *name, char *out, size_t size)
-{
-    int file = openat(folder, name, O_RDONLY | O_CLOEXEC);
-    size_t length = 0;
-    ssize_t n = 1;
-    while (file >= 0 && n > 0 && length < size - 1) {
-        n = read(file, out + length, size - 1 - length);
-        length += n > 0 ? (size_t)n : 0;
-    }
-    out[length] = 0;
-    if (file >= 0)
-        close(file);
-    return file >= 0 && n == 0;
-}
 
 static bool same_namespace(int process, int32_t init)
 {
@@ -50,36 +38,42 @@ static bool same_namespace(int process, int32_t init)
            own.st_dev == container.st_dev;
 }
 
-static bool read_caller(int process, struct caller *out)
+/* The line lists the thread's ID in each PID namespace, the innermost last. Returns 0 if there is none. */
+static int32_t innermost_id(const char *line)
 {
-    static char text[STATUS_BYTES_MAX];
-    const char *uid, *gid, *caps, *mask;
-    unsigned long long capabilities;
-    unsigned umask_bits;
-    if (!read_part(process, "status", text, sizeof(text)) || !(uid = strstr(text, "\nUid:")) ||
-        !(gid = strstr(text, "\nGid:")) || !(caps = strstr(text, "\nCapEff:")) || !(mask = strstr(text, "\nUmask:")) ||
-        sscanf(uid, "\nUid: %*u %*u %*u %u", &out->uid) != 1 || sscanf(gid, "\nGid: %*u %*u %*u %u", &out->gid) != 1 ||
-        sscanf(caps, "\nCapEff: %llx", &capabilities) != 1 || sscanf(mask, "\nUmask: %o", &umask_bits) != 1)
+    int32_t id = 0;
+    for (int used = 0; *line == '\t' && sscanf(line, "%" SCNd32 "%n", &id, &used) == 1;)
+        line += used;
+    return id;
+}
+
+bool syscall_read_caller(int process, struct caller *out)
+{
+    char *text = proc_read_at(process, "status");
+    if (!text)
         return false;
-    out->capabilities = capabilities;
-    out->umask = umask_bits;
-    return true;
+    out->inner_tid = innermost_id(proc_status_field(text, "NSpid"));
+    const bool complete = sscanf(proc_status_field(text, "Uid"), "%*u %*u %*u %u", &out->uid) == 1 &&
+                          sscanf(proc_status_field(text, "Gid"), "%*u %*u %*u %u", &out->gid) == 1 &&
+                          sscanf(proc_status_field(text, "CapEff"), "%" SCNx64, &out->capabilities) == 1 &&
+                          sscanf(proc_status_field(text, "Umask"), "%o", &out->umask) == 1 &&
+                          sscanf(proc_status_field(text, "Tgid"), "%" SCNd32, &out->pid) == 1;
+    free(text);
+    return complete;
 }
 
 bool syscall_is_mapped(int process, const char *map, uint32_t id, uint32_t *inside)
 {
-    static char text[MAP_BYTES_MAX];
-    if (!read_part(process, map, text, sizeof(text)))
-        return false;
-    for (const char *line = text; *line; line += strcspn(line, "\n"), line += *line == '\n') {
+    char *text = proc_read_at(process, map);
+    bool found = false;
+    for (const char *line = text ? text : ""; *line && !found; line += strcspn(line, "\n"), line += *line == '\n') {
         unsigned first, host, size;
-        if (sscanf(line, "%u %u %u", &first, &host, &size) == 3 && id >= host && id - host < size) {
-            if (inside)
-                *inside = id - host + first;
-            return true;
-        }
+        found = sscanf(line, "%u %u %u", &first, &host, &size) == 3 && id >= host && id - host < size;
+        if (found && inside)
+            *inside = id - host + first;
     }
-    return false;
+    free(text);
+    return found;
 }
 
 bool syscall_read_text(int memory, uint64_t address, char *out, size_t size)
@@ -233,7 +227,7 @@ int syscall_make(const struct seccomp_notif *request, const struct caller_files 
     uint64_t args[6];
     memcpy(args, call->args, sizeof(args));
     if (call->arch != seccomp_arch_native() || !same_namespace(files->process, init) ||
-        !read_caller(files->process, &caller) || seccomp_notify_id_valid(files->listener, request->id) < 0)
+        !syscall_read_caller(files->process, &caller) || seccomp_notify_id_valid(files->listener, request->id) < 0)
         return SYSCALL_GO_ON;
 #ifdef SYS_mknod
     if (call->nr == SYS_mknod)
@@ -248,6 +242,6 @@ int syscall_make(const struct seccomp_notif *request, const struct caller_files 
     if (call->nr == SYS_sysinfo)
         return syscall_sysinfo(files, init, args[0]);
     if (call->nr == SYS_sched_setscheduler)
-        return caller.capabilities >> CAP_SYS_NICE & 1 ? syscall_scheduler(files, args) : SYSCALL_GO_ON;
+        return caller.capabilities >> CAP_SYS_NICE & 1 ? syscall_scheduler(files, &caller, args) : SYSCALL_GO_ON;
     return call->nr == SYS_setxattr ? set_opaque(files, &caller, args) : SYSCALL_GO_ON;
 }

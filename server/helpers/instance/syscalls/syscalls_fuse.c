@@ -1,6 +1,7 @@
 /* File systems that a FUSE program of the container mounts (security.syscalls.intercept.mount.fuse), so that the host's
  * kernel never parses the disk. The program runs with the caller's privileges, in its namespaces (so that it ends with
  * the container), in its cgroups, and under the container's seccomp policy. */
+#include "proto/core/proc.h"
 #include "server/helpers/common/command.h"
 #include "syscalls.h"
 #include <errno.h>
@@ -13,32 +14,48 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { GROUPS_BYTES = 8 << 10, NOT_THERE = 127 };
+enum { NOT_THERE = 127 };
 
-/* Joins the caller's cgroup in each hierarchy. Lines look like "4:memory:/lxc.payload.c1", or "0::/…" for version 2. A
- * cgroup that accepts no more processes is skipped. */
-static void join_groups(const struct caller_files *files)
+/* Returns the directory in which the cgroup's hierarchy is mounted, if it is. The caller frees it. */
+static char *hierarchy_of(const char *root, const struct proc_cgroup *group)
 {
-    char text[GROUPS_BYTES], *save = NULL;
-    int file = openat(files->process, "cgroup", O_RDONLY | O_CLOEXEC);
-    ssize_t n = file >= 0 ? read(file, text, sizeof text - 1) : 0;
-    text[n > 0 ? n : 0] = '\0';
-    close(file);
-    for (char *line = strtok_r(text, "\n", &save); line != NULL; line = strtok_r(NULL, "\n", &save)) {
-        char *names = strchr(line, ':'), *group = names != NULL ? strchr(names + 1, ':') : NULL;
-        if (group == NULL) {
-            continue;
-        }
-        *group++ = '\0';
-        names += str_prefix(names + 1, "name=") ? 1 + strlen("name=") : 1;
-        char *path = xasprintf("/sys/fs/cgroup/%s%s/cgroup.procs", names, group);
-        int procs = open(path, O_WRONLY | O_CLOEXEC);
-        if (write(procs, "0", 1) < 0) {
-            errno = 0;
-        }
-        close(procs);
-        free(path);
+    if (*group->controllers != '\0') {
+        return xasprintf("%s/%s", root,
+                         group->controllers + (str_prefix(group->controllers, "name=") ? strlen("name=") : 0));
     }
+    char *marker = xasprintf("%s/cgroup.controllers", root);
+    const bool only_v2 = access(marker, F_OK) == 0;
+    free(marker);
+    return xasprintf("%s%s", root, only_v2 ? "" : "/unified");
+}
+
+static bool join_group(const char *hierarchy, const char *group)
+{
+    char *path = xasprintf("%s%s/cgroup.procs", hierarchy, group);
+    const int procs = open(path, O_WRONLY | O_CLOEXEC);
+    free(path);
+    if (procs < 0) {
+        return false;
+    }
+    const bool joined = write(procs, "0", 1) == 1;
+    close(procs);
+    return joined;
+}
+
+/* The container can make a step fail, for example with a very long cgroup name. No hierarchy may be skipped then,
+ * because the program would escape the container's limits. */
+bool syscall_join_groups(int process, const char *root)
+{
+    char *text = proc_read_at(process, "cgroup");
+    char *rest = text;
+    bool joined = text != NULL;
+    for (struct proc_cgroup group; joined && proc_next_cgroup(&rest, &group);) {
+        char *hierarchy = hierarchy_of(root, &group);
+        joined = access(hierarchy, F_OK) != 0 || join_group(hierarchy, group.path);
+        free(hierarchy);
+    }
+    free(text);
+    return joined;
 }
 
 static char *options_of(const struct fuse_mount *mount)
@@ -67,8 +84,8 @@ static void run_fuse_program(const struct caller_files *files, const struct call
     char *options = options_of(mount), *source = xasprintf("%s#%s", mount->program, mount->source);
     char *arguments[] = {"mount.fuse", source, (char *)mount->target, *options != '\0' ? "-o" : NULL, options, NULL};
     scmp_filter_ctx policy = syscall_policy_read(syscall_rules.policy);
-    join_groups(files);
-    if (policy != NULL && syscall_become(&here, caller, uid, gid) && seccomp_load(policy) == 0) {
+    if (policy != NULL && syscall_join_groups(files->process, "/sys/fs/cgroup") &&
+        syscall_become(&here, caller, uid, gid) && seccomp_load(policy) == 0) {
         execvpe(arguments[0], arguments, environment);
     }
     free(options);

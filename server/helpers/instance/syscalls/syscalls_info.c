@@ -1,5 +1,7 @@
 /* Intercepted system calls that create nothing: sysinfo, and the scheduling of the guest's own processes. */
+#include "proto/core/proc.h"
 #include "server/helpers/common/command.h"
+#include "server/helpers/common/own_groups.h"
 #include "syscalls.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -11,57 +13,28 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { TEXT_BYTES = 8 << 10 };
+enum { VALUE_BYTES_MAX = 64 };
 
 /* ---- sysinfo ---- */
-
-static bool read_text(const char *path, char out[TEXT_BYTES])
-{
-    int file = open(path, O_RDONLY | O_CLOEXEC);
-    ssize_t n = file >= 0 ? read(file, out, TEXT_BYTES - 1) : -1;
-    out[n > 0 ? n : 0] = '\0';
-    if (file >= 0) {
-        close(file);
-    }
-    return n > 0;
-}
 
 /* Reads a number from a cgroup file. Returns `otherwise` if it is missing or unlimited. */
 static uint64_t read_value(const char *group, const char *file, uint64_t otherwise)
 {
-    char text[TEXT_BYTES], *path = xasprintf("%s/%s", group, file), *end = text;
-    uint64_t value = read_text(path, text) ? strtoull(text, &end, 10) : 0;
+    struct buf text = {0};
+    char *path = xasprintf("%s/%s", group, file);
+    uint64_t value = 0;
+    const bool found = file_read(path, VALUE_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK &&
+                       sscanf(text.data, "%" SCNu64, &value) == 1;
+    buf_free(&text);
     free(path);
-    return end == text ? otherwise : value;
-}
-
-/* Returns the path of the process's cgroup for this controller, or NULL. The caller frees it. */
-static char *find_group(int32_t pid, const char *controller)
-{
-    char path[64], text[TEXT_BYTES], *save = NULL, *group = NULL;
-    snprintf(path, sizeof path, "/proc/%d/cgroup", pid);
-    if (!read_text(path, text)) {
-        return NULL;
-    }
-    for (char *line = strtok_r(text, "\n", &save); line != NULL && group == NULL; line = strtok_r(NULL, "\n", &save)) {
-        char *names = strchr(line, ':'), *place = names != NULL ? strchr(names + 1, ':') : NULL;
-        if (place == NULL) {
-            continue;
-        }
-        *place++ = '\0';
-        if (str_eq(names + 1, controller)) {
-            group = xasprintf("/sys/fs/cgroup/%s%s", controller, place);
-        } else if (names[1] == '\0' && access("/sys/fs/cgroup/cgroup.controllers", F_OK) == 0) {
-            group = xasprintf("/sys/fs/cgroup%s", place);
-        }
-    }
-    return group;
+    return found ? value : otherwise;
 }
 
 /* Reports the lowest memory limit of the cgroup and its ancestors, and the usage under that limit. */
 static void report_memory(int32_t init, struct sysinfo *info)
 {
-    char *group = find_group(init, "memory");
+    bool v2 = false;
+    char *group = own_groups__directory(init, "memory", &v2);
     while (group != NULL && strlen(group) > strlen("/sys/fs/cgroup/")) {
         uint64_t limit = read_value(group, "memory.max", read_value(group, "memory.limit_in_bytes", UINT64_MAX)),
                  used = read_value(group, "memory.current", read_value(group, "memory.usage_in_bytes", 0));
@@ -79,16 +52,8 @@ static void report_memory(int32_t init, struct sysinfo *info)
 /* Returns the seconds since the container's init started. */
 static long container_uptime(int32_t init, long uptime)
 {
-    char path[64], text[TEXT_BYTES];
-    unsigned long long begun = 0;
-    snprintf(path, sizeof path, "/proc/%d/stat", init);
-    const char *fields = read_text(path, text) ? strrchr(text, ')') : NULL;
-    if (fields == NULL ||
-        sscanf(fields + 1, " %*c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u %*u %*u %*d %*d %*d %*d %*d %*d %llu",
-               &begun) != 1) {
-        return uptime;
-    }
-    return uptime - (long)(begun / (unsigned long long)sysconf(_SC_CLK_TCK));
+    struct proc_stat process;
+    return proc_read_stat(init, &process) ? uptime - (long)(process.start_ticks / sysconf(_SC_CLK_TCK)) : uptime;
 }
 
 int syscall_sysinfo(const struct caller_files *files, int32_t init, uint64_t address)
@@ -107,7 +72,8 @@ int syscall_sysinfo(const struct caller_files *files, int32_t init, uint64_t add
     info.mem_unit = 1;
     report_memory(init, &info);
     info.uptime = container_uptime(init, info.uptime);
-    char *group = find_group(init, "pids");
+    bool v2 = false;
+    char *group = own_groups__directory(init, "pids", &v2);
     info.procs = (unsigned short)read_value(group != NULL ? group : "", "pids.current", info.procs);
     free(group);
     int memory = openat(files->process, "mem", O_WRONLY | O_CLOEXEC);
@@ -117,26 +83,11 @@ int syscall_sysinfo(const struct caller_files *files, int32_t init, uint64_t add
 
 /* ---- sched_setscheduler ---- */
 
-/* Returns the caller's PID in its own namespace, which the argument 0 stands for. */
-static int64_t namespace_pid(int process)
-{
-    char text[TEXT_BYTES];
-    int file = openat(process, "status", O_RDONLY | O_CLOEXEC);
-    ssize_t n = file >= 0 ? read(file, text, sizeof text - 1) : 0;
-    text[n > 0 ? n : 0] = '\0';
-    char *line = strstr(text, "\nNSpid:"), *end = line != NULL ? strchr(line + 1, '\n') : NULL;
-    if (end == NULL) {
-        return -1;
-    }
-    *end = '\0';
-    return strtoll(strrchr(line, '\t') + 1, NULL, 10);
-}
-
-int syscall_scheduler(const struct caller_files *files, const uint64_t args[3])
+int syscall_scheduler(const struct caller_files *files, const struct caller *caller, const uint64_t args[3])
 {
     struct sched_param param;
     const int policy = (int)args[1];
-    int64_t pid = (int32_t)args[0] != 0 ? (int32_t)args[0] : namespace_pid(files->process);
+    int64_t pid = (int32_t)args[0] != 0 ? (int32_t)args[0] : caller->inner_tid;
     int numbers = openat(files->process, "ns/pid", O_RDONLY | O_CLOEXEC), status = 0;
     if (pid <= 0 || numbers < 0 ||
         pread(files->memory, &param, sizeof param, (off_t)args[2]) != (ssize_t)sizeof param ||

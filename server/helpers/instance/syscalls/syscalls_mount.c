@@ -48,14 +48,31 @@ static uint64_t attributes_of(uint64_t flags)
     return attributes;
 }
 
-/* Sets the file system's options from the last argument of mount(). Splits `data` in place. */
-static bool set_options(int context, char *data)
+/* Whether the option names another device or a directory. The kernel would open that on the host and with the host's
+ * privileges. */
+static bool opens_other_file(const char *option)
+{
+    static const char *const names[] = {"source", "device",   "journal_dev", "journal_path", "jdev",     "logdev",
+                                        "rtdev",  "lowerdir", "lowerdir+",   "datadir+",     "upperdir", "workdir"};
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        if (str_eq(option, names[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool syscall_set_mount_options(int context, char *data)
 {
     char *save = NULL;
     for (char *option = strtok_r(data, ",", &save); option != NULL; option = strtok_r(NULL, ",", &save)) {
         char *value = strchr(option, '=');
         if (value != NULL) {
             *value++ = '\0';
+        }
+        if (opens_other_file(option)) {
+            errno = EPERM;
+            return false;
         }
         if (fsconfig(context, value != NULL ? FSCONFIG_SET_STRING : FSCONFIG_SET_FLAG, option, value, 0) < 0) {
             return false;
@@ -73,7 +90,7 @@ static int open_tree_of(int device, const char *type, uint64_t flags, char *data
     if (context < 0 || fsconfig(context, FSCONFIG_SET_STRING, "source", source, 0) < 0 ||
         (flags & MS_RDONLY && fsconfig(context, FSCONFIG_SET_FLAG, "ro", NULL, 0) < 0) ||
         (flags & MS_SYNCHRONOUS && fsconfig(context, FSCONFIG_SET_FLAG, "sync", NULL, 0) < 0) ||
-        !set_options(context, data) || fsconfig(context, FSCONFIG_CMD_CREATE, NULL, NULL, 0) < 0) {
+        !syscall_set_mount_options(context, data) || fsconfig(context, FSCONFIG_CMD_CREATE, NULL, NULL, 0) < 0) {
         return -1;
     }
     return fsmount(context, FSMOUNT_CLOEXEC, (unsigned)attributes_of(flags));
