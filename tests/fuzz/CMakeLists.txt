@@ -65,3 +65,17 @@ covey_fuzz(scriptlet_frames covey_scriptlet_runner)
 covey_fuzz(sftp covey_helper)
 covey_fuzz(simplestreams covey_downloader)
 covey_fuzz(timezone covey_core)
+
+# These two read the host's files and tools. The linker replaces the listed functions, so that they reach no host.
+function(covey_fuzz_fake_host noun)
+  target_sources(fuzz_${noun} PRIVATE fake_host.c)
+  foreach(symbol file_read access open glob process_run ${ARGN})
+    target_link_options(fuzz_${noun} PRIVATE "LINKER:--wrap=${symbol}")
+  endforeach()
+endfunction()
+covey_fuzz(helper_input covey_helper)
+covey_fuzz_fake_host(helper_input openat socketpair syscall pidfd_open seccomp_notify_id_valid fsconfig getxattr setxattr
+  helper__open_within readlinkat)
+covey_fuzz(daemon_input covey_server)
+covey_fuzz_fake_host(daemon_input dns__pid dns__await_idle file_write_atomic socket if_nametoindex host_instances
+  host_file_systems sysfs_names realpath statx stat)

@@ -338,3 +338,126 @@ put("simplestreams", "debian", json.dumps({"products": {"p": {
     "aliases": "debian/12, debian/bookworm", "arch": "amd64", "os": "Debian", "requirements": {"cgroup": "v2"},
     "versions": {"20240131_07:42": {"items": ITEMS, "label": "x"}, "20240131.10": {"items": WHOLE}}}}}))
 put_all("timezone", [time_zone("CET-1CEST,M3.5.0,M10.5.0/3"), time_zone("<+0545>-5:45"), time_zone("")])
+
+
+def put_parsers(target, parsers):
+    """Writes the inputs of each parser after the byte that selects it. The order is that of the target's table."""
+    for selector, (parser, inputs) in enumerate(parsers.items()):
+        for i, data in enumerate(inputs):
+            put(target, f"{parser}-{i}", bytes([selector]) + (data if isinstance(data, bytes) else data.encode()))
+
+
+def host_files(others, files):
+    """The files of fake_host.h: `files` by the end of their path, and the content of all others."""
+    return others + "".join(f"\f{name}\n{content}" for name, content in files.items())
+
+
+def intercepted(call, *arguments):
+    """A packet of liblxc's monitor, followed by the memory that arguments of type bytes point to."""
+    memory, values = b"", []
+    for argument in arguments:
+        values.append(136 + len(memory) if isinstance(argument, bytes) else argument)
+        memory += argument + b"\0" if isinstance(argument, bytes) else b""
+    head = struct.pack("=QiiHHHxxQ", 0, 8, 9, 80, 24, 64, 0)
+    return head + struct.pack("=QIIiIQ6Q", 1, 9, 0, call, 0, 0, *(values + [0] * 6)[:6]) + bytes(24) + memory
+
+
+def netlink_link(flags, attributes):
+    body = struct.pack("=BxHiII", 0, 1, 2, flags, 0)
+    for kind, value in attributes.items():
+        body += struct.pack("=HH", 4 + len(value), kind) + value + bytes(-len(value) % 4)
+    return struct.pack("=IHHII", 16 + len(body), 16, 2, 1, 0) + body
+
+
+PROC_STAT = "9 (init) S 8 9 9 0 -1 4194560 86 0 0 0 2 3 0 0 20 0 1 0 471100 2560000 224 18446744073709551615 0 0\n"
+CGROUPS_1 = "".join(f"{i}:{name}:/lxc.payload.c1/init.scope\n" for i, name in enumerate(
+    ["", "cpu,cpuacct", "memory", "blkio", "pids", "name=systemd"]))
+CGROUPS_2 = "0::/lxc.payload.c1/system.slice/a:b.service\n"
+ID_MAP = "         0    1000000       1000\n      1000       1000          1\n      1001    1001001      64535\n"
+put_parsers("helper_input", {
+    "status": ["Name:\tsh\nUmask:\t0022\nState:\tS (sleeping)\nTgid:\t90\nPid:\t91\nUid:\t1000000\t1000000\t1000000\t1000000\n"
+               "Gid:\t1000000\t1000000\t1000000\t1000000\nGroups:\t1000004 1000027 \nNSpid:\t91\t7\n"
+               "SigBlk:\t0000000000000000\nSigCgt:\t0000001000010002\nCapEff:\t000001ffffffffff\n"],
+    "stat": [PROC_STAT, "a) R 1\nb"],
+    "id_map": [ID_MAP],
+    "cgroups": [host_files("1048576\n", {"/cgroup": CGROUPS_1, "/stat": PROC_STAT, "cgroup.controllers": "absent"}),
+                host_files("4096\n", {"/cgroup": CGROUPS_2 + "1:name=a:/lxc.monitor.c1\n", "/stat": PROC_STAT, ".max": "max\n"})],
+    "call": [intercepted(0, 2 ** 64 - 100, b"/dev/null", 0o20666, 0x103),
+             intercepted(1, b"/upper/d", b"trusted.overlay.opaque", b"y", 1, 0),
+             intercepted(2, b"/dev/sdb", b"/mnt", b"xfs", 1, b"noquota,logbufs=8"),
+             intercepted(2, b"/dev/sdb", b"/mnt", b"vfat", 0, 0),
+             intercepted(3, 5, struct.pack("=IIQQIIQ", 15, 2, 0, 0, 1, 128, 64), 40),
+             intercepted(3, 8, struct.pack("=IIII", 3, 4, 6, 2), 16),
+             intercepted(4, bytes(112)), intercepted(5, 0, 1, struct.pack("=i", 10))],
+    "mount_options": ["noatime,data=ordered,subvol=/a=b,,errors=remount-ro", "ro,rtdev=/dev/sda"],
+    "policy": ["2\ndenylist\nreject_force_umount\n[all]\nkexec_load errno 38\n# comment\n"
+               "mknodat notify [2,8192,SCMP_CMP_MASKED_EQ,61440][3,0,SCMP_CMP_NE]\n[arm64]\nbpf trap [0,5,==]\n",
+               "2\nallowlist\n[all]\nread\nwrite allow [0,2,<=]\nmount errno 1\n"],
+    "netlink": [netlink_link(0x49, {3: b"lo\0", 4: struct.pack("=I", 65536)}) +
+                netlink_link(0x1043, {3: b"eth0\0", 1: b"\0\x16\x3e\0\0\1", 5: struct.pack("=I", 7), 37: bytes(4),
+                                      23: struct.pack("=25Q", *range(25))}) + struct.pack("=IHHIIi", 20, 3, 2, 1, 0, 0)],
+    "acl": [struct.pack("<I", 2) + b"".join(struct.pack("<HHI", tag, 6, owner) for tag, owner in [
+        (1, 0xFFFFFFFF), (2, 1000000), (2, 1001000), (4, 0xFFFFFFFF), (8, 1000050), (16, 0xFFFFFFFF), (32, 0xFFFFFFFF)])],
+    "mount_points": [host_files("var/run/./data\nsrv//a/../b/c", {"var/run": "../run", "srv/b": "/run/data"}),
+                     host_files("loop/x", {"loop": "loop"})],
+    "log": ["lxc c1 20240102030405.678 WARN     conf - ../src/lxc/conf.c:lxc_map_ids:3621 - newuidmap is missing\n"
+            "lxc c1 20240102030405.679 ERROR    start - ../src/lxc/start.c:start:2197 - Failed to exec \"/sbin/init\"\n"],
+    "raw_lxc": [" lxc.cap.drop = sys_time", "# comment", "other=1"],
+})
+
+LEASES = ("4000000000 00:16:3e:00:00:01 192.0.2.10 c1 01:00:16:3e:00:00:01\n0 00:16:3e:00:00:02 192.0.2.11 * *\n"
+          "duid 00:01:00:01:2d:00:00:01:00:16:3e:00:00:09\n"
+          "4000000000 1040187393 2001:db8::10 c1 00:03:00:01:00:16:3e:00:00:01\n"
+          "0 T7 2001:db8::11 c2 00:01:00:01:2d:00:00:02:00:16:3e:00:00:02\n")
+MEMINFO = ("MemTotal:        8000000 kB\nMemFree:         5000000 kB\nMemAvailable:    7000000 kB\nCached:  900000 kB\n"
+           "HugePages_Total:       4\nHugePages_Free:        1\nHugepagesize:       2048 kB\n")
+NET_DEV = ("Inter-|   Receive                                                |  Transmit\n"
+           " face |bytes    packets errs drop fifo frame compressed multicast|bytes    packets errs drop\n"
+           "  eth0:    1506      19    0    0    0     0          0         0      866      11    0    0 0 0 0 0\n")
+USAGE_1 = host_files("4096\n", {
+    "/cgroup": CGROUPS_1, "net/dev": NET_DEV, "meminfo": MEMINFO, "usage_all": "cpu user system\n0 1200 300\n1 5 0\n",
+    "memory.stat": "cache 1\nhierarchical_memory_limit 268435456\ntotal_cache 8192\ntotal_inactive_file 1024\n",
+    "_recursive": "254:0 Read 4096\n254:0 Write 0\n254:0 Sync 4096\nTotal 4096\n",
+    "/proc/stat": "cpu  4705 356 584 3699176 23060 0 277 0 0 0\ncpu0 1 2 3 4 5 6 7 8 0 0\n"})
+USAGE_2 = host_files("4096\n", {
+    "/cgroup": CGROUPS_2, "net/dev": NET_DEV, "meminfo": MEMINFO, "memory.max": "max\n",
+    "cpu.stat": "usage_usec 30\nuser_usec 20\nsystem_usec 10\n", "memory.stat": "anon 4096\nfile 8192\ninactive_file 0\n",
+    "io.stat": "254:0 rbytes=4096 wbytes=0 rios=1 wios=0 dbytes=0 dios=0\n"})
+PCI_LINK = "pci0000:00/0000:00:03.0/usb1/1-2"
+IP_LINK = json.dumps([{"flags": ["BROADCAST", "UP"], "mtu": 1500, "address": "00:16:3e:00:00:01", "link": "eth1",
+                       "linkinfo": {"info_data": {"id": 5}}, "stats64": {"rx": {"bytes": 1}, "tx": {"packets": 2}},
+                       "addr_info": [{"family": "inet", "local": "192.0.2.1", "prefixlen": 24, "scope": "global"}]},
+                      {"dst": "192.0.2.0/24"}, {"dst": "default"}])
+put_parsers("daemon_input", {
+    "leases": [LEASES, "absent"],
+    "release": [LEASES],
+    "metrics": [USAGE_1, USAGE_2, USAGE_2.encode().replace(b"eth0", b'e"\xff')],
+    "usage": [USAGE_1, USAGE_2],
+    "ids": [host_files(ID_MAP, {"/etc/subuid": "user:100000:65536\nroot:100000:1000\n0:101000:1000000\n",
+                                "/etc/subgid": "0:100000:65536\n"}), ID_MAP, "root:1:9223372036854775807\n"],
+    "os_release": ['PRETTY_NAME="Debian GNU/Linux 12 (bookworm)"\nNAME="Debian GNU/Linux"\n', "NAME='Gentoo'\n"],
+    "resources": [host_files("1\n", {
+        "/proc/meminfo": MEMINFO, "0/meminfo": "Node 0 MemTotal:  8000000 kB\nNode 0 HugePages_Total:     4\n",
+        "cpuinfo": "processor\t: 0\nvendor_id\t: Acme\nmodel name\t: Acme 1\nflags\t\t: fpu hypervisor\n",
+        "isolated": "1-3,0\n", "index0/size": "48K\n", "size": "2048\n", "block_size_bytes": "8000000\n",
+        "vendor": "0x8086\n", "speed": "480\n", "link": PCI_LINK, "systemd/container": "absent"})],
+    "nodes": [host_files("1\n", {"/dev": "189:1\n", "idVendor": "1a2b\n", "vendor": "0x1a2b\n", "ibdev": "0\n",
+                                 "dev_port": "0\n", "uevent": "MAJOR=188\nMINOR=0\nDEVNAME=ttyUSB0\n", "link": PCI_LINK})],
+    "mountinfo": [host_files("8:0\n", {"mountinfo": "20 1 0:5 / /proc rw - proc proc rw\n"
+                                                    "21 1 0:40 /a /pool\\040b rw shared:1 - btrfs /dev/sda1 rw\n"}),
+                  host_files("8:0\n", {"mountinfo": "21 1 0:40 / /pool rw - zfs tank/a rw,xattr\n",
+                                       "zpool": "tank\t9G\t1M\n\t/dev/sda1\t9G\t-\n\t/pool.img\t1G\n"})],
+    "interface": [host_files("1\n", {"ip": IP_LINK}),
+                  host_files("absent", {"ip": IP_LINK, "vlan/eth0": ""}),
+                  host_files("absent", {"ip": IP_LINK, "bonding": "", "mode": "802.3ad 4\n", "slaves": "eth1 eth2\n"})],
+    "overlay": [host_files("", {
+        "bridge": "00:00:00:00:00:00 dst 192.0.2.2 self permanent\n00:16:3e:00:00:02 master br0 static\n",
+        "ip": "src 192.0.2.1 dst 192.0.2.2\n\tproto esp spi 0x00001001 reqid 4789 mode transport\n"
+              "src 192.0.2.1 dst 192.0.2.2\n\tproto esp spi 0x00001000 reqid 4789 mode transport\n"})],
+    "storage_tools": [host_files("", {
+        "filesystems": "nodev\tproc\n\tbtrfs\n", "btrfs": "btrfs-progs v6.2\n", "zfs": "zfs-2.1.11-1\nzfs-kmod-2.1.11-1\n",
+        "lvcreate": "  LVM version:     2.03.16(2) (2022-05-18)\n", "rbd": "ceph version 16.2.11 (0) pacific\n",
+        "lvs": "  1073741824\n"})],
+    "volume_marks": ["/dev/group/volume\next4\ndiscard\n", "ceph\nadmin\npool\nimage\next4\ndiscard\nnode1\n"],
+    "restrictions": ["5, 1000-1999", "/srv/a/b", "/srv/, /"],
+})
