@@ -313,6 +313,48 @@ static bool asks_too_much(const struct raft_shim *shim, const struct raft_messag
     return message->type == RAFT_TIMEOUT_NOW || raft_end_before((struct raft_end){args->last_log_term, args->last_log_index}, shim->owed);
 }
 
+/* Returns this member's entry in its latest configuration, or NULL. */
+static struct raft_server *own_server(const struct raft *raft)
+{
+    for (unsigned i = 0; i < raft->configuration.n; i++) {
+        if (raft->configuration.servers[i].id == raft->id) {
+            return &raft->configuration.servers[i];
+        }
+    }
+    return NULL;
+}
+
+/* N25: a member that discarded its log after a recovery keeps its ID, so configurations from before the recovery name
+ * it as a voter although it has forgotten what it acknowledged. Every term that it learns afterwards is later than
+ * those configurations. Once its log reaches such a term, the log comparison refuses candidates that still use one. */
+static bool has_caught_up(const struct raft_shim *shim)
+{
+    raft_term last_term = raft_shim_term_of(shim->raft, raft_shim_last_index(shim->raft));
+    return last_term != 0 && last_term >= shim->first_term;
+}
+
+/* N25: libraft refuses the vote of a member that has not received its promotion yet, although the candidate may need
+ * it. The member therefore counts as a voter for this one message, which cannot replace the configuration. libraft
+ * still checks the term, the previous vote and the log, and stores the vote before it answers. */
+static void pass_vote_request(struct raft_shim *shim, struct raft_message *message)
+{
+    struct raft *raft = shim->raft;
+    struct raft_server *self = own_server(raft);
+    if (raft->state != RAFT_FOLLOWER || self == NULL || self->role == RAFT_VOTER || !has_caught_up(shim)) {
+        pass_on(shim, message);
+        return;
+    }
+    /* A follower refuses while it has a leader, and only a voter's timer ever clears that. */
+    if (shim__now(shim) - shim->leader_heard_ms >= raft->election_timeout) {
+        raft->follower_state.current_leader.id = 0; /* libraft frees the address */
+    }
+    int role = self->role;
+    self->role = RAFT_VOTER;
+    pass_on(shim, message);
+    covey_assert(own_server(raft) == self);
+    self->role = role;
+}
+
 static void receive_chunk(struct raft_shim *shim, uint64_t peer, struct raft_wire_chunk *chunk)
 {
     struct raft_message message;
@@ -356,6 +398,7 @@ void raft_shim_receive(struct raft_shim *shim, uint64_t peer, struct raft_wire_i
             raft_wire_in_clear(in);
             return;
         }
+        shim->leader_heard_ms = shim__now(shim);
         skip_compacted(shim->raft, message);
         commit_previous_change(shim, message);
         postpone_truncation(shim, message);
@@ -373,7 +416,11 @@ void raft_shim_receive(struct raft_shim *shim, uint64_t peer, struct raft_wire_i
     case RAFT_INSTALL_SNAPSHOT:
     default: break;
     }
-    pass_on(shim, message); /* its memory passes to libraft */
+    if (message->type == RAFT_REQUEST_VOTE) {
+        pass_vote_request(shim, message);
+    } else {
+        pass_on(shim, message); /* its memory passes to libraft */
+    }
 }
 
 /* ---- S6: time ---- */
@@ -444,12 +491,8 @@ static int shim_start(struct raft_io *io, unsigned msecs, raft_io_tick_cb tick, 
 
 static bool votes(const struct raft *raft)
 {
-    for (unsigned i = 0; i < raft->configuration.n; i++) {
-        if (raft->configuration.servers[i].id == raft->id) {
-            return raft->configuration.servers[i].role == RAFT_VOTER;
-        }
-    }
-    return false;
+    const struct raft_server *self = own_server(raft);
+    return self != NULL && self->role == RAFT_VOTER;
 }
 
 void raft_shim_tick(struct raft_shim *shim, unsigned heartbeat_ms)

@@ -100,6 +100,16 @@ int shim__truncate(struct raft_io *io, raft_index index)
     return 0;
 }
 
+/* Records that `term` is on disk. */
+static void term_stored(struct raft_shim *shim, raft_term term)
+{
+    shim->disk_term = term;
+    shim->disk_term_known = true;
+    if (shim->first_term == 0) { /* N25 */
+        shim->first_term = term;
+    }
+}
+
 /* G7: writing the term clears the vote on disk until the vote is written again, so an unchanged term is not written. */
 int shim__set_term(struct raft_io *io, raft_term term)
 {
@@ -111,8 +121,7 @@ int shim__set_term(struct raft_io *io, raft_term term)
     if (rv != 0) { /* N4 */
         shim__disk_failed(shim, __FILE__, __LINE__, "raft metadata: term not written", rv);
     }
-    shim->disk_term = term;
-    shim->disk_term_known = true;
+    term_stored(shim, term);
     return 0;
 }
 
@@ -232,8 +241,7 @@ int shim__load(struct raft_io *io, raft_term *term, raft_id *voted_for, struct r
         }
     }
     if (rv == 0) {
-        shim->disk_term = *term;
-        shim->disk_term_known = true;
+        term_stored(shim, *term);
         shim__stored(shim, end);
         raft_sizes_cut_back(&shim->sizes, *start_index);
         for (size_t i = 0; i < *n_entries; i++) {

@@ -27,6 +27,7 @@ static struct {
     atomic_uint loss_percent;
     atomic_uint chunks; /* InstallSnapshot frames seen */
     atomic_bool lose_chunks;
+    _Atomic uint64_t lose_changes_to; /* this member receives no configuration changes; 0 = all do */
     unsigned seed;
 } net = {.mutex = PTHREAD_MUTEX_INITIALIZER, .cond = PTHREAD_COND_INITIALIZER};
 
@@ -137,6 +138,10 @@ static void on_send(void *ud, uint64_t peer, const Covey__Internal__V1__RaftFram
     if (frame->kind_case == COVEY__INTERNAL__V1__RAFT_FRAME__KIND_INSTALL_SNAPSHOT) {
         f->to = net.lose_chunks ? NODES_MAX + 1 : peer;
         net.chunks++;
+    }
+    if (peer == net.lose_changes_to && frame->kind_case == COVEY__INTERNAL__V1__RAFT_FRAME__KIND_APPEND_ENTRIES &&
+        frame->append_entries->n_entries > 0 && frame->append_entries->entries[0]->type == RAFT_CHANGE) {
+        f->to = NODES_MAX + 1;
     }
     *net.tail = f;
     net.tail = &f->next;
@@ -381,6 +386,7 @@ static int setup(void **state)
     net.tail = &net.head;
     net.stop = false;
     net.lose_chunks = false;
+    net.lose_changes_to = 0;
     electing = false;
     net.loss_percent = net.chunks = 0;
     net.seed = 1;
@@ -870,6 +876,26 @@ static void test_voter_that_forgot(void **state)
     write_many(1);
 }
 
+/* N25: member 2 knows that member 3 is a voter and needs its vote, but member 3 never received its promotion. */
+static void test_leader_dies_during_promotion(void **state)
+{
+    struct error err = ERROR_INIT;
+    form(2, 0);
+    member_start(3);
+    must(raft_node_add(members[1].node, 3, &err), &err);
+    must(raft_node_assign(members[1].node, 3, RAFT_NODE_STANDBY, &err), &err);
+    write_many(10);
+    converge(3);
+    net.lose_changes_to = 3;
+    must(raft_node_assign(members[1].node, 3, RAFT_NODE_VOTER, &err), &err); /* committed by 1 and 2 */
+    member_stop(1);
+    net.lose_changes_to = 0;
+    elections_begin();
+    elections_end();
+    write_many(1);
+    WAIT(state_len(2) == 11 * ENTRY_BYTES && same_state(2, 3));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -877,7 +903,7 @@ int main(void)
         TEST(test_replicates), TEST(test_confirm_leader), TEST(test_cut_leader_gives_up_its_proposals), TEST(test_membership),
         TEST(test_change_missed_by_a_member), TEST(test_standby_forgets_silent_leader), TEST(test_transfer_under_load), TEST(test_snapshot_to_lagging_member),
         TEST(test_snapshot_survives_loss), TEST(test_keeps_what_it_acknowledged), TEST(test_voter_that_forgot), TEST(test_log_of_a_cluster_is_not_a_lone_servers),
-        TEST(test_lost_snapshot_is_overtaken),
+        TEST(test_lost_snapshot_is_overtaken), TEST(test_leader_dies_during_promotion),
     };
     log_init("raft_cluster_test", LOG_LEVEL_INFO);
     return cmocka_run_group_tests(tests, NULL, NULL);

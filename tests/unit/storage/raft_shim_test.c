@@ -23,7 +23,10 @@ static struct fake {
     raft_term term;
     struct raft_configuration configuration;
     unsigned entries; /* after the configuration */
+    raft_term entry_term; /* of the entries that receive_entries sends; 0 = the term of the message */
     /* what was called */
+    raft_id vote;
+    unsigned frames_before_vote;
     unsigned set_terms, puts, installs, gets, applied, restored, worker_runs;
     raft_index next_index;
     int append_error, put_error;
@@ -66,7 +69,7 @@ static int io_load(struct raft_io *io, raft_term *term, raft_id *voted_for, stru
 
 static int io_start(struct raft_io *io, unsigned msecs, raft_io_tick_cb tick, raft_io_recv_cb recv) { f.tick = tick; return 0; }
 static int io_set_term(struct raft_io *io, raft_term term) { f.set_terms++; f.term = term; return 0; }
-static int io_set_vote(struct raft_io *io, raft_id id) { return 0; }
+static int io_set_vote(struct raft_io *io, raft_id id) { f.vote = id; f.frames_before_vote = f.frame_count; return 0; }
 static int io_truncate(struct raft_io *io, raft_index index) { f.next_index = index; return 0; }
 static raft_time io_time(struct raft_io *io) { return f.now; }
 static int io_random(struct raft_io *io, int min, int max) { return min; }
@@ -227,7 +230,7 @@ static int receive_entries(uint64_t peer, uint64_t term, uint64_t prev, uint64_t
     body.entries = pointers;
     for (size_t i = 0; i < body.n_entries; i++) {
         covey__internal__v1__entry__init(&entries[i]);
-        entries[i].term = term;
+        entries[i].term = f.entry_term != 0 ? f.entry_term : term;
         entries[i].type = types[i] == 'h' ? RAFT_CHANGE : RAFT_COMMAND;
         entries[i].data.data = types[i] == 'h' ? configuration.base : data;
         entries[i].data.len = types[i] == 'h' ? configuration.len : len;
@@ -282,6 +285,26 @@ static int receive_result(uint64_t peer, uint64_t term, uint64_t rejected, uint6
     frame.kind_case = COVEY__INTERNAL__V1__RAFT_FRAME__KIND_APPEND_ENTRIES_RESULT;
     frame.append_entries_result = &body;
     return receive(peer, &frame);
+}
+
+enum ballot { PRE_VOTE, VOTE };
+
+/* Returns whether the member grants its vote to a candidate whose log ends at last_index in last_term. */
+static bool grants(enum ballot ballot, uint64_t candidate, uint64_t term, uint64_t last_index, uint64_t last_term)
+{
+    Covey__Internal__V1__RaftFrame frame = COVEY__INTERNAL__V1__RAFT_FRAME__INIT;
+    Covey__Internal__V1__RequestVote request = COVEY__INTERNAL__V1__REQUEST_VOTE__INIT;
+    request.version = 2;
+    request.term = term;
+    request.candidate_id = candidate;
+    request.last_log_index = last_index;
+    request.last_log_term = last_term;
+    request.pre_vote = ballot == PRE_VOTE;
+    frame.kind_case = COVEY__INTERNAL__V1__RAFT_FRAME__KIND_REQUEST_VOTE;
+    frame.request_vote = &request;
+    frames_clear();
+    assert_int_equal(receive(candidate, &frame), STATUS_OK);
+    return f.frame_count == 1 && f.frames[0].frame->request_vote_result->vote_granted;
 }
 
 static void tick(unsigned ms)
@@ -351,6 +374,94 @@ static void test_n20_refused_pre_vote_tells_the_term(void **state)
     frame.request_vote_result = &refusal;
     assert_int_equal(receive(2, &frame), STATUS_OK);
     assert_int_equal(raft_current_term(&f.raft), 9);
+    down();
+}
+
+/* Leader 2 sends the promotion of member 1 (index 6) only to member 3 and dies. */
+static void votes_before_promotion(int role)
+{
+    up(1 << 2 | 1 << 3, 1 << 1, 2, 3);
+    f.configuration.servers[0].role = role;
+    assert_int_equal(receive_entries(2, 2, 4, 2, 4, "h", 8), STATUS_OK);
+    persist();
+    tick(RAFT_ELECTION_TIMEOUT_MS - 1);
+    assert_false(grants(PRE_VOTE, 3, 3, 6, 2)); /* the leader may be alive */
+    assert_false(grants(VOTE, 3, 3, 6, 2));
+    assert_int_equal(f.raft.follower_state.current_leader.id, 2);
+    tick(1);
+    assert_true(grants(PRE_VOTE, 3, 3, 6, 2));
+    assert_int_equal(f.term, 2);
+    assert_int_equal(f.vote, 0);
+    assert_true(grants(VOTE, 3, 3, 6, 2));
+    assert_int_equal(f.term, 3);
+    assert_int_equal(f.vote, 3);
+    assert_int_equal(f.frames_before_vote, 0);
+    assert_true(grants(PRE_VOTE, 3, 4, 6, 2)); /* that election failed */
+    assert_true(grants(VOTE, 3, 4, 6, 2));
+
+    assert_int_equal(f.raft.configuration.servers[0].role, role);
+    tick(2 * RAFT_ELECTION_TIMEOUT_MS);
+    assert_int_equal(f.raft.state, RAFT_FOLLOWER);
+    down();
+}
+
+static void test_n25_member_votes_before_its_promotion_arrives(void **state)
+{
+    votes_before_promotion(RAFT_STANDBY);
+    votes_before_promotion(RAFT_SPARE);
+}
+
+static void test_n25_rules_of_voting_apply(void **state)
+{
+    up(1 << 2 | 1 << 3 | 1 << 4, 1 << 1, 2, 3);
+    assert_false(grants(PRE_VOTE, 3, 3, 3, 2)); /* a shorter log */
+    assert_false(grants(VOTE, 3, 3, 3, 2));
+    assert_false(grants(VOTE, 3, 3, 9, 1)); /* an older log */
+    assert_false(grants(VOTE, 3, 2, 5, 2)); /* a past term */
+    assert_true(grants(VOTE, 3, 3, 5, 2));
+    assert_false(grants(VOTE, 4, 3, 9, 2)); /* a second candidate */
+    assert_int_equal(f.vote, 3);
+    f.shim.owed = (struct raft_end){2, 8}; /* N16 */
+    assert_false(grants(VOTE, 4, 4, 7, 2));
+    assert_true(grants(VOTE, 4, 4, 8, 2));
+    down();
+}
+
+/* Member 2 was recovered in term 5. Members 1 and 3 discarded their logs and replay its log, in which they once were
+ * voters. If member 3 stops at such a configuration, it must not be elected by it. */
+static void test_n25_no_vote_before_catching_up(void **state)
+{
+    up(0, 0, 0, 0);
+    assert_int_equal(raft_configuration_add(&f.configuration, 1, "member-1", RAFT_STANDBY), 0);
+    assert_int_equal(raft_configuration_add(&f.configuration, 2, "member-2", RAFT_VOTER), 0);
+    assert_false(grants(PRE_VOTE, 3, 6, 9, 1)); /* its log is empty */
+    f.entry_term = 1;
+    assert_int_equal(receive_entries(2, 5, 0, 0, 0, "hc", 8), STATUS_OK);
+    persist();
+    tick(RAFT_ELECTION_TIMEOUT_MS);
+    assert_false(grants(PRE_VOTE, 3, 6, 9, 1));
+    assert_false(grants(VOTE, 3, 6, 9, 1));
+    f.entry_term = 5;
+    assert_int_equal(receive_entries(2, 7, 2, 1, 0, "c", 8), STATUS_OK);
+    persist();
+    tick(RAFT_ELECTION_TIMEOUT_MS);
+    assert_false(grants(VOTE, 3, 8, 9, 1));
+    assert_true(grants(VOTE, 3, 8, 4, 5));
+    down();
+
+    up(1 << 2, 1 << 1, 5, 0); /* restarted during the replay */
+    assert_false(grants(VOTE, 3, 6, 9, 1));
+    assert_int_equal(receive_entries(2, 6, 1, 1, 0, "", 8), STATUS_OK);
+    tick(RAFT_ELECTION_TIMEOUT_MS);
+    assert_false(grants(VOTE, 3, 7, 9, 1));
+    down();
+}
+
+static void test_n25_no_vote_outside_the_configuration(void **state)
+{
+    up(1 << 2 | 1 << 3, 0, 2, 3);
+    assert_false(grants(PRE_VOTE, 3, 3, 9, 2));
+    assert_false(grants(VOTE, 3, 3, 9, 2));
     down();
 }
 
@@ -931,6 +1042,8 @@ int main(void)
         cmocka_unit_test(test_n20_refused_pre_vote_tells_the_term), cmocka_unit_test(test_n21_slow_installation_is_not_repeated),
         cmocka_unit_test(test_n22_rollback_keeps_the_committed_change),
         cmocka_unit_test(test_n23_no_truncation_while_a_snapshot_is_stored), cmocka_unit_test(test_n24_compacted_entries_are_confirmed),
+        cmocka_unit_test(test_n25_member_votes_before_its_promotion_arrives), cmocka_unit_test(test_n25_rules_of_voting_apply),
+        cmocka_unit_test(test_n25_no_vote_before_catching_up), cmocka_unit_test(test_n25_no_vote_outside_the_configuration),
         cmocka_unit_test(test_r4_second_leader_is_dropped),
         cmocka_unit_test(test_r5_lengths), cmocka_unit_test(test_g7_term_is_written_once),
         cmocka_unit_test(test_g11_only_voter_starts_a_new_term), cmocka_unit_test(test_terms_of_entries), cmocka_unit_test(test_damaged_configuration),
