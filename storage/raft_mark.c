@@ -17,6 +17,11 @@ bool raft_end_before(struct raft_end a, struct raft_end b)
     return a.term != b.term ? a.term < b.term : a.index < b.index;
 }
 
+bool raft_end_is_replay_mark(struct raft_end end)
+{
+    return end.term != 0 && end.index == 0;
+}
+
 static bool mark_write(const struct raft_mark *mark)
 {
     uint64_t out[3] = {htole64(mark->end.term), htole64(mark->end.index),
@@ -60,15 +65,31 @@ void raft_mark_raise(struct raft_mark *mark, struct raft_end end)
     mark->dirty = mark_write(mark); /* a mark that lags is safe */
 }
 
+bool raft_mark_set(struct raft_mark *mark, struct raft_end end)
+{
+    mark->end = end;
+    return mark_write(mark) && fdatasync(mark->fd) == 0;
+}
+
 void raft_mark_lower(struct raft_mark *mark, struct raft_end end)
 {
-    if (!raft_end_before(end, mark->end)) {
-        return;
-    }
-    mark->end = end;
-    if (!mark_write(mark) || fdatasync(mark->fd) != 0) {
+    if (raft_end_before(end, mark->end) && !raft_mark_set(mark, end)) {
         core_panic(__FILE__, __LINE__, "raft mark: cannot be written: %s", strerror(errno));
     }
+}
+
+int raft_mark_end_replay(const char *dir, struct error *err)
+{
+    struct raft_mark mark;
+    int status = raft_mark_open(&mark, dir, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (raft_end_is_replay_mark(mark.end) && !raft_mark_set(&mark, (struct raft_end){0, 0})) {
+        status = error_errno(err, errno, "%s/stored", dir);
+    }
+    raft_mark_close(&mark);
+    return status;
 }
 
 /* Whether an open segment after the given one holds entries. */

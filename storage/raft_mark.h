@@ -3,7 +3,8 @@
  * raft_uv silently drops the damaged end of an open segment. Those entries may have been acknowledged, and a voter that
  * forgot them could elect a leader that never had them. The mark reveals such a loss at the next start. It is written
  * without fsync, so it survives a process crash immediately and a power failure after RAFT_MARK_FLUSH_MS. It may lag
- * behind the log but is never ahead. Used on the Raft loop only. */
+ * behind the log but is never ahead, except for a replay mark (N26): a term with index 0, which says that the log began
+ * empty and is incomplete until it holds an entry of that term or a later one. Used on the Raft loop only. */
 #ifndef COVEY_STORAGE_RAFT_MARK_H
 #define COVEY_STORAGE_RAFT_MARK_H
 
@@ -16,6 +17,7 @@ struct raft_end {
     uint64_t term, index;
 };
 bool raft_end_before(struct raft_end a, struct raft_end b);
+bool raft_end_is_replay_mark(struct raft_end end);
 
 struct raft_mark {
     const char *dir; /* borrowed */
@@ -32,6 +34,10 @@ void raft_mark_close(struct raft_mark *mark);
 void raft_mark_raise(struct raft_mark *mark, struct raft_end end);
 /* Durably records that the log is about to be truncated to `end`. Exits the process if the write fails. */
 void raft_mark_lower(struct raft_mark *mark, struct raft_end end);
+/* Durably sets the mark. Returns false and sets errno if the write fails. */
+bool raft_mark_set(struct raft_mark *mark, struct raft_end end);
+/* Removes the replay mark, if there is one, from the directory of a stopped node. */
+int raft_mark_end_replay(const char *dir, struct error *err);
 /* Starts the writeback of a raised mark when it is due. Call this often. */
 void raft_mark_flush(struct raft_mark *mark, uint64_t now_ms);
 

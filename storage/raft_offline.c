@@ -327,7 +327,10 @@ int raft_node_recover(const char *dir, uint64_t id, struct error *err)
     if (rc == STATUS_OK && look.last_index == 0) {
         rc = error_set(err, STATUS_FAILED_PRECONDITION, "raft directory %s: has no log to recover", dir);
     }
-    return rc != STATUS_OK ? rc : offline_run(dir, id, recover_fn, &look, err);
+    if (rc == STATUS_OK) {
+        rc = offline_run(dir, id, recover_fn, &look, err);
+    }
+    return rc != STATUS_OK ? rc : raft_mark_end_replay(dir, err); /* N26: this log is now the complete one */
 }
 
 /* ---- another configuration ---- */

@@ -303,10 +303,10 @@ static void calm_result(struct raft_shim *shim, uint64_t peer, struct raft_appen
     }
 }
 
-/* N16: a member that lost the end of its log votes as if it had it, and does not lead. */
+/* N16, N26: a member that lost the end of its log, or is replaying it, votes as if it had it, and does not lead. */
 static bool asks_too_much(const struct raft_shim *shim, const struct raft_message *message)
 {
-    if (shim->owed.index == 0) {
+    if (shim->owed.term == 0) {
         return false;
     }
     const struct raft_request_vote *args = &message->request_vote;
@@ -432,7 +432,7 @@ static unsigned *random_timeout(struct raft *raft)
                                            : NULL;
 }
 
-/* N16: instead of asking for votes when its leader is silent, it forgets that leader: else it would refuse its vote to others. */
+/* N16, N26: instead of asking for votes when its leader is silent, it forgets that leader: else it would refuse its vote to others. */
 static void elects_nobody(struct raft_shim *shim)
 {
     enum { BEFORE_MS = 20 }; /* libraft looks at the clock again */
@@ -464,7 +464,7 @@ static void shim_tick(struct raft_io *io)
     if (shim->closing) {
         return;
     }
-    if (shim->owed.index != 0 && raft->state == RAFT_FOLLOWER) {
+    if (shim->owed.term != 0 && raft->state == RAFT_FOLLOWER) {
         elects_nobody(shim);
     }
     if (led && raft->leader_state.promotee_id != 0) {
@@ -484,6 +484,10 @@ static void shim_recv_unused(struct raft_io *io, struct raft_message *message)
 static int shim_start(struct raft_io *io, unsigned msecs, raft_io_tick_cb tick, raft_io_recv_cb recv)
 {
     struct raft_shim *shim = shim__of(io);
+    if (shim->hidden_id != 0) { /* N26: libraft has finished its start event */
+        shim->raft->id = shim->hidden_id;
+        shim->hidden_id = 0;
+    }
     shim->tick = tick;
     shim->recv = recv;
     return shim->original.start(io, RAFT_SHIM_TICK_MS, shim_tick, shim_recv_unused);

@@ -48,7 +48,9 @@ struct raft_shim {
     bool alone, foreign;     /* raft_node_config.alone; a log was refused for it */
     struct raft_mark *mark;  /* of the log; NULL where nothing is on a disk */
     unsigned cuts;           /* how often the log was cut: an append from before says nothing about its end */
-    struct raft_end owed;    /* N16: this member has acknowledged a log up to here and does not have it; zero = it has */
+    struct raft_end owed;    /* N16: this member has acknowledged a log up to here and does not have it; zero = it has.
+                              * N26: or a replay mark, see raft_mark.h */
+    raft_id hidden_id;       /* N26: this member's ID while libraft starts under another one; otherwise 0 */
     struct raft_sizes sizes;
     struct { raft_index since, index; uint64_t bytes; } applied; /* bytes in (since, index], since = last snapshot */
     uint64_t snapshot_bytes, last_snapshot_bytes;

@@ -1,8 +1,11 @@
-/* The shim's guards for writing and loading the log and the metadata (N4, N5, N16, G7, G11); see raft_shim.h. */
+/* The shim's guards for writing and loading the log and the metadata (N4, N5, N16, N26, G7, G11); see raft_shim.h. */
 #include "raft_shim_private.h"
 
 #include "raft_stats.h"
+#include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 /* Exits because the log or the metadata cannot be written; libraft would continue with a wrong state. */
 _Noreturn void shim__disk_failed(struct raft_shim *shim, const char *file, int line, const char *what, int rv)
@@ -31,11 +34,14 @@ void shim__stored(struct raft_shim *shim, struct raft_end end)
     if (shim->mark != NULL) {
         raft_mark_raise(shim->mark, end);
     }
-    if (shim->owed.index != 0 && !raft_end_before(end, shim->owed)) {
+    if (shim->owed.term == 0 || raft_end_before(end, shim->owed)) {
+        return;
+    }
+    if (!raft_end_is_replay_mark(shim->owed)) {
         log_info("raft.remembered", "index=%llu term=%llu", (unsigned long long)end.index,
                  (unsigned long long)end.term);
-        shim->owed = (struct raft_end){0, 0};
     }
+    shim->owed = (struct raft_end){0, 0};
 }
 
 static void append_done(struct raft_io_append *request, int status)
@@ -81,7 +87,7 @@ void shim__cut(struct raft_shim *shim, struct raft_end end)
 {
     shim->cuts++;
     /* lost entries stay recorded until the log has grown past them */
-    if (shim->mark != NULL && shim->owed.index == 0) {
+    if (shim->mark != NULL && shim->owed.term == 0) {
         raft_mark_lower(shim->mark, end);
     }
 }
@@ -110,12 +116,26 @@ static void term_stored(struct raft_shim *shim, raft_term term)
     }
 }
 
+/* N26: a member that starts empty receives the log from its beginning. After a recovery, that log has old
+ * configurations in which the member was a voter. It must not act on them, also after a restart. */
+static void begin_replay(struct raft_shim *shim, raft_term term)
+{
+    shim->owed = (struct raft_end){term, 0};
+    if (shim->mark != NULL && !raft_mark_set(shim->mark, shim->owed)) {
+        snprintf(shim->io->errmsg, sizeof shim->io->errmsg, "%s", strerror(errno));
+        shim__disk_failed(shim, __FILE__, __LINE__, "raft mark: not written", RAFT_IOERR);
+    }
+}
+
 /* G7: writing the term clears the vote on disk until the vote is written again, so an unchanged term is not written. */
 int shim__set_term(struct raft_io *io, raft_term term)
 {
     struct raft_shim *shim = shim__of(io);
     if (shim->disk_term_known && shim->disk_term == term) {
         return 0;
+    }
+    if (shim->disk_term == 0) {
+        begin_replay(shim, term);
     }
     int rv = shim->original.set_term(io, term);
     if (rv != 0) { /* N4 */
@@ -219,6 +239,17 @@ static bool lost_entries(struct raft_shim *shim, struct raft_end end, bool alone
     return !alone;
 }
 
+/* N26: continues a replay that a restart interrupted. If the configuration reached so far names this member as the only
+ * voter, libraft would make it the leader at once. libraft therefore starts under an ID that no configuration has. */
+static void resume_replay(struct raft_shim *shim, bool only_voter)
+{
+    shim->owed = shim->mark->end;
+    if (only_voter) {
+        shim->hidden_id = shim->raft->id;
+        shim->raft->id = RAFT_WIRE_NUMBER_MAX;
+    }
+}
+
 int shim__load(struct raft_io *io, raft_term *term, raft_id *voted_for, struct raft_snapshot **snapshot,
                raft_index *start_index, struct raft_entry *entries[], size_t *n_entries)
 {
@@ -230,11 +261,15 @@ int shim__load(struct raft_io *io, raft_term *term, raft_id *voted_for, struct r
         membership = company_of(shim->raft->id, *snapshot, *entries, *n_entries);
         end = end_of(*snapshot, *start_index, *entries, *n_entries);
     }
-    if (shim->alone && membership.others) { /* the loaded data is freed when the process exits */
+    bool replaying = rv == 0 && shim->mark != NULL && raft_end_is_replay_mark(shim->mark->end) &&
+                     raft_end_before(end, shim->mark->end);
+    if (shim->alone && (membership.others || replaying)) { /* the loaded data is freed when the process exits */
         shim->foreign = true;
         return RAFT_BADID;
     }
-    if (rv == 0 && (lost_entries(shim, end, membership.only_voter) || membership.only_voter)) {
+    if (replaying) {
+        resume_replay(shim, membership.only_voter);
+    } else if (rv == 0 && (lost_entries(shim, end, membership.only_voter) || membership.only_voter)) {
         rv = load_new_term(shim, term, voted_for);
         if (rv != 0) { /* the loaded data is freed when the process exits */
             shim__disk_failed(shim, __FILE__, __LINE__, "raft metadata: term not written", rv);

@@ -15,7 +15,7 @@ enum { NODES_MAX = 4, WAIT_MS = 20000, ENTRY_BYTES = 24 };
 
 /* ---- network ---- */
 
-struct net_frame { struct net_frame *next; uint64_t from, to; size_t len; uint8_t data[]; };
+struct net_frame { struct net_frame *next; uint64_t from, to; bool loses_changes; size_t len; uint8_t data[]; };
 
 static struct {
     pthread_mutex_t mutex;
@@ -27,7 +27,7 @@ static struct {
     atomic_uint loss_percent;
     atomic_uint chunks; /* InstallSnapshot frames seen */
     atomic_bool lose_chunks;
-    _Atomic uint64_t lose_changes_to; /* this member receives no configuration changes; 0 = all do */
+    _Atomic uint64_t lose_changes_to; /* this member receives no configuration after the first; 0 = all do */
     unsigned seed;
 } net = {.mutex = PTHREAD_MUTEX_INITIALIZER, .cond = PTHREAD_COND_INITIALIZER};
 
@@ -132,6 +132,7 @@ static void on_send(void *ud, uint64_t peer, const Covey__Internal__V1__RaftFram
     f->next = NULL;
     f->from = m->id;
     f->to = peer;
+    f->loses_changes = peer == net.lose_changes_to;
     f->len = len;
     covey__internal__v1__raft_frame__pack(frame, f->data);
     pthread_mutex_lock(&net.mutex);
@@ -139,14 +140,21 @@ static void on_send(void *ud, uint64_t peer, const Covey__Internal__V1__RaftFram
         f->to = net.lose_chunks ? NODES_MAX + 1 : peer;
         net.chunks++;
     }
-    if (peer == net.lose_changes_to && frame->kind_case == COVEY__INTERNAL__V1__RAFT_FRAME__KIND_APPEND_ENTRIES &&
-        frame->append_entries->n_entries > 0 && frame->append_entries->entries[0]->type == RAFT_CHANGE) {
-        f->to = NODES_MAX + 1;
-    }
     *net.tail = f;
     net.tail = &f->next;
     pthread_cond_signal(&net.cond);
     pthread_mutex_unlock(&net.mutex);
+}
+
+/* Turns a message with a configuration other than the first into a heartbeat, which the member still answers. */
+static void drop_change(Covey__Internal__V1__AppendEntries *message)
+{
+    if (message->prev_log_index == 0 || message->n_entries == 0 || message->entries[0]->type != RAFT_CHANGE) {
+        return;
+    }
+    while (message->n_entries > 0) {
+        covey__internal__v1__entry__free_unpacked(message->entries[--message->n_entries], NULL);
+    }
 }
 
 static void deliver(struct net_frame *f)
@@ -157,6 +165,9 @@ static void deliver(struct net_frame *f)
     }
     Covey__Internal__V1__RaftFrame *frame = covey__internal__v1__raft_frame__unpack(NULL, f->len, f->data);
     covey_assert(frame != NULL);
+    if (f->loses_changes && frame->kind_case == COVEY__INTERNAL__V1__RAFT_FRAME__KIND_APPEND_ENTRIES) {
+        drop_change(frame->append_entries);
+    }
     pthread_rwlock_rdlock(&m->alive);
     if (m->node != NULL) {
         raft_node_receive(m->node, f->from, frame);
@@ -896,6 +907,81 @@ static void test_leader_dies_during_promotion(void **state)
     WAIT(state_len(2) == 11 * ENTRY_BYTES && same_state(2, 3));
 }
 
+static uint64_t leader_known_to(uint64_t id)
+{
+    struct raft_node_status status;
+    assert_int_equal(raft_node_status(members[id].node, &status, ERROR_IGNORED), STATUS_OK);
+    uint64_t leader = status.leader_id;
+    raft_node_status_free(&status);
+    return leader;
+}
+
+struct stored_query { struct raft_node *node; uint64_t index; sem_t done; };
+
+static void stored_query_run(void *ud)
+{
+    struct stored_query *query = ud;
+    query->index = query->node->raft.last_stored;
+    sem_post(&query->done);
+}
+
+/* The last index that is on the member's disk. */
+static uint64_t last_stored_of(uint64_t id)
+{
+    struct stored_query query = {.node = members[id].node};
+    sem_init(&query.done, 0, 0);
+    raft_node_post(query.node, stored_query_run, &query);
+    while (sem_wait(&query.done) != 0) {
+    }
+    sem_destroy(&query.done);
+    return query.index;
+}
+
+/* Member 2 is recovered. Member 1 discards its log and is restarted when it has received only the first configuration,
+ * in which it is the only voter. */
+static void restart_during_replay(void)
+{
+    struct error err = ERROR_INIT;
+    form(2, 0);
+    write_many(10);
+    member_stop(1);
+    member_stop(2);
+    must(raft_node_recover(members[2].dir, 2, &err), &err);
+    must(dir_remove_all(members[1].dir, &err), &err);
+    net.lose_changes_to = 1;
+    member_start(2);
+    member_start(1);
+    WAIT(leader_now() == 2);
+    must(raft_node_add(members[2].node, 1, &err), &err);
+    must(raft_node_assign(members[2].node, 1, RAFT_NODE_STANDBY, &err), &err);
+    WAIT(last_stored_of(1) > 0);
+    member_stop(2);
+    member_stop(1);
+    net.lose_changes_to = 0;
+    member_start(1);
+    assert_int_not_equal(leader_known_to(1), 1); /* an only voter leads before its start returns */
+}
+
+/* N26 */
+static void test_replay_continues_after_restart(void **state)
+{
+    restart_during_replay();
+    member_start(2);
+    write_many(1);
+    WAIT(state_len(1) == 11 * ENTRY_BYTES && same_state(1, 2));
+}
+
+/* N26: the operator may still recover from the incomplete log. */
+static void test_replaying_member_can_be_recovered(void **state)
+{
+    struct error err = ERROR_INIT;
+    restart_during_replay();
+    member_stop(1);
+    must(raft_node_recover(members[1].dir, 1, &err), &err);
+    member_start(1);
+    WAIT(leader_now() == 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -904,6 +990,7 @@ int main(void)
         TEST(test_change_missed_by_a_member), TEST(test_standby_forgets_silent_leader), TEST(test_transfer_under_load), TEST(test_snapshot_to_lagging_member),
         TEST(test_snapshot_survives_loss), TEST(test_keeps_what_it_acknowledged), TEST(test_voter_that_forgot), TEST(test_log_of_a_cluster_is_not_a_lone_servers),
         TEST(test_lost_snapshot_is_overtaken), TEST(test_leader_dies_during_promotion),
+        TEST(test_replay_continues_after_restart), TEST(test_replaying_member_can_be_recovered),
     };
     log_init("raft_cluster_test", LOG_LEVEL_INFO);
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -465,6 +465,33 @@ static void test_n25_no_vote_outside_the_configuration(void **state)
     down();
 }
 
+/* Member 1 founded the cluster, so the first configuration names it as the only voter. It replays the log of member 3,
+ * which was recovered in term 5 and stalls after the first entries. */
+static void test_n26_replayed_configuration_elects_nobody(void **state)
+{
+    up(0, 0, 0, 0);
+    assert_int_equal(raft_configuration_add(&f.configuration, 1, "member-1", RAFT_VOTER), 0);
+    f.entry_term = 1;
+    assert_int_equal(receive_entries(3, 5, 0, 0, 9, "hc", 8), STATUS_OK);
+    persist();
+    tick(2 * RAFT_ELECTION_TIMEOUT_MS);
+    assert_int_equal(f.raft.state, RAFT_FOLLOWER);
+
+    assert_int_equal(raft_configuration_add(&f.configuration, 2, "member-2", RAFT_VOTER), 0);
+    assert_int_equal(receive_entries(3, 5, 2, 1, 9, "h", 8), STATUS_OK);
+    persist();
+    tick(2 * RAFT_ELECTION_TIMEOUT_MS);
+    assert_int_equal(f.raft.state, RAFT_FOLLOWER);
+    assert_false(grants(VOTE, 2, 6, 4, 1)); /* member 2 replays the same log */
+
+    f.entry_term = 5;
+    assert_int_equal(receive_entries(3, 5, 3, 1, 9, "c", 8), STATUS_OK);
+    persist();
+    tick(2 * RAFT_ELECTION_TIMEOUT_MS);
+    assert_int_equal(f.raft.state, RAFT_CANDIDATE);
+    down();
+}
+
 static void test_n1_change_starts_its_message(void **state)
 {
     static uint8_t big[RAFT_MESSAGE_BYTES_MAX * 2 / 3 / 8 * 8];
@@ -1044,6 +1071,7 @@ int main(void)
         cmocka_unit_test(test_n23_no_truncation_while_a_snapshot_is_stored), cmocka_unit_test(test_n24_compacted_entries_are_confirmed),
         cmocka_unit_test(test_n25_member_votes_before_its_promotion_arrives), cmocka_unit_test(test_n25_rules_of_voting_apply),
         cmocka_unit_test(test_n25_no_vote_before_catching_up), cmocka_unit_test(test_n25_no_vote_outside_the_configuration),
+        cmocka_unit_test(test_n26_replayed_configuration_elects_nobody),
         cmocka_unit_test(test_r4_second_leader_is_dropped),
         cmocka_unit_test(test_r5_lengths), cmocka_unit_test(test_g7_term_is_written_once),
         cmocka_unit_test(test_g11_only_voter_starts_a_new_term), cmocka_unit_test(test_terms_of_entries), cmocka_unit_test(test_damaged_configuration),
