@@ -1,19 +1,31 @@
-"""The part `pushes` of tests/bench/run: `lxc file push -r` of small files, with the stock client."""
+"""The part `pushes` of tests/bench/run: `file push -r` of small files, with the stock client and with covey's own.
+
+All versions run at the same time and take turns, because the speed of the machine and its disk varies from second to
+second."""
+import itertools
 import os
 import statistics
 
 import harness
+import writes
 from costs import cost_of
-from loads import begin_test, end_test, three_voters
+from loads import version_in
 
 DIRECTORIES = 4
 FILES_PER_DIRECTORY = 50
 FILE_BYTES = 1000
 FILES = DIRECTORIES * FILES_PER_DIRECTORY
+CLIENTS = ["lxc", "covey"]  # methods of harness.Member
+CASES = {  # by the name of the instance; node1 receives the requests
+    "stopped-node1": "stopped, asked member",
+    "running-node1": "running, asked member",
+    "stopped-node2": "stopped, another member",
+    "running-node2": "running, another member",
+}
 
 
 def add_options(parser):
-    parser.add_argument("--push-rounds", type=int, default=3, help="of the part pushes")
+    parser.add_argument("--push-rounds", type=int, default=7, help="of the part pushes")
 
 
 def create_tree():
@@ -26,39 +38,59 @@ def create_tree():
     return tree
 
 
-def push_rows(cluster, instance, tree, case, rounds):
-    """Each round pushes into a new directory. The median counts."""
-    costs = []
-    for _ in range(rounds):
-        target = f"/root/{os.urandom(4).hex()}"
-        costs.append(cost_of(cluster, cluster[1].lxc, "file", "push", "-r", "-p", tree, f"{instance}{target}/"))
-        for directory in range(DIRECTORIES):
-            names = cluster[1].rest.get(f"/1.0/instances/{instance}/files?path={target}/tree/{directory}")
-            assert len(names) == FILES_PER_DIRECTORY, names
-    seconds, cpu_seconds = map(statistics.median, zip(*costs))
-    return {f"file push -r, {case}: a file": (1000 * seconds / FILES, "ms", False),
-            f"file push -r, {case}: CPU time a file": (1000 * cpu_seconds / FILES, "ms", False)}
+def create_instances(cluster):
+    cluster.import_image()
+    for name in CASES:
+        state, member = name.split("-")
+        cluster[1].rest.post(f"/1.0/instances?target={member}",
+                             {"name": name, "source": {"type": "image", "alias": "busybox"}})
+        if state == "running":
+            cluster[1].rest.put(f"/1.0/instances/{name}/state", {"action": "start", "timeout": 30})
 
 
-def part(kind, options):
-    """`lxc file push -r` of small files into stopped and running containers, also through another member"""
-    begin_test(kind, "pushes")
-    try:
-        cluster, rows = harness.Cluster(3), {}
-        three_voters(cluster)
-        cluster.import_image()
-        tree, rest = create_tree(), cluster[1].rest
-        for member, where in (("node1", "asked member"), ("node2", "another member")):
-            name = f"on-{member}"
-            rest.post(f"/1.0/instances?target={member}",
-                      {"name": name, "source": {"type": "image", "alias": "busybox"}})
-            rows |= push_rows(cluster, name, tree, f"stopped, {where}", options.push_rounds)
-            rest.put(f"/1.0/instances/{name}/state", {"action": "start", "timeout": 30})
-            rows |= push_rows(cluster, name, tree, f"running, {where}", options.push_rounds)
-            rest.put(f"/1.0/instances/{name}/state", {"action": "stop", "force": True})
-        return rows
-    finally:
-        end_test()
+def push(cluster, client, instance, tree):
+    """The cost of pushing the tree into a new directory."""
+    target = f"/root/{os.urandom(4).hex()}"
+    os.sync()  # a version that does not flush must not leave that work to the next one
+    cost = cost_of(cluster, getattr(cluster[1], client), "file", "push", "-r", "-p", tree, f"{instance}{target}/")
+    for directory in range(DIRECTORIES):
+        names = cluster[1].rest.get(f"/1.0/instances/{instance}/files?path={target}/tree/{directory}")
+        assert len(names) == FILES_PER_DIRECTORY, names
+    return cost
 
 
-PARTS = {"pushes": part}
+def take_turns(contestants, beside, rounds):
+    """The costs of all rounds, by client and instance and then by kind. The order is reversed in each round."""
+    tree = create_tree()
+    found = {case: {kind: [] for kind in contestants} for case in itertools.product(CLIENTS, CASES)}
+    for number in range(rounds):
+        for (client, instance), costs in found.items():
+            for kind in list(contestants)[::1 if number % 2 == 0 else -1]:
+                with version_in(beside if kind == "beside" else None):
+                    costs[kind].append(push(contestants[kind].cluster, client, instance, tree))
+    return found
+
+
+def print_ratios(name, costs):
+    """covey's advantage within a round: the median, the worst and the best of all rounds."""
+    ratios = sorted(theirs.seconds / ours.seconds for ours, theirs in zip(costs["covey"], costs["beside"]))
+    print(f"{name}: {statistics.median(ratios):.2f} times the speed of the other version, "
+          f"{ratios[0]:.2f} to {ratios[-1]:.2f} in single rounds")
+
+
+def measure(kinds, rounds, beside):
+    """Rows for each kind."""
+    with writes.running(kinds, beside, "pushes") as contestants:
+        for them in contestants.values():
+            create_instances(them.cluster)
+        found = take_turns(contestants, beside, rounds)
+    rows = {kind: {} for kind in kinds}
+    for (client, instance), costs in found.items():
+        name = f"{client} file push -r, {CASES[instance]}"
+        if "beside" in costs:
+            print_ratios(name, costs)
+        for kind, measured in costs.items():
+            seconds, cpu_seconds = map(statistics.median, zip(*measured))
+            rows[kind][f"{name}: time per file"] = (1000 * seconds / FILES, "ms", False)
+            rows[kind][f"{name}: CPU per file"] = (1000 * cpu_seconds / FILES, "ms", False)
+    return rows
