@@ -65,12 +65,15 @@ def pieces(size):
 
 
 def writers(member):
-    """The processes that run file commands: each is a grandchild of a helper that the daemon has started."""
+    """The root directories of the processes that run file commands. Each is a grandchild of a helper that the daemon
+    has started. An idle one has its root in /proc."""
     pids = member.children("covey-instance")
     for _ in range(2):
         pids = pids and subprocess.run(["pgrep", "-P", ",".join(map(str, pids))], capture_output=True, text=True,
                                        check=False).stdout.split()
-    return pids
+    roots = subprocess.run(["readlink", *(f"/proc/{pid}/root" for pid in pids)], capture_output=True, text=True,
+                           check=False).stdout.split()
+    return [root for root in roots if not root.startswith("/proc/")]
 
 
 def has_open(path):

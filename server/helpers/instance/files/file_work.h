@@ -21,8 +21,12 @@ struct file_work {
     int own_fds;       /* this process's /proc/self/fd, for reopening descriptors */
 };
 
-/* Enters the container's root directory and runs the request's command. The process must exit afterwards. */
+/* Enters the container's root directory and runs the request's command. The working directory must be the process's
+ * /proc/self/fd. Afterwards the process must exit, unless it has succeeded and file__leave() returns true. */
 int file__run(struct file_work *work, struct error *err);
+/* Leaves the container's root directory and closes all descriptors but the standard ones. Returns whether the process
+ * can run another command. */
+bool file__leave(const struct file_work *work);
 /* Opens the path with O_PATH, resolving it only inside the container. */
 int file__find(const char *path, int flags);
 /* Reopens the result of file__find for use, so that the file cannot have been replaced in between. */

@@ -11,6 +11,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <linux/close_range.h>
 #include <linux/openat2.h>
 #include <stdio.h>
 #include <string.h>
@@ -27,7 +28,7 @@ enum {
 
 static int enter_container(struct file_work *work, struct error *err)
 {
-    work->own_fds = open("/proc/self/fd", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    work->own_fds = open(".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (work->own_fds < 0) {
         return error_errno(err, errno, "Failed to open /proc/self/fd");
     }
@@ -35,6 +36,14 @@ static int enter_container(struct file_work *work, struct error *err)
         return error_errno(err, errno, "Failed to enter the root directory of the instance");
     }
     return helper__enter_root(&work->root, err);
+}
+
+/* The process of a privileged container has given up the capability to change its root, and an SFTP session keeps state
+ * until it exits. The new root is a directory that the command had open anyway, so the process gains no access. */
+bool file__leave(const struct file_work *work)
+{
+    return work->root.uid >= 0 && !str_eq(helper__text(work->in, "command"), "sftp") && fchdir(work->own_fds) == 0 &&
+           chroot(".") == 0 && close_range(STDERR_FILENO + 1, ~0U, 0) == 0;
 }
 
 int file__find(const char *path, int flags)
