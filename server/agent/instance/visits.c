@@ -3,6 +3,7 @@
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/owners.h"
 #include "server/agent/storage/volumes.h"
+#include "server/agent/system/limits.h"
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -40,27 +41,50 @@ static int enter_or_register(struct host *host, const InstanceSpec *spec, struct
     return outdated ? error_set(err, STATUS_NOT_FOUND, "Instance not found") : STATUS_OK;
 }
 
-static struct instance *join_visit(struct host *host, const InstanceSpec *spec)
+static bool can_join(const struct instance *one)
 {
+    return one->visits > 0 && !one->wanted;
+}
+
+/* Joins the current visits, or marks the container as busy for a first one. *out is NULL if the registry does not know
+ * the instance. Waiting in instances__take() would make the other visits end, as they do for an operation. */
+static int join_or_take(struct host *host, const InstanceSpec *spec, struct instance **out, bool *joined,
+                        struct error *err)
+{
+    const int64_t until_ms = time_mono_ms() + HOST_BUSY_WAIT_MS;
     char *key = instances__key(spec->project, spec->name);
     registry__lock(host);
     struct instance *one = instances__find(host, key);
-    const bool joins = one != NULL && one->visits > 0 && !one->wanted && !instances__is_other(one, spec);
-    if (joins) {
+    while (one != NULL && one->busy && !can_join(one) && time_mono_ms() < until_ms && !host->stopping) {
+        registry__wait(host, HOST_WAIT_SLICE_MS);
+        one = instances__find(host, key);
+    }
+    int status = STATUS_OK;
+    *joined = false;
+    if (one == NULL || instances__is_other(one, spec)) {
+        one = NULL;
+    } else if (can_join(one)) {
         one->visits++;
+        *joined = true;
+    } else if (one->busy) {
+        status = error_set(err, STATUS_UNAVAILABLE, "Instance is busy with another operation");
+    } else {
+        status = instances__take(host, one, err);
     }
     registry__unlock(host);
     free(key);
-    return joins ? one : NULL;
+    *out = status == STATUS_OK ? one : NULL;
+    return status;
 }
 
 int instances__visit(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err)
 {
-    *out = join_visit(host, spec);
-    if (*out != NULL) {
-        return STATUS_OK;
+    bool joined = false;
+    const int status = join_or_take(host, spec, out, &joined, err);
+    if (status != STATUS_OK || joined) {
+        return status;
     }
-    if (enter_or_register(host, spec, out, err) != STATUS_OK) {
+    if (*out == NULL && enter_or_register(host, spec, out, err) != STATUS_OK) {
         return (int)err->code;
     }
     covey_assert(*out != NULL);
@@ -71,6 +95,7 @@ int instances__visit(struct host *host, const InstanceSpec *spec, struct instanc
     }
     registry__lock(host);
     (*out)->visits = 1;
+    registry__notify(host);
     registry__unlock(host);
     return STATUS_OK;
 }
