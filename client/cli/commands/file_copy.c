@@ -7,6 +7,7 @@
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/signals.h"
+#include "client/cli/core/upload_window.h"
 
 #include "covey/v1/image.pb-c.h"
 #include "covey/v1/instance.pb-c.h"
@@ -25,7 +26,7 @@ enum {
     PERMISSIONS = 07777,
     PLAIN = 0777, /* the permission bits of pulled files, without setuid and setgid */
     OCTAL = 8,
-    PART_BYTES = 256 << 10, /* of text in one message */
+    PART_BYTES = 256 << 10, /* of content in one message */
 };
 
 /* A file of an instance: [<remote>:]<instance>/<path>. */
@@ -88,10 +89,23 @@ static int instance_path_parse(struct cli *cli, const char *arg, struct instance
     return status;
 }
 
-static json_t *file_request(struct cli *cli, const struct instance_path *place, const char *path)
+/* Returns NULL on failure. */
+static json_t *file_request(struct cli *cli, const struct instance_path *place, const char *path, struct error *err)
 {
-    return json_pack("{s:s, s:s, s:s}", "name", place->instance, "project", cli_project(cli, place->client), "path",
-                     path);
+    json_t *request =
+        json_pack("{s:s, s:s, s:s}", "name", place->instance, "project", cli_project(cli, place->client), "path", path);
+    if (request == NULL) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "Invalid path %s%s: names must be valid UTF-8", place->instance, path);
+    }
+    return request;
+}
+
+static int file_get(struct cli *cli, const struct instance_path *place, const char *path, struct covey_stream **stream,
+                    struct error *err)
+{
+    json_t *request = file_request(cli, place, path, err);
+    return request != NULL ? client_stream_open(place->client, "Instances/GetInstanceFile", request, -1, stream, err)
+                           : STATUS_INVALID_ARGUMENT;
 }
 
 /* ---- push ---- */
@@ -103,7 +117,11 @@ static int push_one(struct cli *cli, const struct instance_path *place, const ch
     struct covey_stream *stream;
     struct error sending = ERROR_INIT;
     Covey__V1__WriteInstanceFileRequest part = COVEY__V1__WRITE_INSTANCE_FILE_REQUEST__INIT;
-    json_t *first = file_request(cli, place, path);
+    json_t *first = file_request(cli, place, path, err);
+    if (first == NULL) {
+        json_decref(attributes);
+        return (int)err->code;
+    }
     json_object_set_new(first, "file", attributes);
     int status = client_stream_open(place->client, "Instances/WriteInstanceFile", NULL, -1, &stream, err);
     if (status != STATUS_OK) {
@@ -164,8 +182,7 @@ static int path_exists(struct cli *cli, const struct instance_path *place, const
     struct error missing = ERROR_INIT;
     ProtobufCMessage *message;
     *is = false;
-    int status = client_stream_open(place->client, "Instances/GetInstanceFile", file_request(cli, place, path), -1,
-                                    &stream, err);
+    int status = file_get(cli, place, path, &stream, err);
     if (status != STATUS_OK) {
         return status;
     }
@@ -206,13 +223,80 @@ static int create_parents(struct cli *cli, const struct instance_path *place, co
     return status;
 }
 
-static int push_entry(struct cli *cli, const struct instance_path *place, const FTSENT *entry, const char *path,
-                      struct error *err)
+/* The state of a recursive push. Small files and links overlap, and everything else waits for what precedes it. */
+struct tree_push {
+    struct cli *cli;
+    const struct instance_path *place;
+    struct upload_window window;
+};
+
+/* Starts to write an entry whose content fits into one message. */
+static int push_small(struct tree_push *push, const FTSENT *entry, const char *path, const char *type,
+                      ProtobufCBinaryData content, struct error *err)
+{
+    json_t *fields = file_request(push->cli, push->place, path, err);
+    if (fields == NULL) {
+        return (int)err->code;
+    }
+    struct arena arena;
+    arena_init(&arena);
+    json_object_set_new(fields, "file", attributes_of(type, entry->fts_statp));
+    ProtobufCMessage *message = client_message(push->window.method, fields, &arena, err);
+    int status = (int)err->code;
+    if (message != NULL) {
+        char *label = entry->fts_info == FTS_F ? xasprintf("Pushing %s", entry->fts_path) : NULL;
+        ((Covey__V1__WriteInstanceFileRequest *)message)->data = content;
+        status = upload_window_add(&push->window, message, label, err);
+        free(label);
+    }
+    json_decref(fields);
+    arena_clear(&arena);
+    return status;
+}
+
+/* Reads from the start of the file until `content` is full or the file ends, and sets its length. The reported size is
+ * of no use, because files can grow and kernel files report none. */
+static int read_start(int fd, const char *source, ProtobufCBinaryData *content, struct error *err)
+{
+    size_t done = 0;
+    for (ssize_t n = 1; n > 0 && done < content->len; done += (size_t)n) {
+        n = TEMP_FAILURE_RETRY(pread(fd, content->data + done, content->len - done, (off_t)done));
+        if (n < 0) {
+            return error_errno(err, errno, "%s", source);
+        }
+    }
+    content->len = done;
+    return STATUS_OK;
+}
+
+static int push_regular(struct tree_push *push, const FTSENT *entry, const char *path, struct error *err)
+{
+    const int fd = open(entry->fts_accpath, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+    if (fd < 0) {
+        return error_errno(err, errno, "%s", entry->fts_path);
+    }
+    ProtobufCBinaryData content = {PART_BYTES, xmalloc(PART_BYTES)};
+    int status = read_start(fd, entry->fts_path, &content, err);
+    if (status == STATUS_OK && content.len < PART_BYTES) {
+        status = push_small(push, entry, path, "file", content, err);
+    } else if (status == STATUS_OK && (status = upload_window_drain(&push->window, err)) == STATUS_OK) {
+        status = push_one(push->cli, push->place, path, attributes_of("file", entry->fts_statp), fd, entry->fts_path,
+                          "", err);
+    }
+    free(content.data);
+    close(fd);
+    return status;
+}
+
+static int push_entry(struct tree_push *push, const FTSENT *entry, const char *path, struct error *err)
 {
     char link[PATH_MAX];
     switch (entry->fts_info) {
     case FTS_D:
-        return push_one(cli, place, path, attributes_of("directory", entry->fts_statp), -1, "", "", err);
+        if (push_small(push, entry, path, "directory", (ProtobufCBinaryData){0}, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        return upload_window_drain(&push->window, err); /* it must exist before its content */
     case FTS_DP:
         return STATUS_OK;
     case FTS_SL:
@@ -221,19 +305,10 @@ static int push_entry(struct cli *cli, const struct instance_path *place, const 
         if (len < 0) {
             return error_errno(err, errno, "%s", entry->fts_path);
         }
-        link[len] = '\0';
-        return push_one(cli, place, path, attributes_of("symlink", entry->fts_statp), -1, "", link, err);
+        return push_small(push, entry, path, "symlink", (ProtobufCBinaryData){(size_t)len, (uint8_t *)link}, err);
     }
-    case FTS_F: {
-        const int fd = open(entry->fts_accpath, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-        if (fd < 0) {
-            return error_errno(err, errno, "%s", entry->fts_path);
-        }
-        const int status =
-            push_one(cli, place, path, attributes_of("file", entry->fts_statp), fd, entry->fts_path, "", err);
-        close(fd);
-        return status;
-    }
+    case FTS_F:
+        return push_regular(push, entry, path, err);
     case FTS_DNR:
     case FTS_ERR:
     case FTS_NS:
@@ -252,6 +327,9 @@ static int push_tree(struct cli *cli, const struct instance_path *place, char *s
     }
     const char *slash = strrchr(source, '/');
     const size_t above = slash != NULL ? (size_t)(slash - source) + 1 : 0;
+    struct tree_push push = {cli, place, {.cli = cli, .client = place->client}};
+    push.window.method = client_method("Instances/WriteInstanceFile", err);
+    covey_assert(push.window.method != NULL);
     FTS *tree = fts_open(sources, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
     if (tree == NULL) {
         return error_errno(err, errno, "%s", source);
@@ -260,14 +338,15 @@ static int push_tree(struct cli *cli, const struct instance_path *place, char *s
     errno = 0;
     for (const FTSENT *entry; status == STATUS_OK && (entry = fts_read(tree)) != NULL; errno = 0) {
         char *path = clean_path(place->path, entry->fts_path + above);
-        status = push_entry(cli, place, entry, path, err);
+        status = push_entry(&push, entry, path, err);
         free(path);
     }
     if (status == STATUS_OK && errno != 0) {
         status = error_errno(err, errno, "%s", source);
     }
     fts_close(tree);
-    return status;
+    /* Entries in flight precede one that has just failed, so their error is the first. */
+    return upload_window_drain(&push.window, err) != STATUS_OK ? (int)err->code : status;
 }
 
 static int push_file(struct cli *cli, const struct instance_path *place, const char *source, struct error *err)
@@ -341,8 +420,7 @@ static int download_open(struct cli *cli, const struct instance_path *place, con
 {
     ProtobufCMessage *message;
     *in = (struct download){0};
-    int status = client_stream_open(place->client, "Instances/GetInstanceFile", file_request(cli, place, path), -1,
-                                    &in->stream, err);
+    int status = file_get(cli, place, path, &in->stream, err);
     if (status != STATUS_OK) {
         return status;
     }
@@ -664,8 +742,9 @@ int run_file_delete(struct cli *cli, struct error *err)
         struct instance_path place;
         status = instance_path_parse(cli, cli->argv[i], &place, err);
         if (status == STATUS_OK) {
-            status = cli_call(cli, place.client, "Instances/DeleteInstanceFile", file_request(cli, &place, place.path),
-                              NULL, err);
+            json_t *request = file_request(cli, &place, place.path, err);
+            status = request != NULL ? cli_call(cli, place.client, "Instances/DeleteInstanceFile", request, NULL, err)
+                                     : (int)err->code;
         }
         instance_path_clear(&place);
     }
