@@ -111,7 +111,7 @@ static void sweep(void *unused)
     for (int kind = 0; kind < PEER_KINDS; kind++) {
         for (struct peer *peer = peers[kind]; peer != NULL; peer = peer->next) {
             struct pollfd end = {peer->fd, POLLRDHUP, 0};
-            if (!atomic_load_explicit(&peer->asking, memory_order_relaxed) && poll(&end, 1, 0) == 1)
+            if (poll(&end, 1, 0) == 1)
                 shutdown(peer->fd, SHUT_RD);
             sweeping = !hub_stopping();
         }

@@ -106,6 +106,21 @@ static void leaving_cancels_the_upload(void **state)
     WAIT_FOR(atomic_load(&w.cancelled) == before + 1);
 }
 
+/* The end of the connection arrives together with a part of the body. */
+static void half_an_upload_and_gone(void **state)
+{
+    struct pollfd clients[20];
+    for (size_t i = 0; i < 20; i++) {
+        clients[i] = (struct pollfd){client_connect(), POLLIN, 0};
+        client_puts(clients[i].fd, "POST /1.0/images HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\nabc");
+        shutdown(clients[i].fd, SHUT_WR);
+    }
+    for (size_t i = 0; i < 20; i++) {
+        assert_int_equal(poll(&clients[i], 1, 5 * GATEWAY_SWEEP_MS), 1);
+        close(clients[i].fd);
+    }
+}
+
 /* The daemon says no at once: the client sends on and hears it at the end. */
 static void refused_upload(void **state)
 {
@@ -236,6 +251,7 @@ int main(void)
         cmocka_unit_test(export_two_files),
         cmocka_unit_test(export_breaks),
         cmocka_unit_test(slow_reader),
+        cmocka_unit_test(half_an_upload_and_gone), /* last: its calls change the daemon's counters at any time */
     };
     return cmocka_run_group_tests(tests, world_setup, world_teardown);
 }
