@@ -236,7 +236,11 @@ for kind in (6, 251, 252):
     put("dns_query", f"plain{kind}", struct.pack("!6H", 1, 0, 1, 0, 0, 0) + question)
     put("dns_query", f"full{kind}", struct.pack("!6H", 1, 0, 1, 0, 1, 2) + question + soa + opt + tsig)
 for i, entry in enumerate(("A\n192.0.2.1", "MX\n10 mx.test.", 'TXT\n"a; b" c', 'CAA\n0 issue "x"', "TYPE999\n\\# 1 00",
-                           "SSHFP\n1 1 00ff", 'HTTPS\n1 . alpn="h2"', "LOC\n52 22 23.0 N 4 53 32.0 E -2m")):
+                           "SSHFP\n1 1 00ff", 'HTTPS\n1 . alpn="h2"', "LOC\n52 22 23.0 N 4 53 32.0 E -2m",
+                           "CERT\n0 1 1 AQID", "IPSECKEY\n1 1 2 192.0.2.1 AQID x", "APL\n1:192.0.2.0/24 !2:::1/128",
+                           "HIP\n2 2001 AQID a.test.", 'NAPTR\n1 1 "u" "sip" "!a!b!" .', "TLSA\n3 1 1 00ff",
+                           "RRSIG\nA 8 2 60 20260101000000 1 1 a.test. AQID", "NSEC3PARAM\n1 0 0 ab",
+                           "SVCB\n1 a.test. mandatory=port port=1 ipv4hint=192.0.2.1 ech=AQID ipv6hint=::1 key9=x")):
     put("zone_entry", str(i), entry)
 put("ovsdb", "rows", "\x03" + json.dumps({"id": 1, "error": None, "result": [{"rows": [
     {"_uuid": ["uuid", "u"], "ports": ["set", [1, 2]], "ids": ["map", [["key", "}\\"], ["b", "c"]]]}]}]}))

@@ -1,6 +1,7 @@
 /* See entries.h. */
 #include "entries.h"
 
+#include "ldns_guards.h"
 #include "server/model/zone_keys.h"
 #include "server/services/nameserver/wire.h"
 #include "zones.h"
@@ -132,7 +133,8 @@ static int put_parsed(const struct dns_name *owner, const ldns_rr *parsed, uint3
 static int encode_entry(const struct dns_name *owner, const Entry *entry, struct buf *wire, struct error *err)
 {
     uint16_t type = 0;
-    if (parse_type(entry->type, &type, err) != STATUS_OK || check_text(type, entry->value, err) != STATUS_OK) {
+    if (parse_type(entry->type, &type, err) != STATUS_OK || check_text(type, entry->value, err) != STATUS_OK ||
+        guard_entry_text(type, skip_spaces(entry->value), err) != STATUS_OK) {
         return (int)err->code;
     }
     if (entry->ttl > INT32_MAX) {
@@ -147,6 +149,9 @@ static int encode_entry(const struct dns_name *owner, const Entry *entry, struct
                          type == LDNS_RR_TYPE_TXT ? "; split text into quoted strings of at most 255 bytes" : "");
     }
     int status = check_fields(parsed, entry->value, err);
+    if (status == STATUS_OK) {
+        status = guard_parsed_entry(parsed, err);
+    }
     if (status == STATUS_OK) {
         status = put_parsed(owner, parsed, entry->ttl != 0 ? (uint32_t)entry->ttl : ZONE_DEFAULT_TTL_S, wire, err);
     }

@@ -42,6 +42,10 @@ static void entries_keep_their_meaning(void **state)
         {"CAA", "0 issue \"ca.test\"", "CAA\t0 issue \"ca.test\""},
         {"SSHFP", "1 1 00ff", "SSHFP\t1 1 00ff"},
         {"TYPE999", "\\# 2 00ff", "TYPE999\t\\# 2 00ff"},
+        {"CERT", "PGP 1 8 AQID", "CERT\tPGP 1 8 AQID"},
+        {"CERT", "1 1 8 AQID", "CERT\tPKIX 1 8 AQID"},
+        {"HTTPS", "1 . ipv6hint=0000:0000:0000:0000:0000:0000:192.168.100.100 port=1",
+         "HTTPS\t1 . port=1 ipv6hint=::192.168.100.100"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct buf wire = {0};
@@ -92,6 +96,17 @@ static void bad_entries_are_refused(void **state)
         {"TYPE65537", "192.0.2.1", "not a DNS record type"},
         {"A 192.0.2.1", "x", "not a DNS record type"},
         {"", "x", "not a DNS record type"},
+        {"NSEC", "b.z.test. A MX", "not supported"},
+        {"TYPE50", "1 0 0 - 2t7b4g4vsa5smi47k61mv5bv1a22bojr A", "not supported"},
+        {"CSYNC", "1 3 A", "not supported"},
+        {"WKS", "192.0.2.1 tcp 25", "not supported"},
+        {"IPSECKEY", "1 1 2 192.0.2.1 AQID x", "not supported"},
+        {"CERT", "0 1 1 AQID", "certificate type"},
+        {"CERT", "65536 1 1 AQID", "certificate type"},
+        {"CERT", "-0 1 1 AQID", "certificate type"},
+        {"HTTPS", "1 . ipv6hint=::1,0000:0000:0000:0000:0000:0000:192.168.100.1000", "too long"},
+        {"SVCB", "1 . key6=\"0000:0000:0000:0000:0000:0000:192.168.100.1000\"", "too long"},
+        {"HTTPS", "1 . port=1 alpn=h2 port=2", "only once"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct buf wire = {0};
