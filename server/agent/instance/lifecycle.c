@@ -185,7 +185,7 @@ int instances__forget(struct host *host, const InstanceSpec *spec, struct error 
     int rc = instances__hold(host, spec, &one, err);
     if (rc)
         return rc;
-    rc = spec->pool ? volumes__root(host, spec, &volume, err) : STATUS_OK;
+    rc = spec->pool ? volumes__find_root(host, spec, VOLUME_DIRECTORY, &volume, err) : STATUS_OK;
     logs__adopt(host, spec);
     if (!rc)
         rc = forget_run(host, one->key, err);

@@ -4,6 +4,7 @@
 #include "pools.h"
 
 #include "server/agent/storage/drivers/disks.h"
+#include "server/agent/storage/drivers/path_lock.h"
 #include "server/agent/system/host_context.h"
 #include "volumes.h"
 #include <dirent.h>
@@ -90,16 +91,20 @@ static int mount_and_clean(const struct pool *pool, struct error *err)
     return STATUS_OK;
 }
 
-/* Mounts a pool after a reboot, or after an administrator has unmounted it. */
-static int mount_again(const struct pool *pool, struct error *err)
+/* Mounts a pool after a reboot, or after an administrator has unmounted it. Returns like read_marker(). The marker is
+ * read under the lock, because it appears before the pool's volumes are mounted and cleaned up. */
+static int mount_if_needed(const struct pool *pool, struct error *err)
 {
-    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* concurrent callers mount the pool only once */
-    pthread_mutex_lock(&lock);
-    int status = read_marker(pool->folder, pool->spec->name, ERROR_IGNORED);
+    struct path_lock lock;
+    struct error mark = ERROR_INIT;
+    path_lock__take(&lock, pool->folder);
+    int status = read_marker(pool->folder, pool->spec->name, &mark);
     if (status == STATUS_NOT_FOUND) {
         status = mount_and_clean(pool, err);
+    } else if (status != STATUS_OK) {
+        *err = mark;
     }
-    pthread_mutex_unlock(&lock);
+    path_lock__release(&lock);
     return status;
 }
 
@@ -108,14 +113,9 @@ int pool__open(struct host *host, const PoolSpec *spec, struct pool *out, struct
     int status = locate_pool(host, spec, out, err);
     if (status || !out->driver->mount)
         return status;
-    struct error mark = ERROR_INIT;
-    status = read_marker(out->folder, spec->name, &mark);
-    if (status == STATUS_NOT_FOUND) {
-        status = mount_again(out, err);
-        if (status == STATUS_NOT_FOUND) /* the disk is missing and may return, so the volumes are not gone */
-            err->code = status = STATUS_FAILED_PRECONDITION;
-    } else if (status)
-        *err = mark;
+    status = mount_if_needed(out, err);
+    if (status == STATUS_NOT_FOUND) /* the disk is missing and may return, so the volumes are not gone */
+        err->code = status = STATUS_FAILED_PRECONDITION;
     return status;
 }
 
@@ -249,7 +249,7 @@ static int delete_pool(const struct pool *pool, struct error *err)
     struct error mounting = ERROR_INIT;
     int marker = read_marker(pool->folder, pool->spec->name, ERROR_IGNORED);
     if (marker == STATUS_NOT_FOUND && pool->driver->mount != NULL) {
-        marker = mount_again(pool, &mounting);
+        marker = mount_if_needed(pool, &mounting);
     }
     if (mounting.code != STATUS_OK && mounting.code != STATUS_NOT_FOUND) {
         *err = mounting; /* the pool exists but cannot be inspected, so it may contain volumes */

@@ -61,7 +61,8 @@ int volume__locate(struct host *host, const VolumeSpec *spec, struct opened_volu
     return set_path(out, err);
 }
 
-int volume__open(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err)
+int volume__open(struct host *host, const VolumeSpec *spec, enum volume_need need, struct opened_volume *out,
+                 struct error *err)
 {
     const int status = open_pool(host, spec, out, err);
     if (status != STATUS_OK) {
@@ -71,7 +72,7 @@ int volume__open(struct host *host, const VolumeSpec *spec, struct opened_volume
         if (instances__check_spec(&out->instance, err) != STATUS_OK) {
             return (int)err->code;
         }
-        return volumes__root(host, &out->instance, &out->path, err);
+        return volumes__find_root(host, &out->instance, need, &out->path, err);
     }
     if (spec->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM &&
         spec->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT) {
@@ -80,7 +81,7 @@ int volume__open(struct host *host, const VolumeSpec *spec, struct opened_volume
     if (set_path(out, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return volumes__find(&out->pool, out->path, err);
+    return volumes__find(&out->pool, out->path, need, err);
 }
 
 int volume__check_exists(const struct opened_volume *volume, struct error *err)
@@ -95,9 +96,10 @@ int volume__check_exists(const struct opened_volume *volume, struct error *err)
                      volume->spec->pool->name);
 }
 
-int volume__open_existing(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err)
+int volume__open_existing(struct host *host, const VolumeSpec *spec, enum volume_need need, struct opened_volume *out,
+                          struct error *err)
 {
-    const int status = volume__open(host, spec, out, err);
+    const int status = volume__open(host, spec, need, out, err);
     if (status != STATUS_OK) {
         return status;
     }
@@ -112,7 +114,7 @@ int volume__open_local(struct host *host, const VolumeSpec *spec, struct opened_
     }
     if (out->pool.driver->volume_find == NULL) {
         volume__close(out);
-        return volume__open_existing(host, spec, out, err);
+        return volume__open_existing(host, spec, VOLUME_DIRECTORY, out, err);
     }
     if (access(out->path, F_OK) != 0) {
         return error_set(err, STATUS_NOT_FOUND, "Volume \"%s\" is not on this member", spec->id);
@@ -142,7 +144,7 @@ int volumes__read(struct host *host, const VolumeSpec *spec, int (*use)(void *ud
     struct quiesce quiesce = {0};
     struct volume_reading reading = {0};
     const bool ready =
-        volume__open_existing(host, spec, &volume, err) == STATUS_OK &&
+        volume__open_existing(host, spec, VOLUME_FILES, &volume, err) == STATUS_OK &&
         (!volume__is_root(spec) || quiesce__begin(host, &volume.instance, true, &quiesce, err) == STATUS_OK) &&
         volumes__read_begin(volume.path, &reading, err) == STATUS_OK;
     const int status = ready ? use(ud, volume.path, err) : (int)err->code;
@@ -171,7 +173,7 @@ static int create_if_missing(const struct opened_volume *volume, const struct vo
 int volumes__receive(struct host *host, const VolumeSpec *spec, const struct volume_content *content, struct error *err)
 {
     struct opened_volume volume;
-    int status = volume__open(host, spec, &volume, err);
+    int status = volume__open(host, spec, VOLUME_FILES, &volume, err);
     if (status == STATUS_OK) {
         status = create_if_missing(&volume, content, err);
     }
@@ -234,7 +236,7 @@ static int resize_volume(struct host *host, const struct opened_volume *volume, 
 int volumes__resize(struct host *host, const VolumeSpec *spec, struct error *err)
 {
     struct opened_volume volume;
-    int status = volume__open_existing(host, spec, &volume, err);
+    int status = volume__open_existing(host, spec, VOLUME_FILES, &volume, err);
     if (status == STATUS_OK) {
         status = resize_volume(host, &volume, err);
     }

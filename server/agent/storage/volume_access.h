@@ -16,12 +16,16 @@ bool volume__is_root(const VolumeSpec *spec);
 /* Returns the limit for the file system. A block volume has its own size and needs some overhead. */
 int64_t volume__quota(const struct pool *pool, const VolumeSpec *spec);
 
-/* Each of these needs volume__close(), after a failure too. The first only computes the path. The second also makes the
- * volume of a shared pool available here. The third also requires that the volume exists. */
+/* Each of these needs volume__close(), after a failure too. This one only computes the path. */
 int volume__locate(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err);
-int volume__open(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err);
-int volume__open_existing(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err);
-/* Like volume__open_existing(), but never takes over the volume of a shared pool, which another member may be using. */
+/* Also calls volumes__find(). */
+int volume__open(struct host *host, const VolumeSpec *spec, enum volume_need need, struct opened_volume *out,
+                 struct error *err);
+/* Also requires that the volume exists. */
+int volume__open_existing(struct host *host, const VolumeSpec *spec, enum volume_need need, struct opened_volume *out,
+                          struct error *err);
+/* Like volume__open_existing() with VOLUME_DIRECTORY, but never takes over the volume of a shared pool, which
+ * another member may be using. */
 int volume__open_local(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err);
 int volume__check_exists(const struct opened_volume *volume, struct error *err);
 void volume__close(struct opened_volume *volume);

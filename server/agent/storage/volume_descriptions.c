@@ -55,7 +55,7 @@ int volumes__description(struct host *host, const VolumeSpec *spec, struct arena
 {
     struct opened_volume volume;
     struct buf found = {0};
-    const bool read = volume__open_existing(host, spec, &volume, err) == STATUS_OK &&
+    const bool read = volume__open_existing(host, spec, VOLUME_DIRECTORY, &volume, err) == STATUS_OK &&
                       volume__read_description(&volume, &found, err) == STATUS_OK;
     if (read) {
         struct stat st;

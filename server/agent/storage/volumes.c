@@ -5,6 +5,7 @@
 #include "links.h"
 #include "removal.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/storage/drivers/path_lock.h"
 #include "server/agent/system/files.h"
 #include "server/model/device_rules.h"
 #include <dirent.h>
@@ -284,6 +285,8 @@ int volumes__check_creation(const struct pool *pool, const char *path, struct er
 static int put_new(const struct volume_plan *plan, const char *folder, struct error *err)
 {
     int status = STATUS_OK;
+    struct path_lock lock; /* a mount of the replaced volume must not land in the new one */
+    path_lock__take(&lock, plan->path);
     pthread_mutex_lock(&removed.lock);
     if (was_removed(plan->path))
         status = error_set(err, STATUS_ABORTED, "The volume was removed while it was being created");
@@ -293,6 +296,7 @@ static int put_new(const struct volume_plan *plan, const char *folder, struct er
     else if (rename_into_place(folder, plan->path, plan->replace) < 0 && !made_meanwhile(plan, errno))
         status = error_errno(err, errno, "Failed to move the volume into place");
     pthread_mutex_unlock(&removed.lock);
+    path_lock__release(&lock);
     return status;
 }
 
@@ -376,14 +380,18 @@ int volumes__drop(struct host *host, const char *path, struct error *err)
         free(gone);
         return status;
     }
-    if (rename(path, gone) == 0) {
+    struct path_lock lock;
+    path_lock__take(&lock, path);
+    const int why = rename(path, gone) == 0 ? 0 : errno;
+    path_lock__release(&lock);
+    if (why == 0) {
         removal__wake(host);
         if (!str_prefix(strrchr(path, '/') + 1, VOLUME_UNFINISHED)) {
             links__tidy(host, path);
             host__sync_removal(path);
         }
-    } else if (errno != ENOENT)
-        status = error_errno(err, errno, "Failed to remove the volume");
+    } else if (why != ENOENT)
+        status = error_errno(err, why, "Failed to remove the volume");
     free(gone);
     return status;
 }
@@ -511,15 +519,26 @@ void volumes__clean(struct host *host, const char *pool)
     }
 }
 
-int volumes__find(const struct pool *pool, const char *path, struct error *err)
+int volumes__find(const struct pool *pool, const char *path, enum volume_need need, struct error *err)
 {
-    return pool->driver->volume_find ? pool->driver->volume_find(pool, path, err) : STATUS_OK;
+    const struct storage_driver *driver = pool->driver;
+    struct error why = ERROR_INIT;
+    int status = driver->volume_find != NULL ? driver->volume_find(pool, path, &why) : STATUS_OK;
+    if (status == STATUS_OK && need == VOLUME_FILES && driver->volume_mount != NULL) {
+        status = driver->volume_mount(path, &why);
+    }
+    if (status == STATUS_OK || (status == VOLUME_UNMOUNTED && need == VOLUME_DIRECTORY)) {
+        return STATUS_OK;
+    }
+    *err = why;
+    return (int)err->code;
 }
 
 /* ---- roots of instances ---- */
 
 /* Renames a volume that an older version named after its container. */
-static int find_root_path(const struct pool *pool, const InstanceSpec *spec, char **path, struct error *err)
+static int find_root_path(const struct pool *pool, const InstanceSpec *spec, enum volume_need need, char **path,
+                          struct error *err)
 {
     char *id = instances__id(spec), *key = instances__key(spec->project, spec->name);
     char *former = xasprintf("%s/containers/%s", pool->folder, key);
@@ -529,7 +548,7 @@ static int find_root_path(const struct pool *pool, const InstanceSpec *spec, cha
         owner_of(former, spec->uuid) == OWNER_SAME && rename(former, *path) < 0)
         status = error_errno(err, errno, "Failed to rename the volume");
     else
-        status = volumes__find(pool, *path, err);
+        status = volumes__find(pool, *path, need, err);
     free(id);
     free(key);
     free(former);
@@ -541,22 +560,29 @@ static int find_root_path(const struct pool *pool, const InstanceSpec *spec, cha
 }
 
 /* Call pool__close() and free *path, after a failure too. */
-static int open_root(struct host *host, const InstanceSpec *spec, struct pool *pool, char **path, struct error *err)
+static int open_root(struct host *host, const InstanceSpec *spec, enum volume_need need, struct pool *pool, char **path,
+                     struct error *err)
 {
     *path = NULL;
     const int status = pool__open(host, spec->pool, pool, err);
     if (status != STATUS_OK) {
         return status;
     }
-    return find_root_path(pool, spec, path, err);
+    return find_root_path(pool, spec, need, path, err);
+}
+
+int volumes__find_root(struct host *host, const InstanceSpec *spec, enum volume_need need, char **path,
+                       struct error *err)
+{
+    struct pool pool;
+    int status = open_root(host, spec, need, &pool, path, err);
+    pool__close(&pool);
+    return status;
 }
 
 int volumes__root(struct host *host, const InstanceSpec *spec, char **path, struct error *err)
 {
-    struct pool pool;
-    int status = open_root(host, spec, &pool, path, err);
-    pool__close(&pool);
-    return status;
+    return volumes__find_root(host, spec, VOLUME_FILES, path, err);
 }
 
 /* Returns the limit of the root disk in bytes, 0 for none, or -1 if the request does not describe that disk. */
@@ -581,7 +607,7 @@ int volumes__root_make(struct host *host, const InstanceSpec *spec, const struct
 {
     struct pool pool;
     char *path = NULL;
-    int status = open_root(host, spec, &pool, &path, err);
+    int status = open_root(host, spec, VOLUME_FILES, &pool, &path, err);
     if (!status && access(path, F_OK) == 0) { /* from an earlier attempt, or another instance's */
         status = owner_of(path, spec->uuid) == OWNER_SAME
                      ? STATUS_OK
@@ -602,7 +628,7 @@ int volumes__check_root_creation(struct host *host, const InstanceSpec *spec, st
 {
     struct pool pool;
     char *path = NULL;
-    int status = open_root(host, spec, &pool, &path, err);
+    int status = open_root(host, spec, VOLUME_FILES, &pool, &path, err);
     if (status == STATUS_OK) {
         status = volumes__check_creation(&pool, path, err);
     }
@@ -618,7 +644,7 @@ int volumes__root_limit(struct host *host, const InstanceSpec *spec, struct erro
     int64_t size = root_size(spec);
     if (size < 0)
         return STATUS_OK;
-    int status = open_root(host, spec, &pool, &path, err);
+    int status = open_root(host, spec, VOLUME_FILES, &pool, &path, err);
     if (!status && access(path, F_OK) == 0)
         status = volumes__limit(&pool, path, size, err);
     free(path);
@@ -630,7 +656,7 @@ int64_t volumes__root_used(struct host *host, const InstanceSpec *spec)
 {
     struct pool pool;
     char *path = NULL;
-    int status = open_root(host, spec, &pool, &path, ERROR_IGNORED);
+    int status = open_root(host, spec, VOLUME_DIRECTORY, &pool, &path, ERROR_IGNORED);
     int64_t used = status || !pool.driver->volume_used ? -1 : pool.driver->volume_used(path);
     free(path);
     pool__close(&pool);
@@ -641,7 +667,7 @@ int volumes__root_delete(struct host *host, const InstanceSpec *spec, struct err
 {
     struct pool pool;
     char *path = NULL;
-    int status = open_root(host, spec, &pool, &path, err);
+    int status = open_root(host, spec, VOLUME_DIRECTORY, &pool, &path, err);
     if (status == STATUS_OK) {
         status = volumes__check_mounted(&pool, path, err);
     }

@@ -41,8 +41,13 @@ int volumes__drop(struct host *host, const char *path, struct error *err);
 /* The same for a volume whose ID is never reused: a concurrent or later creation fails with ABORTED. After a failure
  * the volume is unchanged. */
 int volumes__remove(struct host *host, const char *path, struct error *err);
-/* In a pool that all members share, makes the volume available here if it exists. */
-int volumes__find(const struct pool *pool, const char *path, struct error *err);
+/* What a caller needs of a volume that has its own file system. */
+enum volume_need {
+    VOLUME_FILES,     /* its files, so the call fails with FAILED_PRECONDITION if it cannot be mounted */
+    VOLUME_DIRECTORY, /* only the directory around `rootfs`: to delete, replace, describe or measure it */
+};
+/* Makes the volume available here if it exists. Every use of an existing volume begins with this call. */
+int volumes__find(const struct pool *pool, const char *path, enum volume_need need, struct error *err);
 /* In a pool that all members share, gives up all volumes so that other members can use them. */
 int volumes__release_all(struct host *host, const PoolSpec *spec, struct error *err);
 /* Applies a size limit. Does nothing if the driver or the file system has no quotas. */
@@ -68,6 +73,9 @@ void volumes__clean(struct host *host, const char *pool);
 
 /* Returns the path of the root volume, which need not exist. The caller frees it. A volume that an older version named
  * after its container is renamed. */
+int volumes__find_root(struct host *host, const InstanceSpec *spec, enum volume_need need, char **path,
+                       struct error *err);
+/* The same with VOLUME_FILES. */
 int volumes__root(struct host *host, const InstanceSpec *spec, char **path, struct error *err);
 int volumes__check_root_creation(struct host *host, const InstanceSpec *spec, struct error *err);
 /* Creates the root volume atomically. An existing one is kept; ALREADY_EXISTS if it belongs to another instance. */

@@ -113,7 +113,7 @@ int volumes__still(struct host *host, const VolumeSpec *spec, int (*use)(void *u
                    void *ud, struct error *err)
 {
     struct opened_volume volume;
-    int status = volume__open_existing(host, spec, &volume, err);
+    int status = volume__open_existing(host, spec, VOLUME_FILES, &volume, err);
     if (status != STATUS_OK) {
         volume__close(&volume);
         return status;
@@ -165,8 +165,8 @@ static int copy_volume(struct host *host, const VolumeSpec *from, const VolumeSp
 {
     struct opened_volume source;
     struct opened_volume target = {0};
-    const bool opened =
-        volume__open(host, from, &source, err) == STATUS_OK && volume__open(host, to, &target, err) == STATUS_OK;
+    const bool opened = volume__open(host, from, VOLUME_FILES, &source, err) == STATUS_OK &&
+                        volume__open(host, to, VOLUME_FILES, &target, err) == STATUS_OK;
     const int status = opened ? copy_opened(&source, &target, one_pool, err) : (int)err->code;
     volume__close(&source);
     volume__close(&target);
@@ -237,8 +237,8 @@ int volumes__restore(struct host *host, const Covey__Internal__V1__RestoreVolume
 {
     struct opened_volume volume;
     struct opened_volume snapshot = {0};
-    const bool opened = volume__open_existing(host, request->volume, &volume, err) == STATUS_OK &&
-                        volume__open_existing(host, request->snapshot, &snapshot, err) == STATUS_OK;
+    const bool opened = volume__open_existing(host, request->volume, VOLUME_DIRECTORY, &volume, err) == STATUS_OK &&
+                        volume__open_existing(host, request->snapshot, VOLUME_FILES, &snapshot, err) == STATUS_OK;
     const int status = opened ? restore_opened(host, &volume, &snapshot, err) : (int)err->code;
     volume__close(&volume);
     volume__close(&snapshot);
@@ -282,8 +282,8 @@ int volumes__copy_instance(struct host *host, const VolumeSpec *from, const Volu
     struct opened_volume former = {0};
     struct pool pool = {0};
     int status = STATUS_OK;
-    if (volume__open_existing(host, from, &source, err) != STATUS_OK ||
-        (like != NULL && volume__open_existing(host, like, &former, err) != STATUS_OK) ||
+    if (volume__open_existing(host, from, VOLUME_FILES, &source, err) != STATUS_OK ||
+        (like != NULL && volume__open_existing(host, like, VOLUME_FILES, &former, err) != STATUS_OK) ||
         pool__open(host, spec->pool, &pool, err) != STATUS_OK) {
         status = (int)err->code;
     } else {

@@ -27,7 +27,7 @@ int volumes__delete(struct host *host, const VolumeSpec *spec, struct error *err
         return STATUS_OK;
     }
     struct opened_volume volume;
-    int status = volume__open(host, spec, &volume, err);
+    int status = volume__open(host, spec, VOLUME_DIRECTORY, &volume, err);
     if (status == STATUS_OK) {
         status = delete_opened(host, &volume, err);
     }
@@ -77,7 +77,7 @@ int volumes__usage(struct host *host, const VolumeSpec *spec, struct arena *aren
                    Covey__Internal__V1__VolumeUsage *out, struct error *err)
 {
     struct opened_volume volume;
-    if (volume__open_existing(host, spec, &volume, err) != STATUS_OK) {
+    if (volume__open_existing(host, spec, VOLUME_DIRECTORY, &volume, err) != STATUS_OK) {
         volume__close(&volume);
         return (int)err->code;
     }

@@ -3,9 +3,11 @@
 #include "server/agent/host.h"
 #include "server/agent/storage/drivers/available.h"
 #include "server/agent/storage/drivers/ceph.h"
+#include "server/agent/storage/drivers/disks.h"
 #include "server/agent/storage/drivers/drivers.h"
 #include "server/agent/storage/storage.h"
 #include "server/agent/storage/volume_access.h"
+#include "server/agent/system/tools.h"
 #include "server/agent/transfer/volume_copies.h"
 #include "world.h"
 #include <sys/mount.h>
@@ -498,6 +500,118 @@ static void test_mounts(void **state)
     OK(world_call("DeleteVolume", &late->base, NULL));
 }
 
+/* ---- volumes that cannot be mounted; tool__run_for is wrapped (server/agent/agent.cmake) ---- */
+
+static const char *_Atomic failing_mounts; /* a part of their mount points, or NULL */
+static atomic_bool next_mount_is_slow;
+
+__typeof__(tool__run_for) __real_tool__run_for, __wrap_tool__run_for;
+
+static bool mounts_at(const char *const argv[], const char *part)
+{
+    size_t last = 0;
+    while (argv[last + 1] != NULL)
+        last++;
+    return str_eq(argv[0], "mount") && part != NULL && strstr(argv[last], part) != NULL;
+}
+
+int __wrap_tool__run_for(const char *const argv[], const char *input, struct buf *out, int64_t ms, struct error *err)
+{
+    if (mounts_at(argv, failing_mounts))
+        return error_set(err, STATUS_INTERNAL, "mount: bad superblock");
+    if (mounts_at(argv, "/rootfs") && atomic_exchange(&next_mount_is_slow, false))
+        sleep(1);
+    return __real_tool__run_for(argv, input, out, ms, err);
+}
+
+static int do_nothing(void *ud, const char *path, struct error *err)
+{
+    return STATUS_OK;
+}
+
+#define NOT_MOUNTED(call) FAILS(STATUS_FAILED_PRECONDITION, "Failed to mount the volume", call)
+
+/* Such a volume never appears empty. Each use tries the mount again, and a restore or a deletion needs none. */
+static void test_failed_mount(void **state)
+{
+    const char *driver = *state;
+    NEEDS(driver);
+    Pool *pool = pool_of(driver), *other = pool_spec("default", "dir", NULL);
+    Spec *instance = instance_in(pool, "c1"), *second = instance_in(other, "c2");
+    Volume *one = volume(pool, CUSTOM, "f1"), *lost = volume(pool, CUSTOM, "f2"),
+           *restored = volume(pool, CUSTOM, "f3"), *saved = volume(pool, SNAPSHOT, "f4"),
+           *elsewhere = volume(other, CUSTOM, "f5");
+    OK(create(instance, w.image));
+    OK(world_call("CreateVolume", &one->base, NULL));
+    write_text(one, "a", "stays");
+    OK(copy(one, lost));
+    OK(copy(one, restored));
+    OK(snapshot(restored, saved));
+    Volume *all[] = {root_of(instance), one, lost, restored, saved};
+    for (size_t i = 0; i < sizeof all / sizeof(void *); i++)
+        shell(arena_printf(&w.arena, "umount %s", file_of(all[i], "")));
+    failing_mounts = "/rootfs";
+    if (!str_eq(driver, "ceph"))
+        start_again(driver, pool);
+
+    NOT_MOUNTED(volumes__read(w.host, one, do_nothing, NULL, &w.err));
+    NOT_MOUNTED(volumes__still(w.host, saved, do_nothing, NULL, &w.err));
+    NOT_MOUNTED(copy(one, elsewhere));
+    NOT_MOUNTED(snapshot(one, volume(pool, SNAPSHOT, "f6")));
+    NOT_MOUNTED(restore(restored, saved));
+    NOT_MOUNTED(world_call("ResizeVolume", &one->base, NULL));
+    NOT_MOUNTED(copy_instance(root_of(instance), second));
+    NOT_MOUNTED(start(instance, NULL));
+    OK(world_call("GetVolumeUsage", &lost->base, NULL)); /* the leader asks this before a deletion */
+    OK(world_call("DeleteVolume", &lost->base, NULL));
+    OK(world_call("DeleteInstance", &instance->base, NULL));
+
+    failing_mounts = "/f3/rootfs";
+    if (str_eq(driver, "lvm"))
+        shell(arena_printf(&w.arena, "lvchange --activate n $(head -n 1 %s)", file_of(one, "../" OWN_MARK)));
+    OK(volumes__read(w.host, one, do_nothing, NULL, &w.err));
+    has_text(one, "a", "stays");
+    OK(volumes__read(w.host, saved, do_nothing, NULL, &w.err));
+    OK(restore(restored, saved));
+    has_text(restored, "a", "stays");
+    failing_mounts = NULL;
+    OK(world_call("DeleteVolume", &one->base, NULL));
+    OK(world_call("DeleteVolume", &restored->base, NULL));
+    OK(world_call("DeleteVolume", &saved->base, NULL));
+    WAIT_FOR(nothing_left(pool, "custom") && nothing_left(pool, "containers"));
+    wait_for_rbd_images(pool, 0);
+}
+
+static void *open_pool(void *spec)
+{
+    struct pool pool;
+    pool__open(w.host, spec, &pool, ERROR_IGNORED);
+    pool__close(&pool);
+    return NULL;
+}
+
+/* A request that arrives while another one mounts the pool waits until the pool's volumes are ready. */
+static void test_slow_mount(void **state)
+{
+    const char *driver = *state;
+    NEEDS(driver);
+    Pool *pool = pool_of(driver);
+    Volume *one = volume(pool, CUSTOM, "slow");
+    pthread_t first;
+    OK(world_call("CreateVolume", &one->base, NULL));
+    write_text(one, "a", "stays");
+    shell(arena_printf(&w.arena, "cd %s/storage-pools/%s/custom && mv slow .next-slow", w.dir, pool->name));
+    start_again(driver, pool);
+    next_mount_is_slow = true;
+    assert_int_equal(pthread_create(&first, NULL, open_pool, pool), 0);
+    WAIT_FOR(!next_mount_is_slow);
+    const int status = volumes__read(w.host, one, do_nothing, NULL, ERROR_IGNORED);
+    pthread_join(first, NULL);
+    assert_int_equal(status, STATUS_OK);
+    has_text(one, "a", "stays");
+    OK(world_call("DeleteVolume", &one->base, NULL));
+}
+
 /* After a reboot, the volume is unmounted but still locked. It can be released to another member anyway. */
 static void test_release(void **state)
 {
@@ -783,6 +897,11 @@ int main(int argc, char **argv)
         OVER(test_size),
         ON(test_mounts, 1, "btrfs"),
         ON(test_mounts, 3, "zfs"),
+        ON(test_failed_mount, 2, "lvm"),
+        ON(test_failed_mount, 3, "zfs"),
+        ON(test_failed_mount, 4, "ceph"),
+        ON(test_slow_mount, 2, "lvm"),
+        ON(test_slow_mount, 3, "zfs"),
         ON(test_release, 4, "ceph"),
         ON(test_full, 1, "btrfs"),
         ON(test_full, 3, "zfs"),

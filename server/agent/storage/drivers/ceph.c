@@ -4,6 +4,7 @@
 #include "ceph.h"
 
 #include "layout.h"
+#include "path_lock.h"
 #include <dirent.h>
 #include <errno.h>
 #include <pthread.h>
@@ -13,48 +14,6 @@
 
 #define OBJECT_BYTES (INT64_C(4) << 20)
 enum { GROW_TRIES = 100, GROW_MS = 50 };
-
-/* ---- locks on volume paths ---- */
-
-struct path_lock { /* held while a thread works on a volume */
-    struct path_lock *next;
-    const char *path;
-};
-static struct {
-    pthread_mutex_t lock; /* protects the list */
-    pthread_cond_t changed;
-    struct path_lock *all;
-} path_locks = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER, NULL};
-
-static bool is_locked(const char *path)
-{
-    const struct path_lock *one = path_locks.all;
-    while (one && !str_eq(one->path, path))
-        one = one->next;
-    return one != NULL;
-}
-
-/* Waits until no other thread works on the volume, so that a volume that is briefly unmounted is not attached twice. */
-static void lock_path(struct path_lock *own, const char *path)
-{
-    pthread_mutex_lock(&path_locks.lock);
-    while (is_locked(path))
-        pthread_cond_wait(&path_locks.changed, &path_locks.lock);
-    *own = (struct path_lock){path_locks.all, path};
-    path_locks.all = own;
-    pthread_mutex_unlock(&path_locks.lock);
-}
-
-static void unlock_path(const struct path_lock *own)
-{
-    pthread_mutex_lock(&path_locks.lock);
-    struct path_lock **at = &path_locks.all;
-    while (*at != own)
-        at = &(*at)->next;
-    *at = own->next;
-    pthread_cond_broadcast(&path_locks.changed);
-    pthread_mutex_unlock(&path_locks.lock);
-}
 
 /* ---- local state ---- */
 
@@ -221,13 +180,13 @@ static int remove_entry(const char *volume, const char *path, struct error *err)
         own_mount__free(&disk.mount);
         return STATUS_OK;
     }
-    lock_path(&own, path); /* a second caller finds the entry removed */
+    path_lock__take(&own, path); /* a second caller finds the entry removed */
     json_t *entries = ceph__directory(&disk.image, err);
     int status = entries ? STATUS_OK : (int)err->code;
     char *gone = xasprintf(CEPH_GONE "%s", disk.owner);
     if (!json_object_get(entries, gone) && str_eq(ceph__volume_of(entries, &disk.image), directory_key(path)))
         status = ceph__directory_set(&disk.image, directory_key(path), NULL, err);
-    unlock_path(&own);
+    path_lock__release(&own);
     json_decref(entries);
     free(gone);
     own_mount__free(&disk.mount);
@@ -244,14 +203,19 @@ static int unshare_volume(const struct pool *pool, const char *volume, const cha
     return ceph__is_mounted(path) ? share_volume(pool, path, path, err) : remove_entry(volume, path, err);
 }
 
-/* Mounts the mapped disk in `temporary`, and renames that to `path`. */
+/* Mounts the mapped disk in `temporary`, and renames that to `path`. If only the mount fails, the disk is unmapped and
+ * the directory is renamed all the same, because its marker is enough to delete or replace the volume. */
 static int mount_in_place(const struct pool *pool, const struct ceph_disk *disk, const char *temporary,
                           const char *path, struct error *err)
 {
-    if (folder__create_volume(temporary, err) || ceph__write_mark(pool->host, temporary, disk, err) ||
-        ceph__mount(temporary, disk, true, err))
+    if (folder__create_volume(temporary, err) || ceph__write_mark(pool->host, temporary, disk, err))
         return (int)err->code;
-    return rename(temporary, path) < 0 ? error_errno(err, errno, "Failed to move the volume into place") : STATUS_OK;
+    const bool mounted = ceph__mount(temporary, disk, true, err) == STATUS_OK;
+    if (!mounted && ceph__unmount(pool->host, temporary, disk, ERROR_IGNORED))
+        return (int)err->code;
+    if (rename(temporary, path) < 0)
+        return error_errno(err, errno, "Failed to move the volume into place");
+    return mounted ? STATUS_OK : own_mount__failed(path, err);
 }
 
 static int attach_disk(const struct pool *pool, struct ceph_disk *disk, const char *path, struct error *err)
@@ -262,7 +226,7 @@ static int attach_disk(const struct pool *pool, struct ceph_disk *disk, const ch
     random_hex(hex, 8);
     char *temporary = xasprintf("%.*s/" VOLUME_UNFINISHED "%s", (int)(strrchr(path, '/') - path), path, hex);
     const int status = mount_in_place(pool, disk, temporary, path, err);
-    if (status && ceph__unmount(pool->host, temporary, disk, ERROR_IGNORED) == STATUS_OK)
+    if (status && status != VOLUME_UNMOUNTED && ceph__unmount(pool->host, temporary, disk, ERROR_IGNORED) == STATUS_OK)
         dir_remove_all(temporary, ERROR_IGNORED);
     free(temporary);
     return status;
@@ -336,7 +300,7 @@ static int find_volume_locked(const struct pool *pool, const char *path, struct 
 static int find_volume(const struct pool *pool, const char *path, struct error *err)
 {
     struct error why = ERROR_INIT;
-    struct path_lock own;
+    struct path_lock own; /* keeps a volume that is briefly unmounted from being attached twice */
     const bool unreachable = ceph__present(pool, &why) != STATUS_OK;
     if (ceph__is_mounted(path) &&
         (unreachable || !is_stale(pool->host, path))) /* a mounted volume stays usable without Ceph */
@@ -345,9 +309,9 @@ static int find_volume(const struct pool *pool, const char *path, struct error *
         *err = why;
         return (int)why.code;
     }
-    lock_path(&own, path);
+    path_lock__take(&own, path);
     const int status = find_volume_locked(pool, path, err);
-    unlock_path(&own);
+    path_lock__release(&own);
     return status;
 }
 
@@ -385,11 +349,11 @@ static int release_mounted(const struct pool *pool, const char *path, struct err
 static int release_volume(const struct pool *pool, const char *path, struct error *err)
 {
     struct path_lock own;
-    lock_path(&own, path);
+    path_lock__take(&own, path);
     int status = !ceph__is_mounted(path)      ? release_lock(pool, path, err)
                  : is_stale(pool->host, path) ? drop_stale(pool->host, path, err)
                                               : release_mounted(pool, path, err);
-    unlock_path(&own);
+    path_lock__release(&own);
     return status;
 }
 
@@ -489,9 +453,9 @@ static int resize_volume(const char *path, int64_t bytes, struct error *err)
     struct path_lock own;
     if (!bytes) /* an image cannot be unlimited, so it keeps its size */
         return STATUS_OK;
-    lock_path(&own, path);
+    path_lock__take(&own, path);
     const int status = resize_volume_locked(path, bytes, err);
-    unlock_path(&own);
+    path_lock__release(&own);
     return status;
 }
 

@@ -56,6 +56,12 @@ int own_mount__write(const char *volume, const struct own_mount *mount, struct e
 int own_mount__forget(const char *volume, struct error *err); /* removes the marker, after the device */
 int own_mount__mount(const struct own_mount *mount, const char *target, struct error *err);
 int own_mount__begin(const char *volume, const struct own_mount *mount, struct error *err);
+/* A driver's `volume_mount`. `begin` is own_mount__begin or a replacement. */
+int own_mount__ensure(const char *volume,
+                      int (*begin)(const char *volume, const struct own_mount *mount, struct error *err),
+                      struct error *err);
+/* Turns the error of a failed mount into the one for clients, and returns VOLUME_UNMOUNTED. */
+int own_mount__failed(const char *volume, struct error *err);
 int own_mount__end(const char *volume, struct error *err);
 /* Copies the files beside `rootfs`, except the two markers above, to the directory of a clone. */
 int own_mount__copy_rest(const char *from, const char *to, struct error *err);

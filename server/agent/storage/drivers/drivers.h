@@ -6,7 +6,12 @@
 
 #include "server/agent/system/specs.h"
 
-enum { POOL_ANSWER_KEYS = 4 };
+enum {
+    POOL_ANSWER_KEYS = 4,
+    /* Returned instead of a status if a volume's directory exists, but its file system cannot be mounted. The error has
+     * the code FAILED_PRECONDITION. Such a volume can be deleted or replaced. */
+    VOLUME_UNMOUNTED = -1,
+};
 
 struct pool { /* valid for the duration of one call */
     struct host *host;
@@ -67,6 +72,9 @@ struct storage_driver {
     /* Optional. With `open`, makes everything in a clone of `from` writable, so that it can be filled. Without it,
      * makes the parts read-only again that are read-only in `from`. */
     int (*volume_open)(const char *from, const char *clone, bool open, struct error *err);
+    /* Optional. Mounts the volume's own file system unless it is mounted, or returns VOLUME_UNMOUNTED. Succeeds if the
+     * volume does not exist. */
+    int (*volume_mount)(const char *path, struct error *err);
     bool (*volume_needs_rest)(const char *path); /* optional; whether its instance must be frozen for a clone */
     /* Succeeds if the volume does not exist. DEADLINE_EXCEEDED means "call again", and UNIMPLEMENTED means that the
      * volume belongs to another driver. */
@@ -81,7 +89,8 @@ struct storage_driver {
     /* Undoes volume_share when `volume` did not become the volume at `path`. */
     int (*volume_unshare)(const struct pool *pool, const char *volume, const char *path, struct error *err);
     int (*volume_forget)(const char *path, struct error *err); /* hides it from all members before its removal */
-    /* Attaches the volume that another member created, or this member before a reboot. Succeeds if there is none. */
+    /* Attaches the volume that another member created, or this member before a reboot. Succeeds if there is none.
+     * May return VOLUME_UNMOUNTED. */
     int (*volume_find)(const struct pool *pool, const char *path, struct error *err);
     int (*volume_keep)(const char *path, struct error *err); /* saves changes to the files beside `rootfs` */
     int (*volume_release)(const struct pool *pool, const char *path, struct error *err);
@@ -125,10 +134,9 @@ int folder__create_volume(const char *path, struct error *err);       /* creates
 int folder__remove_empty(const char *path, struct error *err);        /* succeeds if the directory does not exist */
 /* Checks a directory that the administrator supplied: it must exist and be outside the state directory. */
 int folder__check_given(const struct host *host, const char *path, struct error *err);
-/* Mounts those volumes of a pool that have their own file systems (own_mount.c). Failures are logged and skipped. */
+/* Mounts those volumes of a pool that have their own file systems (own_mount.c). A failure is logged, and the mount
+ * is tried again at each use of that volume. */
 void own_mount__begin_all(const char *pool);
-/* Fails if a complete volume of the pool is not mounted. */
-int own_mount__check_all(const char *pool, struct error *err);
 int own_mount__end_all(const char *pool, struct error *err);
 /* recursive; DEADLINE_EXCEEDED means "call again" */
 int folder__remove(struct host *host, const char *path, struct error *err);

@@ -3,6 +3,7 @@
  */
 #include "lvm.h"
 
+#include "path_lock.h"
 #include "server/agent/system/kernel_modules.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/tools.h"
@@ -110,6 +111,18 @@ static int clone_volume(const struct pool *pool, const char *from, const char *t
     return failed ? (int)err->code : STATUS_OK;
 }
 
+static int activate_and_mount(const char *path, const struct own_mount *mount, struct error *err)
+{
+    if (access(mount->device, F_OK) < 0 && RUN(NULL, err, "lvchange", "--activate", "y", mount->device))
+        return (int)err->code;
+    return own_mount__begin(path, mount, err);
+}
+
+static int ensure_mounted(const char *path, struct error *err)
+{
+    return own_mount__ensure(path, activate_and_mount, err);
+}
+
 static int remove_device(const char *device, struct error *err)
 {
     char *name = lvm__report("lvs", "lv_name", device);
@@ -162,7 +175,10 @@ static int resize_volume(const char *path, int64_t bytes, struct error *err)
         return STATUS_OK;
     if (own_mount__read(path, &mount, err))
         return (int)err->code;
+    struct path_lock lock;
+    path_lock__take(&lock, path);
     const int status = own_mount__fit(path, &mount, lvm__round_size_for(mount.device, bytes), &device, err);
+    path_lock__release(&lock);
     own_mount__free(&mount);
     return status;
 }
@@ -181,6 +197,7 @@ const struct storage_driver driver_lvm = {
     .clones = has_thin_pool,
     .volume_make = create_volume,
     .volume_clone = clone_volume,
+    .volume_mount = ensure_mounted,
     .volume_remove = remove_volume,
     .volume_resize = resize_volume,
     .volume_used = own_mount__used,

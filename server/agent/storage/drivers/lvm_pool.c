@@ -286,20 +286,6 @@ static int activate_pool(const struct pool *pool, const char *group, struct erro
     return activate_volumes(pool, group, err);
 }
 
-/* For a mounted pool in which some volume could not be activated. That is harmless if a power loss interrupted the
- * volume's creation. A complete volume would appear to be empty, so the pool is then unmounted again. */
-static int keep_if_complete(const struct pool *pool, const struct error *inactive, struct error *err)
-{
-    if (own_mount__check_all(pool->folder, ERROR_IGNORED) == STATUS_OK) {
-        log_warn("pool.activate", "pool=%s text=\"%s\"", pool->spec->name, inactive->text);
-        return STATUS_OK;
-    }
-    if (own_mount__end_all(pool->folder, err) == STATUS_OK && disks__unmount(pool->folder, err) == STATUS_OK) {
-        *err = *inactive;
-    }
-    return (int)err->code;
-}
-
 int lvm__mount(const struct pool *pool, struct error *err)
 {
     const char *group = lvm__group(pool->host, pool->spec);
@@ -317,8 +303,9 @@ int lvm__mount(const struct pool *pool, struct error *err)
     } else if (RUN(NULL, err, "mount", "-t", "ext4", device, pool->folder)) {
         status = error_prefix(err, "Failed to mount storage pool \"%s\"", pool->spec->name);
     } else {
+        if (activated != STATUS_OK) /* lvchange continues after a damaged volume, so the others are usable */
+            log_warn("pool.activate", "pool=%s text=\"%s\"", pool->spec->name, inactive.text);
         own_mount__begin_all(pool->folder);
-        status = activated == STATUS_OK ? STATUS_OK : keep_if_complete(pool, &inactive, err);
     }
     free(name);
     free(device);

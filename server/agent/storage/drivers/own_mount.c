@@ -1,6 +1,7 @@
 /* Volumes that each have their own file system, mounted at `rootfs` in the volume's directory; see disks.h. */
 #include "disks.h"
 #include "layout.h"
+#include "path_lock.h"
 #include <dirent.h>
 #include <errno.h>
 #include <stdlib.h>
@@ -100,16 +101,43 @@ int own_mount__copy_rest(const char *from, const char *to, struct error *err)
     return status;
 }
 
+static bool is_mounted(const char *volume)
+{
+    char *root = xasprintf("%s/rootfs", volume);
+    const bool mounted = disks__mounted(root);
+    free(root);
+    return mounted;
+}
+
+int own_mount__failed(const char *volume, struct error *err)
+{
+    error_prefix(err, "Failed to mount the volume \"%s\"", strrchr(volume, '/') + 1);
+    err->code = STATUS_FAILED_PRECONDITION; /* NOT_FOUND would mean that the volume is gone */
+    return VOLUME_UNMOUNTED;
+}
+
+int own_mount__ensure(const char *volume,
+                      int (*begin)(const char *volume, const struct own_mount *mount, struct error *err),
+                      struct error *err)
+{
+    if (is_mounted(volume))
+        return STATUS_OK;
+    struct path_lock lock; /* the volume may be unmounted because it is being shrunk */
+    struct own_mount mount = {0};
+    path_lock__take(&lock, volume);
+    const bool failed =
+        access(volume, F_OK) == 0 && (own_mount__read(volume, &mount, err) || begin(volume, &mount, err));
+    path_lock__release(&lock);
+    own_mount__free(&mount);
+    return failed ? own_mount__failed(volume, err) : STATUS_OK;
+}
+
 static int mount_volume(const char *volume, struct error *err)
 {
-    struct own_mount mount;
-    int status = own_mount__read(volume, &mount, err);
-    if (!status) {
-        status = own_mount__begin(volume, &mount, err);
-        own_mount__free(&mount);
-    }
-    if (status && status != STATUS_NOT_FOUND)
+    char *mark = xasprintf("%s/" OWN_MARK, volume);
+    if (access(mark, F_OK) == 0 && own_mount__ensure(volume, own_mount__begin, err))
         log_warn("volume.mount", "path=%s text=\"%s\"", volume, err->text);
+    free(mark);
     return STATUS_OK;
 }
 
@@ -142,26 +170,6 @@ static int for_each_volume(const char *pool, bool all, int (*visit)(const char *
 void own_mount__begin_all(const char *pool)
 {
     for_each_volume(pool, false, mount_volume, ERROR_IGNORED);
-}
-
-static int check_mounted(const char *volume, struct error *err)
-{
-    struct own_mount mount;
-    if (own_mount__read(volume, &mount, ERROR_IGNORED) != STATUS_OK) {
-        return STATUS_OK;
-    }
-    char *root = xasprintf("%s/rootfs", volume);
-    const int status = disks__mounted(root)
-                           ? STATUS_OK
-                           : error_set(err, STATUS_FAILED_PRECONDITION, "%s is not mounted", mount.device);
-    free(root);
-    own_mount__free(&mount);
-    return status;
-}
-
-int own_mount__check_all(const char *pool, struct error *err)
-{
-    return for_each_volume(pool, false, check_mounted, err);
 }
 
 int own_mount__end_all(const char *pool, struct error *err)

@@ -148,6 +148,11 @@ static int clone_volume(const struct pool *pool, const char *from, const char *t
     return failed ? (int)err->code : STATUS_OK;
 }
 
+static int ensure_mounted(const char *path, struct error *err)
+{
+    return own_mount__ensure(path, own_mount__begin, err);
+}
+
 /* ---- removing ---- */
 
 /* Returns a clone of the newest snapshot that has clones, or NULL if nothing depends on the dataset. The caller frees
@@ -231,6 +236,7 @@ const struct storage_driver driver_zfs = {
     .space = zfs__space,
     .volume_make = create_volume,
     .volume_clone = clone_volume,
+    .volume_mount = ensure_mounted,
     .volume_remove = remove_volume,
     .volume_resize = resize_volume,
     .volume_used = own_mount__used,
