@@ -10,12 +10,13 @@ target_link_libraries(covey_server PUBLIC covey_flags covey_host covey_scriptlet
 add_executable(coveyd "${CMAKE_CURRENT_LIST_DIR}/daemon/main.c" "${CMAKE_CURRENT_LIST_DIR}/daemon/authorities.c")
 target_link_libraries(coveyd PRIVATE covey_server)
 install(TARGETS coveyd RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
-# coveyd with the defects that tests/history must find.
+# coveyd with the defects that tests/history must find, and with a way to hold a write.
 get_target_property(coveyd_sources coveyd SOURCES)
-add_executable(covey_planted "${PROJECT_SOURCE_DIR}/tests/history/planted.c" ${coveyd_sources})
+add_executable(covey_planted "${PROJECT_SOURCE_DIR}/tests/history/planted.c"
+  "${PROJECT_SOURCE_DIR}/tests/history/held_write.c" ${coveyd_sources})
 target_link_libraries(covey_planted PRIVATE covey_server)
 target_link_options(covey_planted PRIVATE
-  "LINKER:--wrap=route_call,--wrap=route_now,--wrap=daemon_read,--wrap=db_write_start")
+  "LINKER:--wrap=route_call,--wrap=route_now,--wrap=daemon_read,--wrap=db_write_start,--wrap=raft_node_propose")
 set_target_properties(covey_planted PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/tests")
 add_executable(covey-metrics-reference "${PROJECT_SOURCE_DIR}/docs/tools/metrics_reference.c")
 target_link_libraries(covey-metrics-reference PRIVATE covey_server)

@@ -1,8 +1,10 @@
 /* The loop's side of the database: entries as they commit, proposals given up, snapshots, leadership. Everything here runs
  * on the loop thread. Any SQLite error or malformed entry ends the process: a wrong replica is worse than a dead one. */
 #include "db_private.h"
+#include "late_commits.h"
 
 #include <inttypes.h>
+#include <stdatomic.h>
 #include <string.h>
 #include <utlist.h>
 
@@ -125,6 +127,13 @@ static void tell_applied(struct db *db, uint64_t revision, const struct entry *e
     free(tables);
 }
 
+static _Atomic uint64_t late_commits;
+
+uint64_t db_late_commits(void)
+{
+    return late_commits;
+}
+
 /* The own batch: its transaction is open and holds exactly the entry's rows. */
 static void apply_own(struct db *db, uint64_t index, const struct entry *entry, struct proposal *proposal)
 {
@@ -140,6 +149,7 @@ static void apply_own(struct db *db, uint64_t index, const struct entry *entry, 
     gather_ended(&db->gather, db->queued, db__now_us());
     turn_set(db, TURN_FREE);
     bool awaited = proposal->requests != NULL;
+    late_commits += proposal->late;
     proposal_finish(db, proposal, STATUS_OK, NULL, index);
     pthread_mutex_unlock(&db->lock);
     if (!awaited) /* all gave up: no answer says so */

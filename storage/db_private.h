@@ -201,6 +201,7 @@ struct proposal {
     uint64_t revision;
     /* ROWS */
     struct request *requests; /* list, owned */
+    bool late;                /* a request that changed something has timed out */
     bool lost;                /* its transaction was rolled back because the state moved on */
     struct buf told;          /* what the entry does not say, because older members could not read it */
 };

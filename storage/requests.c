@@ -89,9 +89,11 @@ int64_t requests_expire(struct db *db)
         db->queued--;
     }
     struct request **pending = db->pending ? &db->pending->requests : NULL;
-    while (pending && *pending && (*pending)->deadline_ms <= now)
+    while (pending && *pending && (*pending)->deadline_ms <= now) {
+        db->pending->late = db->pending->late || (*pending)->changed;
         request_expire(db, pending, (*pending)->changed ? STATUS_UNKNOWN : STATUS_UNAVAILABLE,
                        "The write was not committed");
+    }
     if (db->queue)
         due = db->queue->deadline_ms;
     if (pending && *pending && (*pending)->deadline_ms < due)

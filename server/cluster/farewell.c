@@ -5,6 +5,7 @@
 #include "remove.h"
 
 #include "server/core/base/identity.h"
+#include "server/core/base/repair_round.h"
 #include "server/core/base/state.h"
 #include <inttypes.h>
 #include <stdatomic.h>
@@ -105,7 +106,7 @@ static struct {
     atomic_bool owed, running;
     atomic_llong due_ms;
     int64_t backoff_ms; /* of the running thread */
-    uint64_t term;      /* of the controller's thread */
+    uint64_t repair;    /* of the controller's thread */
 } rounds;
 
 void farewell__say(struct daemon *daemon, uint64_t id)
@@ -166,9 +167,9 @@ static void *round_main(void *ud)
 
 void removal_round(struct daemon *daemon)
 {
-    uint64_t term = daemon_term(daemon);
-    if (term != rounds.term) { /* a new leader looks once what the former one owed */
-        rounds.term = term;
+    uint64_t repair = repair_round(daemon);
+    if (repair != rounds.repair) { /* a removal may have been committed without its farewell */
+        rounds.repair = repair;
         atomic_store(&rounds.owed, true);
         atomic_store(&rounds.due_ms, 0);
     }

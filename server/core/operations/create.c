@@ -17,6 +17,7 @@ struct create {
     const struct op_spec *spec;
     const struct op *op;
     char *requestor;
+    bool inserted; /* by a transaction that need not have been committed */
 };
 
 /* Pending, where `prepare` has put it. */
@@ -32,7 +33,7 @@ static void tell_created(const struct create *in)
 
 static int insert_row(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct create *in = ud;
+    struct create *in = ud;
     const struct op *op = in->op;
     int64_t project = 0;
     const char *name = str_empty(op->project) ? NULL : op->project;
@@ -52,6 +53,7 @@ static int insert_row(struct sql *sql, void *ud, struct buf *result, struct erro
     if (status == STATUS_OK) {
         buf_puts(result, op->uuid);
         tell_created(in);
+        in->inserted = true;
     }
     return status;
 }
@@ -160,7 +162,7 @@ static int check_room(const struct op_spec *spec, struct error *err)
 {
     pthread_mutex_lock(&ops.lock);
     int status = op__ready_locked(err);
-    if (status == STATUS_OK && HASH_COUNT(ops.table) >= OPERATION_LIVE_MAX) {
+    if (status == STATUS_OK && HASH_COUNT(ops.table) + ops.unchecked_count >= OPERATION_LIVE_MAX) {
         status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d operations", OPERATION_LIVE_MAX);
     }
     if (status == STATUS_OK && spec->kind->session && sessions_locked() >= OPERATION_SESSIONS_MAX) {
@@ -196,6 +198,18 @@ static int begin(struct rpc_call *call, const struct op_spec *spec, struct op *o
     return STATUS_OK;
 }
 
+/* After a failed write. One that has timed out may still be committed. Takes the reference. */
+static void abandon_creation(const struct create *in, struct op *op)
+{
+    pthread_mutex_lock(&ops.lock);
+    if (in->inserted) {
+        op->member = in->spec->member != 0 ? in->spec->member : op->member;
+        op__check_later_locked(op);
+    }
+    op__unref_locked(op);
+    pthread_mutex_unlock(&ops.lock);
+}
+
 int op_create(struct rpc_call *call, const struct op_spec *spec, Covey__V1__Operation **out, struct error *err)
 {
     *out = NULL;
@@ -210,7 +224,7 @@ int op_create(struct rpc_call *call, const struct op_spec *spec, Covey__V1__Oper
     if (status == STATUS_OK) {
         status = begin(call, spec, op, uuid.data != NULL ? uuid.data : "", out, err);
     } else {
-        op__unref(op);
+        abandon_creation(&create, op);
     }
     buf_free(&uuid);
     return status;
@@ -225,7 +239,7 @@ struct start {
 static void not_started(void *work)
 {
     const struct start *in = work;
-    op__unref(in->op);
+    abandon_creation(&in->create, in->op);
 }
 
 static int started(struct rpc_call *call, void *work, const struct db_written *written, ProtobufCMessage **response, struct error *err)
@@ -360,6 +374,18 @@ static int read_rows(struct sql *sql, void *ud, struct error *err)
     return sql_done(s, err);
 }
 
+/* The caller of the write ends the token after the commit, unless the write times out. */
+static void expect_token_end(const char *uuid, enum op_status how)
+{
+    pthread_mutex_lock(&ops.lock);
+    struct op *op = op__find_locked(uuid);
+    if (op != NULL) {
+        op->token_end = how;
+        op__check_later_locked(op);
+    }
+    pthread_mutex_unlock(&ops.lock);
+}
+
 int op_token_end(struct sql *sql, const char *uuid, enum op_status how, struct error *err)
 {
     struct load load = {.uuid = uuid};
@@ -376,6 +402,7 @@ int op_token_end(struct sql *sql, const char *uuid, enum op_status how, struct e
     arena_clear(&arena);
     op__unref(op);
     free(load.list);
+    expect_token_end(uuid, how);
     return sql_exec(sql, err, "DELETE FROM operations WHERE uuid = ?1", "s", uuid);
 }
 
@@ -529,6 +556,7 @@ void op__timer_wake_locked(int64_t due_ms)
 struct forget {
     char uuids[OPERATION_SWEEP_MAX][37];
     size_t count;
+    int64_t retry_ms; /* after a failed write, which keeps the list */
 };
 
 static int delete_rows(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -547,7 +575,6 @@ static int64_t look(int64_t now_ms)
     static struct forget forget; /* of the timer thread alone */
     int64_t next_ms = INT64_MAX;
     struct op *op, *next;
-    forget.count = 0;
     pthread_mutex_lock(&ops.lock);
     HASH_ITER(hh, ops.table, op, next) {
         if (op->due_ms == 0) {
@@ -579,11 +606,20 @@ static int64_t look(int64_t now_ms)
     }
     bool load = ops.load_wanted;
     pthread_mutex_unlock(&ops.lock);
-    if (forget.count > 0) {
+    if (forget.count > 0 && now_ms >= forget.retry_ms) {
         struct error err = ERROR_INIT;
-        if (daemon_write(ops.daemon, NULL, delete_rows, &forget, NULL, NULL, NULL, &err) != STATUS_OK) {
-            log_info("operations.sweep", "error=\"%s\"", err.text); /* the next leader finds the rows and does it */
+        const bool failed = daemon_write(ops.daemon, NULL, delete_rows, &forget, NULL, NULL, NULL, &err) != STATUS_OK;
+        if (failed) {
+            log_info("operations.sweep", "error=\"%s\"", err.text);
         }
+        if (failed && daemon_leads(ops.daemon)) { /* otherwise the next leader finds the rows and deletes them */
+            forget.retry_ms = time_mono_ms() + OPERATION_KEEP_MS;
+        } else {
+            forget.count = 0;
+        }
+    }
+    if (forget.count > 0 && forget.retry_ms < next_ms) {
+        next_ms = forget.retry_ms;
     }
     if (load && daemon_leads(ops.daemon)) {
         take_up();
@@ -604,7 +640,8 @@ static void *timer_main(void *ud)
         }
         ops.timer_due_ms = INT64_MAX;
         pthread_mutex_unlock(&ops.lock);
-        int64_t next = look(now), waiters = op__waiters_due(now), connects = op__connects_due(now);
+        int64_t next = look(now), waiters = op__waiters_due(now), connects = op__connects_due(now), rows = op__check_rows();
+        next = rows < next ? rows : next;
         next = waiters < next ? waiters : next;
         next = connects < next ? connects : next;
         int64_t earliest = time_mono_ms() + OPERATION_TIMER_PAUSE_MS;

@@ -54,6 +54,8 @@ struct op {
     bool taken_up;         /* loaded from its row */
     bool asked_afar;       /* through another member, which may be cut off: it asks again */
     bool outcome_only;     /* forgotten, but for those */
+    bool unchecked;        /* in ops.unchecked */
+    enum op_status token_end; /* how the last write that deleted the token's row ended it; 0 before */
     enum op_status status;
     int64_t updated_ns;
     int64_t due_ms;        /* monotonic: 0, or when to start again / to forget it (final) */
@@ -67,6 +69,7 @@ struct op {
     struct op *next; /* queue */
     struct op *stale_next; /* list of stale ones that still run */
     struct op *left_next;  /* while leadership is let go */
+    struct op *unchecked_next;
     UT_hash_handle hh;
 };
 
@@ -81,8 +84,9 @@ struct ops {
     unsigned missed;  /* counts changes that the table did not get; a load that overlaps one is discarded */
     struct op *table;
     struct op *stale; /* running ones of former leaderships */
+    struct op *unchecked; /* a write that inserts or deletes their rows may still be committed; see late.c */
     struct op *queue, **queue_tail;
-    unsigned threads, idle, waiter_count, outcome_count;
+    unsigned threads, idle, waiter_count, outcome_count, unchecked_count;
     int64_t timer_due_ms; /* when the timer thread looks next */
 };
 extern struct ops ops;
@@ -124,6 +128,12 @@ void op__timer_wake_locked(int64_t due_ms);
 bool op__secret_matches_locked(const struct op *op, const char *secret);
 /* Parses the `timeout` parameter: seconds; "" or negative = -1. */
 int op_timeout_parse(const char *text, int64_t *ms, struct error *err);
+
+/* late.c */
+/* Has the timer compare the operation with its row, once the writes so far have been decided. */
+void op__check_later_locked(struct op *op);
+/* On the timer thread; may block. Returns when to call it again, or INT64_MAX. */
+int64_t op__check_rows(void);
 
 /* outcome.c */
 #define OP_END_STEP "end" /* of op_write(): records the end */

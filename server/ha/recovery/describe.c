@@ -5,6 +5,7 @@
 #include "found.h"
 
 #include "server/cluster/members.h"
+#include "server/core/base/repair_round.h"
 #include "server/core/events/events.h"
 #include "server/services/transfer/copies.h"
 #include <stdatomic.h>
@@ -375,12 +376,12 @@ static void describe_now(const char *source, const char *project)
 
 void describe_tick(struct daemon *daemon, bool serves)
 {
-    static uint64_t term; /* of this leadership; only the controller thread uses these variables */
+    static uint64_t repair; /* only the controller thread uses these variables */
     static int64_t since_ms, taken_ms;
     static bool begun;
     static struct description_round *ripe; /* dequeued COMMIT_MS ago */
-    if (daemon_leading_term(daemon) != term) {
-        term = daemon_leading_term(daemon);
+    if (repair_round(daemon) != repair) {
+        repair = repair_round(daemon);
         since_ms = time_mono_ms();
         begun = false;
     }

@@ -5,6 +5,7 @@
 #include "ovn_nics.h"
 #include "rules.h"
 #include "server/cluster/members.h"
+#include "server/core/base/repair_round.h"
 #include "server/model/device_rules.h"
 #include "server/services/volumes/backup_rows.h"
 #include "server/services/volumes/devices.h"
@@ -442,18 +443,18 @@ void apply_later(void)
 /* The state of the last sweep. Only the sweep's thread uses it. */
 static struct {
     unsigned changes;
-    uint64_t term;               /* a new leader begins with all members */
+    uint64_t repair;             /* each repair round begins with all members */
     uint64_t missed[MISSED_MAX]; /* members that were unreachable */
     size_t missed_count;
 } last;
 
-static bool sweep_due(unsigned now, uint64_t term)
+static bool sweep_due(unsigned now, uint64_t repair)
 {
-    bool due = now != last.changes || term != last.term;
+    bool due = now != last.changes || repair != last.repair;
     for (size_t i = 0; i < last.missed_count && !due; i++) {
         due = member_online(the_daemon, last.missed[i]);
     }
-    return term != 0 && due;
+    return repair != 0 && due;
 }
 
 /* An instance that is starting may have read its limits before they changed, and is not yet among the running ones. */
@@ -473,8 +474,8 @@ static bool any_starting(const struct instance_list *users)
 void apply_sweep(void)
 {
     unsigned now = atomic_load(&changes);
-    uint64_t term = daemon_leading_term(the_daemon);
-    if (!sweep_due(now, term)) {
+    uint64_t repair = repair_round(the_daemon);
+    if (!sweep_due(now, repair)) {
         return;
     }
     struct error err = ERROR_INIT;
@@ -489,7 +490,7 @@ void apply_sweep(void)
     if (read && group_by_member(&round, users.list, users.count, &err) == STATUS_OK) {
         members_each(round.count, sweep_member, &round);
         last.changes = now;
-        last.term = term;
+        last.repair = repair;
         last.missed_count = 0;
     }
     for (size_t i = 0; i < round.count; i++) {

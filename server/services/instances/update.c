@@ -9,6 +9,7 @@
 #include "server/core/base/change.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
+#include "server/core/base/repair_round.h"
 #include "server/services/networks/ovn_wait.h"
 #include "snapshots.h"
 
@@ -423,13 +424,13 @@ static bool settle(const struct unsettled_one *one, struct arena *arena)
 
 void instances_settle_devices(void)
 {
-    static uint64_t settled; /* the term in which all was done; of the sweep's thread */
-    const uint64_t term = daemon_leading_term(the_daemon);
+    static uint64_t settled; /* the repair round in which all was done; of the sweep's thread */
+    const uint64_t repair = repair_round(the_daemon);
     struct unsettled in = {0};
     if (atomic_exchange(&follows_noted, false)) {
         settled = 0;
     }
-    if (term == 0 || term == settled) {
+    if (repair == 0 || repair == settled) {
         return;
     }
     arena_init(&in.arena);
@@ -437,7 +438,7 @@ void instances_settle_devices(void)
     for (size_t i = 0; i < in.count; i++) {
         done = settle(&in.items[i], &in.arena) && done;
     }
-    settled = done ? term : settled;
+    settled = done ? repair : settled;
     arena_clear(&in.arena);
 }
 

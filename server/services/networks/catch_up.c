@@ -7,6 +7,7 @@
 #include "rules.h"
 #include "server/cluster/members.h"
 #include "server/services/ovn/ovn.h"
+#include "storage/late_commits.h"
 
 #include <stdlib.h>
 
@@ -94,6 +95,23 @@ void networks_member_missed(uint64_t member)
     entry->current = false;
     pthread_mutex_unlock(&progress.lock);
     networks_sync_member(the_daemon, member);
+}
+
+void networks_follow_late_commits(void)
+{
+    static uint64_t seen;
+    const uint64_t late = db_late_commits();
+    if (late == seen) {
+        return;
+    }
+    seen = late;
+    const struct view *view = view_get();
+    for (size_t i = 0; i < view->message->n_members; i++) {
+        if (view->message->members[i]->state != MEMBER_PENDING) {
+            networks_member_missed(view->message->members[i]->id);
+        }
+    }
+    view_unref(view);
 }
 
 uint64_t networks_sync_begin(uint64_t member)

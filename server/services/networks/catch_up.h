@@ -18,6 +18,8 @@ int network_defer_if_unreachable(uint64_t member, struct error *err);
 
 /* Records that a member has missed a change, and synchronizes it in the background when it is reachable. */
 void networks_member_missed(uint64_t member);
+/* Does that for all members after a write has timed out and was committed later. On the controller's tick. */
+void networks_follow_late_commits(void);
 /* Bracket a complete synchronization of a member: it is up to date if it has missed nothing in between. */
 uint64_t networks_sync_begin(uint64_t member);
 void networks_sync_succeeded(uint64_t member, uint64_t begun);

@@ -1,6 +1,7 @@
 /* covey.v1.Networks: reading. Lists and objects are made on the member that was asked: the managed part comes from the leader (by an internal call that is
  * routed there), the interfaces from its own host. create.c and update.c change networks. Handlers run on worker threads. */
 #include "addresses.h"
+#include "catch_up.h"
 #include "networks.h"
 #include "overlay.h"
 #include "ovn_networks.h"
@@ -499,5 +500,13 @@ static void bind(struct daemon *daemon)
     peers_bind();
 }
 
-const struct noun networks_noun = {.bind = bind, .ready = networks_sync, .tick = overlays_tick, .led = networks_sync_within,
+static void tick(struct daemon *daemon, bool serves)
+{
+    if (serves) {
+        networks_follow_late_commits();
+    }
+    overlays_tick(daemon, serves);
+}
+
+const struct noun networks_noun = {.bind = bind, .ready = networks_sync, .tick = tick, .led = networks_sync_within,
     .joining = &networks_joining};

@@ -1,6 +1,6 @@
 /* Creates and deletes custom volumes. While the member creates a volume, a row that is marked with the leader's term
- * reserves the name. The sweep of a later leader removes unfinished ones. Handlers run on the leader, on worker
- * threads. */
+ * reserves the name. The sweep removes unfinished ones of former leaders, and those that a failed request has left.
+ * Handlers run on the leader, on worker threads. */
 #include "admission.h"
 #include "backup_rows.h"
 #include "handlers.h"
@@ -13,7 +13,10 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { EARLIER_POLL_MS = 100 };
+enum {
+    EARLIER_POLL_MS = 100,
+    ABANDONED_TERM = 1, /* no leader has it, because the first election begins term 2 */
+};
 
 struct volume_creation {
     struct arena *arena;
@@ -207,6 +210,20 @@ static int write_dropped(struct sql *sql, void *ud, struct buf *result, struct e
     return drop_volume(sql, ud, err);
 }
 
+/* The IDs of volumes whose creation has failed, and whose rows may exist because a write has timed out. */
+static struct {
+    pthread_mutex_t lock;
+    json_t *ids; /* NULL if there are none */
+} abandoned = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static void drop_later(const char *id)
+{
+    pthread_mutex_lock(&abandoned.lock);
+    abandoned.ids = abandoned.ids != NULL ? abandoned.ids : json_array();
+    json_array_append_new(abandoned.ids, json_string(id));
+    pthread_mutex_unlock(&abandoned.lock);
+}
+
 static int create_on_member(struct volume_creation *in, struct error *err)
 {
     ProtobufCMessage *answer = NULL;
@@ -222,6 +239,7 @@ static int create_on_member(struct volume_creation *in, struct error *err)
     struct error dropped = ERROR_INIT;
     if (daemon_write(the_daemon, NULL, write_dropped, &in->volume, NULL, NULL, NULL, &dropped) != STATUS_OK) {
         log_warn("volume.create", "volume=%s error=\"%s\"", in->volume.name, dropped.text);
+        drop_later(in->volume.volume);
     }
     copies_remove(in->volume.volume);
     return status;
@@ -316,7 +334,11 @@ int create_storage_volume(struct rpc_call *call, const Covey__V1__CreateStorageV
     if (!member_online(the_daemon, in.volume.member)) {
         return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", request->target);
     }
-    if (reserve_name(call, &in, err) != STATUS_OK || in.done || create_on_member(&in, err) != STATUS_OK) {
+    const int reserved = reserve_name(call, &in, err);
+    if (reserved == STATUS_UNKNOWN && in.volume.volume != NULL) {
+        drop_later(in.volume.volume);
+    }
+    if (reserved != STATUS_OK || in.done || create_on_member(&in, err) != STATUS_OK) {
         return (int)err->code;
     }
     volume_describe(volume_url(&in.volume, "custom", in.arena), in.volume.project);
@@ -448,8 +470,37 @@ static int read_unfinished(struct sql *sql, void *ud, struct error *err)
     return sql_done(s, err);
 }
 
+/* Marks the rows as a former leader's. */
+static int write_abandoned(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const json_t *ids = ud;
+    for (size_t i = 0; i < json_array_size(ids); i++) {
+        if (sql_exec(sql, err, "UPDATE storage_volumes SET term = ?2 WHERE volume = ?1 AND term <> 0", "si",
+                     json_string_value(json_array_get(ids, i)), (int64_t)ABANDONED_TERM) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+static void mark_abandoned(void)
+{
+    pthread_mutex_lock(&abandoned.lock);
+    json_t *ids = abandoned.ids;
+    abandoned.ids = NULL;
+    pthread_mutex_unlock(&abandoned.lock);
+    if (ids != NULL &&
+        daemon_write(the_daemon, NULL, write_abandoned, ids, NULL, NULL, NULL, ERROR_IGNORED) != STATUS_OK) {
+        for (size_t i = 0; i < json_array_size(ids); i++) {
+            drop_later(json_string_value(json_array_get(ids, i)));
+        }
+    }
+    json_decref(ids);
+}
+
 void volumes_sweep(void)
 {
+    mark_abandoned();
     struct arena arena;
     struct error err = ERROR_INIT;
     struct sweep in = {.arena = &arena, .term = (int64_t)daemon_term(the_daemon)};

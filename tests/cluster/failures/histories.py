@@ -1,10 +1,9 @@
 """Runs of tests/history: three minutes of faults, and defects that are planted to show that the test finds them."""
 import os
-import shutil
 import sys
 
-import harness
 from harness import ROOT, main, needs_covey, test
+from planted import planted_tree
 
 sys.path.insert(0, os.path.join(ROOT, "tests", "history"))
 SECONDS = 180
@@ -16,16 +15,6 @@ def history_under_faults():
     needs_covey("uses its gRPC API")
     import experiment
     experiment.run(int(os.environ.get("COVEY_SEED", 1)), SECONDS)
-
-
-def planted_tree():
-    """The installed tree, with covey_planted as its daemon."""
-    prefix, tree = os.path.abspath(os.environ["COVEY_PREFIX"]), os.path.join(harness.CURRENT.dir, "planted")
-    shutil.copytree(prefix, tree, symlinks=True, copy_function=os.symlink)
-    daemon = os.path.join(tree, os.path.relpath(harness.program("coveyd"), prefix))
-    os.unlink(daemon)
-    shutil.copy(os.path.join(os.path.dirname(prefix), "tests", "covey_planted"), daemon)
-    return tree
 
 
 def assert_found(defect, object_kind, anomaly_kind):

@@ -1,0 +1,79 @@
+"""A write times out and is then committed under the same leader. The work that follows its commit is still done."""
+import concurrent.futures
+import os
+import subprocess
+
+from harness import Cluster, main, needs_covey, test, wait_until
+from planted import planted_tree
+from rest import RestError
+
+
+def commit_late(member, text, method, path, body=None):
+    """Holds the write that contains `text` until the request has failed."""
+    hold = os.path.join(member.dir, "hold-write")
+    with open(hold, "w", encoding="ascii") as file:
+        file.write(text)
+    try:
+        member.rest.call(method, path, body, wait=False)
+    except RestError as error:
+        assert error.code >= 500, error
+    else:
+        raise AssertionError(f"{method} {path} was not held")
+    finally:
+        os.unlink(hold)
+
+
+def tokens(member):
+    running = member.rest.get("/1.0/operations?recursion=1").get("running", [])
+    return [operation["id"] for operation in running if operation["class"] == "token"]
+
+
+def check_task(member):
+    commit_late(member, "late-one", "POST", "/1.0/instances", {"name": "late-one", "source": {"type": "none"}})
+    wait_until(lambda: member.rest.delete("/1.0/instances/late-one"), 60, "the instance's creation to end")
+
+
+def check_new_token(member):
+    commit_late(member, "late-one", "POST", "/1.0/certificates", {"name": "late-one", "type": "client", "token": True})
+    token, = wait_until(lambda: tokens(member), 60, "the token to be listed")
+    member.rest.delete(f"/1.0/operations/{token}")
+
+
+def check_revoked_token(member):
+    token = member.rest.post("/1.0/cluster/members", {"server_name": "other"}, wait=False)["id"]
+    commit_late(member, token, "DELETE", f"/1.0/operations/{token}")
+    wait_until(lambda: token not in tokens(member), 60, "the token to end")
+
+
+def check_volume(member):
+    request = ("POST", "/1.0/storage-pools/default/volumes/custom", {"name": "late-one"})
+    commit_late(member, "late-one", *request)
+    wait_until(lambda: member.rest.call(*request) or True, 60, "the volume's name to be free")
+
+
+def check_acl(member):
+    member.rest.post("/1.0/network-acls", {"name": "a"})
+    member.rest.post("/1.0/networks", {"name": "late0", "config": {
+        "ipv4.address": "10.99.0.1/24", "ipv6.address": "none", "security.acls": "a"}})
+    rule = {"action": "drop", "destination": "192.0.2.7"}
+    commit_late(member, "192.0.2.7", "PUT", "/1.0/network-acls/a", {"egress": [rule]})
+    wait_until(lambda: b"192.0.2.7" in subprocess.check_output(["nft", "list", "table", "inet", "covey_late0"]), 60,
+               "the rule in the firewall")
+    member.rest.delete("/1.0/networks/late0")
+
+
+@test(240)
+def late_commits():
+    """Each check waits for the time limit of a write, so they run together, on separate servers."""
+    needs_covey("holds a write in coveyd")
+    os.environ["COVEY_PREFIX"] = planted_tree()
+    checks = (check_task, check_new_token, check_revoked_token, check_volume, check_acl)
+    servers = [member.bootstrap() for member in Cluster(len(checks), formed=False)]
+    with concurrent.futures.ThreadPoolExecutor(len(checks)) as pool:
+        results = {check.__name__: pool.submit(check, server) for check, server in zip(checks, servers)}
+    failures = {name: result.exception() for name, result in results.items() if result.exception()}
+    assert not failures, failures
+
+
+if __name__ == "__main__":
+    main()
