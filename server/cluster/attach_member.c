@@ -450,7 +450,8 @@ static void *reporter_main(void *ud)
             own.known_leader = 0; /* it would be outdated when this member stops leading */
             pthread_mutex_unlock(&own.lock);
         }
-        if (!daemon_clustered(daemon) || daemon_leads(daemon) || leave_is_removed()) {
+        /* Between its two databases, a joiner has no epoch, and its view may still be the standalone server's. */
+        if (!daemon_clustered(daemon) || daemon_leads(daemon) || leave_is_removed() || (join_exchanging() && state_epoch() == 0)) {
             seen = state_wait_change(seen, REST_MS);
             continue;
         }

@@ -4,6 +4,7 @@
  * One thread; membership_lock() serialises every change of who is a member or holds which role. */
 #include "cluster.h"
 
+#include "join_view.h"
 #include "noun.h"
 #include "upgrade.h"
 #include "server/core/operations/tokens.h"
@@ -21,6 +22,7 @@
 
 enum { STALE_ENTRY_KEEP_MS = 60000, STALE_ENTRIES_MAX = 64 };
 enum { TICK_MS = 1000, ROLE_CHANGES_MAX = 16, ROLE_RETRY_MS = 5000 };
+enum { PENDING_UNSTORED_MS = 1000 }; /* the steps of a join are stored with its last one, or at the first tick after this time */
 
 static struct {
     struct daemon *daemon;
@@ -31,6 +33,7 @@ static struct {
     bool serving; /* leads and may do more than keep the cluster together: is not blocked (docs/design/upgrade.md) */
     uint64_t led_term; /* term in which this member took over, 0 = not leading */
     uint64_t revision; /* of the last view made here */
+    _Atomic int64_t store_after_ms; /* when the view is to be stored, if it has pending joins that are not; else 0. Written with `refresh`. */
     pthread_mutex_t membership;
     pthread_mutex_t refresh;
 } controller = {.lock = PTHREAD_MUTEX_INITIALIZER, .membership = PTHREAD_MUTEX_INITIALIZER, .refresh = PTHREAD_MUTEX_INITIALIZER};
@@ -86,6 +89,30 @@ static bool is_current(Covey__Internal__V1__View *built)
     return same;
 }
 
+static bool adds_only_pending(const Covey__Internal__V1__View *built)
+{
+    const struct view *view = view_get();
+    bool pending = join_view_is_only_pending(view->message, built);
+    view_unref(view);
+    return pending;
+}
+
+static bool is_store_due(void)
+{
+    return controller.store_after_ms != 0 && time_mono_ms() >= controller.store_after_ms;
+}
+
+/* With `refresh`. A restarted member needs no pending joiner to find its cluster, and learns of it with its next view. */
+static void store_view(struct daemon *daemon, bool may_wait)
+{
+    if (!may_wait || is_store_due()) {
+        controller.store_after_ms = 0;
+        view_persist(daemon);
+    } else if (controller.store_after_ms == 0) {
+        controller.store_after_ms = time_mono_ms() + PENDING_UNSTORED_MS;
+    }
+}
+
 /* With `refresh`. */
 static uint64_t refresh_view(struct daemon *daemon)
 {
@@ -96,14 +123,15 @@ static uint64_t refresh_view(struct daemon *daemon)
     bool built = daemon_leads(daemon) && daemon_read(daemon, DB_LOCAL, build_view, &build, NULL, &err) == STATUS_OK;
     if (built && is_current(build.view)) { /* all members would take it in for nothing */
         made = controller.revision;
-        view_persist(daemon); /* Raft's servers are written with it, and may have changed alone */
+        store_view(daemon, controller.store_after_ms != 0); /* Raft's servers are written with it, and may have changed alone */
     } else if (built) {
         build.view->revision = made = ++controller.revision;
         log_debug("view.made", "revision=%" PRIu64 " members=%zu certificates=%zu", made, build.view->n_members, build.view->n_certificates);
+        bool pending = adds_only_pending(build.view);
         view_install(daemon, build.view);
         certificate_lead(daemon); /* before the others: they may ask this member for it */
         attach_view_changed();
-        view_persist(daemon);
+        store_view(daemon, pending);
     } else if (err.code != STATUS_OK && !err.not_leader) {
         log_warn("controller.view", "error=\"%s\"", err.text);
         pthread_mutex_lock(&controller.lock);
@@ -461,7 +489,7 @@ static void *controller_main(void *ud)
         if (!leads) {
             continue;
         }
-        if (dirty) {
+        if (dirty || is_store_due()) {
             controller_refresh_view(daemon);
         }
         upgrade_record(daemon);

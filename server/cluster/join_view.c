@@ -53,6 +53,19 @@ bool join_view_is_only_joins(const Covey__Internal__V1__View *base, const Covey_
     return codec_equal(&base_rest.base, &change_rest.base);
 }
 
+bool join_view_is_only_pending(const Covey__Internal__V1__View *base, const Covey__Internal__V1__View *now)
+{
+    struct arena arena;
+    arena_init(&arena);
+    const Covey__Internal__V1__View *change = view_difference(base, now, &arena);
+    bool pending = join_view_is_only_joins(base, change);
+    for (size_t i = 0; i < change->n_members; i++) {
+        pending = pending && change->members[i]->state == MEMBER_PENDING;
+    }
+    arena_clear(&arena);
+    return pending;
+}
+
 void join_view_propagate(struct daemon *daemon, const struct rpc_call *call)
 {
     uint64_t revision = controller_refresh_view(daemon);

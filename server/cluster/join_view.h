@@ -9,6 +9,9 @@
  * database. */
 bool join_view_is_only_joins(const Covey__Internal__V1__View *base, const Covey__Internal__V1__View *change);
 
+/* Whether `now` differs from `base` only by joins that are not complete. Both are whole views. */
+bool join_view_is_only_pending(const Covey__Internal__V1__View *base, const Covey__Internal__V1__View *now);
+
 /* Like view_propagate(), but waits only for the members that the joiner calls next: those that hold the database, and
  * the one that forwarded `call`. */
 void join_view_propagate(struct daemon *daemon, const struct rpc_call *call);

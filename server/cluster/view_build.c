@@ -49,7 +49,8 @@ static int build_members(struct sql *sql, struct daemon *daemon, struct arena *a
 static int build_certificates(struct sql *sql, struct arena *arena, Covey__Internal__V1__View *view, struct error *err)
 {
     size_t capacity = 0;
-    struct sql_stmt *s = sql_query(sql, "SELECT id, fingerprint, type, name, restricted, certificate FROM certificates ORDER BY id", "");
+    struct sql_stmt *s = sql_query(sql, "SELECT id, fingerprint, type, name, restricted, certificate, id IN (SELECT certificate_id FROM certificates_projects)"
+                                        " FROM certificates ORDER BY id", "");
     while (sql_next(s)) {
         Covey__Internal__V1__ViewCertificate *cert = arena_alloc(arena, sizeof *cert);
         covey__internal__v1__view_certificate__init(cert);
@@ -58,6 +59,10 @@ static int build_certificates(struct sql *sql, struct arena *arena, Covey__Inter
         cert->name = arena_strdup(arena, sql_text(s, 3));
         cert->restricted = sql_int(s, 4) != 0;
         cert->certificate = arena_strdup(arena, sql_text(s, 5));
+        APPEND(arena, view->certificates, view->n_certificates, capacity, cert);
+        if (sql_int(s, 6) == 0) { /* it has no projects, like the certificates of all members */
+            continue;
+        }
         size_t projects = 0;
         struct sql_stmt *p = sql_query(sql,
             "SELECT projects.name FROM certificates_projects JOIN projects ON projects.id = project_id WHERE certificate_id = ?1 ORDER BY 1", "i",
@@ -69,7 +74,6 @@ static int build_certificates(struct sql *sql, struct arena *arena, Covey__Inter
             sql_done(s, ERROR_IGNORED);
             return err->code;
         }
-        APPEND(arena, view->certificates, view->n_certificates, capacity, cert);
     }
     return sql_done(s, err);
 }

@@ -335,6 +335,7 @@ int state_open_database(struct daemon *daemon, struct error *err)
     if (state.listener != NULL) {
         state.listener->open();
     }
+    state_poke(); /* a joiner attaches to the leader while the log opens, which mostly waits for the kernel */
     int status = db_open(&config, &db, err);
     free(dir);
     if (status == STATUS_OK && (status = db_schema_check(db, err)) != STATUS_OK) {

@@ -17,6 +17,7 @@
 
 enum { UNTIL_UNREADABLE = -1, UNTIL_UNREAD = -2 }; /* a certificate is parsed when it is first used: 0.1 ms, which a view has no time for */
 enum { STALE_SERVERS_MAX = 256 }; /* of Raft's servers, looked at for rows that are gone */
+enum { BORROWING_VIEWS_MAX = 8 }; /* in a row; the next view is a full copy, which releases the earlier ones */
 
 struct trusted {
     const Covey__Internal__V1__ViewCertificate *certificate;
@@ -28,6 +29,8 @@ struct view_full {
     struct view pub; /* first: view_get hands out its address */
     atomic_uint references;
     struct arena arena;
+    struct view_full *base; /* the view whose unchanged members and certificates this one borrows, or NULL */
+    unsigned depth;         /* the length of the chain of bases */
     struct trusted *by_fingerprint;
     struct trusted *entries;
 };
@@ -55,7 +58,8 @@ static int64_t known_until(const Covey__Internal__V1__ViewCertificate *certifica
     if (former != NULL) {
         HASH_FIND_STR(former->by_fingerprint, certificate->fingerprint, known);
     }
-    return known != NULL && strcmp(known->certificate->certificate, certificate->certificate) == 0 ? atomic_load(&known->until) : UNTIL_UNREAD;
+    bool same = known != NULL && (known->certificate == certificate || strcmp(known->certificate->certificate, certificate->certificate) == 0);
+    return same ? atomic_load(&known->until) : UNTIL_UNREAD;
 }
 
 static int64_t valid_until(struct trusted *entry)
@@ -68,13 +72,34 @@ static int64_t valid_until(struct trusted *entry)
     return until;
 }
 
-static struct view_full *view_make(const Covey__Internal__V1__View *message, const struct view_full *former)
+/* A copy of the message, whose certificates are not indexed yet. */
+static struct view_full *view_make(const Covey__Internal__V1__View *message)
 {
     struct view_full *view = xcalloc(1, sizeof *view);
     arena_init(&view->arena);
     atomic_init(&view->references, 1);
     view->pub.message = (Covey__Internal__V1__View *)codec_copy(&message->base, &view->arena);
     covey_assert(view->pub.message != NULL);
+    return view;
+}
+
+/* Like view_make(), for a change to `base`; NULL if it belongs to another view. Every member does this for every change, so it usually copies only the change. */
+static struct view_full *view_make_changed(const struct view *base, const Covey__Internal__V1__View *change)
+{
+    struct view_full *view = view_make(change);
+    view->base = (struct view_full *)view_ref(base);
+    view->depth = view->base->depth + 1;
+    view->pub.message = view_merge(base->message, view->pub.message, &view->arena);
+    if (view->pub.message != NULL && view->depth <= BORROWING_VIEWS_MAX) {
+        return view;
+    }
+    struct view_full *copy = view->pub.message != NULL ? view_make(view->pub.message) : NULL;
+    view_unref(&view->pub);
+    return copy;
+}
+
+static void index_certificates(struct view_full *view, const struct view_full *former)
+{
     const Covey__Internal__V1__View *m = view->pub.message;
     view->entries = xcalloc(m->n_certificates + 1, sizeof *view->entries);
     for (size_t i = 0; i < m->n_certificates; i++) {
@@ -83,13 +108,12 @@ static struct view_full *view_make(const Covey__Internal__V1__View *message, con
         atomic_init(&entry->until, known_until(entry->certificate, former));
         HASH_ADD_KEYPTR(hh, view->by_fingerprint, entry->certificate->fingerprint, strlen(entry->certificate->fingerprint), entry);
     }
-    return view;
 }
 
 static void views_init(void)
 {
     Covey__Internal__V1__View empty = COVEY__INTERNAL__V1__VIEW__INIT;
-    views.current = view_make(&empty, NULL);
+    views.current = view_make(&empty);
 }
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 
@@ -112,11 +136,13 @@ const struct view *view_ref(const struct view *pub)
 void view_unref(const struct view *pub)
 {
     struct view_full *view = (struct view_full *)pub;
-    if (view != NULL && atomic_fetch_sub(&view->references, 1) == 1) {
+    while (view != NULL && atomic_fetch_sub(&view->references, 1) == 1) {
+        struct view_full *base = view->base;
         HASH_CLEAR(hh, view->by_fingerprint);
         free(view->entries);
         arena_clear(&view->arena);
         free(view);
+        view = base;
     }
 }
 
@@ -189,11 +215,13 @@ uint64_t view_later_leader(uint64_t epoch, uint64_t term)
     return leader;
 }
 
-/* The view made of the message, with a reference, also when there is a newer one already. */
-static const struct view *install(struct daemon *daemon, const Covey__Internal__V1__View *message)
+/* Takes `made` and returns it with a reference, also when there is a newer one already. */
+static const struct view *install(struct daemon *daemon, struct view_full *made)
 {
+    const Covey__Internal__V1__View *message = made->pub.message;
     const struct view *former = view_get();
-    struct view_full *made = view_make(message, (const struct view_full *)former), *old = NULL;
+    struct view_full *old = NULL;
+    index_certificates(made, (const struct view_full *)former);
     const struct view *result = &made->pub;
     atomic_fetch_add(&made->references, 1);
     view_unref(former);
@@ -233,7 +261,7 @@ static const struct view *install(struct daemon *daemon, const Covey__Internal__
 
 void view_install(struct daemon *daemon, const Covey__Internal__V1__View *message)
 {
-    view_unref(install(daemon, message));
+    view_unref(install(daemon, view_make(message)));
 }
 
 bool view_follow(struct daemon *daemon, const struct view **last, const Covey__Internal__V1__View *message, bool *growth)
@@ -242,27 +270,26 @@ bool view_follow(struct daemon *daemon, const struct view **last, const Covey__I
     if (*last != NULL && (*last)->message->term != message->term) {
         return false;
     }
-    const Covey__Internal__V1__View *whole = message;
-    struct arena arena;
-    arena_init(&arena);
     *growth = *last != NULL && view_change_is_growth((*last)->message, message);
-    if (message->base_revision != 0) {
-        whole = *last != NULL ? view_merge((*last)->message, message, &arena) : NULL;
+    struct view_full *made = NULL;
+    if (message->base_revision == 0) {
+        made = view_make(message);
+    } else if (*last != NULL) {
+        made = view_make_changed(*last, message);
     }
-    if (whole != NULL) {
-        const struct view *made = install(daemon, whole);
-        view_unref(*last);
-        *last = made;
+    if (made == NULL) {
+        return false;
     }
-    arena_clear(&arena);
-    return whole != NULL;
+    view_unref(*last);
+    *last = install(daemon, made);
+    return true;
 }
 
 void view_forget(struct daemon *daemon)
 {
     pthread_once(&once, views_init);
     Covey__Internal__V1__View empty = COVEY__INTERNAL__V1__VIEW__INIT;
-    struct view_full *made = view_make(&empty, NULL);
+    struct view_full *made = view_make(&empty);
     pthread_mutex_lock(&views.lock);
     struct view_full *old = views.current;
     views.current = made;

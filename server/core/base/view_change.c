@@ -121,7 +121,7 @@ static void merge_members(const Covey__Internal__V1__View *base, const Covey__In
 
 static void merge_certificates(const Covey__Internal__V1__View *base, const Covey__Internal__V1__View *change, Covey__Internal__V1__View *out, struct arena *arena)
 {
-    Covey__Internal__V1__ViewCertificate **before = sorted(base, arena), **changed = sorted(change, arena);
+    Covey__Internal__V1__ViewCertificate **before = change->n_certificates > 0 ? sorted(base, arena) : NULL, **changed = sorted(change, arena);
     out->certificates = arena_alloc(arena, (base->n_certificates + change->n_certificates + 1) * sizeof *out->certificates);
     out->n_certificates = 0;
     for (size_t i = 0; i < base->n_certificates; i++) {

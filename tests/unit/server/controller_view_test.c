@@ -7,13 +7,15 @@
 #include <cmocka.h>
 
 #include "server/cluster/cluster.h"
+#include "server/cluster/join_view.h"
 #include "server/core/base/state.h"
 
 struct daemon *the_daemon; /* main.c is not linked */
 
 static Covey__Internal__V1__View next_view = COVEY__INTERNAL__V1__VIEW__INIT;
-static bool read_fails;
-static unsigned database_users, users_at_install;
+static bool read_fails, only_pending;
+static unsigned database_users, users_at_install, stores;
+static int64_t clock_ms = 1;
 
 static int build_next_view(Covey__Internal__V1__View **out, struct error *err)
 {
@@ -28,7 +30,9 @@ static int build_next_view(Covey__Internal__V1__View **out, struct error *err)
 #define daemon_read(daemon, consistency, fn, ud, revision, err) (fn)(NULL, ud, err)
 #define view_build(sql, daemon, arena, out, err) build_next_view(out, err)
 #define view_install(daemon, view) (users_at_install = database_users)
-#define view_persist(daemon) ((void)0)
+#define view_persist(daemon) (stores++)
+#define join_view_is_only_pending(base, now) only_pending
+#define time_mono_ms() clock_ms
 #include "server/cluster/controller.c" /* NOLINT(bugprone-suspicious-include) */
 
 static void database_is_held_until_the_view_is_installed(void **state)
@@ -47,10 +51,33 @@ static void failed_refresh_is_repeated(void **state)
     assert_true(controller.dirty);
 }
 
+static void pending_joins_are_stored_with_the_next_change_or_after_a_time(void **state)
+{
+    read_fails = false;
+    stores = 0;
+    only_pending = true;
+    controller_refresh_view(NULL);
+    controller_refresh_view(NULL);
+    assert_int_equal(stores, 0);
+    only_pending = false;
+    controller_refresh_view(NULL);
+    assert_int_equal(stores, 1);
+
+    only_pending = true;
+    controller_refresh_view(NULL);
+    assert_false(is_store_due());
+    clock_ms += PENDING_UNSTORED_MS;
+    assert_true(is_store_due());
+    controller_refresh_view(NULL);
+    assert_int_equal(stores, 2);
+    assert_false(is_store_due());
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(database_is_held_until_the_view_is_installed),
-                                       cmocka_unit_test(failed_refresh_is_repeated)};
+                                       cmocka_unit_test(failed_refresh_is_repeated),
+                                       cmocka_unit_test(pending_joins_are_stored_with_the_next_change_or_after_a_time)};
     registry_init();
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

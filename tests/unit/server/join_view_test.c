@@ -97,6 +97,21 @@ static void other_changes_of_trust_do_not_count(void **state)
     assert_false(is_only_joins(&now));
 }
 
+static void the_last_step_is_not_pending(void **state)
+{
+    struct sample base, now;
+    sample_init(&base, 1);
+    sample_init(&now, 2);
+    now.view.n_members = now.view.n_certificates = 4;
+    now.members[2].raft_role = ROLE_SPARE;
+    assert_true(join_view_is_only_pending(&base.view, &now.view));
+    now.members[2].state = MEMBER_CREATED;
+    assert_false(join_view_is_only_pending(&base.view, &now.view));
+    sample_init(&now, 2);
+    now.view.n_certificates--;
+    assert_false(join_view_is_only_pending(&base.view, &now.view));
+}
+
 static void a_whole_view_does_not_count(void **state)
 {
     struct sample sample;
@@ -108,9 +123,8 @@ static void a_whole_view_does_not_count(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_steps_of_a_join_count),
-        cmocka_unit_test(other_changes_of_members_do_not_count),
-        cmocka_unit_test(other_changes_of_trust_do_not_count),
+        cmocka_unit_test(the_steps_of_a_join_count),           cmocka_unit_test(other_changes_of_members_do_not_count),
+        cmocka_unit_test(other_changes_of_trust_do_not_count), cmocka_unit_test(the_last_step_is_not_pending),
         cmocka_unit_test(a_whole_view_does_not_count),
     };
     registry_init();

@@ -121,6 +121,38 @@ static void a_stream_cannot_change_its_term(void **state)
     arena_clear(&arena);
 }
 
+/* More changes than a view borrows from; a view that somebody holds stays valid. */
+static void a_stream_of_changes_gives_the_leaders_views(void **state)
+{
+    struct arena arena;
+    const struct view *last = NULL, *held = NULL;
+    bool growth = false;
+    arena_init(&arena);
+    Covey__Internal__V1__View *before = NULL, *held_expected = NULL;
+    for (unsigned i = 1; i <= 3 * MANY; i++) {
+        struct arena message;
+        arena_init(&message);
+        Covey__Internal__V1__View *now = view(&arena, i, (2U << i / 3) - 1, i * 5);
+        now->term = 9;
+        const Covey__Internal__V1__View *sent = before != NULL ? view_difference(before, now, &arena) : now;
+        sent = (Covey__Internal__V1__View *)codec_copy(&sent->base, &message);
+        assert_true(view_follow(NULL, &last, sent, &growth));
+        arena_clear(&message);
+        assert_true(codec_equal(&last->message->base, &now->base));
+        if (i == 5) {
+            held = view_ref(last);
+            held_expected = now;
+        }
+        before = now;
+    }
+    assert_false(view_follow(NULL, &last, view_difference(held_expected, before, &arena), &growth));
+    assert_true(codec_equal(&last->message->base, &before->base));
+    view_unref(last);
+    assert_true(codec_equal(&held->message->base, &held_expected->base));
+    view_unref(held);
+    arena_clear(&arena);
+}
+
 /* By epoch, then by term, then by revision. Also what refuses the requests of former leaders. */
 static void later_views_supersede(void **state)
 {
@@ -141,6 +173,7 @@ int main(void)
         cmocka_unit_test(only_what_changed_travels),
         cmocka_unit_test(a_change_to_another_view_is_refused),
         cmocka_unit_test(a_stream_cannot_change_its_term),
+        cmocka_unit_test(a_stream_of_changes_gives_the_leaders_views),
         cmocka_unit_test(later_views_supersede),
     };
     registry_init();
