@@ -28,12 +28,13 @@ bool logs__known(const char *name)
     return recorded(name) && !strchr(name, '/');
 }
 
-/* The folder by the volume's id, and the one that an older version named by the container. */
+/* The folder by the volume's id, and the one that an older version named by the container. Neither exists before the first start. A name that
+ * looks like an id must not reach the logs of that volume. */
 static void folders(struct host *host, const InstanceSpec *spec, char **path, char **former)
 {
     char *id = instances__id(spec), *key = instances__key(spec->project, spec->name);
     *path = xasprintf("%s/logs/%s", host->state_dir, id);
-    *former = xasprintf("%s/logs/%s", host->state_dir, key);
+    *former = xasprintf("%s/logs/%s", host->state_dir, uuid_valid(key) ? id : key);
     free(id);
     free(key);
 }

@@ -453,6 +453,7 @@ static int pull_logs(struct pull *in, const char *address, const InstanceSpec *s
     request.spec = (InstanceSpec *)(uintptr_t)source;
     int rc = rpc_unary(channel, "covey.internal.v1.Agent", "ListLogs", &request.base, &answer, &arena, &options, err);
     const Covey__Internal__V1__ListLogsResponse *list = (const void *)answer;
+    rc = rc ? rc : dir_make(folder, 0700, err);
     for (size_t i = 0; !rc && i < list->n_names; i++)
         rc = pull_log(in, channel, folder, list->names[i], source, err);
     arena_clear(&arena);

@@ -243,6 +243,7 @@ static void move(bool privileged)
     OK(create(source, w.image));
     char *from = arena_printf(&w.arena, "%s/storage-pools/default/containers/%s", w.dir, source->volume);
     make_files(arena_printf(&w.arena, "%s/rootfs", from), &w.host->map, privileged);
+    OK(dir_make(arena_printf(&w.arena, "%s/logs/%s", w.dir, source->volume), 0700, &w.err));
     OK(file_write_atomic(arena_printf(&w.arena, "%s/logs/%s/console.log", w.dir, source->volume), "hello", 5, 0600,
                          &w.err));
     char *before = describe(from, privileged ? 0 : w.host->map.uid, privileged ? 0 : w.host->map.gid);
