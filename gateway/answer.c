@@ -1,22 +1,15 @@
 /* Envelopes (the seven keys in their fixed order) and their HTTP codes and headers. The JSON of a response is written straight into the buffer
  * that is sent. Runs where the call ended (queue thread) or on the connection's thread; see request.h. Cannot fail. */
-#include "proto/rpc/codec_list.h"
-#include "proto/rpc/packed.h"
+#include "list_json.h"
 #include "request.h"
 #include <stdlib.h>
 #include <string.h>
 
 static const char sync_head[] = "{\"type\":\"sync\",\"status\":\"Success\",\"status_code\":200,\"operation\":\"\",\"error_code\":0,\"error\":\"\",\"metadata\":";
 
-/* A long list is written in pieces, which reuse the memory that its packed form frees meanwhile. */
-enum {
-    PIECES_MAX = 64, /* libmicrohttpd copies the table into the connection's limited memory */
-    PIECE_BYTES_MIN = 64 << 10,
-    LIST_STEP_BYTES = 8 << 10, /* of the packed form, converted at a time */
-};
 struct pieces {
     unsigned count;
-    struct MHD_IoVec items[PIECES_MAX];
+    struct MHD_IoVec items[LIST_PIECES_MAX + 2]; /* and the envelope's start and end */
 };
 
 static void pieces_free(void *ud)
@@ -221,33 +214,32 @@ static void answer_data(struct request *r, const ProtobufCMessage *response)
     answer_end(r);
 }
 
-/* Continues the body in a new buffer. */
-static void begin_piece(struct request *r, size_t capacity)
+/* Takes the text. */
+static void pieces_add(struct pieces *pieces, struct buf *text)
 {
-    if (r->pieces == NULL)
-        r->pieces = xcalloc(1, sizeof(*r->pieces));
-    const size_t len = r->out.len;
-    r->pieces->items[r->pieces->count++] = (struct MHD_IoVec){buf_take(&r->out), len};
-    (void)buf_grow(&r->out, capacity);
-    r->out.len = 0;
+    const size_t len = text->len;
+    if (len > 0)
+        pieces->items[pieces->count++] = (struct MHD_IoVec){buf_take(text), len};
+    buf_free(text);
 }
 
 int answer_prepare_list(struct request *r, const struct field_info *field, struct rpc_packed *response, struct error *err)
 {
-    const size_t share = rpc_packed_left(response) / (PIECES_MAX / 2), piece = share > PIECE_BYTES_MIN ? share : PIECE_BYTES_MIN;
-    struct codec_list list = {.field = field};
-    const uint8_t *data;
-    size_t len;
-    int status = STATUS_OK;
+    struct list_json list;
+    if (list_json_convert(&list, field, response, err) != STATUS_OK)
+        return (int)err->code;
     buf_add(&r->out, sync_head, sizeof(sync_head) - 1);
-    while (status == STATUS_OK && (len = rpc_packed_next(response, LIST_STEP_BYTES, &data)) > 0) {
-        if (r->out.len >= piece && (r->pieces == NULL || r->pieces->count < PIECES_MAX - 1))
-            begin_piece(r, piece + 2 * (size_t)LIST_STEP_BYTES);
-        status = codec_list_add(&list, data, len, &r->out, err);
+    if (list.count == 1) { /* a short response is sent in one write */
+        buf_add(&r->out, list.pieces[0].data, list.pieces[0].len);
+        buf_free(&list.pieces[0]);
+    } else {
+        r->pieces = xcalloc(1, sizeof(*r->pieces));
+        pieces_add(r->pieces, &r->out);
+        for (size_t i = 0; i < list.count; i++)
+            pieces_add(r->pieces, &list.pieces[i]);
     }
-    const int ended = codec_list_end(&list, &r->out, status == STATUS_OK ? err : ERROR_IGNORED);
     answer_end(r);
-    return status != STATUS_OK ? status : ended;
+    return STATUS_OK;
 }
 
 void answer_message(struct request *r, const ProtobufCMessage *response)
@@ -308,7 +300,7 @@ static struct MHD_Response *response_make(struct request *r)
     if (pieces == NULL)
         return MHD_create_response_from_buffer(len, buf_take(&r->out), MHD_RESPMEM_MUST_FREE);
     r->pieces = NULL;
-    pieces->items[pieces->count++] = (struct MHD_IoVec){buf_take(&r->out), len};
+    pieces_add(pieces, &r->out);
     return MHD_create_response_from_iovec(pieces->items, pieces->count, pieces_free, pieces);
 }
 

@@ -64,7 +64,7 @@ static inline char *append(struct buf *out, size_t len)
     if (out->cap - out->len <= len) {
         return buf_grow(out, len);
     }
-    out->len += len; /* put_elements() terminates the text */
+    out->len += len; /* codec_list_to_json() terminates the text */
     return out->data + out->len - len;
 }
 
@@ -401,31 +401,9 @@ static bool take_field(struct span *in, uint64_t *tag, struct span *value)
     return true;
 }
 
-static int malformed(const struct codec_list *list, struct error *err)
+static int malformed(const struct field_info *field, struct error *err)
 {
-    return error_set(err, STATUS_INVALID_ARGUMENT, "malformed list \"%s\"", list->field->field->name);
-}
-
-static int put_elements(struct codec_list *list, struct span *in, struct buf *out, struct error *err)
-{
-    uint64_t tag = 0;
-    struct span value;
-    while (take_field(in, &tag, &value)) {
-        if (tag >> 3 != list->field->field->id) {
-            continue;
-        }
-        if ((tag & 7) != PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED) {
-            return malformed(list, err);
-        }
-        put_char(out, list->has_elements ? ',' : '[');
-        list->has_elements = true;
-        const int status = put_element(list->field->message, value, out, err);
-        out->data[out->len] = '\0';
-        if (status != STATUS_OK) {
-            return status;
-        }
-    }
-    return STATUS_OK;
+    return error_set(err, STATUS_INVALID_ARGUMENT, "malformed list \"%s\"", field->field->name);
 }
 
 const struct field_info *codec_list_field(const ProtobufCMessageDescriptor *descriptor, const char *name)
@@ -438,23 +416,33 @@ const struct field_info *codec_list_field(const ProtobufCMessageDescriptor *desc
     return info->message != NULL && !info->is_map ? info : NULL;
 }
 
-int codec_list_add(struct codec_list *list, const uint8_t *data, size_t len, struct buf *out, struct error *err)
+size_t codec_list_whole_fields(const uint8_t *data, size_t len)
 {
-    struct buf *pending = &list->pending;
-    buf_add(pending, data, len);
-    struct span in = {(uint8_t *)pending->data, (uint8_t *)pending->data + pending->len};
-    const int status = put_elements(list, &in, out, err);
-    if (span_size(in) < pending->len) {
-        pending->len = span_size(in);
-        memmove(pending->data, in.at, pending->len);
+    struct span in = {data, data + len}, value;
+    uint64_t tag = 0;
+    while (take_field(&in, &tag, &value)) {
     }
-    return status;
+    return len - span_size(in);
 }
 
-int codec_list_end(struct codec_list *list, struct buf *out, struct error *err)
+int codec_list_to_json(const struct field_info *field, const uint8_t *data, size_t len, struct buf *out,
+                       struct error *err)
 {
-    const bool complete = list->pending.len == 0;
-    buf_free(&list->pending);
-    buf_puts(out, list->has_elements ? "]" : "[]");
-    return complete ? STATUS_OK : malformed(list, err);
+    struct span in = {data, data + len}, value;
+    uint64_t tag = 0;
+    while (take_field(&in, &tag, &value)) {
+        if (tag >> 3 != field->field->id) {
+            continue;
+        }
+        if ((tag & 7) != PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED) {
+            return malformed(field, err);
+        }
+        put_char(out, ',');
+        const int status = put_element(field->message, value, out, err);
+        out->data[out->len] = '\0';
+        if (status != STATUS_OK) {
+            return status;
+        }
+    }
+    return in.at == in.end ? STATUS_OK : malformed(field, err);
 }

@@ -7,18 +7,12 @@
 /* The field `name` if it is a list of messages, and else NULL. */
 const struct field_info *codec_list_field(const ProtobufCMessageDescriptor *descriptor, const char *name);
 
-/* One conversion. Set `field` and zero the rest. */
-struct codec_list {
-    const struct field_info *field;
-    struct buf pending; /* the beginning of a field whose end has not been added yet */
-    bool has_elements;
-};
-
-/* Takes the next bytes of the packed message, and appends the JSON of the list's elements that they complete.
- * The whole text is what codec_unpack_answer() and codec_field_to_json() would give; the message's other fields are
- * skipped unchecked. Fails with STATUS_INVALID_ARGUMENT. */
-int codec_list_add(struct codec_list *list, const uint8_t *data, size_t len, struct buf *out, struct error *err);
-/* Ends the text, and frees the conversion's memory. Must be called after an error too. */
-int codec_list_end(struct codec_list *list, struct buf *out, struct error *err);
+/* The size of the whole fields at the start of a packed message. A list can be cut there and converted in parts. */
+size_t codec_list_whole_fields(const uint8_t *data, size_t len);
+/* Appends each element of the list `field` in a packed message, preceded by a comma. An element's text is what
+ * codec_unpack_answer() and codec_to_json() would give; the message's other fields are skipped unchecked. Fails with
+ * STATUS_INVALID_ARGUMENT. */
+int codec_list_to_json(const struct field_info *field, const uint8_t *data, size_t len, struct buf *out,
+                       struct error *err);
 
 #endif

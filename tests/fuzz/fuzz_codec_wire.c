@@ -16,12 +16,14 @@ static void check_as_list(const ProtobufCMessageDescriptor *type, const uint8_t 
     const struct field_info field = {.field = &first, .message = registry_message(type)};
     uint8_t header[] = {1 << 3 | PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED, (uint8_t)(len | 0x80), (uint8_t)(len >> 7 | 0x80),
                         (uint8_t)(len >> 14 | 0x80), (uint8_t)(len >> 21)};
-    struct codec_list list = {.field = &field};
-    struct buf out = {0};
-    must(codec_list_add(&list, header, sizeof header, &out, ERROR_IGNORED) == STATUS_OK || json == NULL);
-    must(codec_list_add(&list, data, len, &out, ERROR_IGNORED) == STATUS_OK || json == NULL);
-    must(codec_list_end(&list, &out, ERROR_IGNORED) == STATUS_OK);
-    must(json == NULL || (out.len == strlen(json) + 2 && str_prefix(out.data + 1, json)));
+    struct buf list = {0}, out = {0};
+    buf_add(&list, header, sizeof header);
+    buf_add(&list, data, len);
+    must(codec_list_whole_fields((const uint8_t *)list.data, list.len) == list.len);
+    must(codec_list_whole_fields(data, len) <= len);
+    const int status = codec_list_to_json(&field, (const uint8_t *)list.data, list.len, &out, ERROR_IGNORED);
+    must(json == NULL || (status == STATUS_OK && strcmp(out.data + 1, json) == 0));
+    buf_free(&list);
     buf_free(&out);
 }
 

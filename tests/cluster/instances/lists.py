@@ -28,7 +28,7 @@ def populate(member):
     create(member, "web", "shop", profiles=["default", "b", "a"], description='"naïve"\n', config=OWN_CONFIG)
     records.fill(member, RECORDS)
     create(member, "Web-2", "shop", profiles=["a", "default", "b"], devices={"a": {"type": "none"}})
-    create(member, "web")
+    create(member, "web", config={f"user.{n}": "x" * 60_000 for n in range(2)})  # longer than a piece of the body
     for project, name in (("shop", "web"), ("default", "web")):
         member.rest.post(f"/1.0/instances/{name}/snapshots?project={project}", {"name": project})
 

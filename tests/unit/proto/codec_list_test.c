@@ -74,18 +74,22 @@ static void add_message(struct buf *out, uint32_t id, const struct message_info 
     buf_free(&body);
 }
 
+/* Converts the list in parts that end within multiples of `step`. */
 static int convert(const struct field_info *field, const struct buf *wire, size_t step, struct buf *out,
                    struct error *err)
 {
-    struct codec_list list = {.field = field};
-    for (size_t at = 0; at < wire->len; at += step) {
-        const size_t len = wire->len - at < step ? wire->len - at : step;
-        if (codec_list_add(&list, (const uint8_t *)wire->data + at, len, out, err) != STATUS_OK) {
-            (void)codec_list_end(&list, out, ERROR_IGNORED);
+    const uint8_t *data = (const uint8_t *)wire->data;
+    size_t at = 0;
+    for (size_t end = step; at < wire->len; end += step) {
+        const size_t len = end < wire->len ? codec_list_whole_fields(data + at, end - at) : wire->len - at;
+        if (codec_list_to_json(field, data + at, len, out, err) != STATUS_OK) {
             return (int)err->code;
         }
+        at += len;
     }
-    return codec_list_end(&list, out, err);
+    buf_puts(out, out->len > 0 ? "]" : ",]");
+    out->data[0] = '[';
+    return STATUS_OK;
 }
 
 /* Returns whether the bytes are a valid message. */
