@@ -269,7 +269,9 @@ int shim__load(struct raft_io *io, raft_term *term, raft_id *voted_for, struct r
     }
     if (replaying) {
         resume_replay(shim, membership.only_voter);
-    } else if (rv == 0 && (lost_entries(shim, end, membership.only_voter) || membership.only_voter)) {
+    }
+    /* A replay mark does not reveal lost entries, so a replay that continues is treated as if it had lost some. */
+    if (replaying ? *term != 0 : rv == 0 && (lost_entries(shim, end, membership.only_voter) || membership.only_voter)) {
         rv = load_new_term(shim, term, voted_for);
         if (rv != 0) { /* the loaded data is freed when the process exits */
             shim__disk_failed(shim, __FILE__, __LINE__, "raft metadata: term not written", rv);

@@ -907,13 +907,13 @@ static void test_leader_dies_during_promotion(void **state)
     WAIT(state_len(2) == 11 * ENTRY_BYTES && same_state(2, 3));
 }
 
-static uint64_t leader_known_to(uint64_t id)
+static struct raft_node_status status_without_servers(uint64_t id)
 {
     struct raft_node_status status;
     assert_int_equal(raft_node_status(members[id].node, &status, ERROR_IGNORED), STATUS_OK);
-    uint64_t leader = status.leader_id;
+    const struct raft_node_status kept = {.term = status.term, .leader_id = status.leader_id};
     raft_node_status_free(&status);
-    return leader;
+    return kept;
 }
 
 struct stored_query { struct raft_node *node; uint64_t index; sem_t done; };
@@ -956,10 +956,12 @@ static void restart_during_replay(void)
     must(raft_node_assign(members[2].node, 1, RAFT_NODE_STANDBY, &err), &err);
     WAIT(last_stored_of(1) > 0);
     member_stop(2);
+    const uint64_t term = status_without_servers(1).term;
     member_stop(1);
     net.lose_changes_to = 0;
     member_start(1);
-    assert_int_not_equal(leader_known_to(1), 1); /* an only voter leads before its start returns */
+    assert_int_not_equal(status_without_servers(1).leader_id, 1); /* an only voter leads before its start returns */
+    assert_true(status_without_servers(1).term > term); /* so that a leader forgets what the member acknowledged */
 }
 
 /* N26 */
