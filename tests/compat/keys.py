@@ -186,6 +186,25 @@ def check_system_calls(member, name):
     wait_until(lambda: not os.listdir(f"{member.dir}/syscalls"), 60, "the end of the process that served them")
 
 
+def check_external_journal(member, name):
+    """An option may name a second device of the container, but none that only the host has."""
+    with contextlib.ExitStack() as stack:
+        loops = []
+        for part in ("journal", "data"):
+            with open(f"{member.dir}/{part}", "wb") as disk:
+                disk.truncate(16 << 20)
+            loops.append(subprocess.check_output(["losetup", "-f", "--show", disk.name], text=True).strip())
+            stack.callback(subprocess.run, ["losetup", "-d", loops[-1]], check=True)
+            member.lxc("config", "device", "add", name, part, "unix-block", f"source={loops[-1]}", f"path=/dev/{part}")
+            stack.callback(member.lxc, "config", "device", "remove", name, part)
+        subprocess.run(["mke2fs", "-q", "-b", "4096", "-O", "journal_dev", loops[0]], check=True)
+        subprocess.run(["mke2fs", "-q", "-b", "4096", "-t", "ext4", "-J", f"device={loops[0]}", loops[1]], check=True)
+        for journal, good in ((loops[0], False), ("/dev/journal", True)):
+            command = f"mount -t ext4 -o journal_path={journal} /dev/data /m && umount /m"
+            code, _, err = execute(member.rest, name, ["sh", "-c", command])
+            assert (code == 0) == good, (command, code, err)
+
+
 def check_mounts(member, name):
     """Mounts an attached disk, only with an allowed file system type. Device nodes on it are unusable."""
     file = f"{member.dir}/ext4"
@@ -207,6 +226,7 @@ def check_mounts(member, name):
                               ("mount -t ext4 /dev/null /m", False), ("mount -t tmpfs none /m && umount /m", True)):
             code, _, err = execute(member.rest, name, ["sh", "-c", command])
             assert (code == 0) == good, (command, code, err)
+        check_external_journal(member, name)
         member.lxc("stop", name, "--force")
         # A FUSE program in the container mounts it instead, in the caller's namespaces and with its privileges.
         member.lxc("config", "set", name, "security.syscalls.intercept.mount.allowed=ext2",

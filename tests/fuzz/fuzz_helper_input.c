@@ -136,9 +136,15 @@ int __wrap_fsconfig(int context, unsigned command, const char *key, const void *
     return 0;
 }
 
+static int open_no_device(const char *path, const void *ud)
+{
+    return -EPERM;
+}
+
 static void fuzz_mount_options(const struct fuzz_input *input)
 {
-    must(syscall_set_mount_options(-1, arena_strdup(input->arena, input->text)) || errno == EPERM);
+    must(syscall_set_mount_options(-1, arena_strdup(input->arena, input->text), open_no_device, NULL) ||
+         errno == EPERM);
 }
 
 /* The filter is never loaded. */

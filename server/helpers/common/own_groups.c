@@ -81,7 +81,7 @@ json_t *own_groups__find(int64_t init)
     return groups;
 }
 
-char *own_groups__directory(int64_t init, const char *controller, bool *v2)
+static char *find_directory(int64_t init, const char *controller, bool any_name, bool *v2)
 {
     char *text = proc_read(init, "cgroup");
     char *rest = text;
@@ -89,7 +89,7 @@ char *own_groups__directory(int64_t init, const char *controller, bool *v2)
     for (struct proc_cgroup group; proc_next_cgroup(&rest, &group);) {
         const bool unified = *group.controllers == '\0';
         const bool wanted = unified ? found == NULL : strstr(group.controllers, controller) != NULL;
-        if (wanted && cut_after(group.path, "/lxc.payload")) {
+        if (wanted && (cut_after(group.path, "/lxc.payload") || any_name)) {
             free(found);
             *v2 = unified;
             found = xasprintf("/sys/fs/cgroup%s%s%s", unified ? "" : "/", unified ? "" : controller, group.path);
@@ -97,6 +97,17 @@ char *own_groups__directory(int64_t init, const char *controller, bool *v2)
     }
     free(text);
     return found;
+}
+
+char *own_groups__directory(int64_t init, const char *controller, bool *v2)
+{
+    return find_directory(init, controller, false, v2);
+}
+
+char *own_groups__directory_of_any_name(int64_t init, const char *controller)
+{
+    bool v2 = false;
+    return find_directory(init, controller, true, &v2);
 }
 
 static int remove_one(const char *path, const struct stat *st, int kind, struct FTW *where)

@@ -29,11 +29,12 @@ int fsconfig(int fd, unsigned cmd, const char *key, const void *value, int aux)
     return 0;
 }
 
-/* The files of process 7 and of the host's cgroups are in the directory too. */
+/* The files of process 7, this process's list of cgroups and the host's cgroups are in the directory too. */
 __typeof__(file_read) __real_file_read, __wrap_file_read;
 int __wrap_file_read(const char *path, size_t max, struct buf *out, struct error *err)
 {
-    const bool faked = str_prefix(path, "/proc/7/") || str_prefix(path, "/sys/");
+    const bool faked = str_prefix(path, "/proc/7/") ||
+                       str_eq(path, arena_printf(&arena, "/proc/%d/cgroup", getpid())) || str_prefix(path, "/sys/");
     return __real_file_read(faked ? arena_printf(&arena, "%s%s", directory, path) : path, max, out, err);
 }
 
@@ -113,32 +114,68 @@ static void test_no_cgroup_is_skipped(void **state)
     assert_int_equal(unlinkat(process, "cgroup.controllers", 0), 0);
 }
 
-/* systemd moves itself to a cgroup of its own. */
-static void test_sysinfo_counts_whole_container(void **state)
+/* liblxc skips a hierarchy that is not writable. The caller is then in the handler's cgroup there. */
+static void test_shared_cgroup_is_not_joined(void **state)
+{
+    put_file("rdma/other", "");
+    put_file("pids/c3/cgroup.procs", "");
+    put_file(arena_printf(&arena, "proc/%d/cgroup", getpid()), "2:rdma:/\n1:pids:/daemon\n");
+    put_file("cgroup", "2:rdma:/\n1:pids:/c3\n");
+    assert_true(syscall_join_groups(process, directory) && is_joined("pids/c3"));
+    put_file("cgroup", "2:rdma:/daemon\n1:pids:/c3\n");
+    assert_false(syscall_join_groups(process, directory));
+}
+
+static struct sysinfo intercepted_sysinfo(void)
 {
     struct sysinfo info;
     put_file("mem", "");
-    put_file("proc/7/cgroup", "0::/lxc.payload.c1/init.scope\n");
-    put_file("sys/fs/cgroup/lxc.payload.c1/pids.current", "25\n");
-    put_file("sys/fs/cgroup/lxc.payload.c1/init.scope/pids.current", "1\n");
     assert_int_equal(syscall_sysinfo(&(struct caller_files){process, -1, -1}, 7, 0), 0);
     const int memory = openat(process, "mem", O_RDONLY | O_CLOEXEC);
     assert_int_equal(read(memory, &info, sizeof info), sizeof info);
     close(memory);
-    assert_int_equal(info.procs, 25);
+    return info;
+}
+
+/* systemd moves itself to a cgroup of its own. */
+static void test_sysinfo_counts_whole_container(void **state)
+{
+    put_file("proc/7/cgroup", "0::/lxc.payload.c1/init.scope\n");
+    put_file("sys/fs/cgroup/lxc.payload.c1/pids.current", "25\n");
+    put_file("sys/fs/cgroup/lxc.payload.c1/init.scope/pids.current", "1\n");
+    assert_int_equal(intercepted_sysinfo().procs, 25);
+}
+
+/* raw.lxc can rename the cgroup. */
+static void test_sysinfo_with_renamed_cgroup(void **state)
+{
+    put_file("proc/7/cgroup", "0::/custom/init.scope\n");
+    put_file("sys/fs/cgroup/custom/memory.max", "4096\n");
+    assert_int_equal(intercepted_sysinfo().totalram, 4096);
+}
+
+/* The caller has only one device. */
+static int open_own_device(const char *path, const void *ud)
+{
+    return str_eq(path, "/dev/own") ? 9 : -EPERM;
+}
+
+static bool set_options(const char *text)
+{
+    return syscall_set_mount_options(-1, arena_strdup(&arena, text), open_own_device, NULL);
 }
 
 static void test_mount_options_name_no_host_file(void **state)
 {
     static const char *const refused[] = {"rtdev=/dev/a",       "logdev=/dev/a",    "device=/dev/a",
                                           "journal_path=dev/a", "journal_dev=2049", "lowerdir=etc"};
-    assert_true(syscall_set_mount_options(-1, arena_strdup(&arena, "noatime,,subvol=/a=b")));
+    assert_true(set_options("noatime,,subvol=/a=b,logdev=/dev/own"));
     for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) {
         errno = 0;
-        assert_false(syscall_set_mount_options(-1, arena_strdup(&arena, refused[i])));
+        assert_false(set_options(refused[i]));
         assert_int_equal(errno, EPERM);
     }
-    assert_string_equal(options_set.data, "noatime()subvol(/a=b)");
+    assert_string_equal(options_set.data, "noatime()subvol(/a=b)logdev(/proc/self/fd/9)");
     buf_free(&options_set);
 }
 
@@ -148,7 +185,9 @@ int main(void)
         cmocka_unit_test(test_caller_with_most_groups),
         cmocka_unit_test(test_every_cgroup_is_joined),
         cmocka_unit_test(test_no_cgroup_is_skipped),
+        cmocka_unit_test(test_shared_cgroup_is_not_joined),
         cmocka_unit_test(test_sysinfo_counts_whole_container),
+        cmocka_unit_test(test_sysinfo_with_renamed_cgroup),
         cmocka_unit_test(test_mount_options_name_no_host_file),
     };
     if (mkdtemp(directory) == NULL) {

@@ -59,8 +59,11 @@ bool syscall_become(const struct caller_path *place, const struct caller *caller
 
 /* ---- syscalls_mount.c ---- */
 int syscall_mount(const struct caller_files *files, const struct caller *caller, const uint64_t args[5]);
-/* Sets a file system's options from the last argument of mount(), which is split in place. Returns false with errno. */
-bool syscall_set_mount_options(int context, char *data);
+/* Opens a block device of the caller. Returns a descriptor, or -errno. */
+typedef int (*syscall_open_device_fn)(const char *path, const void *ud);
+/* Sets a file system's options from the last argument of mount(), which is split in place. The devices that they name
+ * stay open until the process exits. Returns false with errno. */
+bool syscall_set_mount_options(int context, char *data, syscall_open_device_fn open_device, const void *ud);
 
 /* ---- syscalls_fuse.c ---- */
 struct fuse_mount {

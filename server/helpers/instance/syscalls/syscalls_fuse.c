@@ -42,8 +42,21 @@ static bool join_group(const char *hierarchy, const char *group)
     return joined;
 }
 
+static bool is_own_group(const struct proc_cgroup *group)
+{
+    char *text = proc_read(getpid(), "cgroup");
+    char *rest = text;
+    bool found = false;
+    for (struct proc_cgroup own; !found && proc_next_cgroup(&rest, &own);) {
+        found = str_eq(own.controllers, group->controllers) && str_eq(own.path, group->path);
+    }
+    free(text);
+    return found;
+}
+
 /* The container can make a step fail, for example with a very long cgroup name. No hierarchy may be skipped then,
- * because the program would escape the container's limits. */
+ * because the program would escape the container's limits. A hierarchy that is not writable needs no step: liblxc has
+ * left the container in this process's cgroup there. */
 bool syscall_join_groups(int process, const char *root)
 {
     char *text = proc_read_at(process, "cgroup");
@@ -51,7 +64,7 @@ bool syscall_join_groups(int process, const char *root)
     bool joined = text != NULL;
     for (struct proc_cgroup group; joined && proc_next_cgroup(&rest, &group);) {
         char *hierarchy = hierarchy_of(root, &group);
-        joined = access(hierarchy, F_OK) != 0 || join_group(hierarchy, group.path);
+        joined = access(hierarchy, F_OK) != 0 || join_group(hierarchy, group.path) || is_own_group(&group);
         free(hierarchy);
     }
     free(text);

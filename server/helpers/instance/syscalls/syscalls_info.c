@@ -33,8 +33,7 @@ static uint64_t read_value(const char *group, const char *file, uint64_t otherwi
 /* Reports the lowest memory limit of the cgroup and its ancestors, and the usage under that limit. */
 static void report_memory(int32_t init, struct sysinfo *info)
 {
-    bool v2 = false;
-    char *group = own_groups__directory(init, "memory", &v2);
+    char *group = own_groups__directory_of_any_name(init, "memory");
     while (group != NULL && strlen(group) > strlen("/sys/fs/cgroup/")) {
         uint64_t limit = read_value(group, "memory.max", read_value(group, "memory.limit_in_bytes", UINT64_MAX)),
                  used = read_value(group, "memory.current", read_value(group, "memory.usage_in_bytes", 0));
@@ -72,8 +71,7 @@ int syscall_sysinfo(const struct caller_files *files, int32_t init, uint64_t add
     info.mem_unit = 1;
     report_memory(init, &info);
     info.uptime = container_uptime(init, info.uptime);
-    bool v2 = false;
-    char *group = own_groups__directory(init, "pids", &v2);
+    char *group = own_groups__directory_of_any_name(init, "pids");
     info.procs = (unsigned short)read_value(group != NULL ? group : "", "pids.current", info.procs);
     free(group);
     int memory = openat(files->process, "mem", O_WRONLY | O_CLOEXEC);

@@ -48,49 +48,81 @@ static uint64_t attributes_of(uint64_t flags)
     return attributes;
 }
 
-/* Whether the option names another device or a directory. The kernel would open that on the host and with the host's
- * privileges. */
-static bool opens_other_file(const char *option)
+static bool is_listed(const char *option, const char *const *names)
 {
-    static const char *const names[] = {"source", "device",   "journal_dev", "journal_path", "jdev",     "logdev",
-                                        "rtdev",  "lowerdir", "lowerdir+",   "datadir+",     "upperdir", "workdir"};
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
-        if (str_eq(option, names[i])) {
-            return true;
-        }
+    while (*names != NULL && !str_eq(option, *names)) {
+        names++;
     }
-    return false;
+    return *names != NULL;
 }
 
-bool syscall_set_mount_options(int context, char *data)
+static bool set_device(int context, const char *option, int device)
 {
+    char path[32];
+    snprintf(path, sizeof path, "/proc/self/fd/%d", device);
+    if (device < 0) {
+        errno = -device;
+        return false;
+    }
+    return fsconfig(context, FSCONFIG_SET_STRING, option, path, 0) == 0;
+}
+
+/* The kernel opens what an option names on the host and with the host's privileges. Paths of further devices are
+ * therefore resolved like the source, and other such options are refused. */
+bool syscall_set_mount_options(int context, char *data, syscall_open_device_fn open_device, const void *ud)
+{
+    static const char *const devices[] = {"device", "journal_path", "jdev", "logdev", "rtdev", NULL};
+    static const char *const refused[] = {"source",   "journal_dev", "lowerdir", "lowerdir+",
+                                          "datadir+", "upperdir",    "workdir",  NULL};
     char *save = NULL;
     for (char *option = strtok_r(data, ",", &save); option != NULL; option = strtok_r(NULL, ",", &save)) {
         char *value = strchr(option, '=');
         if (value != NULL) {
             *value++ = '\0';
         }
-        if (opens_other_file(option)) {
+        if (is_listed(option, refused)) {
             errno = EPERM;
             return false;
         }
-        if (fsconfig(context, value != NULL ? FSCONFIG_SET_STRING : FSCONFIG_SET_FLAG, option, value, 0) < 0) {
+        const bool set =
+            value != NULL && is_listed(option, devices)
+                ? set_device(context, option, open_device(value, ud))
+                : fsconfig(context, value != NULL ? FSCONFIG_SET_STRING : FSCONFIG_SET_FLAG, option, value, 0) == 0;
+        if (!set) {
             return false;
         }
     }
     return true;
 }
 
-/* Returns the file system as a detached mount, or -1 with errno. */
-static int open_tree_of(int device, const char *type, uint64_t flags, char *data)
+struct device_user {
+    int process;
+    const struct caller *caller;
+    int rights;
+};
+
+static int open_callers_device(const char *path, const void *ud)
 {
-    char source[32];
-    snprintf(source, sizeof source, "/proc/self/fd/%d", device);
+    const struct device_user *user = ud;
+    const struct caller_path place = {user->process, AT_FDCWD, path, false, user->rights};
+    const int device = syscall_resolve(&place, user->caller);
+    struct stat st;
+    if (device >= 0 && (fstat(device, &st) < 0 || !S_ISBLK(st.st_mode))) {
+        close(device);
+        return -ENOTBLK;
+    }
+    return device;
+}
+
+/* Returns the file system as a detached mount, or -1 with errno. */
+static int open_tree_of(int device, const char *type, uint64_t flags, char *data, const struct device_user *user)
+{
     int context = fsopen(type, FSOPEN_CLOEXEC);
-    if (context < 0 || fsconfig(context, FSCONFIG_SET_STRING, "source", source, 0) < 0 ||
+    if (context < 0 || !set_device(context, "source", device) ||
         (flags & MS_RDONLY && fsconfig(context, FSCONFIG_SET_FLAG, "ro", NULL, 0) < 0) ||
         (flags & MS_SYNCHRONOUS && fsconfig(context, FSCONFIG_SET_FLAG, "sync", NULL, 0) < 0) ||
-        !syscall_set_mount_options(context, data) || fsconfig(context, FSCONFIG_CMD_CREATE, NULL, NULL, 0) < 0) {
+        !syscall_set_mount_options(context, data, open_callers_device, user) ||
+        fsconfig(context, FSCONFIG_CMD_CREATE, NULL, NULL, 0) < 0) {
         return -1;
     }
     return fsmount(context, FSMOUNT_CLOEXEC, (unsigned)attributes_of(flags));
@@ -100,7 +132,6 @@ int syscall_mount(const struct caller_files *files, const struct caller *caller,
 {
     char source[PATH_MAX], target[PATH_MAX], type[TYPE_BYTES], value[TYPE_BYTES], data[DATA_BYTES] = "";
     const char *program = NULL;
-    struct stat st;
     if (!(caller->capabilities >> CAP_SYS_ADMIN & 1) || args[0] == 0 || args[2] == 0 ||
         !syscall_read_text(files->memory, args[2], type, sizeof type) ||
         ((program = find_type(syscall_rules.fuse, type, value)) == NULL &&
@@ -114,16 +145,13 @@ int syscall_mount(const struct caller_files *files, const struct caller *caller,
         const struct fuse_mount wanted = {program, source, target, data, args[3]};
         return syscall_mount_by_program(files, caller, &wanted);
     }
-    const struct caller_path from = {files->process, AT_FDCWD, source, false, args[3] & MS_RDONLY ? R_OK : R_OK | W_OK},
-                             to = {files->process, AT_FDCWD, target, false, 0};
-    int device = syscall_resolve(&from, caller), place = device < 0 ? device : syscall_resolve(&to, caller);
+    const struct device_user user = {files->process, caller, args[3] & MS_RDONLY ? R_OK : R_OK | W_OK};
+    const struct caller_path to = {files->process, AT_FDCWD, target, false, 0};
+    int device = open_callers_device(source, &user), place = device < 0 ? device : syscall_resolve(&to, caller);
     if (place < 0) {
         return place;
     }
-    if (fstat(device, &st) < 0 || !S_ISBLK(st.st_mode)) {
-        return -ENOTBLK;
-    }
-    int tree = open_tree_of(device, type, args[3], data),
+    int tree = open_tree_of(device, type, args[3], data, &user),
         users = openat(files->process, "ns/user", O_RDONLY | O_CLOEXEC),
         mounts = openat(files->process, "ns/mnt", O_RDONLY | O_CLOEXEC);
     struct mount_attr shifted = {.attr_set = MOUNT_ATTR_IDMAP, .userns_fd = (uint64_t)users};
