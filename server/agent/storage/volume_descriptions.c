@@ -50,12 +50,23 @@ int volumes__describe(struct host *host, const Covey__Internal__V1__VolumeDescri
     return STATUS_OK;
 }
 
+/* A shared pool keeps the description inside the volume's file system. Without a mount it would appear to be missing,
+ * and the leader deletes some volumes for that. */
+static int open_described(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err)
+{
+    const int status = volume__open_existing(host, spec, VOLUME_DIRECTORY, out, err);
+    if (status != STATUS_OK || !out->pool.driver->shared) {
+        return status;
+    }
+    return volumes__find(&out->pool, out->path, VOLUME_FILES, err);
+}
+
 int volumes__description(struct host *host, const VolumeSpec *spec, struct arena *arena,
                          Covey__Internal__V1__VolumeDescription *out, struct error *err)
 {
     struct opened_volume volume;
     struct buf found = {0};
-    const bool read = volume__open_existing(host, spec, VOLUME_DIRECTORY, &volume, err) == STATUS_OK &&
+    const bool read = open_described(host, spec, &volume, err) == STATUS_OK &&
                       volume__read_description(&volume, &found, err) == STATUS_OK;
     if (read) {
         struct stat st;

@@ -285,8 +285,6 @@ int volumes__check_creation(const struct pool *pool, const char *path, struct er
 static int put_new(const struct volume_plan *plan, const char *folder, struct error *err)
 {
     int status = STATUS_OK;
-    struct path_lock lock; /* a mount of the replaced volume must not land in the new one */
-    path_lock__take(&lock, plan->path);
     pthread_mutex_lock(&removed.lock);
     if (was_removed(plan->path))
         status = error_set(err, STATUS_ABORTED, "The volume was removed while it was being created");
@@ -296,7 +294,6 @@ static int put_new(const struct volume_plan *plan, const char *folder, struct er
     else if (rename_into_place(folder, plan->path, plan->replace) < 0 && !made_meanwhile(plan, errno))
         status = error_errno(err, errno, "Failed to move the volume into place");
     pthread_mutex_unlock(&removed.lock);
-    path_lock__release(&lock);
     return status;
 }
 
@@ -304,6 +301,10 @@ static int put_new(const struct volume_plan *plan, const char *folder, struct er
 static int put_shared(const struct volume_plan *plan, const char *folder, struct error *err)
 {
     const struct storage_driver *driver = plan->pool->driver;
+    if (driver->volume_share != NULL && driver->volume_share(plan->pool, folder, plan->path, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    crash_point("volume:filled");
     const int status = put_new(plan, folder, err);
     if (!driver->volume_unshare)
         return status;
@@ -328,7 +329,6 @@ static int write_owner(const char *folder, const char *uuid, struct error *err)
 /* Renames the filled volume into place. Afterwards `folder` names the volume that it replaced, or nothing. */
 static int finish_volume(const struct volume_plan *plan, const char *folder, struct error *err)
 {
-    const struct storage_driver *driver = plan->pool->driver;
     if (!str_empty(plan->uuid) && write_owner(folder, plan->uuid, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -339,12 +339,12 @@ static int finish_volume(const struct volume_plan *plan, const char *folder, str
     if (plan->content->is_volume && limit_new(plan, folder, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (driver->volume_share != NULL && driver->volume_share(plan->pool, folder, plan->path, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    crash_point("volume:filled");
-    if (put_shared(plan, folder, err) != STATUS_OK) {
-        return (int)err->code;
+    struct path_lock lock; /* no request may mount or discard the replaced volume meanwhile */
+    path_lock__take(&lock, plan->path);
+    const int put = put_shared(plan, folder, err);
+    path_lock__release(&lock);
+    if (put != STATUS_OK) {
+        return put;
     }
     char *parent = xasprintf("%.*s", (int)(strrchr(plan->path, '/') - plan->path), plan->path);
     const int status = host__sync_dir(parent, err);
@@ -375,15 +375,15 @@ int volumes__make(const struct volume_plan *plan, struct error *err)
 int volumes__drop(struct host *host, const char *path, struct error *err)
 {
     char *gone = temporary_path(path, VOLUME_GONE);
+    struct path_lock lock; /* a request that found the volume forgotten would discard its marker */
+    path_lock__take(&lock, path);
     int status = driver__forget_volume(path, err);
-    if (status) {
+    const int why = status != STATUS_OK || rename(path, gone) == 0 ? 0 : errno;
+    path_lock__release(&lock);
+    if (status != STATUS_OK) {
         free(gone);
         return status;
     }
-    struct path_lock lock;
-    path_lock__take(&lock, path);
-    const int why = rename(path, gone) == 0 ? 0 : errno;
-    path_lock__release(&lock);
     if (why == 0) {
         removal__wake(host);
         if (!str_prefix(strrchr(path, '/') + 1, VOLUME_UNFINISHED)) {

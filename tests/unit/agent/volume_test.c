@@ -562,6 +562,9 @@ static void test_failed_mount(void **state)
     NOT_MOUNTED(world_call("ResizeVolume", &one->base, NULL));
     NOT_MOUNTED(copy_instance(root_of(instance), second));
     NOT_MOUNTED(start(instance, NULL));
+    if (str_eq(driver,
+               "ceph")) /* its description is in the file system, and the leader deletes a volume that has none */
+        NOT_MOUNTED(world_call("GetVolumeDescription", &one->base, NULL));
     OK(world_call("GetVolumeUsage", &lost->base, NULL)); /* the leader asks this before a deletion */
     OK(world_call("DeleteVolume", &lost->base, NULL));
     OK(world_call("DeleteInstance", &instance->base, NULL));
@@ -578,7 +581,7 @@ static void test_failed_mount(void **state)
     OK(world_call("DeleteVolume", &one->base, NULL));
     OK(world_call("DeleteVolume", &restored->base, NULL));
     OK(world_call("DeleteVolume", &saved->base, NULL));
-    WAIT_FOR(nothing_left(pool, "custom") && nothing_left(pool, "containers"));
+    WAIT_FOR(nothing_left(pool, "custom") && nothing_left(pool, "containers") && nothing_left(pool, "snapshots"));
     wait_for_rbd_images(pool, 0);
 }
 

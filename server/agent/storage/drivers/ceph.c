@@ -175,18 +175,15 @@ static int share_volume(const struct pool *pool, const char *volume, const char 
 static int remove_entry(const char *volume, const char *path, struct error *err)
 {
     struct ceph_disk disk;
-    struct path_lock own;
     if (ceph__read_mark(volume, &disk, ERROR_IGNORED) || is_unpacked(volume)) {
         own_mount__free(&disk.mount);
         return STATUS_OK;
     }
-    path_lock__take(&own, path); /* a second caller finds the entry removed */
     json_t *entries = ceph__directory(&disk.image, err);
     int status = entries ? STATUS_OK : (int)err->code;
     char *gone = xasprintf(CEPH_GONE "%s", disk.owner);
     if (!json_object_get(entries, gone) && str_eq(ceph__volume_of(entries, &disk.image), directory_key(path)))
         status = ceph__directory_set(&disk.image, directory_key(path), NULL, err);
-    path_lock__release(&own);
     json_decref(entries);
     free(gone);
     own_mount__free(&disk.mount);

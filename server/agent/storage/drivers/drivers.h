@@ -84,7 +84,8 @@ struct storage_driver {
     int64_t (*volume_used)(const char *path); /* bytes, or -1 if that would take reading the whole volume */
 
     /* For pools that all members share; NULL otherwise. A member holds a volume exclusively from volume_find until
-     * volume_release. `volume_share` tells all members that `volume` is about to become the volume at `path`. */
+     * volume_release. `volume_share` tells all members that `volume` is about to become the volume at `path`.
+     * It and the next two are called with the lock of `path` (path_lock.h). */
     int (*volume_share)(const struct pool *pool, const char *volume, const char *path, struct error *err);
     /* Undoes volume_share when `volume` did not become the volume at `path`. */
     int (*volume_unshare)(const struct pool *pool, const char *volume, const char *path, struct error *err);
