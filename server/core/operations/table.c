@@ -175,6 +175,9 @@ static char *location_of(const struct op *op, struct arena *arena)
     }
     const struct view *view = view_get();
     const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, op->member);
+    if (member == NULL && op->kind != NULL && op->kind->class == OP_TOKEN) { /* a removal moves tokens to the leader */
+        member = view_member_by_id(view, daemon_id(ops.daemon));
+    }
     char *name = arena_strdup(arena, member != NULL ? member->name : "");
     view_unref(view);
     return name;

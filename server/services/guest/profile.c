@@ -1,5 +1,5 @@
-/* Applies a profile's change to the guests of its instances: emits events, opens or closes the socket, and renews
- * cloud-init's instance ID. Runs on the leader and may block. */
+/* Applies a profile's change to the guests of its instances: renews cloud-init's instance ID, changes devices, emits
+ * events, and opens or closes the socket. Runs on the leader and may block. */
 #include "guest.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/apply.h"
@@ -32,32 +32,34 @@ static int read_users(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
-static int renew_ids(struct sql *sql, void *ud, struct buf *result, struct error *err)
+/* A running instance stays marked until it has its devices, so the sweep finishes a change that was interrupted. */
+static int store_effects(struct sql *sql, const struct instance *before, const struct instance *after,
+                         struct arena *arena, struct error *err)
 {
-    const struct profile_change *change = ud;
-    (void)result;
-    for (size_t i = 0; i < change->count; i++) {
-        struct settings renewed = {0};
-        if (!guest_begins_anew(&change->before[i].expanded, &change->after[i].expanded)) {
-            continue;
-        }
-        guest_renew_id(&renewed, change->arena);
-        int status = config_put(sql, change->after[i].id, GUEST_ID_KEY, settings_get(&renewed, GUEST_ID_KEY), err);
-        if (status != STATUS_OK) {
-            return status;
-        }
+    if (apply_follows(&before->expanded, &after->expanded) &&
+        str_eq(settings_get(&after->own.config, "volatile.last_state.power"), "RUNNING") &&
+        config_put(sql, after->id, FOLLOWS_KEY, "true", err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return STATUS_OK;
+    if (!guest_begins_anew(&before->expanded, &after->expanded)) {
+        return STATUS_OK;
+    }
+    struct settings renewed = {0};
+    guest_renew_id(&renewed, arena);
+    return config_put(sql, after->id, GUEST_ID_KEY, settings_get(&renewed, GUEST_ID_KEY), err);
 }
 
-static bool any_needs_new_id(const struct profile_change *change)
+int guest_profile_stored(struct sql *sql, int64_t profile, const struct spec *former, struct error *err)
 {
-    for (size_t i = 0; i < change->count; i++) {
-        if (guest_begins_anew(&change->before[i].expanded, &change->after[i].expanded)) {
-            return true;
-        }
+    struct arena arena;
+    arena_init(&arena);
+    struct profile_change change = {.arena = &arena, .profile = profile, .former = former};
+    int status = read_users(sql, &change, err);
+    for (size_t i = 0; i < change.count && status == STATUS_OK; i++) {
+        status = store_effects(sql, &change.before[i], &change.after[i], &arena, err);
     }
-    return false;
+    arena_clear(&arena);
+    return status;
 }
 
 static void notify_guest(void *ud, size_t index, struct arena *arena)
@@ -81,10 +83,7 @@ void guest_profile_changed(struct rpc_call *call, int64_t profile, const struct 
 {
     struct error err = ERROR_INIT;
     struct profile_change change = {.arena = rpc_arena(call), .profile = profile, .former = former};
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_users, &change, NULL, &err);
-    if (status == STATUS_OK && any_needs_new_id(&change)) {
-        status = daemon_write_call(call, "instance-ids", renew_ids, &change, NULL, NULL, &err);
-    }
+    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_users, &change, NULL, &err);
     if (status != STATUS_OK) { /* the change itself has been committed */
         log_warn("guest.profile", "profile=%lld error=\"%s\"", (long long)profile, err.text);
         return;

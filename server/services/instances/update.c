@@ -515,8 +515,10 @@ int update_instance(struct rpc_call *call, const Covey__V1__UpdateInstanceReques
     }
     work.running = code_alive(instance_live_status(instance, spec, arena));
     int status = ask_host(&work, &held, err);
+    bool may_be_stored = false; /* if it is not, the next leader finds FOLLOWS_KEY and takes the devices back */
     if (status == STATUS_OK) {
         status = store_change(call, &work, instance, out, err);
+        may_be_stored = status == STATUS_OK || status == STATUS_UNKNOWN;
     }
     if (work.changing != 0) {
         apply_order_end_change(work.changing);
@@ -524,7 +526,7 @@ int update_instance(struct rpc_call *call, const Covey__V1__UpdateInstanceReques
     if (status != STATUS_OK && held != 0) {
         apply_later(); /* the host may have what was not stored, also when its answer did not come in time */
     }
-    if (status != STATUS_OK && work.followed) {
+    if (!may_be_stored && work.followed) {
         struct error undone = ERROR_INIT;
         if (instance_follow_devices(work.project, request->name, arena, &undone) != STATUS_OK) {
             log_warn("instance.devices", "instance=%s error=\"%s\"", request->name, undone.text);

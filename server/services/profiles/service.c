@@ -285,7 +285,8 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (other_words && sql_exec(sql, err, "UPDATE profiles SET description = ?2 WHERE id = ?1", "is", id, work->description) != STATUS_OK) {
         return err->code;
     }
-    if (spec_replace(sql, "profile", id, &now, &next, err) != STATUS_OK) {
+    if (spec_replace(sql, "profile", id, &now, &next, err) != STATUS_OK ||
+        (used && guest_concerns(&now, &next) && guest_profile_stored(sql, id, &now, err) != STATUS_OK)) {
         return (int)err->code;
     }
     return used && !devices_same(&now.devices, &next.devices) ? instance_nics_hook_profile(sql, id, err) : STATUS_OK;

@@ -7,6 +7,8 @@ from harness import Cluster, main, needs_covey, test, wait_until
 from planted import planted_tree
 from rest import RestError
 
+LATE_DEVICE = {"type": "unix-char", "source": "/dev/zero", "path": "/dev/late-one"}
+
 
 def commit_late(member, text, method, path, body=None):
     """Holds the write that contains `text` until the request has failed."""
@@ -62,13 +64,45 @@ def check_acl(member):
     member.rest.delete("/1.0/networks/late0")
 
 
+def start_container(member, cluster):
+    cluster.import_image(member=member)
+    member.rest.post("/1.0/instances", {"name": "c1", "source": {"type": "image", "alias": "busybox"}})
+    member.rest.put("/1.0/instances/c1/state", {"action": "start", "timeout": 30})
+
+
+def wait_for_device(member):
+    wait_until(lambda: member.lxc("exec", "c1", "--", "test", "-c", LATE_DEVICE["path"], check=False).returncode == 0, 60,
+               "the device in the container")
+    member.rest.put("/1.0/instances/c1/state", {"action": "stop", "force": True})
+
+
+def check_device(member):
+    commit_late(member, "late-one", "PATCH", "/1.0/instances/c1", {"devices": {"d": LATE_DEVICE}})
+    wait_until(lambda: member.rest.get("/1.0/instances/c1")["devices"], 60, "the commit")
+    wait_for_device(member)
+
+
+def check_profile(member):
+    def cloud_init_id():
+        return member.rest.get("/1.0/instances/c1")["config"]["volatile.cloud-init.instance-id"]
+
+    first_id = cloud_init_id()
+    commit_late(member, "late-one", "PATCH", "/1.0/profiles/default",
+                {"config": {"cloud-init.user-data": "#cloud-config"}, "devices": {"d": LATE_DEVICE}})
+    wait_for_device(member)
+    assert cloud_init_id() != first_id
+
+
 @test(240)
 def late_commits():
     """Each check waits for the time limit of a write, so they run together, on separate servers."""
     needs_covey("holds a write in coveyd")
     os.environ["COVEY_PREFIX"] = planted_tree()
-    checks = (check_task, check_new_token, check_revoked_token, check_volume, check_acl)
-    servers = [member.bootstrap() for member in Cluster(len(checks), formed=False)]
+    checks = (check_task, check_new_token, check_revoked_token, check_volume, check_acl, check_device, check_profile)
+    cluster = Cluster(len(checks), formed=False)
+    servers = [member.bootstrap() for member in cluster]
+    for server in servers[-2:]:
+        start_container(server, cluster)
     with concurrent.futures.ThreadPoolExecutor(len(checks)) as pool:
         results = {check.__name__: pool.submit(check, server) for check, server in zip(checks, servers)}
     failures = {name: result.exception() for name, result in results.items() if result.exception()}
