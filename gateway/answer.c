@@ -7,16 +7,19 @@
 
 static const char sync_head[] = "{\"type\":\"sync\",\"status\":\"Success\",\"status_code\":200,\"operation\":\"\",\"error_code\":0,\"error\":\"\",\"metadata\":";
 
-struct pieces {
-    unsigned count;
-    struct MHD_IoVec items[LIST_PIECES_MAX + 2]; /* and the envelope's start and end */
+struct pieces { /* the body of a long list */
+    struct buf head, tail;
+    struct list_json *list;
 };
 
 static void pieces_free(void *ud)
 {
     struct pieces *pieces = ud;
-    for (unsigned i = 0; pieces != NULL && i < pieces->count; i++)
-        free((void *)pieces->items[i].iov_base);
+    if (pieces == NULL)
+        return;
+    buf_free(&pieces->head);
+    buf_free(&pieces->tail);
+    list_json_free(pieces->list);
     free(pieces);
 }
 
@@ -214,30 +217,23 @@ static void answer_data(struct request *r, const ProtobufCMessage *response)
     answer_end(r);
 }
 
-/* Takes the text. */
-static void pieces_add(struct pieces *pieces, struct buf *text)
-{
-    const size_t len = text->len;
-    if (len > 0)
-        pieces->items[pieces->count++] = (struct MHD_IoVec){buf_take(text), len};
-    buf_free(text);
-}
-
 int answer_prepare_list(struct request *r, const struct field_info *field, struct rpc_packed *response, struct error *err)
 {
-    struct list_json list;
-    if (list_json_convert(&list, field, response, err) != STATUS_OK)
+    struct list_json *list = list_json_convert(field, response, err);
+    if (list == NULL)
         return (int)err->code;
     buf_add(&r->out, sync_head, sizeof(sync_head) - 1);
-    if (list.count == 1) { /* a short response is sent in one write */
-        buf_add(&r->out, list.pieces[0].data, list.pieces[0].len);
-        buf_free(&list.pieces[0]);
-    } else {
-        r->pieces = xcalloc(1, sizeof(*r->pieces));
-        pieces_add(r->pieces, &r->out);
-        for (size_t i = 0; i < list.count; i++)
-            pieces_add(r->pieces, &list.pieces[i]);
+    buf_add(&r->out, "[", 1);
+    if (list->count > 1) {
+        r->pieces = xmalloc(sizeof(*r->pieces));
+        *r->pieces = (struct pieces){.head = r->out, .list = list};
+        r->out = (struct buf){0};
+    } else { /* a short response is sent in one write */
+        if (list->count == 1)
+            buf_add(&r->out, list->pieces[0].bytes->data + list->pieces[0].offset, list->pieces[0].len);
+        list_json_free(list);
     }
+    buf_add(&r->out, "]", 1);
     answer_end(r);
     return STATUS_OK;
 }
@@ -300,8 +296,16 @@ static struct MHD_Response *response_make(struct request *r)
     if (pieces == NULL)
         return MHD_create_response_from_buffer(len, buf_take(&r->out), MHD_RESPMEM_MUST_FREE);
     r->pieces = NULL;
-    pieces_add(pieces, &r->out);
-    return MHD_create_response_from_iovec(pieces->items, pieces->count, pieces_free, pieces);
+    pieces->tail = r->out;
+    r->out = (struct buf){0};
+    struct MHD_IoVec items[LIST_PIECES_MAX + 2] = {{pieces->head.data, pieces->head.len}}; /* libmicrohttpd copies them */
+    unsigned count = 1;
+    for (size_t i = 0; i < pieces->list->count; i++) {
+        const struct rpc_range *piece = &pieces->list->pieces[i];
+        items[count++] = (struct MHD_IoVec){piece->bytes->data + piece->offset, piece->len};
+    }
+    items[count++] = (struct MHD_IoVec){pieces->tail.data, pieces->tail.len};
+    return MHD_create_response_from_iovec(items, count, pieces_free, pieces);
 }
 
 static struct reply *reply_make(struct request *r)

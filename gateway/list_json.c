@@ -3,23 +3,25 @@
 
 #include "proto/rpc/codec_list.h"
 #include <pthread.h>
+#include <stdlib.h>
 #include <sys/param.h>
 #include <unistd.h>
 
 enum {
-    THREADS_MAX = 4,
+    THREADS_MAX = RPC_LIST_BUFFERS_MAX,
     THREAD_BYTES_MIN = 512 << 10, /* of the packed form, like the next */
     PIECE_BYTES_MIN = 64 << 10,
 };
 
 struct conversion {
     const struct field_info *field;
-    size_t piece_bytes;
+    size_t bytes, piece_bytes;
     pthread_mutex_t lock; /* protects the rest */
     struct rpc_packed *response;
     struct buf begun; /* the start of a field, taken from the response with the last piece */
     struct list_json *out;
-    size_t failed; /* the first piece with an error, or LIST_PIECES_MAX */
+    size_t threads; /* that have begun */
+    size_t failed;  /* the first piece with an error, or LIST_PIECES_MAX */
     struct error err;
 };
 
@@ -47,35 +49,37 @@ static void take_fields_locked(struct conversion *in, struct buf *packed)
 static void *convert_pieces(void *ud)
 {
     struct conversion *in = ud;
-    struct buf packed = {0};
+    struct buf packed = {0}, text = in->bytes >= THREAD_BYTES_MIN ? rpc_list_buffer() : (struct buf){0};
+    (void)buf_grow(&text, in->bytes + in->bytes / 8); /* mostly enough; pages that stay unused cost nothing */
+    text.len = 0;
     pthread_mutex_lock(&in->lock);
+    struct buf *kept = &in->out->buffers[in->threads++];
     while (in->failed == LIST_PIECES_MAX && rpc_packed_left(in->response) > 0) {
         const size_t index = in->out->count++;
         covey_assert(index < LIST_PIECES_MAX);
         take_fields_locked(in, &packed);
         pthread_mutex_unlock(&in->lock);
 
-        struct buf text = {0};
+        const size_t offset = text.len;
         struct error err = ERROR_INIT;
-        (void)buf_grow(&text, packed.len + packed.len / 8); /* enough for most lists */
-        text.len = 0;
         const int status = codec_list_to_json(in->field, (const uint8_t *)packed.data, packed.len, &text, &err);
 
         pthread_mutex_lock(&in->lock);
-        in->out->pieces[index] = text;
+        in->out->pieces[index] = (struct rpc_range){kept, offset, text.len - offset};
         if (status != STATUS_OK && index < in->failed) {
             in->failed = index;
             in->err = err;
         }
     }
+    *kept = text;
     pthread_mutex_unlock(&in->lock);
     buf_free(&packed);
     return NULL;
 }
 
-static void run_threads(struct conversion *in, size_t bytes)
+static void run_threads(struct conversion *in)
 {
-    const size_t wanted = MIN(bytes / THREAD_BYTES_MIN, (size_t)THREADS_MAX);
+    const size_t wanted = MIN(in->bytes / THREAD_BYTES_MIN, (size_t)THREADS_MAX);
     const long count = wanted > 1 ? MIN((long)wanted, sysconf(_SC_NPROCESSORS_ONLN)) : 1;
     pthread_t threads[THREADS_MAX - 1];
     size_t started = 0;
@@ -88,43 +92,48 @@ static void run_threads(struct conversion *in, size_t bytes)
     }
 }
 
-/* The opening bracket replaces the comma before the first element. */
-static void add_brackets(struct list_json *list)
+/* Removes empty pieces, and the comma before the first element. */
+static void trim_pieces(struct list_json *list)
 {
-    list->count = MAX(list->count, 1);
-    struct buf *first = list->pieces, *last = &list->pieces[list->count - 1];
-    while (first < last && first->len == 0) {
-        first++;
+    size_t count = 0;
+    for (size_t i = 0; i < list->count; i++) {
+        if (list->pieces[i].len > 0) {
+            list->pieces[count++] = list->pieces[i];
+        }
     }
-    if (first->len > 0) {
-        first->data[0] = '[';
-    } else {
-        buf_puts(first, "[");
+    list->count = count;
+    if (count > 0) {
+        list->pieces[0].offset++;
+        list->pieces[0].len--;
     }
-    buf_puts(last, "]");
 }
 
-int list_json_convert(struct list_json *out, const struct field_info *field, struct rpc_packed *response,
-                      struct error *err)
+struct list_json *list_json_convert(const struct field_info *field, struct rpc_packed *response, struct error *err)
 {
     const size_t bytes = rpc_packed_left(response);
     struct conversion in = {.field = field,
+                            .bytes = bytes,
                             .piece_bytes = MAX(bytes / LIST_PIECES_MAX + 1, (size_t)PIECE_BYTES_MIN),
                             .lock = PTHREAD_MUTEX_INITIALIZER,
                             .response = response,
-                            .out = out,
+                            .out = xcalloc(1, sizeof *in.out),
                             .failed = LIST_PIECES_MAX};
-    *out = (struct list_json){0};
-    run_threads(&in, bytes);
+    run_threads(&in);
     buf_free(&in.begun);
     pthread_mutex_destroy(&in.lock);
-    if (in.failed == LIST_PIECES_MAX) {
-        add_brackets(out);
-        return STATUS_OK;
+    if (in.failed < LIST_PIECES_MAX) {
+        list_json_free(in.out);
+        *err = in.err;
+        return NULL;
     }
-    while (out->count > 0) {
-        buf_free(&out->pieces[--out->count]);
+    trim_pieces(in.out);
+    return in.out;
+}
+
+void list_json_free(struct list_json *list)
+{
+    for (size_t i = 0; list != NULL && i < RPC_LIST_BUFFERS_MAX; i++) {
+        rpc_list_buffer_free(&list->buffers[i]);
     }
-    *err = in.err;
-    return (int)err->code;
+    free(list);
 }

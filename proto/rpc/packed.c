@@ -136,6 +136,7 @@ void packed__deliver(rpc_packed_done *done, void *ud, int status, grpc_byte_buff
         done(status, NULL, err, ud);
         return;
     }
+    trim__after_response(grpc_byte_buffer_length(response));
     /* A channel decompresses what it receives, so these are the message's bytes. */
     struct rpc_packed packed = {.slices = &response->data.raw.slice_buffer, .current = grpc_empty_slice()};
     done(status, &packed, err, ud);

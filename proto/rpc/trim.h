@@ -4,7 +4,7 @@
 
 #include "proto/core/core.h"
 
-/* A response of this size has been sent or forwarded. Any thread; does not block. */
+/* A response of this size has been sent, forwarded or received packed. Any thread; does not block. */
 void trim__after_response(size_t bytes);
 
 /* Takes a response's buffer. A few long ones are kept until the memory is returned; others are freed. Any thread. */
