@@ -33,8 +33,7 @@ int fsconfig(int fd, unsigned cmd, const char *key, const void *value, int aux)
 __typeof__(file_read) __real_file_read, __wrap_file_read;
 int __wrap_file_read(const char *path, size_t max, struct buf *out, struct error *err)
 {
-    const bool faked = str_prefix(path, "/proc/7/") ||
-                       str_eq(path, arena_printf(&arena, "/proc/%d/cgroup", getpid())) || str_prefix(path, "/sys/");
+    const bool faked = str_prefix(path, "/proc/7/") || str_eq(path, "/proc/self/cgroup") || str_prefix(path, "/sys/");
     return __real_file_read(faked ? arena_printf(&arena, "%s%s", directory, path) : path, max, out, err);
 }
 
@@ -119,7 +118,7 @@ static void test_shared_cgroup_is_not_joined(void **state)
 {
     put_file("rdma/other", "");
     put_file("pids/c3/cgroup.procs", "");
-    put_file(arena_printf(&arena, "proc/%d/cgroup", getpid()), "2:rdma:/\n1:pids:/daemon\n");
+    put_file("proc/self/cgroup", "2:rdma:/\n1:pids:/daemon\n");
     put_file("cgroup", "2:rdma:/\n1:pids:/c3\n");
     assert_true(syscall_join_groups(process, directory) && is_joined("pids/c3"));
     put_file("cgroup", "2:rdma:/daemon\n1:pids:/c3\n");

@@ -14,7 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { NOT_THERE = 127 };
+enum { NOT_THERE = 127, OWN_GROUPS_BYTES_MAX = 1 << 20 };
 
 /* Returns the directory in which the cgroup's hierarchy is mounted, if it is. The caller frees it. */
 static char *hierarchy_of(const char *root, const struct proc_cgroup *group)
@@ -44,13 +44,14 @@ static bool join_group(const char *hierarchy, const char *group)
 
 static bool is_own_group(const struct proc_cgroup *group)
 {
-    char *text = proc_read(getpid(), "cgroup");
-    char *rest = text;
+    struct buf text = {0}; /* not by getpid(), which is a number in the container's namespace */
+    char *rest =
+        file_read("/proc/self/cgroup", OWN_GROUPS_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK ? text.data : NULL;
     bool found = false;
     for (struct proc_cgroup own; !found && proc_next_cgroup(&rest, &own);) {
         found = str_eq(own.controllers, group->controllers) && str_eq(own.path, group->path);
     }
-    free(text);
+    buf_free(&text);
     return found;
 }
 
