@@ -192,10 +192,12 @@ static int update(struct sql *sql, struct work *work, struct error *err)
     if (guest_begins_anew(&plan->instance->expanded, &plan->expanded)) {
         guest_renew_id(&plan->next.config, work->arena);
     }
+    const bool still_follows = plan->instance->follows && !work->followed; /* spec_store() deletes the key */
     if (instance_fill_volatile(sql, &plan->next, &plan->expanded.devices, work->arena, err) != STATUS_OK ||
         store_row(sql, work, plan->instance, err) != STATUS_OK ||
         instance_store_profiles(sql, plan->instance, plan->profiles, plan->profile_count, err) != STATUS_OK ||
         spec_store(sql, "instance", plan->instance->id, &plan->next, work->arena, err) != STATUS_OK ||
+        (still_follows && config_put(sql, plan->instance->id, FOLLOWS_KEY, "true", err) != STATUS_OK) ||
         instance_nics_hook(sql, NIC_CHANGE, plan->instance->id, err) != STATUS_OK) {
         return err->code;
     }
@@ -315,13 +317,18 @@ static int update_prepare(struct sql *sql, void *ud, const char *uuid, struct er
 struct decision {
     int64_t instance;
     struct settings keys;
+    const struct spec *applied;
+    struct arena *arena;
 };
 
 static int store_decision(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct decision *in = ud;
+    struct instance *now = NULL;
     (void)result;
-    if (config_put(sql, in->instance, FOLLOWS_KEY, NULL, err) != STATUS_OK) {
+    /* If a profile has changed the devices again meanwhile, the instance stays marked. */
+    if (instance_load_id(sql, in->instance, in->arena, &now, err) != STATUS_OK ||
+        (!apply_follows(in->applied, &now->expanded) && config_put(sql, in->instance, FOLLOWS_KEY, NULL, err) != STATUS_OK)) {
         return err->code;
     }
     for (size_t i = 0; i < in->keys.count; i++) {
@@ -345,7 +352,7 @@ int instance_follow_devices(const char *project, const char *name, struct arena 
         apply_devices(instance, spec, &keys, arena, err) != STATUS_OK) {
         return err->code;
     }
-    struct decision in = {.instance = instance->id, .keys = keys};
+    struct decision in = {.instance = instance->id, .keys = keys, .applied = &instance->expanded, .arena = arena};
     return changes_apply(&instance->own.config, &keys, arena) || instance->follows
                ? daemon_write(the_daemon, NULL, store_decision, &in, NULL, NULL, NULL, err)
                : STATUS_OK;
