@@ -28,8 +28,8 @@ bool logs__known(const char *name)
     return recorded(name) && !strchr(name, '/');
 }
 
-/* The folder by the volume's id, and the one that an older version named by the container. Neither exists before the first start. A name that
- * looks like an id must not reach the logs of that volume. */
+/* The folder by the volume's id, and the one that an older version named by the container. A name that looks
+ * like an id must not reach the logs of that volume. */
 static void folders(struct host *host, const InstanceSpec *spec, char **path, char **former)
 {
     char *id = instances__id(spec), *key = instances__key(spec->project, spec->name);

@@ -15,40 +15,14 @@ static bool root_exists(struct host *host, const InstanceSpec *spec)
     return exists;
 }
 
-/* The registry does not know a container that has not run since it was renamed or moved to another pool. */
-static int enter_or_register(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err)
-{
-    struct error why = ERROR_INIT;
-    if (instances__enter(host, spec, false, out, &why) == STATUS_OK) {
-        return STATUS_OK;
-    }
-    if (why.code != STATUS_NOT_FOUND || !root_exists(host, spec)) {
-        *err = why;
-        return (int)err->code;
-    }
-    if (instances__enter(host, spec, true, out, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    registry__lock(host);
-    const bool outdated = instances__is_other(*out, spec);
-    if (outdated) {
-        instances__release(host, *out);
-        *out = NULL;
-    } else {
-        instances__set_volume(*out, spec->volume);
-    }
-    registry__unlock(host);
-    return outdated ? error_set(err, STATUS_NOT_FOUND, "Instance not found") : STATUS_OK;
-}
-
 static bool can_join(const struct instance *one)
 {
     return one->visits > 0 && !one->wanted;
 }
 
-/* Joins the current visits, or marks the container as busy for a first one. *out is NULL if the registry does not know
- * the instance. Waiting in instances__take() would make the other visits end, as they do for an operation. */
-static int join_or_take(struct host *host, const InstanceSpec *spec, struct instance **out, bool *joined,
+/* Joins the current visits, or marks the container as busy for a first one. With `add`, an unknown container gets an entry.
+ * Waiting in instances__take() would make the other visits end, as they do for an operation. */
+static int join_or_take(struct host *host, const InstanceSpec *spec, bool add, struct instance **out, bool *joined,
                         struct error *err)
 {
     const int64_t until_ms = time_mono_ms() + HOST_BUSY_WAIT_MS;
@@ -61,8 +35,14 @@ static int join_or_take(struct host *host, const InstanceSpec *spec, struct inst
     }
     int status = STATUS_OK;
     *joined = false;
-    if (one == NULL || instances__is_other(one, spec)) {
-        one = NULL;
+    if (one == NULL && add) {
+        status = instances__take_or_add(host, spec, key, true, err);
+        one = instances__find(host, key);
+        if (status == STATUS_OK) {
+            instances__set_volume(one, spec->volume);
+        }
+    } else if (one == NULL || instances__is_other(one, spec)) {
+        status = error_set(err, STATUS_NOT_FOUND, "Instance not found");
     } else if (can_join(one)) {
         one->visits++;
         *joined = true;
@@ -80,12 +60,14 @@ static int join_or_take(struct host *host, const InstanceSpec *spec, struct inst
 int instances__visit(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err)
 {
     bool joined = false;
-    const int status = join_or_take(host, spec, out, &joined, err);
+    int status = join_or_take(host, spec, false, out, &joined, err);
+    /* The registry does not know a container that has not run since it was renamed or moved to another pool. */
+    if (status == STATUS_NOT_FOUND && root_exists(host, spec)) {
+        *err = (struct error)ERROR_INIT;
+        status = join_or_take(host, spec, true, out, &joined, err);
+    }
     if (status != STATUS_OK || joined) {
         return status;
-    }
-    if (*out == NULL && enter_or_register(host, spec, out, err) != STATUS_OK) {
-        return (int)err->code;
     }
     covey_assert(*out != NULL);
     if (owners__finish(host, *out, spec, err) != STATUS_OK) {

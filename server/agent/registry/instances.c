@@ -218,8 +218,7 @@ void instances__set_volume(struct instance *one, const char *volume)
     snprintf(one->volume, sizeof(one->volume), "%s", volume ? volume : "");
 }
 
-/* registry lock held: finds it, or makes it known, and marks it busy. */
-static int take_or_add(struct host *host, const InstanceSpec *spec, const char *key, bool create, struct error *err)
+int instances__take_or_add(struct host *host, const InstanceSpec *spec, const char *key, bool create, struct error *err)
 {
     struct instance *one = instances__find(host, key);
     if (!one && !create)
@@ -238,9 +237,9 @@ int instances__enter(struct host *host, const InstanceSpec *spec, bool create, s
     char *key = instances__key(spec->project, spec->name);
     struct error why = ERROR_INIT;
     registry__lock(host);
-    int rc = take_or_add(host, spec, key, create, &why);
+    int rc = instances__take_or_add(host, spec, key, create, &why);
     while (rc == STATUS_NOT_FOUND && create) /* the operation that it waited for has removed it */
-        rc = take_or_add(host, spec, key, create, &why);
+        rc = instances__take_or_add(host, spec, key, create, &why);
     if (rc)
         *err = why;
     struct instance *one = rc ? NULL : instances__find(host, key);

@@ -106,6 +106,9 @@ void instances__set_status(struct host *host, struct instance *one, int status, 
 void instances__unsettle(struct host *host, struct instance *one, int64_t after_ms);
 /* Waits until the entry is not busy, and marks it until instances__release(). NOT_FOUND if it was removed meanwhile. */
 int instances__take(struct host *host, struct instance *one, struct error *err);
+/* The same for the entry with this key. With `create`, adds it if there is none. */
+int instances__take_or_add(struct host *host, const InstanceSpec *spec, const char *key, bool create,
+                           struct error *err);
 void instances__release(struct host *host, struct instance *one);
 void instances__unwatch(struct host *host, struct instance *one);
 /* Whether the entry belongs to another instance of this name, or to a later copy, so that the request is outdated. */
