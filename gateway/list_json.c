@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 enum {
+    OVERSIZE_FACTOR = 4,
     THREADS_MAX = RPC_LIST_BUFFERS_MAX,
     THREAD_BYTES_MIN = 512 << 10, /* of the packed form, like the next */
     PIECE_BYTES_MIN = 64 << 10,
@@ -50,6 +51,9 @@ static void *convert_pieces(void *ud)
 {
     struct conversion *in = ud;
     struct buf packed = {0}, text = in->bytes >= THREAD_BYTES_MIN ? rpc_list_buffer() : (struct buf){0};
+    if (text.cap / OVERSIZE_FACTOR > in->bytes) { /* a slow client would keep the memory of a much longer list */
+        buf_free(&text);
+    }
     (void)buf_grow(&text, in->bytes + in->bytes / 8); /* mostly enough; pages that stay unused cost nothing */
     text.len = 0;
     pthread_mutex_lock(&in->lock);
