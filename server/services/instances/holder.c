@@ -90,13 +90,19 @@ static int find_location(struct rpc_call *call, const ProtobufCMessage *request,
     return request_location(call, project, name, lease, out, err);
 }
 
+/* Returns 0 if none is known. */
+static uint64_t known_leader(void)
+{
+    const uint64_t leader = daemon_leader_id(the_daemon);
+    return leader != 0 ? leader : attach_known_leader();
+}
+
 static int find_holder(struct rpc_call *call, const ProtobufCMessage *request, uint64_t *member, struct error *err)
 {
     struct leased_location *location = arena_alloc(rpc_arena(call), sizeof *location);
     int status = find_location(call, request, location, err);
     if (status == STATUS_UNIMPLEMENTED) { /* an older leader runs the call itself */
-        uint64_t leader = daemon_leader_id(the_daemon);
-        *member = leader != 0 ? leader : attach_known_leader();
+        *member = known_leader();
         return *member != 0 && *member != daemon_id(the_daemon) ? STATUS_OK : status;
     }
     if (status != STATUS_OK) {
@@ -149,6 +155,40 @@ static void emit_here(const struct rpc_call *call, const Covey__Internal__V1__Te
     arena_clear(&arena);
 }
 
+static _Thread_local uint64_t called_leader;
+
+static bool called_leader_leads(void)
+{
+    return known_leader() == called_leader;
+}
+
+/* Each pushed file waits for its event, so this first calls the leader directly. If that fails or the leader changes,
+ * this member's dispatcher searches for the leader. */
+static int send_event(const struct rpc_call *call, const ProtobufCMessage *event, struct error *err)
+{
+    static const char service[] = "covey.internal.v1.Instances", method[] = "TellInstanceEvent";
+    static const char *const forwarded[] = {"covey-forwarded", "1", NULL}; /* a former leader must not pass it on too */
+    const struct rpc_options options = {.timeout_ms = ASK_MS,
+                                        .metadata = forwarded,
+                                        .on_behalf_of = call,
+                                        .outlives = true,
+                                        .wanted = called_leader_leads};
+    called_leader = known_leader();
+    struct rpc_channel *channel = member_channel(the_daemon, called_leader, ERROR_IGNORED);
+    ProtobufCMessage *response = NULL;
+    struct arena arena;
+    arena_init(&arena);
+    const int status = channel != NULL ? rpc_unary(channel, service, method, event, &response, &arena, &options, err)
+                                       : STATUS_UNAVAILABLE;
+    arena_clear(&arena);
+    rpc_channel_unref(channel);
+    if (status == STATUS_OK || status == STATUS_DEADLINE_EXCEEDED) {
+        return status;
+    }
+    *err = (struct error)ERROR_INIT;
+    return tell_cluster(call, service, method, event, err);
+}
+
 void instance_tell(const struct rpc_call *call, const Covey__Internal__V1__InstanceSpec *spec, const char *action,
                    const char *context)
 {
@@ -163,7 +203,7 @@ void instance_tell(const struct rpc_call *call, const Covey__Internal__V1__Insta
     event.location = location;
     if (daemon_leads(the_daemon)) {
         emit_here(call, &event);
-    } else if (tell_cluster(call, "covey.internal.v1.Instances", "TellInstanceEvent", &event.base, &err) != STATUS_OK) {
+    } else if (send_event(call, &event.base, &err) != STATUS_OK) {
         log_warn("instance.event", "action=%s instance=%s error=\"%s\"", action, spec->name, err.text);
     }
 }
