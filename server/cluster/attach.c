@@ -20,6 +20,7 @@
 enum {
     SEND_PAUSE_MS = 10,  /* between two rounds of the sender, unless a write waits: what comes meanwhile goes together */
     VIEW_HELD_MS = 1000, /* the longest time for which a view is held back from spares; well below JOIN_TRUST_MS */
+    ADDED_HELD_MS = 200, /* for the event that ends a join: in a series of joins it goes with the next member's row */
     ACCEPT_HELD_MS = 20, /* for a view with a new pending member: spares apply it while the joiner exchanges its database, instead of delaying Accept */
 };
 
@@ -295,16 +296,20 @@ static bool feed(struct peer *peer, struct round *round)
     arena_init(&arena);
     Covey__Internal__V1__LeaderReport report = COVEY__INTERNAL__V1__LEADER_REPORT__INIT;
     bool due = false, ok = true;
+    int64_t hold_ms = 0;
     if (peer->view_sent == NULL || view->message->revision > peer->view_sent->message->revision) {
         report.view = view_for(peer, view, &round->change);
         due = !can_hold(peer, round, report.view);
+        hold_ms = due ? 0 : round->change.hold_ms;
     }
     struct event_range range = {peer->events_sent, peer->events_sent, 0};
     if (round->last_event > peer->events_sent) {
-        if (events_after(peer->events_sent, peer->by_log, &arena, &report.events, &report.n_events, &range)) {
-            due = due || range.until > range.after;
-        } else {
+        if (!events_after(peer->events_sent, peer->by_log, &arena, &report.events, &report.n_events, &range)) {
             ok = false; /* it missed events that are not kept: cut, so that its watchers end instead of skipping */
+        } else if (hold_ms != 0 && range.logged == 0 && join_view_only_announces(report.events, report.n_events)) {
+            hold_ms = hold_ms < ADDED_HELD_MS ? hold_ms : ADDED_HELD_MS;
+        } else {
+            due = due || range.until > range.after;
         }
     }
     if (ok && peer->begins) {
@@ -321,8 +326,8 @@ static bool feed(struct peer *peer, struct round *round)
         report.events_until = range.until;
         report.events_logged = (uint32_t)range.logged;
     }
-    if (report.view != NULL && !due && (round->hold_ms == 0 || round->change.hold_ms < round->hold_ms)) {
-        round->hold_ms = round->change.hold_ms;
+    if (hold_ms != 0 && !due && (round->hold_ms == 0 || hold_ms < round->hold_ms)) {
+        round->hold_ms = hold_ms;
     }
     if (ok && due) {
         report.sequence = peer->sequence;

@@ -2,10 +2,12 @@
 #include "join_view.h"
 
 #include "attach_peers.h"
+#include "server/core/events/events.h"
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
-enum { CERTIFICATE_TYPE_SERVER = 2 };
+enum { CERTIFICATE_TYPE_SERVER = 2, PENDING_POLL_MS = 10 };
 
 static bool has_certificate(const Covey__Internal__V1__View *view, const char *fingerprint)
 {
@@ -66,18 +68,15 @@ bool join_view_is_only_pending(const Covey__Internal__V1__View *base, const Cove
     return pending;
 }
 
-void join_view_propagate(struct daemon *daemon, const struct rpc_call *call)
+/* `joiner` may be 0. */
+static void wait_for_involved(uint64_t revision, const struct rpc_call *call, uint64_t joiner)
 {
-    uint64_t revision = controller_refresh_view(daemon);
-    if (revision == 0) {
-        return;
-    }
     const struct view *view = view_get();
     uint64_t *members = xcalloc(view->message->n_members + 1, sizeof *members);
     size_t count = 0;
     for (size_t i = 0; i < view->message->n_members; i++) {
         const Covey__Internal__V1__ViewMember *member = view->message->members[i];
-        if (member->raft_role == ROLE_VOTER || member->raft_role == ROLE_STANDBY ||
+        if (member->raft_role == ROLE_VOTER || member->raft_role == ROLE_STANDBY || member->id == joiner ||
             strcmp(member->fingerprint, rpc_call_passed_by(call)) == 0) {
             members[count++] = member->id;
         }
@@ -85,4 +84,61 @@ void join_view_propagate(struct daemon *daemon, const struct rpc_call *call)
     view_unref(view);
     attach__wait_view_of(members, revision, VIEW_PROPAGATION_MS);
     free(members);
+}
+
+void join_view_propagate(struct daemon *daemon, const struct rpc_call *call)
+{
+    const uint64_t revision = controller_refresh_view(daemon);
+    if (revision != 0) {
+        wait_for_involved(revision, call, 0);
+    }
+}
+
+static bool only_joins_since(const struct view *known)
+{
+    const struct view *view = view_get();
+    struct arena arena;
+    arena_init(&arena);
+    const bool joins = view->message->term == known->message->term &&
+                       join_view_is_only_joins(known->message, view_difference(known->message, view->message, &arena));
+    arena_clear(&arena);
+    view_unref(view);
+    return joins;
+}
+
+void join_view_complete(struct daemon *daemon, const struct rpc_call *call, const struct view *known, uint64_t joiner)
+{
+    const uint64_t revision = controller_refresh_view(daemon);
+    if (revision != 0 && only_joins_since(known)) {
+        wait_for_involved(revision, call, joiner);
+    } else if (revision != 0) {
+        attach_wait_view(revision, VIEW_PROPAGATION_MS);
+    }
+}
+
+bool join_view_only_announces(Covey__V1__Event *const *events, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (!event_says(events[i], "action", JOIN_EVENT_ACTION)) {
+            return false;
+        }
+    }
+    return count > 0;
+}
+
+static bool is_pending(const char *name)
+{
+    const struct view *view = view_get();
+    const Covey__Internal__V1__ViewMember *member = view_member_by_name(view, name);
+    const bool pending = member != NULL && member->state == MEMBER_PENDING;
+    view_unref(view);
+    return pending;
+}
+
+void join_view_await_member(struct daemon *daemon, const char *name)
+{
+    const int64_t until_ms = time_mono_ms() + VIEW_PROPAGATION_MS;
+    while (!str_empty(name) && is_pending(name) && !daemon_leads(daemon) && time_mono_ms() < until_ms) {
+        usleep(PENDING_POLL_MS * 1000);
+    }
 }

@@ -282,7 +282,7 @@ static int tell_added(struct sql *sql, void *ud, struct buf *result, struct erro
     const char *name = ud;
     char source[MEMBER_NAME_MAX + 32];
     snprintf(source, sizeof source, "/1.0/cluster/members/%s", name);
-    events_lifecycle("cluster-member-added", source, "default", NULL, NULL, name);
+    events_lifecycle(JOIN_EVENT_ACTION, source, "default", NULL, NULL, name);
     return STATUS_OK;
 }
 
@@ -290,6 +290,7 @@ static int complete_join(struct rpc_call *call, const Covey__Internal__V1__Compl
                          Covey__Internal__V1__CompleteResponse **response, struct error *err, void *ud)
 {
     struct complete in = {.request = request, .now_ns = time_unix_ns()};
+    const struct view *known = view_get(); /* no newer than what the next line delivers */
     view_propagate(the_daemon); /* every member must trust the newcomer before work can be placed on it */
     membership_lock();
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, find_pending, &in, NULL, err);
@@ -310,8 +311,9 @@ static int complete_join(struct rpc_call *call, const Covey__Internal__V1__Compl
         settle_roles(in.name);
         crash_point("lead:roles");
         status = daemon_write_call(call, "added", tell_added, in.name, NULL, NULL, err); /* now that it listens */
-        view_propagate(the_daemon); /* after the event, so that one message carries both */
+        join_view_complete(the_daemon, call, known, id); /* after the event, so that one message carries both */
     }
+    view_unref(known);
     if (status == STATUS_OK) {
         const struct view *view = view_get();
         Covey__Internal__V1__CompleteResponse *out = arena_alloc(rpc_arena(call), sizeof *out);

@@ -4,6 +4,7 @@
 
 #include "proto/rpc/bytes.h"
 #include "server/cluster/cluster.h"
+#include "server/cluster/join_view.h"
 #include "server/core/listener/gateway_socket.h"
 #include "server/core/operations/operations.h"
 #include "server/core/base/cluster_calls.h"
@@ -128,9 +129,11 @@ static int wait_leader(struct daemon *daemon, struct rpc_call *call, const struc
 /* The member that `target` names; 0 = here. */
 static int route_target(struct daemon *daemon, const ProtobufCMessage *request, uint64_t *member, struct error *err)
 {
-    int status = target_resolve(daemon, request != NULL ? codec_get_string(request, "target") : "", member, err);
+    const char *target = request != NULL ? codec_get_string(request, "target") : "";
+    join_view_await_member(daemon, target);
+    int status = target_resolve(daemon, target, member, err);
     if (status == STATUS_OK && *member != 0 && !member_online(daemon, *member)) {
-        status = error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", codec_get_string(request, "target"));
+        status = error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", target);
     }
     return status;
 }

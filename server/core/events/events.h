@@ -36,6 +36,9 @@ void events_hold(struct buf *held);
 bool events_held_by(const struct buf *held); /* this thread collects there */
 void events_tell_held(const struct buf *held);
 
+/* Whether the event's metadata have this text under the key. */
+bool event_says(const Covey__V1__Event *event, const char *key, const char *text);
+
 /* Tells one that is only memory. */
 void events_publish(Covey__V1__Event *event);
 /* The same, but only those who watch this member hear of it. */

@@ -21,8 +21,6 @@ unsigned event_guest_types(const char *text);
 int event_types_parse(const char *text, unsigned *types, struct error *err);
 /* Whether a watcher with this filter gets the event. */
 bool event_matches(const struct event_filter *filter, const Covey__V1__Event *event);
-/* Whether its metadata have this text there. */
-bool event_says(const Covey__V1__Event *event, const char *key, const char *text);
 
 /* ---- events.c: the lock of the ring and of the watchers; what ends in _locked is called with it ---- */
 void events__lock(void);
