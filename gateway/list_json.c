@@ -1,18 +1,19 @@
 /* See list_json.h. */
 #include "list_json.h"
 
+#include "proto/core/parallel.h"
 #include "proto/rpc/codec_list.h"
 #include <pthread.h>
 #include <stdlib.h>
 #include <sys/param.h>
-#include <unistd.h>
 
 enum {
     OVERSIZE_FACTOR = 4,
-    THREADS_MAX = RPC_LIST_BUFFERS_MAX,
     THREAD_BYTES_MIN = 512 << 10, /* of the packed form, like the next */
     PIECE_BYTES_MIN = 64 << 10,
 };
+
+_Static_assert((int)PARALLEL_THREADS_MAX <= (int)RPC_LIST_BUFFERS_MAX, "each thread writes into its own buffer");
 
 struct conversion {
     const struct field_info *field;
@@ -21,8 +22,7 @@ struct conversion {
     struct rpc_packed *response;
     struct buf begun; /* the start of a field, taken from the response with the last piece */
     struct list_json *out;
-    size_t threads; /* that have begun */
-    size_t failed;  /* the first piece with an error, or LIST_PIECES_MAX */
+    size_t failed; /* the first piece with an error, or LIST_PIECES_MAX */
     struct error err;
 };
 
@@ -47,7 +47,7 @@ static void take_fields_locked(struct conversion *in, struct buf *packed)
     }
 }
 
-static void *convert_pieces(void *ud)
+static void convert_pieces(void *ud, size_t thread)
 {
     struct conversion *in = ud;
     struct buf packed = {0}, text = in->bytes >= THREAD_BYTES_MIN ? rpc_list_buffer() : (struct buf){0};
@@ -57,7 +57,7 @@ static void *convert_pieces(void *ud)
     (void)buf_grow(&text, in->bytes + in->bytes / 8); /* mostly enough; pages that stay unused cost nothing */
     text.len = 0;
     pthread_mutex_lock(&in->lock);
-    struct buf *kept = &in->out->buffers[in->threads++];
+    struct buf *kept = &in->out->buffers[thread];
     while (in->failed == LIST_PIECES_MAX && rpc_packed_left(in->response) > 0) {
         const size_t index = in->out->count++;
         covey_assert(index < LIST_PIECES_MAX);
@@ -78,22 +78,6 @@ static void *convert_pieces(void *ud)
     *kept = text;
     pthread_mutex_unlock(&in->lock);
     buf_free(&packed);
-    return NULL;
-}
-
-static void run_threads(struct conversion *in)
-{
-    const size_t wanted = MIN(in->bytes / THREAD_BYTES_MIN, (size_t)THREADS_MAX);
-    const long count = wanted > 1 ? MIN((long)wanted, sysconf(_SC_NPROCESSORS_ONLN)) : 1;
-    pthread_t threads[THREADS_MAX - 1];
-    size_t started = 0;
-    for (long i = 1; i < count; i++) { /* if one cannot be started, the others do its work */
-        started += pthread_create(&threads[started], NULL, convert_pieces, in) == 0;
-    }
-    convert_pieces(in);
-    for (size_t i = 0; i < started; i++) {
-        pthread_join(threads[i], NULL);
-    }
 }
 
 /* Removes empty pieces, and the comma before the first element. */
@@ -122,7 +106,7 @@ struct list_json *list_json_convert(const struct field_info *field, struct rpc_p
                             .response = response,
                             .out = xcalloc(1, sizeof *in.out),
                             .failed = LIST_PIECES_MAX};
-    run_threads(&in);
+    parallel_run(bytes / THREAD_BYTES_MIN, convert_pieces, &in);
     buf_free(&in.begun);
     pthread_mutex_destroy(&in.lock);
     if (in.failed < LIST_PIECES_MAX) {

@@ -238,8 +238,8 @@ int db_read(struct db *db, enum db_consistency consistency, db_read_fn fn, void 
 
 /* ---- parallel reads ---- */
 struct read_thread {
-    pthread_t thread;
     struct read_state state; /* of the read that it joins, which keeps the database open */
+    struct sql *sql;         /* that read's connection, for the first run */
     db_read_fn fn;
     void *ud;
     int status;
@@ -252,36 +252,32 @@ static int read_if_same_state(struct sql *sql, void *ud, struct error *err)
     return thread_read.revision == self->state.revision ? self->fn(sql, self->ud, err) : STATUS_OK;
 }
 
-static void *read_thread_main(void *ud)
+static void read_on_thread(void *threads, size_t index)
 {
-    struct read_thread *self = ud;
+    struct read_thread *self = (struct read_thread *)threads + index;
     struct reader *reader = NULL;
-    if (reader_take(self->state.db, DB_LOCAL, true, &reader, ERROR_IGNORED) != STATUS_OK)
-        return NULL; /* the other threads do its work */
-    self->status = read_run(self->state.db, reader, read_if_same_state, self, NULL, &self->err);
-    reader_give(self->state.db, reader);
-    return NULL;
+    if (index == 0) {
+        self->status = self->fn(self->sql, self->ud, &self->err);
+    } else if (reader_take(self->state.db, DB_LOCAL, true, &reader, ERROR_IGNORED) == STATUS_OK) { /* else the others do its work */
+        self->status = read_run(self->state.db, reader, read_if_same_state, self, NULL, &self->err);
+        reader_give(self->state.db, reader);
+    }
 }
 
 int db_read_parallel(struct sql *sql, db_read_fn fn, void *const *uds, size_t count, struct error *err)
 {
-    struct read_thread threads[DB_READ_THREADS_MAX - 1];
-    size_t started = 0;
+    struct read_thread threads[DB_READ_THREADS_MAX];
     covey_assert(thread_read.db != NULL && count >= 1 && count <= DB_READ_THREADS_MAX);
-    for (size_t i = 1; i < count; i++) {
-        struct read_thread *one = &threads[started];
-        *one = (struct read_thread){.state = thread_read, .fn = fn, .ud = uds[i], .err = ERROR_INIT};
-        started += pthread_create(&one->thread, NULL, read_thread_main, one) == 0;
-    }
-    int status = fn(sql, uds[0], err);
-    for (size_t i = 0; i < started; i++) {
-        pthread_join(threads[i].thread, NULL);
-        if (status == STATUS_OK && threads[i].status != STATUS_OK) {
-            status = threads[i].status;
+    for (size_t i = 0; i < count; i++)
+        threads[i] = (struct read_thread){.state = thread_read, .sql = sql, .fn = fn, .ud = uds[i], .err = ERROR_INIT};
+    parallel_run(count, read_on_thread, threads);
+    for (size_t i = 0; i < count; i++) {
+        if (threads[i].status != STATUS_OK) {
             *err = threads[i].err;
+            return threads[i].status;
         }
     }
-    return status;
+    return STATUS_OK;
 }
 
 static int read_digest(struct sql *sql, void *ud, struct error *err)

@@ -323,9 +323,7 @@ static int read_share(struct sql *sql, void *ud, struct error *err)
 
 static size_t thread_count(size_t instances)
 {
-    const size_t wanted = MIN(instances / INSTANCES_PER_THREAD_MIN, (size_t)DB_READ_THREADS_MAX);
-    const long cores = wanted > 1 ? sysconf(_SC_NPROCESSORS_ONLN) : 1;
-    return cores > 1 ? MIN(wanted, (size_t)cores) : 1;
+    return MIN(MAX(instances / INSTANCES_PER_THREAD_MIN, 1), (size_t)DB_READ_THREADS_MAX);
 }
 
 static int read_list(struct sql *sql, void *ud, struct error *err)

@@ -348,10 +348,14 @@ static void parallel_reads_see_one_state(void **state)
     struct world *world = world_open();
     assert_int_equal(write_surely(world, NULL, set_key, "first", NULL), STATUS_OK);
     struct db *db = world->members[1].db;
-    struct parallel all = {db, .rows = {-1, -1, -1, -1}}, failing = {db, .rows = {-1, -1, RUN_FAILS, -1}};
+    struct parallel all = {db, .rows = {-1, -1, -1, -1}}, failing = {db, .rows = {-1, -1, -1, -1}};
     struct parallel crowded = {db, .outer_reads = DB_READERS_MAX - 1, .rows = {-1, -1, -1, -1}};
     struct parallel overtaken = {db, .key = "second", .rows = {-1, -1, -1, -1}};
-    const int64_t everywhere[] = {1, 1, 1, 1}, alone[] = {1, -1, -1, -1};
+    cpu_set_t allowed;
+    assert_int_equal(sched_getaffinity(0, sizeof allowed, &allowed), 0);
+    const int cores = CPU_COUNT(&allowed);
+    const int64_t everywhere[] = {1, cores > 1 ? 1 : -1, cores > 2 ? 1 : -1, cores > 3 ? 1 : -1}, alone[] = {1, -1, -1, -1};
+    failing.rows[cores > 1] = RUN_FAILS;
     ok(db_read(db, DB_LINEARIZABLE, read_in_parallel, &all, NULL, &err));
     assert_memory_equal(all.rows, everywhere, sizeof everywhere);
     ok(db_read(db, DB_LINEARIZABLE, read_in_parallel, &crowded, NULL, &err));
