@@ -306,7 +306,7 @@ static bool feed(struct peer *peer, struct round *round)
     if (round->last_event > peer->events_sent) {
         if (!events_after(peer->events_sent, peer->by_log, &arena, &report.events, &report.n_events, &range)) {
             ok = false; /* it missed events that are not kept: cut, so that its watchers end instead of skipping */
-        } else if (hold_ms != 0 && range.logged == 0 && join_view_only_announces(report.events, report.n_events)) {
+        } else if (hold_ms != 0 && range.logged == report.n_events && join_view_only_announces(report.events, report.n_events)) {
             hold_ms = hold_ms < ADDED_HELD_MS ? hold_ms : ADDED_HELD_MS;
         } else {
             due = due || range.until > range.after;

@@ -5,9 +5,8 @@
 #include "server/core/events/events.h"
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
-enum { CERTIFICATE_TYPE_SERVER = 2, PENDING_POLL_MS = 10 };
+enum { CERTIFICATE_TYPE_SERVER = 2 };
 
 static bool has_certificate(const Covey__Internal__V1__View *view, const char *fingerprint)
 {
@@ -124,21 +123,4 @@ bool join_view_only_announces(Covey__V1__Event *const *events, size_t count)
         }
     }
     return count > 0;
-}
-
-static bool is_pending(const char *name)
-{
-    const struct view *view = view_get();
-    const Covey__Internal__V1__ViewMember *member = view_member_by_name(view, name);
-    const bool pending = member != NULL && member->state == MEMBER_PENDING;
-    view_unref(view);
-    return pending;
-}
-
-void join_view_await_member(struct daemon *daemon, const char *name)
-{
-    const int64_t until_ms = time_mono_ms() + VIEW_PROPAGATION_MS;
-    while (!str_empty(name) && is_pending(name) && !daemon_leads(daemon) && time_mono_ms() < until_ms) {
-        usleep(PENDING_POLL_MS * 1000);
-    }
 }

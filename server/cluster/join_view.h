@@ -26,8 +26,4 @@ void join_view_complete(struct daemon *daemon, const struct rpc_call *call, cons
 /* Whether there are events, and all of them report a new member. */
 bool join_view_only_announces(Covey__V1__Event *const *events, size_t count);
 
-/* On a member that does not lead: if its view has this name as a pending member, waits briefly for the next views,
- * because the join may already have returned. */
-void join_view_await_member(struct daemon *daemon, const char *name);
-
 #endif

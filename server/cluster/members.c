@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { AGENT_RECONNECT_MS = 2000, AGENT_RETRY_MS = 100 };
+enum { AGENT_RECONNECT_MS = 2000, AGENT_RETRY_MS = 100, PENDING_POLL_MS = 10 };
 
 int member_call(struct daemon *daemon, uint64_t member, const char *service, const char *method,
                 const ProtobufCMessage *request, ProtobufCMessage **response, struct arena *arena,
@@ -83,6 +83,28 @@ int target_resolve(struct daemon *daemon, const char *target, uint64_t *member, 
     }
     view_unref(view);
     return *member != 0 ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "Cluster member not found");
+}
+
+static bool spare_sees_pending(const char *name)
+{
+    const struct view *view = view_get();
+    const Covey__Internal__V1__ViewMember *self = view_member_by_id(view, daemon_id(the_daemon)), *named = view_member_by_name(view, name);
+    const bool pending = self != NULL && self->raft_role == ROLE_SPARE && named != NULL && named->state == MEMBER_PENDING;
+    view_unref(view);
+    return pending;
+}
+
+int target_route(struct rpc_call *call, const char *target, uint64_t *member, struct error *err)
+{
+    const int64_t until_ms = time_mono_ms() + VIEW_PROPAGATION_MS;
+    while (!str_empty(target) && spare_sees_pending(target) && !rpc_call_cancelled(call) && time_mono_ms() < until_ms) {
+        usleep(PENDING_POLL_MS * 1000);
+    }
+    const int status = target_resolve(the_daemon, target, member, err);
+    if (status == STATUS_OK && *member != 0 && !member_online(the_daemon, *member)) {
+        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", target);
+    }
+    return status;
 }
 
 uint64_t member_asked(const struct rpc_call *call)

@@ -49,6 +49,9 @@ void instance_status_note(struct daemon *daemon, uint64_t member, const char *pr
 /* Resolves a `target` parameter: "" = 0; member name -> id; STATUS_NOT_FOUND `Cluster member not found`; on a standalone server
  * STATUS_INVALID_ARGUMENT `Target only allowed when clustered`. */
 int target_resolve(struct daemon *daemon, const char *target, uint64_t *member, struct error *err);
+/* The same for the member that a call is routed to, which must be online. May block: a spare learns that a member is no
+ * longer pending shortly after its join has returned. */
+int target_route(struct rpc_call *call, const char *target, uint64_t *member, struct error *err);
 /* The member that the client has asked, which passed the call on to this one; or this one. */
 uint64_t member_asked(const struct rpc_call *call);
 /* A member that is there, for requests about it: `Server is not clustered`, `Cluster member not found`, `Cluster member NAME is offline`. */

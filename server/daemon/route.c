@@ -4,7 +4,6 @@
 
 #include "proto/rpc/bytes.h"
 #include "server/cluster/cluster.h"
-#include "server/cluster/join_view.h"
 #include "server/core/listener/gateway_socket.h"
 #include "server/core/operations/operations.h"
 #include "server/core/base/cluster_calls.h"
@@ -126,18 +125,6 @@ static int wait_leader(struct daemon *daemon, struct rpc_call *call, const struc
     return error_because(err, CAUSE_NO_LEADER, STATUS_UNAVAILABLE, "no available leader: the database has no majority of its voters");
 }
 
-/* The member that `target` names; 0 = here. */
-static int route_target(struct daemon *daemon, const ProtobufCMessage *request, uint64_t *member, struct error *err)
-{
-    const char *target = request != NULL ? codec_get_string(request, "target") : "";
-    join_view_await_member(daemon, target);
-    int status = target_resolve(daemon, target, member, err);
-    if (status == STATUS_OK && *member != 0 && !member_online(daemon, *member)) {
-        status = error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", target);
-    }
-    return status;
-}
-
 static void wait_started(struct rpc_call *call)
 {
     int64_t left, end = time_mono_ms() + START_PATIENCE_MS;
@@ -182,7 +169,7 @@ int route_call(void *ud, struct rpc_call *call, const ProtobufCMessage *request,
     }
     switch (method->route) {
     case RPC_ROUTE_LOCAL: return STATUS_OK;
-    case RPC_ROUTE_TARGET: status = route_target(daemon, request, &member, err); break;
+    case RPC_ROUTE_TARGET: status = target_route(call, request != NULL ? codec_get_string(request, "target") : "", &member, err); break;
     case RPC_ROUTE_HOLDER: status = holder_of(call, request, &member, err); break;
     case RPC_ROUTE_OPERATION:
     case RPC_ROUTE_LEADER:

@@ -54,11 +54,7 @@ static int find_holder(struct rpc_call *call, const ProtobufCMessage *request, u
 {
     if (request->descriptor == &covey__v1__import_instance_request__descriptor ||
         request->descriptor == &covey__v1__import_volume_request__descriptor) {
-        int status = target_resolve(the_daemon, codec_get_string(request, "target"), member, err);
-        if (status != STATUS_OK || *member == 0 || member_online(the_daemon, *member)) {
-            return status;
-        }
-        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", codec_get_string(request, "target"));
+        return target_route(call, codec_get_string(request, "target"), member, err);
     }
     Covey__Internal__V1__LocateBackupRequest question = COVEY__INTERNAL__V1__LOCATE_BACKUP_REQUEST__INIT;
     ProtobufCMessage *response = NULL;

@@ -1,4 +1,4 @@
-"""Spares do not receive every view that a join causes, but all of them know the new member when the join returns."""
+"""Spares do not receive every view that a join causes, but all of them reach the new member once the join returns."""
 import json
 
 from harness import PASSWORD, Cluster, client_certificate, main, needs_covey, test, wait_until
