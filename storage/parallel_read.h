@@ -11,7 +11,7 @@ enum { DB_READ_THREADS_MAX = PARALLEL_THREADS_MAX };
  * with each further one on a thread and a connection of its own. Returns the first error when all have ended.
  *
  * Only the first run is certain: another is left out if there is no core for it, if a write has been committed since
- * this read began, or if half of the read connections are in use. The runs must take their work from a common supply. */
+ * this read began, or if half of the read connections are in use. The runs must share one supply of work. */
 int db_read_parallel(struct sql *sql, db_read_fn fn, void *const *uds, size_t count, struct error *err);
 
 #endif

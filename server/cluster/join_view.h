@@ -19,8 +19,8 @@ bool join_view_is_only_pending(const Covey__Internal__V1__View *base, const Cove
  * the one that forwarded `call`. */
 void join_view_propagate(struct daemon *daemon, const struct rpc_call *call);
 
-/* Ends a join. Every live member has `known`, in which the joiner is pending. If only joins have changed the view since,
- * this waits like join_view_propagate() and for the joiner; otherwise it waits for all. */
+/* Ends a join. Every live member has `known`, in which the joiner is pending. If only joins have changed the view
+ * since, this waits like join_view_propagate() and for the joiner; otherwise it waits for all. */
 void join_view_complete(struct daemon *daemon, const struct rpc_call *call, const struct view *known, uint64_t joiner);
 
 /* Whether there are events, and all of them report a new member. */

@@ -20,8 +20,8 @@ static bool can_join(const struct instance *one)
     return one->visits > 0 && !one->wanted;
 }
 
-/* Joins the current visits, or marks the container as busy for a first one. With `add`, an unknown container gets an entry.
- * Waiting in instances__take() would make the other visits end, as they do for an operation. */
+/* Joins the current visits, or marks the container as busy for a first one. With `add`, an unknown container gets
+ * an entry. Waiting in instances__take() would make the other visits end, as they do for an operation. */
 static int join_or_take(struct host *host, const InstanceSpec *spec, bool add, struct instance **out, bool *joined,
                         struct error *err)
 {

@@ -71,8 +71,8 @@ def start_container(member, cluster):
 
 
 def wait_for_device(member):
-    wait_until(lambda: member.lxc("exec", "c1", "--", "test", "-c", LATE_DEVICE["path"], check=False).returncode == 0, 60,
-               "the device in the container")
+    wait_until(lambda: member.lxc("exec", "c1", "--", "test", "-c", LATE_DEVICE["path"], check=False).returncode == 0,
+               60, "the device in the container")
     member.rest.put("/1.0/instances/c1/state", {"action": "stop", "force": True})
 
 
