@@ -131,7 +131,8 @@ static void fuzz_call(const struct fuzz_input *input)
 __typeof__(fsconfig) __wrap_fsconfig;
 int __wrap_fsconfig(int context, unsigned command, const char *key, const void *value, int number)
 {
-    must(strpbrk(key, ",=") == NULL && !str_eq(key, "source") && !str_eq(key, "device") && !str_eq(key, "rtdev"));
+    must(strpbrk(key, ",=") == NULL && !str_eq(key, "source"));
+    must(value == NULL || (!str_eq(key, "device") && !str_eq(key, "rtdev"))); /* the caller has no device */
     must(value == NULL ? command == FSCONFIG_SET_FLAG : strchr(value, ',') == NULL);
     return 0;
 }
