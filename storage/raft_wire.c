@@ -357,12 +357,29 @@ static int in_chunk(struct raft_wire_in *in, const Covey__Internal__V1__InstallS
     return STATUS_OK;
 }
 
+/* Returns 0 for a frame that has no version. */
+static uint32_t version_of(const frame_t *frame)
+{
+    switch (frame->kind_case) {
+    case COVEY__INTERNAL__V1__RAFT_FRAME__KIND_REQUEST_VOTE: return frame->request_vote->version;
+    case COVEY__INTERNAL__V1__RAFT_FRAME__KIND_REQUEST_VOTE_RESULT: return frame->request_vote_result->version;
+    case COVEY__INTERNAL__V1__RAFT_FRAME__KIND_APPEND_ENTRIES: return frame->append_entries->version;
+    case COVEY__INTERNAL__V1__RAFT_FRAME__KIND_APPEND_ENTRIES_RESULT: return frame->append_entries_result->version;
+    case COVEY__INTERNAL__V1__RAFT_FRAME__KIND_INSTALL_SNAPSHOT: return frame->install_snapshot->version;
+    case COVEY__INTERNAL__V1__RAFT_FRAME__KIND_TIMEOUT_NOW: return frame->timeout_now->version;
+    default: return 0;
+    }
+}
+
 int raft_wire_in_set(struct raft_wire_in *in, uint64_t peer, const frame_t *frame, struct error *err)
 {
     memset(in, 0, sizeof *in);
     in->bytes = sizeof *in;
     if (peer == 0 || !in_range(peer)) {
         return bad(err, "sender", "has an id out of range");
+    }
+    if (version_of(frame) > UINT8_MAX) { /* libraft's field is one byte */
+        return bad(err, "version", "must be at most 255");
     }
     in->kind = RAFT_WIRE_MESSAGE;
     switch (frame->kind_case) {

@@ -18,7 +18,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
-#include <unistd.h>
 
 enum { INSTANCES_PER_THREAD_MIN = 500, CACHE_LINE_BYTES = 64 };
 _Static_assert((int)DB_READ_THREADS_MAX <= (int)RPC_LIST_BUFFERS_MAX, "each thread packs into its own buffer");

@@ -121,7 +121,7 @@ static void a_stream_cannot_change_its_term(void **state)
     arena_clear(&arena);
 }
 
-/* More changes than a view borrows from; a view that somebody holds stays valid. */
+/* More changes than a view borrows from; a view that is still referenced stays valid. */
 static void a_stream_of_changes_gives_the_leaders_views(void **state)
 {
     struct arena arena;

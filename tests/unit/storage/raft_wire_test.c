@@ -100,8 +100,26 @@ static void configuration_altered(void **state)
     unguard(end);
 }
 
+/* libraft's field is one byte, in which 257 would become the refused version 1. */
+static void version_is_not_truncated(void **state)
+{
+    Covey__Internal__V1__RaftFrame frame = COVEY__INTERNAL__V1__RAFT_FRAME__INIT;
+    Covey__Internal__V1__RequestVoteResult body = COVEY__INTERNAL__V1__REQUEST_VOTE_RESULT__INIT;
+    struct raft_wire_in in;
+    struct error err = ERROR_INIT;
+    frame.kind_case = COVEY__INTERNAL__V1__RAFT_FRAME__KIND_REQUEST_VOTE_RESULT;
+    frame.request_vote_result = &body;
+    body.version = 255;
+    assert_int_equal(raft_wire_in_set(&in, PEER, &frame, &err), STATUS_OK);
+    raft_wire_in_clear(&in);
+    body.version = 257;
+    assert_int_equal(raft_wire_in_set(&in, PEER, &frame, &err), STATUS_INVALID_ARGUMENT);
+    assert_string_equal(err.text, "raft frame: version must be at most 255");
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(configuration_cut_off), cmocka_unit_test(configuration_altered)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(configuration_cut_off), cmocka_unit_test(configuration_altered),
+                                       cmocka_unit_test(version_is_not_truncated)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
