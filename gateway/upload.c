@@ -227,19 +227,21 @@ static void end_passage(struct upload *u)
     u->passage = NULL;
 }
 
+enum opening { OPEN_STREAM, OPEN_WITH_PIPE, OPEN_SINGLE_MESSAGE };
+
 /* Opens the call and sends its first message. Returns false if the request has got its answer instead. */
-static bool open_call(struct request *r, struct upload *u, bool asks_for_pipe)
+static bool open_call(struct request *r, struct upload *u, enum opening how)
 {
     struct error err = ERROR_INIT;
     const struct method *method = r->match.route->method;
     struct call_metadata metadata;
     struct rpc_options options = request_options(r, &metadata);
     options.timeout_ms = -1;
-    if (asks_for_pipe) {
+    if (how == OPEN_WITH_PIPE) {
         u->way = WAY_OPEN;
         u->passage = passage_open(&metadata, on_told, u);
     }
-    u->call = rpc_open(gateway_channel(), method->service, method->name, NULL, &options, &err);
+    u->call = rpc_open(gateway_channel(), method->service, method->name, how == OPEN_SINGLE_MESSAGE ? u->first : NULL, &options, &err);
     if (u->call == NULL) {
         answer_status(r, &err);
         return false;
@@ -247,7 +249,7 @@ static bool open_call(struct request *r, struct upload *u, bool asks_for_pipe)
     atomic_fetch_add(&u->refs, 2);
     rpc_on_message(u->call, on_message, u);
     rpc_call_on_done(u->call, on_done, u);
-    if ((u->first == NULL ? send_header(r, u, u->form != NULL, &err) : rpc_try_send(u->call, u->first, &err)) != STATUS_OK) {
+    if (how != OPEN_SINGLE_MESSAGE && (u->first == NULL ? send_header(r, u, u->form != NULL, &err) : rpc_try_send(u->call, u->first, &err)) != STATUS_OK) {
         rpc_cancel(u->call);
         if (err.code == STATUS_INVALID_ARGUMENT) /* ours; others are the call's, which says them at its end */
             answer_status(r, &err);
@@ -270,9 +272,9 @@ static bool send_small_file(struct request *r, struct upload *u)
 {
     _Static_assert((int)SMALL_FILE_BYTES_MAX <= (int)GATEWAY_UPLOAD_CHUNK_BYTES, "a small file is one chunk");
     if (u->head == NULL)
-        return open_call(r, u, false);
+        return open_call(r, u, OPEN_SINGLE_MESSAGE);
     ((Covey__V1__WriteInstanceFileRequest *)u->first)->data = (ProtobufCBinaryData){u->head->data.len, (uint8_t *)u->head->data.data};
-    const bool opened = open_call(r, u, false);
+    const bool opened = open_call(r, u, OPEN_SINGLE_MESSAGE);
     drop_first_chunk(u);
     return opened;
 }
@@ -418,7 +420,7 @@ static size_t body(struct request *r, const char *data, size_t len)
     struct upload *u = r->state;
     if (u->form_error != NULL || is_done(u)) /* refused: the rest is read, so that the client gets its answer */
         return len;
-    if (u->call == NULL && u->pending + len > SMALL_FILE_BYTES_MAX && !open_call(r, u, true))
+    if (u->call == NULL && u->pending + len > SMALL_FILE_BYTES_MAX && !open_call(r, u, OPEN_WITH_PIPE))
         return len;
     if (u->pending >= GATEWAY_UPLOAD_CHUNK_BYTES && !flush(u, false) && u->pending >= GATEWAY_UPLOAD_PENDING_MAX) {
         wait_for_room(r, u);
@@ -458,7 +460,7 @@ static bool begin(struct request *r)
     else if (!is_image(method) && bind_request(r, u, &err) != STATUS_OK)
         answer_status(r, &err);
     else if (!may_have_pipe(method))
-        open_call(r, u, false);
+        open_call(r, u, OPEN_STREAM);
     return true;
 }
 

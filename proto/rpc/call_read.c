@@ -203,6 +203,7 @@ static int take_unread(struct rpc_call *call, int64_t until, grpc_byte_buffer **
     }
     *buffer = call->unread;
     call->unread = NULL;
+    call->read_end = call->read_end || call->single;
     bool end = call->read_end;
     pthread_mutex_unlock(&call->lock);
     if (*buffer != NULL)
@@ -226,8 +227,21 @@ int call__peek(struct rpc_call *call, ProtobufCMessage **message, int64_t wait_m
     *message = server__unpack_first(call, buffer, &call->arena, err);
     pthread_mutex_lock(&call->lock);
     call->unread = buffer; /* no other thread reads yet */
+    call->single = md_has(&call->metadata, SINGLE_MESSAGE_KEY);
     pthread_mutex_unlock(&call->lock);
     return *message != NULL ? scope__check(call, *message, err) : (int)err->code;
+}
+
+bool call__take_as_payload(struct rpc_call *call)
+{
+    pthread_mutex_lock(&call->lock);
+    if (call->single) {
+        call->payload = call->unread;
+        call->unread = NULL;
+    }
+    const bool taken = call->single;
+    pthread_mutex_unlock(&call->lock);
+    return taken;
 }
 
 int call__take(struct rpc_call *call, grpc_byte_buffer **buffer, struct error *err)

@@ -38,6 +38,7 @@ static struct rpc_channel *channel_new(const char *target, grpc_channel_credenti
         arg_int(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 1000),
         /* Retries are decided by forward.c; proxies and service configs from DNS have no place between members. */
         arg_int(GRPC_ARG_ENABLE_RETRIES, 0),
+        arg_int(GRPC_ARG_ENABLE_CHANNELZ, 0), /* nothing reads these statistics */
         /* Not GRPC_ARG_MINIMAL_STACK: it would take the limits on message sizes away, too. */
         arg_int(GRPC_ARG_ENABLE_PER_MESSAGE_COMPRESSION, 0),
         arg_int(GRPC_ARG_CLIENT_IDLE_TIMEOUT_MS, INT_MAX),
@@ -615,13 +616,17 @@ struct rpc_call *rpc_open(struct rpc_channel *channel, const char *service, cons
         error_set(err, STATUS_UNIMPLEMENTED, "no streaming method %s/%s", service, name);
         return NULL;
     }
-    if (!method->client_streaming) {
+    const bool single = method->client_streaming && request != NULL;
+    if (!method->client_streaming || single) {
         buffer = rpc__pack(request, false, err);
         if (buffer == NULL)
             return NULL;
     }
-    if (build_metadata(method, options, &metadata, err) == STATUS_OK)
+    if (build_metadata(method, options, &metadata, err) == STATUS_OK) {
+        if (single)
+            (void)md_add(&metadata, SINGLE_MESSAGE_KEY, "1"); /* the call also works without it */
         call = client__open_raw(channel, method, buffer, &metadata, options->on_behalf_of, deadline_of(method, options), options->wait_for_ready);
+    }
     md_free(&metadata);
     if (buffer != NULL)
         grpc_byte_buffer_destroy(buffer);

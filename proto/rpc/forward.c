@@ -16,7 +16,8 @@
 /* Headers of the connection itself, and those that the next hop gets from us. */
 static bool key_is_ours(const char *key, size_t len)
 {
-    static const char *const exact[] = {"user-agent", "content-type", "te", "host", "accept-encoding", "covey-forwarded", "covey-request-id"};
+    static const char *const exact[] = {"user-agent", "content-type", "te", "host", "accept-encoding", "covey-forwarded", "covey-request-id",
+                                        SINGLE_MESSAGE_KEY};
     for (size_t i = 0; i < sizeof(exact) / sizeof(exact[0]); i++) {
         if (strlen(exact[i]) == len && memcmp(exact[i], key, len) == 0)
             return true;
@@ -35,6 +36,8 @@ int forward__metadata(const struct rpc_call *call, struct md_list *list, struct 
     covey_assert(md_add(list, "covey-forwarded", count));
     if (call->request_id[0] != '\0')
         covey_assert(md_add(list, "covey-request-id", call->request_id));
+    if (call->method->client_streaming && call->payload != NULL)
+        covey_assert(md_add(list, SINGLE_MESSAGE_KEY, "1"));
     for (size_t i = 0; i < call->metadata.count; i++) {
         const grpc_metadata *item = &call->metadata.metadata[i];
         const char *key = (const char *)GRPC_SLICE_START_PTR(item->key);
@@ -330,6 +333,10 @@ static int forward(struct rpc_call *call, struct rpc_channel *channel, struct er
             forward__alone(call, channel);
         return STATUS_OK;
     }
+    if (!call->method->server_streaming && call->more < 0 && call__take_as_payload(call)) {
+        forward__alone(call, channel);
+        return STATUS_OK;
+    }
     rc = forward__metadata(call, &metadata, err);
     if (rc == STATUS_OK)
         forward_stream(call, channel, &metadata);
@@ -371,10 +378,15 @@ bool forward__at_once(struct rpc_call *call)
     return true;
 }
 
+bool forward__routes_by_first_message(const struct method *method)
+{
+    return method->route == RPC_ROUTE_HOLDER && method->client_streaming;
+}
+
 /* A client's stream names its object in its first message, which stays for whoever runs the call. */
 static int first_of_stream(struct rpc_call *call, ProtobufCMessage **first, struct error *err)
 {
-    if (call->method->route != RPC_ROUTE_HOLDER || !call->method->client_streaming)
+    if (!forward__routes_by_first_message(call->method))
         return STATUS_OK;
     int rc = call__peek(call, first, RPC_FIRST_MESSAGE_MS, err);
     return rc == STATUS_OUT_OF_RANGE ? error_set(err, STATUS_INVALID_ARGUMENT, "the stream has no first message") : rc;

@@ -241,8 +241,8 @@ void rpc_unary_free(struct rpc_unary *unary);
  * not this one; nothing was done. */
 bool rpc_unary_together(struct rpc_channel *channel, const struct method *method, const ProtobufCMessage *request, const struct rpc_options *options,
                         void (*done)(int status, const ProtobufCMessage *response, const struct error *err, void *ud), void *ud);
-/* Opens a stream (any of the three streaming kinds; for server streaming `request` is sent and closed). NULL only for an unknown method. Failures
- * to connect show up at recv / on_done. */
+/* Opens a stream of any of the three kinds. A `request` is sent as this side's only message, followed by the half close; server streaming
+ * requires one. Returns NULL for an unknown method, an oversized request or invalid metadata. Failures to connect show up at recv / on_done. */
 struct rpc_call *rpc_open(struct rpc_channel *channel, const char *service, const char *method, const ProtobufCMessage *request,
                           const struct rpc_options *options, struct error *err);
 int rpc_half_close(struct rpc_call *call); /* no more messages from this side */

@@ -79,6 +79,10 @@ struct batched_call { /* a call that waits for the next bunch, or is in one */
 };
 #define BUNCHED_CALL(pointer) ((struct rpc_call *)((char *)(pointer) - offsetof(struct rpc_call, bunched)))
 
+/* A header by which a client stream announces that its first message is also its last. The server then need not wait
+ * for the half close, and can forward the call like a unary one. A server that ignores it sees an ordinary stream. */
+#define SINGLE_MESSAGE_KEY "covey-single-message"
+
 struct rpc_call {
     atomic_int refs;  /* all references: users, batches, tasks */
     atomic_int users; /* those of rpc_call_ref; the last one gone ends the call */
@@ -125,6 +129,7 @@ struct rpc_call {
     grpc_byte_buffer *unread;   /* received, not taken */
     bool reading, read_end, read_failed, read_paused, in_callback, resume_wanted, end_told;
     bool heard; /* the first message was taken; its reader alone uses it */
+    bool single; /* server: `unread` is the only message of a client stream (SINGLE_MESSAGE_KEY) */
     bool (*on_message)(struct rpc_call *call, const ProtobufCMessage *message, void *ud);
     bool (*on_raw)(struct rpc_call *call, grpc_byte_buffer *buffer, void *ud); /* takes buffer; NULL at the end */
     void *on_message_ud;
@@ -228,6 +233,8 @@ void call__send_raw(struct rpc_call *call, grpc_byte_buffer *buffer, void (*done
 int call__peek(struct rpc_call *call, ProtobufCMessage **message, int64_t wait_ms, struct error *err);
 /* What rpc_send() does with a packed message (taken). */
 int call__send_buffer(struct rpc_call *call, grpc_byte_buffer *buffer, bool wait, struct error *err);
+/* After call__peek(): if that message is the stream's only one, makes it the call's `payload` and returns true. */
+bool call__take_as_payload(struct rpc_call *call);
 /* The two halves of rpc_recv(): the next message as it came, and its content (the buffer is taken). */
 int call__take(struct rpc_call *call, grpc_byte_buffer **buffer, struct error *err);
 int call__open(struct rpc_call *call, grpc_byte_buffer *buffer, ProtobufCMessage **message, struct arena *arena, struct error *err);
@@ -336,6 +343,7 @@ struct rpc_call *client__open_raw(struct rpc_channel *channel, const struct meth
 
 /* ---- forward.c ---- */
 void forward__dispatch(struct rpc_call *call); /* worker thread: routes, then forwards or runs here; takes the handler's reference */
+bool forward__routes_by_first_message(const struct method *method);
 /* Queue thread: forwards the call if the policy knows where to; takes the handler's reference then. */
 bool forward__at_once(struct rpc_call *call);
 /* Queue thread: runs a brief handler if the call belongs here; takes the handler's reference then. */

@@ -244,6 +244,8 @@ static void submit_call(struct rpc_call *call, bool confirmed)
     struct error err = ERROR_INIT;
 
     call__watch_end(call);
+    if (forward__routes_by_first_message(call->method))
+        call__read_ahead(call); /* usually it has arrived, and the worker finds it without waiting for this thread */
     call->confirmed = confirmed;
     call->task.run = run_call;
     if (pool__submit(rpc__pool_of(call->method), &call->task))
@@ -355,6 +357,7 @@ struct endpoint *server__endpoint_new(struct rpc_server *server, bool is_unix)
         arg_int(GRPC_ARG_MAX_RECEIVE_MESSAGE_LENGTH, CODEC_MESSAGE_MAX),
         arg_int(GRPC_ARG_MAX_SEND_MESSAGE_LENGTH, CODEC_ANSWER_MAX),
         arg_int(GRPC_ARG_ENABLE_PER_MESSAGE_DECOMPRESSION, 0), /* see inflate.c */
+        arg_int(GRPC_ARG_ENABLE_CHANNELZ, 0),
         arg_int(GRPC_ARG_MAX_METADATA_SIZE, RPC_METADATA_BYTES_MAX),
         arg_int(GRPC_ARG_HTTP2_MAX_FRAME_SIZE, RPC_FRAME_BYTES_MAX),
         arg_int(GRPC_ARG_MAX_CONCURRENT_STREAMS, RPC_STREAMS_MAX),

@@ -42,14 +42,9 @@ int upload_window_add(struct upload_window *window, const ProtobufCMessage *mess
     }
     const struct rpc_options options = {.timeout_ms = -1};
     struct rpc_call *call =
-        rpc_open(window->client->channel, window->method->service, window->method->name, NULL, &options, err);
+        rpc_open(window->client->channel, window->method->service, window->method->name, message, &options, err);
     if (call == NULL) {
         return (int)err->code;
-    }
-    if (rpc_send(call, message, ERROR_IGNORED) == STATUS_OK) {
-        rpc_half_close(call);
-    } else {
-        rpc_cancel(call); /* if the call has ended, its status keeps the reason */
     }
     window->pending[(window->first + window->count) % UPLOAD_WINDOW_MAX] =
         (struct pending_upload){call, label != NULL ? xstrdup(label) : NULL};

@@ -397,6 +397,38 @@ static void stream_is_routed_by_its_first_message(void **state)
     assert_string_equal(err.text, "the stream has no first message");
 }
 
+/* Returns the status of a stream with one message. If `by_hand`, it has the header but no half close. */
+static int write_single_message(const char *data, bool by_hand, struct error *err)
+{
+    static const char *const header[] = {"covey-single-message", "1", NULL};
+    const struct rpc_options options = {.timeout_ms = 30 * 1000, .metadata = by_hand ? header : NULL};
+    Covey__V1__WriteInstanceFileRequest request = COVEY__V1__WRITE_INSTANCE_FILE_REQUEST__INIT;
+    request.name = "c1";
+    request.data = (ProtobufCBinaryData){strlen(data), (uint8_t *)data};
+    struct rpc_call *call = rpc_open(w.to_local, "covey.v1.Instances", "WriteInstanceFile", by_hand ? NULL : &request.base, &options, err);
+    if (by_hand)
+        assert_int_equal(rpc_send(call, &request.base, err), STATUS_OK);
+    int rc = rpc_status(call, err);
+    rpc_call_unref(call);
+    return rc;
+}
+
+static void single_message_ends_its_stream(void **state)
+{
+    struct error err = ERROR_INIT;
+    atomic_store(&w.files_whole, 0);
+    for (int forwarded = 0; forwarded < 2; forwarded++) {
+        atomic_store(&w.route_to, forwarded ? as_member : NULL);
+        for (int by_hand = 0; by_hand < 2; by_hand++) {
+            OK(write_single_message("0123456789", by_hand, &err));
+            assert_int_equal(write_single_message("01x", by_hand, &err), STATUS_DATA_LOSS);
+            assert_string_equal(err.text, "byte 3 is another one");
+        }
+    }
+    assert_int_equal(atomic_load(&w.files_whole), 4);
+    assert_int_equal(atomic_load(&w.route_calls), 4 + 2 * 4);
+}
+
 static void stream_goes_on_from_a_descriptor(void **state)
 {
     struct error err = ERROR_INIT;
@@ -481,6 +513,7 @@ int main(void)
         cmocka_unit_test_setup(server_stream_is_pumped_with_back_pressure, reset),
         cmocka_unit_test_setup(client_stream_is_pumped, reset),
         cmocka_unit_test_setup(stream_is_routed_by_its_first_message, reset),
+        cmocka_unit_test_setup(single_message_ends_its_stream, reset),
         cmocka_unit_test_setup(stream_goes_on_from_a_descriptor, reset),
         cmocka_unit_test_setup(broken_stream_has_no_end, reset),
         cmocka_unit_test_setup(stream_to_a_dead_member_fails, reset),
