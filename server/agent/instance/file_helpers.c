@@ -266,6 +266,13 @@ int file_helper__begin(struct host *host, const struct file_command *command, st
     return status;
 }
 
+bool file_helper__wait_for(const struct file_helper *helper, int fd)
+{
+    struct pollfd fds[] = {{fd, POLLIN, 0}, {helper->socket, POLLIN, 0}};
+    /* The wait ends at the helper's deadline, when it is killed. */
+    return TEMP_FAILURE_RETRY(poll(fds, 2, -1)) > 0 && fds[0].revents != 0;
+}
+
 int file_helper__end(struct file_helper *helper, struct error *err)
 {
     bool reusable = false;

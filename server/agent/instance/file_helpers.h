@@ -20,6 +20,8 @@ struct file_command {
 /* Passes the command to an idle helper of that container, or to a new one. After success, call file_helper__end(). */
 int file_helper__begin(struct host *host, const struct file_command *command, struct file_helper **out,
                        struct error *err);
+/* Waits until `fd` is readable, and returns true, or until the command has ended. */
+bool file_helper__wait_for(const struct file_helper *helper, int fd);
 /* Waits for the command's result. The helper has then closed all descriptors of the command. */
 int file_helper__end(struct file_helper *helper, struct error *err);
 

@@ -14,6 +14,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 enum { HEAD_BYTES_MAX = 4096 };
@@ -26,13 +27,14 @@ struct host_file {
     int root;              /* the root directory of a running container, or -1 */
     int64_t pid;           /* its init process */
     struct file_helper *helper;
-    int stream, aside; /* this side of the pipes to the helper, or -1 */
+    int stream, aside; /* this side of the connections to the helper, or -1 */
+    bool committed;
 };
 
 /* What a command exchanges with the helper. */
 struct file_pipes {
     enum { STREAM_NONE, STREAM_TO_HELPER, STREAM_FROM_HELPER } stream;
-    bool aside;
+    enum { ASIDE_NONE, ASIDE_PIPE, ASIDE_SOCKET } aside;
 };
 
 static void close_fd(int *fd)
@@ -142,6 +144,17 @@ static int open_pipe(int *from, int *to, struct error *err)
     return STATUS_OK;
 }
 
+static int open_socket_pair(int *one, int *other, struct error *err)
+{
+    int ends[2];
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) < 0) {
+        return error_errno(err, errno, "Failed to create a socket");
+    }
+    *one = ends[0];
+    *other = ends[1];
+    return STATUS_OK;
+}
+
 /* The caller closes the descriptors in `theirs`, after a failure too. */
 static int open_descriptors(struct host_file *file, struct file_pipes pipes, int theirs[FILE_FDS], struct error *err)
 {
@@ -161,10 +174,13 @@ static int open_descriptors(struct host_file *file, struct file_pipes pipes, int
     if (fcntl(file->stream, F_SETPIPE_SZ, TRANSFER_PIPE_BYTES) < 0) {
         log_debug("file.pipe", "errno=%d", errno); /* the default size works, but is slower */
     }
-    return pipes.aside ? open_pipe(&theirs[FILE_FD_ASIDE], &file->aside, err) : STATUS_OK;
+    if (pipes.aside == ASIDE_SOCKET) {
+        return open_socket_pair(&theirs[FILE_FD_ASIDE], &file->aside, err);
+    }
+    return pipes.aside == ASIDE_PIPE ? open_pipe(&theirs[FILE_FD_ASIDE], &file->aside, err) : STATUS_OK;
 }
 
-/* Takes `request`, which is NULL if the path could not be encoded. The commands that have a second pipe change files
+/* Takes `request`, which is NULL if the path could not be encoded. The commands that have an `aside` change files
  * for as long as a client wants, so they hold a stopped container. Returns NULL on failure. */
 static struct host_file *begin_command(struct host *host, const InstanceSpec *spec, json_t *request,
                                        struct file_pipes pipes, struct error *err)
@@ -178,7 +194,7 @@ static struct host_file *begin_command(struct host *host, const InstanceSpec *sp
                                    .fds = {-1, -1, -1},
                                    .timeout_ms =
                                        pipes.stream == STREAM_NONE ? HELPER_QUICK_MS_MAX : HELPER_TRANSFER_MS_MAX};
-    const bool opened = locate_files(file, pipes.aside, err) == STATUS_OK &&
+    const bool opened = locate_files(file, pipes.aside != ASIDE_NONE, err) == STATUS_OK &&
                         open_descriptors(file, pipes, command.fds, err) == STATUS_OK;
     command.volume = file->volume;
     const int status = opened ? file_helper__begin(host, &command, &file->helper, err) : (int)err->code;
@@ -229,7 +245,7 @@ static bool read_head(int fd, struct host_file_info *info)
 
 static int end_without_header(struct host_file *file, struct error *err)
 {
-    if (host_file_end(file, false, err) != STATUS_OK) {
+    if (host_file_end(file, err) != STATUS_OK) {
         return (int)err->code;
     }
     return error_set(err, STATUS_INTERNAL, "The file helper exited without a response");
@@ -239,7 +255,7 @@ int host_file_read(struct host *host, const InstanceSpec *spec, const char *path
                    struct host_file_info *info, int *fd, struct error *err)
 {
     json_t *request = json_pack("{s:s, s:s}", "command", "read", "path", path);
-    *out = begin_command(host, spec, request, (struct file_pipes){STREAM_FROM_HELPER, false}, err);
+    *out = begin_command(host, spec, request, (struct file_pipes){STREAM_FROM_HELPER, ASIDE_NONE}, err);
     if (*out == NULL) {
         return (int)err->code;
     }
@@ -255,7 +271,7 @@ int host_file_write(struct host *host, const InstanceSpec *spec, const struct ho
     json_t *request = json_pack("{s:s, s:s, s:s, s:s, s:I, s:I, s:I}", "command", "write", "path", change->path, "type",
                                 change->type, "write", change->write, "uid", (json_int_t)change->uid, "gid",
                                 (json_int_t)change->gid, "mode", (json_int_t)change->mode);
-    *out = begin_command(host, spec, request, (struct file_pipes){STREAM_TO_HELPER, true}, err);
+    *out = begin_command(host, spec, request, (struct file_pipes){STREAM_TO_HELPER, ASIDE_SOCKET}, err);
     return *out != NULL ? STATUS_OK : (int)err->code;
 }
 
@@ -279,6 +295,15 @@ int host_file_pipe(const struct host_file *file)
     return file->stream;
 }
 
+bool host_file_commit(struct host_file *file)
+{
+    char reply = 0;
+    file->committed = true;
+    (void)host_file_pass(file->aside, "w", 1); /* fails only if the command has ended, and its result says why */
+    close_fd(&file->stream);
+    return file_helper__wait_for(file->helper, file->aside) && recv(file->aside, &reply, 1, MSG_DONTWAIT) == 1;
+}
+
 /* ---- SFTP ---- */
 
 int host_sftp_begin(struct host *host, const InstanceSpec *spec, struct host_file **out, int *from, int *to,
@@ -286,7 +311,8 @@ int host_sftp_begin(struct host *host, const InstanceSpec *spec, struct host_fil
 {
     struct host_file_info ready;
     json_t *request = json_pack("{s:s}", "command", "sftp");
-    struct host_file *file = begin_command(host, spec, request, (struct file_pipes){STREAM_FROM_HELPER, true}, err);
+    struct host_file *file =
+        begin_command(host, spec, request, (struct file_pipes){STREAM_FROM_HELPER, ASIDE_PIPE}, err);
     if (file == NULL) {
         return (int)err->code;
     }
@@ -320,16 +346,12 @@ static int check_running(const struct host_file *file, struct error *err)
                             "The instance was stopped while the file was written: write it again");
 }
 
-int host_file_end(struct host_file *file, bool whole, struct error *err)
+int host_file_end(struct host_file *file, struct error *err)
 {
-    const bool commits = whole && file->aside >= 0;
-    if (commits) {
-        (void)host_file_pass(file->aside, "w", 1); /* fails only if the command has ended, and its result says why */
-    }
     close_fd(&file->aside);
     close_fd(&file->stream);
     int status = file_helper__end(file->helper, err);
-    if (status == STATUS_OK && commits) {
+    if (status == STATUS_OK && file->committed) {
         status = check_running(file, err);
     }
     file_free(file);
@@ -339,6 +361,6 @@ int host_file_end(struct host_file *file, bool whole, struct error *err)
 int host_file_remove(struct host *host, const InstanceSpec *spec, const char *path, struct error *err)
 {
     json_t *request = json_pack("{s:s, s:s}", "command", "remove", "path", path);
-    struct host_file *file = begin_command(host, spec, request, (struct file_pipes){STREAM_NONE, false}, err);
-    return file != NULL ? host_file_end(file, false, err) : (int)err->code;
+    struct host_file *file = begin_command(host, spec, request, (struct file_pipes){STREAM_NONE, ASIDE_NONE}, err);
+    return file != NULL ? host_file_end(file, err) : (int)err->code;
 }

@@ -32,9 +32,12 @@ bool host_file_put(struct host_file *file, const void *data, size_t len);
 bool host_file_rests(const struct host_file *file);
 /* Returns the pipe to which host_file_put() writes, for callers that write to it themselves. */
 int host_file_pipe(const struct host_file *file);
-/* Waits for the helper and returns its result. If `whole` is false, the write is abandoned: an existing file stays
+/* Confirms that the whole content was written. Returns true if the new file is visible, which it can be before it is on
+ * disk. In either case, host_file_end() has the result. */
+bool host_file_commit(struct host_file *file);
+/* Waits for the helper and returns its result. A write without host_file_commit() is abandoned: an existing file stays
  * unchanged, and a new one does not appear. */
-int host_file_end(struct host_file *file, bool whole, struct error *err);
+int host_file_end(struct host_file *file, struct error *err);
 int host_file_remove(struct host *host, const InstanceSpec *spec, const char *path, struct error *err);
 
 /* Starts an SFTP server. Write the requests to *to and close it after the last one; read the responses from *from. */

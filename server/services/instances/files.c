@@ -79,15 +79,14 @@ int get_instance_file(struct rpc_call *call, const Covey__V1__InstanceFileReques
     }
     int status = send_head(call, request->path, &info, err);
     if (request->attributes_only) {
-        host_file_end(file, false, ERROR_IGNORED); /* the helper fails because the content has no reader */
+        host_file_end(file, ERROR_IGNORED); /* the helper fails because the content has no reader */
         return status;
     }
     if (status == STATUS_OK && (info.size <= BYTES_CHUNK_MAX || !gateway_has_pipe(call, fd, false))) {
         status = bytes_send(call, fd, info.size, 0, err);
     }
     struct error why = ERROR_INIT;
-    if (host_file_end(file, status == STATUS_OK, &why) != STATUS_OK &&
-        (status == STATUS_OK || status == STATUS_DATA_LOSS)) {
+    if (host_file_end(file, &why) != STATUS_OK && (status == STATUS_OK || status == STATUS_DATA_LOSS)) {
         *err = why; /* the helper knows why bytes are missing */
         status = (int)why.code;
     }
@@ -159,7 +158,7 @@ int write_instance_file(struct rpc_call *call, const Covey__V1__WriteInstanceFil
     }
     /* No move can begin to read the root from here on, but one that has already begun would miss this file. */
     if (host_file_rests(file) && instance_stays(call, spec, err) != STATUS_OK) {
-        host_file_end(file, false, ERROR_IGNORED);
+        host_file_end(file, ERROR_IGNORED);
         return (int)err->code;
     }
     bool taken = host_file_put(file, request->data.data, request->data.len);
@@ -169,15 +168,20 @@ int write_instance_file(struct rpc_call *call, const Covey__V1__WriteInstanceFil
     }
     int status = receive_content(call, file, &taken, err);
     taken = taken || str_eq(change.type, "directory"); /* whose content is ignored */
+    /* The event travels to the leader while the helper flushes the directory. */
+    const bool visible = status == STATUS_OK && taken && host_file_commit(file);
+    if (visible) {
+        emit_file_event(call, spec, "instance-file-pushed", request->path);
+    }
     struct error why = ERROR_INIT;
-    if (host_file_end(file, status == STATUS_OK && taken, &why) != STATUS_OK && status == STATUS_OK) {
+    if (host_file_end(file, &why) != STATUS_OK && status == STATUS_OK) {
         *err = why;
         return (int)why.code;
     }
     if (status == STATUS_OK && !taken) {
         return error_set(err, STATUS_INTERNAL, "The file could not be written completely");
     }
-    if (status == STATUS_OK) {
+    if (status == STATUS_OK && !visible) {
         emit_file_event(call, spec, "instance-file-pushed", request->path);
     }
     return status;

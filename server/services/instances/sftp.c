@@ -88,7 +88,7 @@ int serve_instance_files(struct rpc_call *call, const Covey__V1__InstanceSftpReq
     }
     if (host_file_rests(file) && instance_stays(call, spec, err) != STATUS_OK) {
         close(pump.to);
-        host_file_end(file, false, ERROR_IGNORED);
+        host_file_end(file, ERROR_IGNORED);
         return (int)err->code;
     }
     int failed = pthread_create(&thread, NULL, pass_requests, &pump);
@@ -98,7 +98,7 @@ int serve_instance_files(struct rpc_call *call, const Covey__V1__InstanceSftpReq
         close(pump.to);
     }
     struct error why = ERROR_INIT;
-    int ended = host_file_end(file, false, &why); /* nothing reads requests after this */
+    int ended = host_file_end(file, &why); /* nothing reads requests after this */
     if (status == STATUS_OK && ended != STATUS_OK) {
         *err = why;
         status = ended;

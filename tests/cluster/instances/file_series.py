@@ -114,6 +114,25 @@ def check_other_tenant(asked, holder):
     assert "foreign" not in names(holder, "c1")
 
 
+def path_of(event):
+    return (event["metadata"].get("context") or {}).get("path", "")
+
+
+def check_events(asked, holder):
+    """Each kind of write emits one event, in the order of the requests. A refused write emits none."""
+    events = asked.events("lifecycle")
+    push(asked, "c1", "/event-file")
+    push(asked, "c1", "/event-file", os.urandom(SMALL_FILE_BYTES + 1))
+    push(asked, "c1", "/event-file", write="append")
+    push(asked, "c1", "/event-directory", b"", type="directory")
+    refused(400, "is a directory", push, asked, "c1", "/event-directory")
+    push(asked, "c1", "/event-link", b"event-file", type="symlink")
+    push(holder, "c1", "/event-last")
+    events.wait_for(lambda event: path_of(event) == "/event-last", 30)
+    seen = [path.removeprefix("/event-") for path in map(path_of, events.events) if path.startswith("/event-")]
+    assert seen == ["file", "file", "file", "directory", "link", "last"], seen
+
+
 @test(180)
 def file_series():
     cluster = Cluster(2)
@@ -122,12 +141,13 @@ def file_series():
     events = asked.events("lifecycle")
     create(holder, "c1")
     check_sizes(asked, holder)
+    check_events(asked, holder)
     check_idle_helper(holder)
     check_other_tenant(asked, holder)
     check_new_locations(asked, holder)
     check_new_map(holder)
     for path in ("/second", "/moved"):  # written by a follower, and by the leader
-        event = events.wait_for(lambda one: one["metadata"].get("context") == {"path": path}, 30)["metadata"]
+        event = events.wait_for(lambda one: path_of(one) == path, 30)["metadata"]
         assert (event["action"], event["requestor"]["protocol"]) == ("instance-file-pushed", "unix"), event
 
 

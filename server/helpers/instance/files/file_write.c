@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/socket.h>
 #include <sys/sysmacros.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -276,18 +277,24 @@ static bool match_target(const struct file_work *work, const struct target *targ
 
 /* ---- the last step ---- */
 
-static int rename_draft(const struct file_work *work, const struct file_location *place, struct draft *draft,
-                        struct error *err)
+/* Gives a draft without a name its first one. Fails with EEXIST if the name is taken. */
+static int link_draft(const struct file_work *work, const struct draft *draft, int parent, const char *name)
 {
-    /* The content is flushed before it gets the name, so that a power failure leaves the whole file or none of it. */
-    if (file__flush(draft->fd, err) != STATUS_OK) {
-        return (int)err->code;
-    }
+    char number[16];
+    snprintf(number, sizeof(number), "%d", draft->fd);
+    return linkat(work->own_fds, number, parent, name, AT_SYMLINK_FOLLOW);
+}
+
+/* Only the replacement of a file needs a temporary name, which a crash could leave behind. */
+static int name_draft(const struct file_work *work, const struct file_location *place, struct draft *draft,
+                      struct error *err)
+{
     if (!*draft->name) {
-        char number[16];
-        snprintf(number, sizeof(number), "%d", draft->fd);
+        if (link_draft(work, draft, place->parent, place->name) == 0) {
+            return STATUS_OK;
+        }
         random_draft_name(draft->name, sizeof(draft->name));
-        if (linkat(work->own_fds, number, place->parent, draft->name, AT_SYMLINK_FOLLOW) < 0) {
+        if (link_draft(work, draft, place->parent, draft->name) < 0) {
             int failed = errno;
             *draft->name = '\0';
             return error_errno(err, failed, "Failed to create \"%.200s\"", work->path);
@@ -296,6 +303,17 @@ static int rename_draft(const struct file_work *work, const struct file_location
     if (renameat(place->parent, draft->name, place->parent, place->name) < 0) {
         return error_errno(err, errno, "Failed to replace \"%.200s\"", work->path);
     }
+    return STATUS_OK;
+}
+
+static int publish_draft(const struct file_work *work, const struct file_location *place, struct draft *draft,
+                         struct error *err)
+{
+    /* The content is flushed before it gets the name, so that a power failure leaves the whole file or none of it. */
+    if (file__flush(draft->fd, err) != STATUS_OK || name_draft(work, place, draft, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    (void)send(work->aside, "v", 1, MSG_NOSIGNAL | MSG_DONTWAIT); /* only lets the sender proceed earlier */
     /* Without a journal, flushing the directory would not write the file's new link count. */
     if (file__flush(draft->fd, err) != STATUS_OK) {
         return (int)err->code;
@@ -341,11 +359,11 @@ static int commit_draft(const struct file_work *work, const struct file_location
     struct target target;
     int status = inspect_target(work, place, &target, err);
     if (status == STATUS_OK && target.kind == ABSENT) {
-        if (set_owner(work, draft->fd, "", FILE_MODE, err) || rename_draft(work, place, draft, err)) {
+        if (set_owner(work, draft->fd, "", FILE_MODE, err) || publish_draft(work, place, draft, err)) {
             status = (int)err->code;
         }
     } else if (status == STATUS_OK && target.kind == REPLACED && match_target(work, &target, draft->fd)) {
-        status = rename_draft(work, place, draft, err);
+        status = publish_draft(work, place, draft, err);
     } else if (status == STATUS_OK) {
         status = fill_target(work, &target, draft->fd, err);
     }

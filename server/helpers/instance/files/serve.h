@@ -11,8 +11,9 @@ enum { FILE_MESSAGE_BYTES_MAX = 128 << 10 }; /* enough for the largest UID/GID m
 enum file_descriptor {
     FILE_FD_ROOT,   /* the container's root directory */
     FILE_FD_STREAM, /* a pipe with the data */
-    /* A second pipe. A sender of a file writes one byte to it after the last data; closing it without one aborts the
-     * upload. For SFTP, it carries the requests. */
+    /* For `write`, a stream socket. The sender writes one byte after the last data; closing it without one aborts the
+     * upload. The helper may reply with one byte when the file is in place, before it flushes the directory.
+     * For SFTP, a pipe that carries the requests. */
     FILE_FD_ASIDE,
     FILE_FDS
 };
