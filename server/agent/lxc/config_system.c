@@ -21,14 +21,14 @@ static int restrict_devices(struct config_builder *b, struct error *err)
     return STATUS_OK;
 }
 
-/* Copies the next rule of raw.apparmor to `out`. *at starts as the key's value. */
-static bool next_rule(const char **at, char out[1024])
+/* Finds the next rule of raw.apparmor, without its indentation. *at starts as the key's value. */
+static bool next_rule(const char **at, const char **rule, int *length)
 {
     while (*at && **at) {
-        size_t length = strcspn(*at, "\n");
-        snprintf(out, 1024, "%.*s", (int)length, *at + strspn(*at, " \t"));
-        *at += length + ((*at)[length] == '\n');
-        if (*out && *out != '#' && *out != '\n')
+        *rule = *at + strspn(*at, " \t");
+        *length = (int)strcspn(*rule, "\n");
+        *at = *rule + *length + ((*rule)[*length] == '\n');
+        if (*length > 0 && **rule != '#')
             return true;
     }
     return false;
@@ -36,12 +36,14 @@ static bool next_rule(const char **at, char out[1024])
 
 int apparmor__judge(const struct host *host, const InstanceSpec *spec, struct error *err)
 {
-    char rule[1024];
-    for (const char *at = config__get(spec, "raw.apparmor"); next_rule(&at, rule);)
-        if (host->kernel.apparmor != APPARMOR_ON && (str_prefix(rule, "deny ") || strstr(rule, " deny ")))
+    const char *rule = NULL;
+    int length = 0;
+    for (const char *at = config__get(spec, "raw.apparmor"); next_rule(&at, &rule, &length);)
+        if (host->kernel.apparmor != APPARMOR_ON &&
+            (str_prefix(rule, "deny ") || memmem(rule, (size_t)length, " deny ", strlen(" deny "))))
             return error_set(err, STATUS_FAILED_PRECONDITION,
-                             "Cannot apply raw.apparmor: this host has no AppArmor, which this rule needs: %.200s",
-                             rule);
+                             "Cannot apply raw.apparmor: this host has no AppArmor, which this rule needs: %.*s",
+                             length < 200 ? length : 200, rule);
     return STATUS_OK; /* without AppArmor everything is allowed anyway */
 }
 
@@ -49,13 +51,14 @@ int apparmor__judge(const struct host *host, const InstanceSpec *spec, struct er
  * than that profile allows. For an unprivileged container, its user namespace decides what it may mount. */
 static int add_apparmor_rules(struct config_builder *b, struct error *err)
 {
-    char rule[1024];
+    const char *rule = NULL;
+    int length = 0;
     CONFIG_LINE("name", "lxc.apparmor.raw = deny /sys/kernel/{config,tracing}/{,**} rwklx,");
     CONFIG_LINE("name", "lxc.apparmor.raw = mount%s,", b->privileged ? " fstype=ramfs" : "");
     if (b->privileged)
         CONFIG_LINE("name", "lxc.apparmor.raw = mount options=(remount,rw,nodev,nosuid) -> /run/,");
-    for (const char *at = config__get(b->spec, "raw.apparmor"); next_rule(&at, rule);)
-        CONFIG_LINE("raw.apparmor", "lxc.apparmor.raw = %s", rule);
+    for (const char *at = config__get(b->spec, "raw.apparmor"); next_rule(&at, &rule, &length);)
+        CONFIG_LINE("raw.apparmor", "lxc.apparmor.raw = %.*s", length, rule);
     return STATUS_OK;
 }
 

@@ -101,6 +101,18 @@ static void test_confinement(void **state)
     w.err = (struct error)ERROR_INIT;
 }
 
+static void test_apparmor_lines(void **state)
+{
+    const struct host_kernel kernel = {.apparmor = APPARMOR_ON};
+    Spec *indented = spec_of("default", "c1"), *wide = spec_of("default", "c1");
+    spec_config(indented, "raw.apparmor", "  mount fstype=nfs,\n\t\n    deny /x r,\n");
+    HAS(config_on(&kernel, indented), "lxc.apparmor.raw = mount fstype=nfs,\nlxc.apparmor.raw = deny /x r,");
+    char rule[1200];
+    snprintf(rule, sizeof rule, "deny /%01100d r,", 0);
+    spec_config(wide, "raw.apparmor", rule);
+    assert_non_null(strstr(config_on(&kernel, wide), rule));
+}
+
 static void test_expected_places(void **state)
 {
     struct host_kernel kernel = {.devices = true};
@@ -301,6 +313,7 @@ int main(void)
         cmocka_unit_test(test_kernel),
         cmocka_unit_test(test_intercepted),
         cmocka_unit_test(test_confinement),
+        cmocka_unit_test(test_apparmor_lines),
         cmocka_unit_test(test_expected_places),
         cmocka_unit_test(test_privileged_devices),
         cmocka_unit_test(test_shared_folders),
