@@ -38,8 +38,8 @@ char *driver_list(const json_t *server, const bool *remote)
 bool driver_known(const char *list, const char *name)
 {
     size_t len = strlen(name);
-    for (const char *at = list; (at = strstr(at, name)); at++)
-        if (len && (at == list || at[-1] == ' ') && (at[len] == ',' || !at[len]))
+    for (const char *at = list; len && (at = strstr(at, name)); at++)
+        if ((at == list || at[-1] == ' ') && (at[len] == ',' || !at[len]))
             return true;
     return false;
 }

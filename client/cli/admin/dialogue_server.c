@@ -59,6 +59,9 @@ static bool is_wildcard(const char *host)
 /* Checks that this host can listen on the address. */
 static int try_bind(const char *address, struct error *err)
 {
+    if (!strchr(address, ':'))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Can't bind address \"%s\": it is not HOST or HOST:PORT",
+                         address);
     char *host = xstrdup(address), *port = strrchr(host, ':');
     int status = STATUS_OK;
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE}, *found = NULL;

@@ -17,8 +17,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { ALIASES_MAX = 64 };
-
 struct image_import {
     const char *meta, *rootfs; /* a file, directory or URL, and the second file of a split image */
     const char *remote;
@@ -184,7 +182,7 @@ int run_image_import(struct cli *cli, struct error *err)
     struct image_import import = {.properties = json_object()};
     struct covey_client *client = NULL;
     json_t *final = NULL;
-    const char *aliases[ALIASES_MAX];
+    const char *aliases[CLI_FLAGS_MAX];
     const bool imported = parse_arguments(cli, &import, err) == STATUS_OK && check_files(&import, err) == STATUS_OK &&
                           cli_resolve(cli, import.remote, &client, NULL, err) == STATUS_OK &&
                           create_image(cli, client, &import, &final, err) == STATUS_OK;
@@ -195,7 +193,7 @@ int run_image_import(struct cli *cli, struct error *err)
     }
     const char *fingerprint = json_text(json_object_get(final, "metadata"), "fingerprint");
     cli_say(cli, "Image imported with fingerprint: %s\n", fingerprint);
-    const size_t count = cli_flag_list(cli, "alias", aliases, ALIASES_MAX);
+    const size_t count = cli_flag_list(cli, "alias", aliases, CLI_FLAGS_MAX);
     int status = STATUS_OK;
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
         status = image_add_alias(cli, client, aliases[i], fingerprint, err);

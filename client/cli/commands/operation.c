@@ -107,11 +107,11 @@ static int print_event(const char *format, const json_t *event, struct error *er
 int run_monitor(struct cli *cli, struct error *err)
 {
     struct covey_client *client;
-    const char *format = cli_switch(cli, "pretty") ? "pretty" : cli_flag(cli, "event-format") ? cli_flag(cli, "event-format") : "yaml", *types[16];
+    const char *format = cli_switch(cli, "pretty") ? "pretty" : cli_flag(cli, "event-format") ? cli_flag(cli, "event-format") : "yaml", *types[CLI_FLAGS_MAX];
     if (strcmp(format, "json") != 0 && strcmp(format, "pretty") != 0 && strcmp(format, "yaml") != 0)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid format \"%s\"", format);
     struct buf type = {0};
-    size_t count = cli_flag_list(cli, "event-type", types, 16);
+    size_t count = cli_flag_list(cli, "event-type", types, CLI_FLAGS_MAX);
     for (size_t i = 0; i < count; i++)
         buf_printf(&type, "%s%s", i ? "," : "", types[i]);
     int status = cli_resolve(cli, cli->argc ? cli->argv[0] : NULL, &client, NULL, err);

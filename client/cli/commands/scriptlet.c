@@ -22,6 +22,7 @@ static int read_request(const char *path, json_t **request, struct error *err)
     }
     if (!json_is_object(*request)) {
         json_decref(*request);
+        *request = NULL;
         return error_set(err, STATUS_INVALID_ARGUMENT, "%s must contain an instance request as a YAML map", path);
     }
     return STATUS_OK;

@@ -293,7 +293,8 @@ int cli_pair(json_t *object, const char *text, struct error *err)
         status = cli_read_all(stdin, &value, err);
     else
         buf_puts(&value, equal + 1);
-    if (!status && json_object_set_new(object, key, json_string(value.data ? value.data : "")))
+    const char *given = value.data ? value.data : "";
+    if (!status && (!utf8_valid(given, value.len) || json_object_set_new(object, key, json_string(given))))
         status = error_set(err, STATUS_INVALID_ARGUMENT, "Invalid key=value configuration: %s (not UTF-8)", key);
     buf_free(&value);
     free(key);

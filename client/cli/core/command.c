@@ -83,6 +83,17 @@ static int add_flag(struct cli *cli, const struct flag *flag, const char *value,
     return STATUS_OK;
 }
 
+/* "--name=false" overrides an earlier "--name". */
+static int clear_switch(struct cli *cli, const struct flag *flag)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < cli->flag_count; i++)
+        if (cli->flags[i].flag != flag)
+            cli->flags[kept++] = cli->flags[i];
+    cli->flag_count = kept;
+    return STATUS_OK;
+}
+
 /* One argument that starts with '-'; *i is advanced over a value that stands apart. */
 static int parse_flag(struct cli *cli, const struct command *command, int argc, char **argv, int *i, struct error *err)
 {
@@ -97,7 +108,7 @@ static int parse_flag(struct cli *cli, const struct command *command, int argc, 
         if (!flag->value && value && parse_bool(value, &on))
             return error_set(err, STATUS_INVALID_ARGUMENT, "invalid argument \"%s\" for \"--%s\": expected true or false", value, flag->name);
         if (!flag->value)
-            return !value || on ? add_flag(cli, flag, "true", err) : STATUS_OK;
+            return !value || on ? add_flag(cli, flag, "true", err) : clear_switch(cli, flag);
         if (!value && *i + 1 >= argc)
             return error_because(err, CAUSE_NO_FLAG_VALUE, STATUS_INVALID_ARGUMENT, "flag needs an argument: --%s", flag->name);
         return add_flag(cli, flag, value ? value : argv[++*i], err);

@@ -9,20 +9,36 @@
 
 enum { IPV4_BITS = 32, IPV6_BITS = 128 };
 
+/* A token is a character, an escape, the start of a class such as "[^]", or a named class such as "[:alpha:]". */
+static size_t token_length(const char *at, bool in_class)
+{
+    if (*at == '[' && !in_class) {
+        const size_t length = at[1] == '^' ? 2 : 1;
+        return length + (at[length] == ']');
+    }
+    const char *end = str_prefix(at, "[:") ? strstr(at, ":]") : NULL;
+    if (end != NULL) {
+        return (size_t)(end - at) + 2;
+    }
+    return *at == '\\' && at[1] != '\0' ? 2 : 1;
+}
+
 /* Returns a POSIX expression for one in Go's syntax. Unless it has an anchor, it must match the whole text. */
 static char *posix_pattern(const char *pattern)
 {
     struct buf out = {0};
     const bool anchored = strpbrk(pattern, "^$") != NULL;
     buf_puts(&out, anchored ? "" : "^(");
-    for (const char *at = pattern; *at != '\0'; at++) {
-        const size_t length = *at == '\\' && at[1] != '\0' ? 2 : 1;
+    bool in_class = false;
+    for (const char *at = pattern; *at != '\0';) {
+        const size_t length = token_length(at, in_class);
         if (str_prefix(at, "\\d")) {
-            buf_puts(&out, "[0-9]");
+            buf_puts(&out, in_class ? "0-9" : "[0-9]");
         } else {
             buf_add(&out, at, length);
         }
-        at += length - 1;
+        in_class = *at == '[' || (in_class && *at != ']');
+        at += length;
     }
     buf_puts(&out, anchored ? "" : ")$");
     return buf_take(&out);

@@ -61,6 +61,34 @@ static void logged(const char *expected)
 
 #define SERVER "{\"auth\":\"trusted\",\"config\":{\"core.https_address\":\"a:1\",\"core.trust_password\":true},\"environment\":{\"server_clustered\":true,\"server_version\":\"0.1\"}}"
 
+static void every_alias_is_created(void **state)
+{
+    fake_set("CreateImage", 0, "{\"id\":\"op1\",\"status_code\":200,\"metadata\":{\"fingerprint\":\"abc\"}}");
+    fake_set("GetImageAlias", STATUS_NOT_FOUND, "Image alias not found");
+    fake_set("CreateImageAlias", 0, "{}");
+    expect(run_input(NULL, "$C image import https://192.0.2.1/image $(seq -f --alias=a%g 70)"), 0, NULL, "");
+    logged("\"a70\"");
+}
+
+static void address_without_closing_bracket(void **state)
+{
+    fake_set("GetServer", 0, SERVER);
+    expect_in(run_input("yes\n[node1\n", "$C admin init"), 1, "", "Invalid input: Can't bind address \"[node1\"");
+}
+
+static void request_that_is_no_map(void **state)
+{
+    expect(run_input(NULL, "cd $T && echo text >request && $C cluster try-scriptlet request request"), 1, "",
+           "Error: request must contain an instance request as a YAML map\n");
+}
+
+static void empty_storage_backend(void **state)
+{
+    fake_set("GetServer", 0, SERVER);
+    fake_set("ListStoragePools", 0, "{}");
+    expect_in(run_input(NULL, "$C admin init --auto --storage-backend="), 1, "", "backend '' isn't available");
+}
+
 static void simple_calls(void **state)
 {
     fake_set("GetServer", 0, SERVER);
@@ -626,6 +654,8 @@ int main(void)
         cmocka_unit_test(trust_add), cmocka_unit_test(preseed),      cmocka_unit_test(remote_and_join), cmocka_unit_test(administration),   cmocka_unit_test(watch),
         cmocka_unit_test(dialogue),     cmocka_unit_test(joining_dialogue), cmocka_unit_test(becomes_daemon),
         cmocka_unit_test(pulled_files), cmocka_unit_test(launch_with_input), cmocka_unit_test(volumes),
+        cmocka_unit_test(every_alias_is_created), cmocka_unit_test(address_without_closing_bracket),
+        cmocka_unit_test(request_that_is_no_map), cmocka_unit_test(empty_storage_backend),
     };
     return cmocka_run_group_tests(tests, start, stop);
 }

@@ -63,6 +63,19 @@ static void table_is_sound(void **state)
     }
 }
 
+/* An alias may set a switch that the user then turns off. */
+static void the_last_switch_counts(void **state)
+{
+    struct line line = parse("covey", "delete -f --quiet --force c1 --force=false");
+    assert_int_equal(line.status, 0);
+    assert_false(cli_switch(&line.cli, "force"));
+    assert_true(cli_switch(&line.cli, "quiet"));
+    done(&line);
+    line = parse("covey", "delete --force=false --force c1");
+    assert_true(cli_switch(&line.cli, "force"));
+    done(&line);
+}
+
 static void parses(void **state)
 {
     struct line line = parse("covey", "cluster ls -f csv r:");
@@ -195,6 +208,6 @@ int main(void)
 {
     registry_init();
     const struct CMUnitTest tests[] = {cmocka_unit_test(table_is_sound), cmocka_unit_test(parses), cmocka_unit_test(help_as_a_word), cmocka_unit_test(refuses),
-                                       cmocka_unit_test(daemon_grammar), cmocka_unit_test(completes)};
+                                       cmocka_unit_test(daemon_grammar), cmocka_unit_test(completes), cmocka_unit_test(the_last_switch_counts)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

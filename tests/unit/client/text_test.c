@@ -1,6 +1,8 @@
-/* Terminal output: fitting tables, progress, and aliases. */
+/* Terminal output: fitting tables, progress, aliases, filters and values. */
 #include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
 #include "client/cli/core/file_transfer.h"
+#include "client/cli/core/filter.h"
 #include "client/cli/core/output.h"
 
 #include <setjmp.h>
@@ -112,9 +114,39 @@ static void aliases_expand(void **state)
     }
 }
 
+static void digits_in_a_class(void **state)
+{
+    static const struct {
+        char *filter;
+        bool matches;
+    } cases[] = {{"c\\d\\d", true},         {"c[\\d]+", true},  {"[a-c\\d]+", true}, {"^[^\\d]+$", false},
+                 {"[[:alpha:]\\d]+", true}, {"[]c]\\d+", true}, {"\\[?c\\d+", true}};
+    json_t *instance = json_pack("{s:s}", "name", "c12");
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        if (filters_match_instance(instance, (char *[]){cases[i].filter}, 1) != cases[i].matches) {
+            fail_msg("%s", cases[i].filter);
+        }
+    }
+    json_decref(instance);
+}
+
+static void a_value_is_not_cut_at_a_null_byte(void **state)
+{
+    char value[] = "a\0b";
+    FILE *const real = stdin;
+    json_t *pairs = json_object();
+    stdin = fmemopen(value, sizeof value - 1, "r");
+    const int status = cli_pair(pairs, "user.a=-", ERROR_IGNORED);
+    fclose(stdin);
+    stdin = real;
+    json_decref(pairs);
+    assert_int_equal(status, STATUS_INVALID_ARGUMENT);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(narrow_terminal), cmocka_unit_test(how_far),
-                                       cmocka_unit_test(aliases_expand)};
+                                       cmocka_unit_test(aliases_expand), cmocka_unit_test(digits_in_a_class),
+                                       cmocka_unit_test(a_value_is_not_cut_at_a_null_byte)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
