@@ -24,7 +24,7 @@ if(TARGET covey_rpc AND EXISTS ${CMAKE_CURRENT_LIST_DIR}/raft_transport.c)
   covey_unit_test(storage/raft_transport covey_storage_raft_transport)
 endif()
 
-foreach(noun node shim wire cluster)
+foreach(noun node shim wire tidy cluster)
   if(EXISTS ${PROJECT_SOURCE_DIR}/tests/unit/storage/raft_${noun}_test.c)
     covey_unit_test(storage/raft_${noun} covey_storage_raft)
   endif()

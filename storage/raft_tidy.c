@@ -7,11 +7,12 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { NAME_BYTES = 33 }; /* a closed segment's name: first and last index, 16 digits each */
+enum { INDEX_DIGITS = 16 }; /* a closed segment's name has its first and last index */
 
 static bool read_name(const char *name, unsigned long long *first, unsigned long long *last)
 {
-    return strlen(name) == NAME_BYTES && strspn(name, "0123456789-") == NAME_BYTES &&
+    return strlen(name) == 2 * INDEX_DIGITS + 1 && strspn(name, "0123456789") == INDEX_DIGITS &&
+           strspn(name + INDEX_DIGITS + 1, "0123456789") == INDEX_DIGITS &&
            sscanf(name, "%16llu-%16llu", first, last) == 2;
 }
 
