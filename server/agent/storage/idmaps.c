@@ -24,14 +24,16 @@ static char *record_path(const struct host *host, const char *key)
     return xasprintf("%s/containers/%s/idmap", host->state_dir, key);
 }
 
-/* Returns a size of 0 if there is no record. */
+/* Returns a size of 0 if there is no valid record. An offset is negative if security.idmap.base is below the range of
+ * the host. */
 static struct isolated_range read_range(const struct host *host, const char *key)
 {
     char *path = record_path(host, key);
     struct buf text = {0};
     long long offset = 0, size = 0;
     if (file_read(path, RECORD_BYTES_MAX, &text, ERROR_IGNORED) || !text.data ||
-        sscanf(text.data, "%lld %lld", &offset, &size) != 2)
+        sscanf(text.data, "%lld %lld", &offset, &size) != 2 || offset < -(long long)UINT32_MAX || offset > UINT32_MAX ||
+        size > UINT32_MAX)
         size = 0;
     buf_free(&text);
     free(path);

@@ -49,6 +49,20 @@ static bool v2_accounts_swap(const struct limits_builder *b)
     return accounts;
 }
 
+bool group_has_controller(const char *root, const char *name)
+{
+    char *path = xasprintf("%s/cgroup.controllers", root);
+    struct buf text = {0};
+    bool found = false;
+    char *rest = file_read(path, CONTROLLERS_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK ? text.data : NULL;
+    while (rest != NULL && !found) {
+        found = str_eq(strsep(&rest, " \n"), name);
+    }
+    buf_free(&text);
+    free(path);
+    return found;
+}
+
 /* Whether the host's cgroups have this file, as far as the root cgroup shows. */
 static bool has_file(const struct limits_builder *b, const char *file)
 {
@@ -58,15 +72,8 @@ static bool has_file(const struct limits_builder *b, const char *file)
         bool optional = str_prefix(file, "blkio.") || str_prefix(file, "hugetlb.") || str_prefix(file, "memory.memsw.");
         return access(arena_printf(b->arena, "%s/%.*s/%s", root, length, file, optional ? file : ""), F_OK) == 0;
     }
-    struct buf text = {0};
-    bool found = false;
-    if (file_read(arena_printf(b->arena, "%s/cgroup.controllers", root), CONTROLLERS_BYTES_MAX, &text, ERROR_IGNORED) ==
-            STATUS_OK &&
-        text.data)
-        for (const char *word = text.data; *word && !found; word += strcspn(word, " \n"), word += strspn(word, " \n"))
-            found = (int)strcspn(word, " \n") == length && strncmp(word, file, (size_t)length) == 0;
-    buf_free(&text);
-    return found && (!str_prefix(file, "memory.swap.") || v2_accounts_swap(b));
+    return group_has_controller(root, arena_strndup(b->arena, file, (size_t)length)) &&
+           (!str_prefix(file, "memory.swap.") || v2_accounts_swap(b));
 }
 
 /* Adds one value; NULL selects the default. `places` has the files for v1 and v2. */

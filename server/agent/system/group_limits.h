@@ -18,6 +18,8 @@ struct group_value {
 };
 enum { GROUP_VALUES_MAX = 16 };
 
+/* Whether the cgroup v2 hierarchy at `root` offers the controller. */
+bool group_has_controller(const char *root, const char *name);
 /* Returns the values in the order in which they must be written. FAILED_PRECONDITION names a key that this host cannot
  * apply. */
 int group_limits(const struct host_groups *groups, const InstanceSpec *spec, struct arena *arena,

@@ -1,6 +1,7 @@
 /* The doctor's checks of a member's host: programs, kernel features and ID ranges. */
 #include "health.h"
 
+#include "server/agent/system/group_limits.h"
 #include "server/agent/system/kernel.h"
 #include "server/agent/system/subids.h"
 #include "server/agent/system/tools.h"
@@ -70,13 +71,7 @@ static bool has_controller(const struct host_kernel *kernel, const char *name, s
     if (!kernel->cgroup2) {
         return access(arena_printf(arena, "/sys/fs/cgroup/%s/cgroup.procs", name), F_OK) == 0;
     }
-    char *rest = arena_strdup(arena, read_setting("/sys/fs/cgroup/cgroup.controllers", arena));
-    for (const char *word = strsep(&rest, " \n"); word != NULL; word = strsep(&rest, " \n")) {
-        if (str_eq(word, name)) {
-            return true;
-        }
-    }
-    return false;
+    return group_has_controller(GROUPS_ROOT, name);
 }
 
 static void check_controllers(struct problems *problems, const char *member, const struct host_kernel *kernel)

@@ -143,14 +143,16 @@ static void kill_watched(void)
 
 /* ---- messages ---- */
 
-/* Replaces the list by these lines, one name each. */
-static void set_names(const char *lines)
+/* Replaces the list by these lines, one name each. With `flagged`, each line begins with its flag. */
+static void set_names(const char *lines, bool flagged)
 {
     size_t length = 0;
     for (const char *line = lines; *line != '\0';) {
         const size_t size = strcspn(line, "\n");
         if (size > 0 && length + size + 2 < sizeof own->names) {
-            own->names[length++] = QUIET;
+            if (!flagged) {
+                own->names[length++] = QUIET;
+            }
             memcpy(own->names + length, line, size);
             length += size;
             own->names[length++] = '\n';
@@ -213,7 +215,7 @@ static void handle_message(int peer, char *message)
     const bool again = strcmp(message, "again") == 0, sets = sscanf(message, "until %lld\n%n", &until, &after) == 1;
     if (sets) {
         list_names(false);
-        set_names(message + after);
+        set_names(message + after, false);
         set_until(until);
     } else if (!again) {
         scan_containers();
@@ -302,7 +304,7 @@ static void restore_state(int fd)
     const ssize_t length = pread(fd, own->answer, sizeof own->answer - 1, 0);
     own->answer[length > 0 ? length : 0] = '\0';
     if (sscanf(own->answer, "%lld\n%n", &until, &after) == 1) {
-        snprintf(own->names, sizeof own->names, "%s", own->answer + after);
+        set_names(own->answer + after, true);
     }
     set_until(until);
     close(fd);

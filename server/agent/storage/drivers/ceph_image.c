@@ -239,9 +239,10 @@ static int find_device(const struct ceph_image *image, char **device, struct err
     {
         const char *name = json_string_value(json_object_get(one, "name"));
         name = name ? name : json_string_value(json_object_get(one, "image")); /* rbd-nbd's name for the field */
-        if (!*device && str_eq(name, image->name) &&
+        const char *path = json_string_value(json_object_get(one, "device"));
+        if (!*device && path && str_eq(name, image->name) &&
             str_eq(json_string_value(json_object_get(one, "pool")), image->pool))
-            *device = xstrdup(json_string_value(json_object_get(one, "device")));
+            *device = xstrdup(path);
     }
     json_decref(list);
     return list ? STATUS_OK : (int)err->code;

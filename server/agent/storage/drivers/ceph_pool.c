@@ -393,6 +393,7 @@ int ceph__space(const struct pool *pool, int64_t *used, int64_t *total, struct e
     const struct ceph_image at = ceph__locate(pool->spec);
     json_t *all = QUERY(&at, "ceph", err, "df"), *one;
     size_t i;
+    int64_t available = 0;
     bool found = false;
     if (!all)
         return (int)err->code;
@@ -401,11 +402,14 @@ int ceph__space(const struct pool *pool, int64_t *used, int64_t *total, struct e
         json_t *stats = json_object_get(one, "stats");
         if (str_eq(json_string_value(json_object_get(one, "name")), at.pool)) {
             *used = json_integer_value(json_object_get(stats, "stored"));
-            *total = *used + json_integer_value(json_object_get(stats, "max_avail"));
+            available = json_integer_value(json_object_get(stats, "max_avail"));
             found = true;
         }
     }
     json_decref(all);
-    return found ? STATUS_OK
-                 : error_set(err, STATUS_NOT_FOUND, "Cluster \"%s\" has no OSD pool \"%s\"", at.cluster, at.pool);
+    if (!found)
+        return error_set(err, STATUS_NOT_FOUND, "Cluster \"%s\" has no OSD pool \"%s\"", at.cluster, at.pool);
+    if (*used < 0 || available < 0 || __builtin_add_overflow(*used, available, total))
+        return error_set(err, STATUS_INTERNAL, "Ceph reported an invalid size for OSD pool \"%s\"", at.pool);
+    return STATUS_OK;
 }

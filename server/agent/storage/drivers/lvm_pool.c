@@ -396,16 +396,22 @@ int lvm__space(const struct pool *pool, int64_t *used, int64_t *total, struct er
     const char *group = lvm__group(pool->host, pool->spec), *thin = lvm__thin_pool(pool->spec);
     char *what = thin ? xasprintf("%s/%s", group, thin) : xstrdup(group), *part = NULL;
     *total = thin ? report_number("lvs", "lv_size", what) : report_number("vgs", "vg_size", what);
+    bool valid = *total > 0;
     if (thin) {
         part = lvm__report("lvs", "data_percent", what);
-        *used = (int64_t)((double)*total * strtod(part, NULL) / 100);
-    } else
-        *used = *total - report_number("vgs", "vg_free", what);
+        const double percent = strtod(part, NULL), bytes = (double)*total * percent / 100;
+        valid = valid && percent >= 0 && percent <= 100;
+        *used = valid && bytes < (double)*total ? (int64_t)bytes : *total;
+    } else {
+        const int64_t available = report_number("vgs", "vg_free", what);
+        valid = valid && available >= 0 && available <= *total;
+        *used = valid ? *total - available : *total;
+    }
     free(part);
     free(what);
-    return *total > 0 ? STATUS_OK
-                      : error_set(err, STATUS_INTERNAL, "LVM did not report the size of storage pool \"%s\"",
-                                  pool->spec->name);
+    return valid ? STATUS_OK
+                 : error_set(err, STATUS_INTERNAL, "LVM did not report the size of storage pool \"%s\"",
+                             pool->spec->name);
 }
 
 int lvm__check_space(const struct pool *pool, struct error *err)

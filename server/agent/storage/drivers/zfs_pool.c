@@ -54,15 +54,24 @@ char *zfs__property(const char *property, const char *what)
     return get_property("local,default,inherited,received,none", property, what);
 }
 
+/* Returns -1 if ZFS reports no size. The sum of two results cannot overflow. */
+static int64_t property_bytes(const char *property, const char *what)
+{
+    char *text = zfs__property(property, what);
+    int64_t bytes = -1;
+    (void)parse_i64(text, 0, INT64_MAX / 2, &bytes); /* a failure leaves it unchanged */
+    free(text);
+    return bytes;
+}
+
 int zfs__run(const struct pool *pool, const char *const argv[], struct error *err)
 {
     int status = tool__run_for(argv, NULL, NULL, HELPER_TRANSFER_MS_MAX, err); /* it may copy a whole volume */
     if (status) {
-        char *rest = zfs__property("available", zfs__root(pool->host, pool->spec));
-        if (*rest && strtoll(rest, NULL, 10) < FULL_BYTES)
+        const int64_t available = property_bytes("available", zfs__root(pool->host, pool->spec));
+        if (available >= 0 && available < FULL_BYTES)
             status =
                 error_set(err, STATUS_RESOURCE_EXHAUSTED, "No space left in storage pool \"%s\"", pool->spec->name);
-        free(rest);
     }
     return status;
 }
@@ -253,11 +262,10 @@ static int import_zpool(const struct pool *pool, struct error *err)
 static void reserve_spare_space(const char *own)
 {
     struct error why = ERROR_INIT;
-    char *taken = zfs__property("referenced", own),
-         *reservation = xasprintf("refreservation=%lld", strtoll(taken, NULL, 10) + SPARE_BYTES);
+    const long long taken = property_bytes("referenced", own);
+    char *reservation = xasprintf("refreservation=%lld", (taken > 0 ? taken : 0) + SPARE_BYTES);
     if (RUN(NULL, &why, "zfs", "set", reservation, own))
         log_info("zfs.spare", "dataset=%s text=\"%s\"", own, why.text);
-    free(taken);
     free(reservation);
 }
 
@@ -309,8 +317,10 @@ int zfs__remove(const struct pool *pool, struct error *err)
 
 int zfs__leave(const char *device, struct error *err)
 {
-    char *wanted = zfs__property(EXPORT_PROPERTY, device),
-         *root = xasprintf("%.*s", (int)(strrchr(device, '/') - device), device);
+    const char *slash = strrchr(device, '/');
+    if (!slash)
+        return error_set(err, STATUS_INTERNAL, "\"%.200s\" is not the dataset of a storage pool", device);
+    char *wanted = zfs__property(EXPORT_PROPERTY, device), *root = xasprintf("%.*s", (int)(slash - device), device);
     const bool whole = !strchr(root, '/'); /* the pool of a dataset has other users */
     int status = whole && !str_eq(wanted, "off") ? RUN(NULL, err, "zpool", "export", root) : STATUS_OK;
     free(wanted);
@@ -337,12 +347,10 @@ int zfs__update(const struct pool *pool, struct error *err)
 int zfs__space(const struct pool *pool, int64_t *used, int64_t *total, struct error *err)
 {
     const char *root = zfs__root(pool->host, pool->spec);
-    char *taken = zfs__property("used", root), *rest = zfs__property("available", root);
-    *used = strtoll(taken, NULL, 10);
-    *total = *used + strtoll(rest, NULL, 10);
-    free(taken);
-    free(rest);
-    return *total > 0 ? STATUS_OK
-                      : error_set(err, STATUS_INTERNAL, "ZFS did not report the size of storage pool \"%s\"",
-                                  pool->spec->name);
+    const int64_t available = property_bytes("available", root);
+    *used = property_bytes("used", root);
+    *total = *used + available;
+    if (*used < 0 || available < 0 || *total == 0)
+        return error_set(err, STATUS_INTERNAL, "ZFS did not report the size of storage pool \"%s\"", pool->spec->name);
+    return STATUS_OK;
 }

@@ -47,7 +47,8 @@ static int64_t cpu_nanoseconds(struct lxc_container *c)
     if (c->get_cgroup_item(c, "cpu.stat", text, sizeof(text)) <= 0)
         return 0;
     const char *usage = strstr(text, "usage_usec ");
-    return usage ? strtoll(usage + strlen("usage_usec "), NULL, 10) * 1000 : 0;
+    const uint64_t microseconds = usage ? strtoull(usage + strlen("usage_usec "), NULL, 10) : 0;
+    return microseconds < INT64_MAX / 1000 ? (int64_t)microseconds * 1000 : INT64_MAX;
 }
 
 static void add_usage(struct lxc_container *c, json_t *out)
@@ -56,9 +57,9 @@ static void add_usage(struct lxc_container *c, json_t *out)
     int64_t peak = first_known(cgroup_number(c, "memory.peak"), cgroup_number(c, "memory.max_usage_in_bytes"));
     int64_t swap = cgroup_number(c, "memory.swap.current"), swap_peak = cgroup_number(c, "memory.swap.peak");
     int64_t both = cgroup_number(c, "memory.memsw.usage_in_bytes"), both_peak = cgroup_number(c, "memory.memsw.max_usage_in_bytes");
-    if (swap < 0 && both >= memory)
+    if (swap < 0 && memory >= 0 && both >= memory)
         swap = both - memory;
-    if (swap_peak < 0 && both_peak >= peak)
+    if (swap_peak < 0 && peak >= 0 && both_peak >= peak)
         swap_peak = both_peak - peak;
     json_object_set_new(out, "memory", json_integer(memory > 0 ? memory : 0));
     json_object_set_new(out, "memory_peak", json_integer(peak > 0 ? peak : 0));
