@@ -66,7 +66,7 @@ covey_fuzz(sftp covey_helper)
 covey_fuzz(simplestreams covey_downloader)
 covey_fuzz(timezone covey_core)
 
-# These two read the host's files and tools. The linker replaces the listed functions, so that they reach no host.
+# These read the host's files and tools. The linker replaces the listed functions, so that they reach no host.
 function(covey_fuzz_fake_host noun)
   target_sources(fuzz_${noun} PRIVATE fake_host.c)
   foreach(symbol file_read access open glob process_run ${ARGN})
@@ -79,3 +79,12 @@ covey_fuzz_fake_host(helper_input openat socketpair syscall pidfd_open seccomp_n
 covey_fuzz(daemon_input covey_server)
 covey_fuzz_fake_host(daemon_input dns__pid dns__await_idle file_write_atomic socket if_nametoindex host_instances
   host_file_systems sysfs_names realpath statx stat)
+covey_fuzz(host_records covey_server covey_helper)
+target_sources(fuzz_host_records PRIVATE host_records_processes.c host_records_settings.c host_records_storage.c
+  "${PROJECT_SOURCE_DIR}/server/helpers/watchdog/stand_in.c")
+covey_fuzz_fake_host(host_records tool__run_for dir_make file_write_atomic ceph__remove_later disks__mounted
+  folder__remove_empty instances__keys opendir readdir closedir dirfd unlinkat pidfd_open)
+covey_fuzz(client_input covey_cli)
+covey_fuzz_fake_host(client_input socket getaddrinfo getifaddrs if_nametoindex getpwuid stat statvfs unlink unlinkat
+  rename fts_open posix_spawnp isatty poll dir_make file_write_atomic identity_load_or_create identity_load
+  client_server_certificate web_init rest_open rpc_open regcomp rpc_init client_connect_local rpc_unary)

@@ -1,5 +1,5 @@
-/* Stands in for the host while a parser of fuzz_helper_input.c or fuzz_daemon_input.c runs. The linker redirects the
- * product's calls here (CMakeLists.txt), so that files and the output of tools come from the fuzzer's input. */
+/* Stands in for the host while a parser of a target with a table of parsers runs. The linker redirects the product's
+ * calls here (CMakeLists.txt), so that files and the output of tools come from the fuzzer's input. */
 #ifndef COVEY_TESTS_FUZZ_FAKE_HOST_H
 #define COVEY_TESTS_FUZZ_FAKE_HOST_H
 

@@ -5,6 +5,7 @@ import hashlib
 import json
 import pathlib
 import re
+import shlex
 import struct
 import subprocess
 import sys
@@ -464,4 +465,115 @@ put_parsers("daemon_input", {
         "lvs": "  1073741824\n"})],
     "volume_marks": ["/dev/group/volume\next4\ndiscard\n", "ceph\nadmin\npool\nimage\next4\ndiscard\nnode1\n"],
     "restrictions": ["5, 1000-1999", "/srv/a/b", "/srv/, /"],
+})
+
+CEPH_LOCK = json.dumps([{"id": "covey-b", "locker": "client.4", "address": "192.0.2.2:0/1"}])
+CEPH_DIRECTORY = json.dumps({"gone.covey-b": "2", "member.covey-b": "2", "containers/1": "covey-1 ext4 discard"})
+CEPH_IMAGES = {
+    "lock ls": CEPH_LOCK, "image-meta list": CEPH_DIRECTORY, " status": '{"watchers": [{"address": "192.0.2.2:0/1"}]}',
+    "device list": '[{"name": "covey-1", "pool": "tank", "device": "/dev/rbd0"}, {"image": "covey-2"}]',
+    "snap ls": '[{"name": "shared", "protected": "true"}]',
+    " info": '{"snapshot_count": 1, "parent": {"image": "covey-0", "snapshot": "covey-1"}}'}
+CEPH_POOL = {
+    "pool ls": '["tank"]', " ls tank": '["covey-volumes", "covey-1", "covey-2", "covey-image-a", "other"]',
+    "lock ls": CEPH_LOCK, "image-meta list": CEPH_DIRECTORY, "ceph-host": "a",
+    " df": '{"pools": [{"name": "tank", "stats": {"stored": 4096, "max_avail": 8192}}]}'}
+LARGEST = "9223372036854775807\n"
+put_parsers("host_records", {
+    "ceph_images": [host_files("a", CEPH_IMAGES), host_files("b", {"lock ls": CEPH_LOCK, "device map": "/dev/rbd0\n"}),
+                    host_files("a", {"device list": '[{"name": "covey-1", "pool": "tank"}]'})],
+    "ceph_pool": [host_files("covey-1 ext4 discard", CEPH_POOL),
+                  host_files("", {" df": CEPH_POOL[" df"].replace("4096", LARGEST)})],
+    "zfs": [host_files("tank/covey", {"-d 1": "tank\ntank/covey\n", " import": "   pool: tank\n  state: ONLINE\n",
+                                      " used": "4096\n", " available": "8192\n", " referenced": "512\n"}),
+            host_files("tank", {"zfs create": "absent", " used": LARGEST, " available": "1\n",
+                                " referenced": LARGEST})],
+    "zfs_clones": [host_files("", {" clones": "-\ntank/covey/2,tank/covey/3\n"})],
+    "disks": [host_files("", {"blkid": "ext4\n", "losetup": "/dev/loop0\n", "findmnt": "/dev/rbd0[/rootfs]\n",
+                              "lv_size": "  1073741824\n", "data_percent": "  12.50\n"}),
+              host_files("", {"lv_size": LARGEST, "data_percent": "100.00\n"})],
+    "isolated_ranges": [host_files("absent", {"a/idmap": "65536 65536", "b/idmap": "262144 65536"}), "131072 65536",
+                        "1 " + LARGEST],
+    "raft_names": ["0000000000000001-0000000000000007\n0000000000000001-0000000000000009\nopen-1\nmetadata1",
+                   "open-1: segment has non-zero trail\nopen-2"],
+    "watchdog_messages": ["until 5000\nc1\np_c2\n", "look", "again", "5000\n.c1\nkp_c2\n", "5000\n.c1\n\nk",
+                          "until 5000\nrc1\n"],
+    "watchdog_scan": [host_files(PROC_STAT, {"cmdline": "[lxc monitor] /dev/null/containers c1|"})],
+    "pid_file": [host_files("9\n", {"cmdline": "dnsmasq|--pid-file=/server.pid|-k|"}), "absent"],
+    "counters": [host_files("", {"memory.current": "4096\n", "memory.peak": "8192\n", "memory.swap.current": "0\n",
+                                 "pids.current": "3\n", "cpu.stat": "usage_usec 30\nuser_usec 20\n"}),
+                 host_files("", {"memory.usage_in_bytes": "4096\n", "memory.memsw.usage_in_bytes": "8192\n",
+                                 "cpuacct.usage": "30000\n"}),
+                 host_files("", {"cpu.stat": "usage_usec " + LARGEST, "memsw.usage_in_bytes": LARGEST})],
+    "inherited": ["7,8,12"],
+    "controllers": ["cpuset cpu io memory pids\n"],
+    "cpu_list": ["0-3,5,2-7", "0-0", "2"],
+    "apparmor": ["  mount fstype=nfs,\n# comment\n\n\tdeny /x r,"],
+    "device_records": ["10:224 253:65536", "00:16:3e:00:00:01,192.0.2.9,[fd00::9],c1\n"],
+    "sql": ["/* a */ -- b\n; PRAGMA main.table_info(nodes)", "pragma foreign_keys = on;",
+            "INSERT OR ROLLBACK INTO [t] VALUES ('or rollback', \"a\")"],
+    "log_context": ['instance=c1 error="a "b" c" n=3 plain text'],
+    "lists": ["logging,lifecycle", "config,device", "br1, br0 ,", "192.0.2.1, ::1,0.0.0.0"],
+    "instance_type": ["c2-m0.5", "t2.micro", host_files("big", {"types": "small=c1-m1, own:big=c8-m32"})],
+    "operation_url": ["https://192.0.2.1:8443/1.0/operations/1?project=p", "https://[fd00::1]:8443/1.0/operations/1"],
+})
+
+
+def command_line(line, files=None):
+    return host_files("\n".join(shlex.split(line)), files or {})
+
+
+def command_lines():
+    """Each command of the CLI with as many arguments as it needs, alone and with each of its own flags."""
+    cli = ROOT / "client/cli"
+    flags = {key: f" --{name}" + ("" if value == "NULL" else "=1") for key, name, value in
+             re.findall(r'\{"([^"]+)",\s+"([^"]+)",\s+[^,]+,\s+(NULL|")', (cli / "flags.c").read_text())}
+    table = "".join(path.read_text() for path in sorted((cli / "table").glob("*.inc")))
+    rows = re.findall(r'^\{"([^"]+)",\s+"[^"]*",\s+(?:"[^"]*"\s*)+,\s+(\d+),\s+-?\d+,\s+"?([a-z,-]*)',
+                      table, re.MULTILINE)
+    assert flags and rows
+    return [command_line(path + " c1" * int(count) + flag) for path, count, keys in rows
+            for flag in ["", *(flags[key] for key in keys.split(",") if key in flags)]]
+
+
+CLIENT_CONFIGURATION = {"config.yml": "default-remote: local\nremotes: {r: {addr: 'a:1'}}\n"
+                                      "aliases: {l: list -c ns, 'a b': 'exec @ARG2@ @ARGS@ -- x@ARG1@'}\n"}
+put_parsers("client_input", {
+    "command": command_lines() + [command_line(line) for line in [
+        "launch local:debian/12 c2 -c limits.cpu=2 -d root,size=1GiB -d d,type=disk -p p -n br0 -s pool -t c2-m4",
+        "copy c1/snap0 local:c2 -c a=b -d eth0,name=e --target m", "move c1 local:c2 --target @group",
+        "list local: status=running u.a=b -c nsm,config:user.a:A:5,devices:eth0.type -f csv",
+        "config set local:c1 user.a=b user.c=-", "config set core.a b", "config get c1/snap0 user.a",
+        "config device add c1 d disk path=/a", "config device override c1 root size=1GiB",
+        "exec c1 --env A=b --user 1 --group 2 --cwd / --mode auto -- ls", "stop c1 --timeout 5",
+        "file push - c1/a/../b/ --uid 1 --gid 2 --mode 0644", "file pull -p c1/etc/a b/c", "file delete local:c1/a",
+        "file mount c1/srv /mnt", "rename c1/snap0 c1/snap1", "restore c1 c1/snap0", "delete c1/snap0 c2",
+        "image import https://192.0.2.1/a local: os=Debian --alias a", "image list images: os=d -c lf",
+        "image copy images:debian/12 local: --alias d", "image alias list local: deb", "publish c1/snap0 local: a=b",
+        "storage volume copy pool/v/snap0 local:other/w", "storage volume rename pool custom/v/a v/b",
+        "storage volume list pool type=custom 'name=a b'", "storage volume attach pool custom/v c1 d /mnt",
+        "network acl rule add a ingress action=allow source=192.0.2.0/24", "network peer create n p project/m a=b",
+        "network forward port add n 192.0.2.1 tcp 80,81-82 192.0.2.9 8080", "profile assign c1 a,b",
+        "network load-balancer port add n 192.0.2.1 tcp 80 a,b",
+        "network zone record entry add z r A 192.0.2.1 --ttl 60",
+        "cluster role add m a,b", "remote add n https://[fd00::1]:8443/ --accept-certificate", "remote set-url r a:",
+        "query r:/1.0?a=b", "top --delay 2", "monitor --type logging", "admin sql global 'SELECT 1'",
+        "rpc Profiles/UpdateProfile '{\"name\": \"p\"}' --mask name,config --timeout 5",
+        "admin migrate-from r: --pool a=b --network c=d --timeout 5", "__complete -- config set c1 limits.",
+        "admin init --auto --storage-backend btrfs --storage-create-loop 5 --network-address ::1 --network-port 1"]] + [
+        command_line("storage info pool", {"url": "/1.0/storage-pools/p/volumes/custom/a%20b?project=p&target=m"}),
+        command_line("profile show p", {"error": "Fetch profile: Profile not found"}),
+        command_line("profile edit p", {"stdin": "config: {a: b}\n"}),
+        command_line("remote list", CLIENT_CONFIGURATION),
+        command_line("admin init", {"stdin": "yes\n[fd00::1]:8443\n[host\n"}),
+        command_line("admin init", {"stdin": "yes\n192.0.2.1\nno\nm1\nno\nno\nno\nno\nno\nyes\nyes\n"}),
+        command_line("admin init", {"stdin": "yes\n192.0.2.1\nyes\nno\nm1\n192.0.2.2\n"}),
+        command_line("admin init", {"stdin": "yes\n192.0.2.1\nyes\nyes\ne30=\n"}),
+        command_line("admin init --auto --storage-backend="),
+        command_line("admin init", {"stdin": "no\nyes\np\nbtrfs\nyes\nno\n5GiB\nno\nyes\nbr9\n192.0.2.1/24\nyes\nnone\n"
+                                             "yes\n::1\n8443\na\na\nyes\nyes\n"})],
+    "alias": [command_line(line, CLIENT_CONFIGURATION) for line in ["-q l c1", "a b one two three", "shell c1"]],
+    "filters": [command_line(line) for line in [
+        "c status=stopped,running u.a=b", "ipv4=192.0.2.0/25 ipv6=fd00::9 'c[\\d]'", "os=Deb.an debian ab name=^c"]],
+    "values": ["192.0.2.1:8443", "[fd00::1]:22", "node-1", "2026-01-02T03:04:05Z"],
 })
