@@ -55,7 +55,7 @@ static int hand_over_locked(struct handover *in, struct error *err)
     }
     crash_point("volume:released");
     if (status != STATUS_OK) {
-        return error_prefix(err, arena_printf(in->arena, "Storage volume \"%s\"", in->volume->name));
+        return error_prefix(err, "Storage volume \"%s\"", in->volume->name);
     }
     return daemon_write(the_daemon, NULL, write_holder, in, NULL, NULL, NULL, err);
 }
