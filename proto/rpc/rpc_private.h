@@ -80,7 +80,8 @@ struct batched_call { /* a call that waits for the next bunch, or is in one */
 #define BUNCHED_CALL(pointer) ((struct rpc_call *)((char *)(pointer) - offsetof(struct rpc_call, bunched)))
 
 /* A header by which a client stream announces that its first message is also its last. The server then need not wait
- * for the half close, and can forward the call like a unary one. A server that ignores it sees an ordinary stream. */
+ * for the half close, and can forward the call like a unary one. It reads no further message. A server that ignores
+ * the header sees an ordinary stream. */
 #define SINGLE_MESSAGE_KEY "covey-single-message"
 
 struct rpc_call {

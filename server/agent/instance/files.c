@@ -28,7 +28,7 @@ struct host_file {
     int64_t pid;           /* its init process */
     struct file_helper *helper;
     int stream, aside; /* this side of the connections to the helper, or -1 */
-    bool committed;
+    bool check_due;    /* a write was committed, and check_running() has not passed since it took effect */
 };
 
 /* What a command exchanges with the helper. */
@@ -295,15 +295,6 @@ int host_file_pipe(const struct host_file *file)
     return file->stream;
 }
 
-bool host_file_commit(struct host_file *file)
-{
-    char reply = 0;
-    file->committed = true;
-    (void)host_file_pass(file->aside, "w", 1); /* fails only if the command has ended, and its result says why */
-    close_fd(&file->stream);
-    return file_helper__wait_for(file->helper, file->aside) && recv(file->aside, &reply, 1, MSG_DONTWAIT) == 1;
-}
-
 /* ---- SFTP ---- */
 
 int host_sftp_begin(struct host *host, const InstanceSpec *spec, struct host_file **out, int *from, int *to,
@@ -346,12 +337,24 @@ static int check_running(const struct host_file *file, struct error *err)
                             "The instance was stopped while the file was written: write it again");
 }
 
+bool host_file_commit(struct host_file *file)
+{
+    char reply = 0;
+    (void)host_file_pass(file->aside, "w", 1); /* fails only if the command has ended, and its result says why */
+    close_fd(&file->stream);
+    const bool visible = file_helper__wait_for(file->helper, file->aside) &&
+                         recv(file->aside, &reply, 1, MSG_DONTWAIT) == 1 &&
+                         check_running(file, ERROR_IGNORED) == STATUS_OK;
+    file->check_due = !visible;
+    return visible;
+}
+
 int host_file_end(struct host_file *file, struct error *err)
 {
     close_fd(&file->aside);
     close_fd(&file->stream);
     int status = file_helper__end(file->helper, err);
-    if (status == STATUS_OK && file->committed) {
+    if (status == STATUS_OK && file->check_due) {
         status = check_running(file, err);
     }
     file_free(file);
