@@ -62,7 +62,7 @@ find_package(Threads REQUIRED)
 # Flags of our own code; generated code has its own, milder ones.
 add_library(covey_flags INTERFACE)
 target_compile_definitions(covey_flags INTERFACE _GNU_SOURCE SQLITE_ENABLE_PREUPDATE_HOOK COVEY_VERSION="${PROJECT_VERSION}")
-target_compile_options(covey_flags INTERFACE -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith -Wvla
+target_compile_options(covey_flags INTERFACE -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith -Wvla -Wformat-security
   -Wno-unused-parameter -Wno-missing-field-initializers -fno-strict-aliasing -fstack-protector-strong)
 target_include_directories(covey_flags INTERFACE ${PROJECT_SOURCE_DIR})
 target_link_libraries(covey_flags INTERFACE Threads::Threads)
