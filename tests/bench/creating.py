@@ -11,6 +11,7 @@ import subprocess
 import sys
 import time
 
+import cpu_shares
 import harness
 import instances
 import loads
@@ -24,7 +25,8 @@ LAUNCHES_AT_ONCE = 8
 
 def add_options(parser):
     parser.add_argument("--instances", type=int, default=50_000, help="of the part creating")
-    parser.add_argument("--grow-seconds", type=float, default=240, help="the longest time to create them")
+    parser.add_argument("--grow-seconds", type=float, default=600,
+                        help="the longest time to create them; the part fails if that is not enough")
 
 
 def members_cpu(cluster):
@@ -93,6 +95,10 @@ def part_creating(kind, options):
         while creator.created < options.instances and time.monotonic() < until:
             creator.create(GROW_SLICE_SECONDS)
         reached = creator.created
+        if reached < options.instances:
+            loads.FAILURES.append(f"creating: {kind} reached only {reached:,} of {options.instances:,} instances "
+                                  f"within --grow-seconds {options.grow_seconds:g}, so no full cluster was measured")
+            return rows_of("new cluster", *first)
         last = creator.compare(options.seconds)
         return (rows_of("new cluster", *first) | {"full cluster: instances": (reached, "", True)}
                 | rows_of("full cluster", *last)
@@ -106,14 +112,15 @@ def clients_cpu():
     return usage.ru_utime + usage.ru_stime
 
 
-def launch_rows(cluster):
+def launch_rows(cluster, profile):
     for member in cluster:  # every member gets the image
         cluster[1].lxc("launch", "busybox", f"warm-{member.name}", "--target", member.name)
-    servers, clients, started = members_cpu(cluster), clients_cpu(), time.monotonic()
-    with concurrent.futures.ThreadPoolExecutor(LAUNCHES_AT_ONCE) as pool:
-        list(pool.map(lambda number: cluster[1].lxc("launch", "busybox", f"c{number}"), range(LAUNCHES)))
-    took, servers, clients = time.monotonic() - started, members_cpu(cluster) - servers, clients_cpu() - clients
     name = f"{LAUNCHES} launches, {LAUNCHES_AT_ONCE} at a time, with lxc"
+    with cpu_shares.profiled(name, profile):
+        servers, clients, started = members_cpu(cluster), clients_cpu(), time.monotonic()
+        with concurrent.futures.ThreadPoolExecutor(LAUNCHES_AT_ONCE) as pool:
+            list(pool.map(lambda number: cluster[1].lxc("launch", "busybox", f"c{number}"), range(LAUNCHES)))
+        took, servers, clients = time.monotonic() - started, members_cpu(cluster) - servers, clients_cpu() - clients
     return {name: (LAUNCHES / took, "/s", True),
             f"{name}: CPU of all members for one": (1000 * servers / LAUNCHES, "ms", False),
             f"{name}: CPU of lxc for one": (1000 * clients / LAUNCHES, "ms", False)}
@@ -127,7 +134,7 @@ def stop_instances(member):
         list(pool.map(stop, member.rest.get("/1.0/instances")))
 
 
-def part_launches(kind, _options):
+def part_launches(kind, options):
     """concurrent launches with the stock client"""
     loads.begin_test(kind, "launches")
     try:
@@ -139,7 +146,7 @@ def part_launches(kind, _options):
         cluster.form()
         loads.three_voters(cluster)
         cluster.import_image()
-        rows = launch_rows(cluster)
+        rows = launch_rows(cluster, options.profile)
         stop_instances(cluster[1])
         return rows
     finally:

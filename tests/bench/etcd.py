@@ -9,7 +9,7 @@ import harness
 
 CLIENT_PORT, PEER_PORT = 2379, 2380
 READY_SECONDS = 30
-MISSING = "bench: there is no etcd (Debian: apt-get install etcd-server, or put etcd of the unpacked package into PATH)"
+MISSING = "bench: there is no etcd (run deploy/deps bench, or put etcd into PATH)"
 
 
 class Etcd:

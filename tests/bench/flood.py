@@ -1,14 +1,15 @@
 """The part `flood` of tests/bench/run: one restricted tenant floods all members with requests, while another tenant
-sends one request at a time. The budget for that tenant's p99 latency is five times its value on the idle cluster."""
+sends one request at a time. The run fails if that tenant's p99 latency exceeds five times its value on the idle
+cluster, or if a request of either tenant fails."""
 import concurrent.futures
-import sys
 import time
 
 import harness
 import records
-from loads import begin_test, end_test, grpc_load, load, three_voters, trusted_client
+from loads import FAILURES, begin_test, end_test, grpc_load, load, three_voters, trusted_client
 
 OUTSTANDING = 256
+RATIO_MAX = 5
 RECORDS = 200  # in the flooding tenant's project
 RAMP_SECONDS = 3  # for the flood's TLS handshakes
 PROFILE = '{"config": {"user.n": "%N"}, "description": "", "devices": {}}'
@@ -30,12 +31,21 @@ def tenant(cluster, name):
     return trusted_client(cluster, name, restricted=True, projects=[name])
 
 
-def probe(member, client, seconds):
-    """The p99 latency of each kind of request, in milliseconds."""
-    results = {name: load([member], client, seconds, 1, *request) for name, request in PROBES.items()}
-    if not all(result and not result["errors"] for result in results.values()):
-        sys.exit("bench: requests of the quiet tenant failed")
-    return {name: result["p99_ms"] for name, result in results.items()}
+def errors_of(what, result):
+    """The failures in a load generator's result, which is None if the generator gave up."""
+    if not result:
+        return [f"{what} failed"]
+    return [f"{what} had {result['errors']} errors"] if result["errors"] else []
+
+
+def probe(member, client, seconds, phase, failures):
+    """The p99 latency of each kind of request in milliseconds, or None if no such request succeeded."""
+    latencies = {}
+    for name, request in PROBES.items():
+        result = load([member], client, seconds, 1, *request)
+        failures += errors_of(f"{phase}: the quiet tenant's {name}s", result)
+        latencies[name] = result and result["p99_ms"]
+    return latencies
 
 
 def measure(kind, options):
@@ -51,19 +61,27 @@ def measure(kind, options):
         records.fill(cluster[1], RECORDS, project="noisy")
         leader = cluster.leader()
         entry = next(member for member in cluster if member is not leader)
-        idle = probe(entry, quiet, options.seconds)
+        failures = FAILURES if kind == "covey" else []  # another version is only compared
+        idle = probe(entry, quiet, options.seconds, "idle cluster", failures)
         rows = {f"idle cluster: p99 of a {name}": (value, "ms", False) for name, value in idle.items()}
         seconds = RAMP_SECONDS + len(PROBES) * options.seconds
         for what, (generator, *request) in FLOODS.items():
+            phase = f"flood of {what}"
             with concurrent.futures.ThreadPoolExecutor(1) as pool:
                 flood = pool.submit(generator, cluster, noisy, seconds + 1, OUTSTANDING, *request)
                 time.sleep(RAMP_SECONDS)
-                flooded = probe(entry, quiet, options.seconds)
-                if flood.done() or not flood.result():
-                    sys.exit(f"bench: the flood of {what} ended before the measurement")
-            rows[f"flood of {what}: its own rate"] = (flood.result()["per_second"], "/s", True)
+                flooded = probe(entry, quiet, options.seconds, phase, failures)
+                lasted = not flood.done()
+            result = flood.result()
+            failures += errors_of(phase, result)
+            if not lasted:
+                failures.append(f"{phase} ended before the measurement did")
+            rows[f"{phase}: its own rate"] = (result and result["per_second"], "/s", True)
             for name, value in flooded.items():
-                rows[f"flood of {what}: p99 of a {name}, relative to idle"] = (value / idle[name], "x", False)
+                ratio = value / idle[name] if lasted and value and idle[name] else None
+                rows[f"{phase}: p99 of a {name}, relative to idle"] = (ratio, "x", False)
+                if ratio and ratio > RATIO_MAX:
+                    failures.append(f"{phase}: the p99 of a {name} is {ratio:.2f} times idle; the limit is {RATIO_MAX}")
         return rows
     finally:
         end_test()

@@ -106,7 +106,7 @@ def measure(member, is_lxd):
     for number in range(AT_ONCE if not failed else 0):
         remove(member, f"m{number}")
     rows = {
-        "launch of a small container": (one, "s", False),
+        "launch of a small container, single member": (one, "s", False),
         "the same, CPU of the server": (1000 * spent, "ms", False),
         f"{AT_ONCE} launches at once": ((AT_ONCE - failed) / took, "/s", True),
     }

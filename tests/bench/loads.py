@@ -22,6 +22,7 @@ GRPC_LOADS = [  # LXD has no gRPC
     ("gRPC write (UpdateProfile)", "covey.v1.Profiles/UpdateProfile", '{"name": "bench", "config": {"user.n": "%N"}}'),
     ("gRPC read (ListMembers)", "covey.v1.Cluster/ListMembers", '{"recursion": 1}'),
 ]
+FAILURES = []  # parts add sentences, which tests/bench/run prints after its table before it exits with status 1
 
 
 def driver():

@@ -5,6 +5,7 @@ import functools
 import os
 import statistics
 
+import cpu_shares
 import etcd
 import harness
 import loads
@@ -89,12 +90,12 @@ def slice_of(them, load, seconds, name):
     return result["per_second"], result["p99_ms"], used, result["cpu_us"], result["requests"]
 
 
-def turns(contestants, load, seconds, name):
+def turns(contestants, load, seconds, name, rounds=ROUNDS):
     """Each contender's results per slice of `load(contender, seconds)`. The order is reversed in each round."""
     found = {kind: [] for kind in contestants}
-    for number in range(ROUNDS):
+    for number in range(rounds):
         for kind in list(found)[::1 if number % 2 == 0 else -1]:
-            found[kind].append(slice_of(contestants[kind], load, seconds / ROUNDS, name))
+            found[kind].append(slice_of(contestants[kind], load, seconds / rounds, name))
     return found
 
 
@@ -120,9 +121,10 @@ def write(method, clients, them, seconds):
     return getattr(them, method)(seconds, clients)
 
 
-def measure(kinds, seconds, beside):
+def measure(kinds, seconds, beside, profile):
     """Rows for each kind."""
     rows, writes = {kind: {} for kind in kinds}, {kind: 0 for kind in kinds}
+    rounds = 1 if profile else ROUNDS  # each slice begins with TLS handshakes, which would distort a profile
     with running(kinds, beside, "writes") as contestants:
         before = {kind: them.database_bytes() for kind, them in contestants.items()}
         for what, method, numbers in (("gRPC writes, {} outstanding", "grpc", OUTSTANDING),
@@ -130,7 +132,8 @@ def measure(kinds, seconds, beside):
             able = {kind: them for kind, them in contestants.items() if getattr(them, method)}
             for number in numbers:
                 name = what.format(number)
-                found = turns(able, functools.partial(write, method, number), seconds, name)
+                with cpu_shares.profiled(name, profile):
+                    found = turns(able, functools.partial(write, method, number), seconds, name, rounds)
                 beside_covey(name, found)
                 for kind, measured in found.items():
                     rows[kind] |= rows_of(name, measured)

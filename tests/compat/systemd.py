@@ -7,6 +7,7 @@ import os
 import subprocess
 
 import harness
+import prepare
 from harness import ROOT, Skip, main, needs_covey, test, wait_until
 from hosts import Hosts, make_packages
 
@@ -18,15 +19,6 @@ s.settimeout(30)
 s.connect("/var/lib/covey/unix.socket")
 s.sendall(b"GET /1.0 HTTP/1.1\\r\\nHost: x\\r\\nConnection: close\\r\\n\\r\\n")
 print(s.makefile("rb").readline().decode())"""
-
-# Builds the first release quickly, and installs it with its dependencies as its guide says.
-BUILD = """set -e
-git -C "$1" archive "$2" | tar -x -C source
-export CMAKE_C_COMPILER_LAUNCHER=$(command -v ccache)
-cmake -S source -B build -G Ninja -DCMAKE_BUILD_TYPE=None -DCMAKE_C_FLAGS=-O0 -DCMAKE_INSTALL_PREFIX=/usr
-cmake --build build
-DESTDIR=$PWD/tree cmake --install build --prefix /usr
-tar -C tree --owner=0 --group=0 -cf installed.tar ."""
 
 # That release does not detect the ID range of a host that is itself a container.
 INSTALL = """tar -x --keep-directory-symlink -C /
@@ -54,15 +46,14 @@ def first_version():
     with open(kept + ".lock", "w", encoding="utf-8") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not os.path.exists(kept):
-            known = subprocess.run(["git", "-C", ROOT, "cat-file", "-e", FIRST], capture_output=True, check=False)
-            if known.returncode:
-                raise Skip("this checkout lacks the history with the first version")
-            folder = os.path.join(harness.CURRENT.dir, "first")
-            os.makedirs(folder + "/source")
-            made = subprocess.run(["bash", "-c", BUILD, "build", ROOT, FIRST], cwd=folder, text=True,
-                                  stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=1200, check=False)
-            assert made.returncode == 0, made.stdout[-5000:]
-            subprocess.run(["mv", folder + "/installed.tar", kept], check=True)
+            try:
+                prepare.find_commit(FIRST)
+            except LookupError as reason:
+                raise Skip(f"this checkout lacks the history with the first version: {reason}") from None
+            tree = os.path.join(harness.CURRENT.dir, "first")
+            prepare.step("build_commit", FIRST, tree, "-DCMAKE_BUILD_TYPE=None", "-DCMAKE_C_FLAGS=-O0")  # for speed
+            subprocess.run(["tar", "-C", tree, "--owner=0", "--group=0", "-cf", kept + ".new", "."], check=True)
+            os.rename(kept + ".new", kept)
     return kept
 
 

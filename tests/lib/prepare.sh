@@ -1,0 +1,89 @@
+# shellcheck shell=bash
+# Installs packages and builds covey, for every program under tests/ that a developer starts. Source it in the root of
+# the tree, with `set -euo pipefail`; Python programs use prepare.py. A step that fails exits with status 1.
+# COVEY_SKIP_DEPS=1 installs no packages, and COVEY_SKIP_BUILD=1 uses the existing build of this tree.
+
+fail() {
+  echo "$0: $*" >&2
+  exit 1
+}
+
+# quiet STEP COMMAND…: prints the command's output only if it fails.
+quiet() {
+  local step=$1 log
+  shift
+  log=$(mktemp)
+  if ! "$@" >"$log" 2>&1 </dev/null; then
+    tail -n 60 "$log"
+    rm -f "$log"
+    fail "$step failed"
+  fi
+  rm -f "$log"
+}
+
+need_root() {
+  [ "$(id -u)" -eq 0 ] || fail "must be run as root"
+}
+
+# install_packages PURPOSE: see deploy/deps, which needs root only if a package is missing.
+install_packages() {
+  [ -n "${COVEY_SKIP_DEPS:-}" ] || deploy/deps "$1" </dev/null || fail "deploy/deps $1 failed"
+}
+
+# The web UI's linters and browser driver.
+install_ui_tools() {
+  if [ ! gateway/ui/node_modules/.package-lock.json -nt gateway/ui/package-lock.json ]; then
+    quiet "npm ci" npm --prefix gateway/ui ci --ignore-scripts --prefer-offline --no-audit --no-fund
+  fi
+}
+
+# For the sources in the current directory. In depend mode, a cache miss does not preprocess the file twice.
+use_ccache() {
+  if command -v ccache >/dev/null; then
+    export CMAKE_C_COMPILER_LAUNCHER=ccache CCACHE_BASEDIR=$PWD CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
+  fi
+}
+
+# build_targets PRESET DIRECTORY TARGET…
+build_targets() {
+  local preset=$1 tree=$2 options=(-DCOVEY_WERROR=ON -DCMAKE_INSTALL_PREFIX=/usr)
+  shift 2
+  [ -z "${COVEY_SKIP_BUILD:-}" ] || return 0
+  [ "$preset" != fuzz ] || options=() # it uses clang, whose warnings CI does not check, and is never installed
+  echo "building ($preset)"
+  use_ccache
+  quiet configure cmake --preset "$preset" -B "$tree" "${options[@]}"
+  quiet build cmake --build "$tree" --target "$@"
+}
+
+# build_stage PRESET [TARGET…]: builds the programs and these targets, and installs the programs in build/PRESET/stage.
+build_stage() {
+  local tree=$PWD/build/$1
+  [ -z "${COVEY_SKIP_BUILD:-}" ] || return 0
+  build_targets "$1" "$tree" all "${@:2}"
+  rm -rf "$tree/stage"
+  quiet install cmake --install "$tree" --prefix "$tree/stage"
+  { git rev-parse HEAD 2>/dev/null || echo unknown; } >"$tree/stage/.complete" # deploy/quickstart uses this tree too
+}
+
+# build_commit COMMIT DIRECTORY [CMAKE_OPTION…]: installs that commit in DIRECTORY/usr, unless DIRECTORY exists.
+# DIRECTORY is an absolute path, and appears only when it is complete.
+build_commit() (
+  local commit=$1 destination=$2 work=$2.work
+  shift 2
+  mkdir -p "$(dirname "$destination")"
+  exec 9>"$destination.lock"
+  flock -w 3600 9 || fail "another build of ${commit:0:7} has held $destination.lock for an hour"
+  [ ! -d "$destination" ] || return 0
+  echo "building (commit ${commit:0:7})"
+  rm -rf "$work"
+  mkdir "$work"
+  git archive "$commit" | tar -x -C "$work"
+  cd "$work" || exit 1
+  use_ccache
+  quiet configure cmake -B build/release -G Ninja -DCMAKE_BUILD_TYPE=RelWithDebInfo -DCMAKE_INSTALL_PREFIX=/usr "$@"
+  quiet build cmake --build build/release
+  quiet install env DESTDIR="$work/installed" cmake --install build/release
+  mv "$work/installed" "$destination"
+  rm -rf "$work"
+)
