@@ -1,6 +1,6 @@
 """The full instance list, a list filtered by name, and the leader's memory, at 5,000 and 50,000 records.
 
-The cost of a list is the CPU time of all three members, for a client with TLS. The records are those of records.py.
+A list's time is that of a client with TLS; its CPU time is that of all three members. records.py has the records.
 Two versions run at the same time and answer in turns, as in writes.py."""
 import re
 import statistics
