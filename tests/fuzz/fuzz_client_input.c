@@ -22,13 +22,12 @@
 #include <netdb.h>
 #include <poll.h>
 #include <pwd.h>
-#include <regex.h>
 #include <spawn.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-enum { WORDS_MAX = 64, CALLS_MAX = 32, PATTERN_BYTES_MAX = 40 };
+enum { WORDS_MAX = 64, CALLS_MAX = 32 };
 
 /* Every response has those of these fields that its type knows. */
 static const char object_text[] =
@@ -107,14 +106,6 @@ REFUSE(struct rpc_call *, rpc_open, (struct rpc_channel *channel, const char *se
                                      struct error *err),
        (channel, service, name, request, options, err), (REFUSED, NULL))
 // clang-format on
-
-/* glibc needs exponential time and memory for nested repetitions. */
-__typeof__(regcomp) __real_regcomp, __wrap_regcomp;
-int __wrap_regcomp(regex_t *regex, const char *pattern, int flags)
-{
-    const bool simple = strlen(pattern) <= PATTERN_BYTES_MAX && strpbrk(pattern, "{+*?\\") == NULL;
-    return simple ? __real_regcomp(regex, pattern, flags) : REG_BADPAT;
-}
 
 /* ---- the server ---- */
 

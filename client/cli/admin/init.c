@@ -36,7 +36,7 @@ static int init_auto(struct cli *cli, struct covey_client *client, struct error 
     const char *driver = cli_flag(cli, "storage-backend") ? cli_flag(cli, "storage-backend") : "dir";
     char *known = driver_list(server, NULL);
     if (!status && !driver_known(known, driver))
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "The requested backend '%s' isn't available on your system (missing tools)", driver);
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "The requested backend '%s' isn't available on your system (missing tools or unknown name); available: %s", driver, known);
     json_t *place = json_object();
     if (!status)
         status = pool_place(cli, driver, place, err);

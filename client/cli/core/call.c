@@ -295,7 +295,7 @@ int cli_pair(json_t *object, const char *text, struct error *err)
         buf_puts(&value, equal + 1);
     const char *given = value.data ? value.data : "";
     if (!status && (!utf8_valid(given, value.len) || json_object_set_new(object, key, json_string(given))))
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "Invalid key=value configuration: %s (not UTF-8)", key);
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "Invalid key=value configuration: %s (the value must be UTF-8 without null bytes)", key);
     buf_free(&value);
     free(key);
     return status;

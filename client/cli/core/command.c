@@ -94,6 +94,15 @@ static int clear_switch(struct cli *cli, const struct flag *flag)
     return STATUS_OK;
 }
 
+/* `value` is the text after "=", or NULL. */
+static int set_switch(struct cli *cli, const struct flag *flag, const char *value, struct error *err)
+{
+    bool on = true;
+    if (value && parse_bool(value, &on))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "invalid argument \"%s\" for \"--%s\": expected true or false", value, flag->name);
+    return on ? add_flag(cli, flag, "true", err) : clear_switch(cli, flag);
+}
+
 /* One argument that starts with '-'; *i is advanced over a value that stands apart. */
 static int parse_flag(struct cli *cli, const struct command *command, int argc, char **argv, int *i, struct error *err)
 {
@@ -104,11 +113,8 @@ static int parse_flag(struct cli *cli, const struct command *command, int argc, 
         if (!flag)
             return flag_unknown(cli, command, arg + 2, len, 0, arg, err);
         const char *value = arg[2 + len] == '=' ? arg + 3 + len : NULL;
-        bool on;
-        if (!flag->value && value && parse_bool(value, &on))
-            return error_set(err, STATUS_INVALID_ARGUMENT, "invalid argument \"%s\" for \"--%s\": expected true or false", value, flag->name);
         if (!flag->value)
-            return !value || on ? add_flag(cli, flag, "true", err) : clear_switch(cli, flag);
+            return set_switch(cli, flag, value, err);
         if (!value && *i + 1 >= argc)
             return error_because(err, CAUSE_NO_FLAG_VALUE, STATUS_INVALID_ARGUMENT, "flag needs an argument: --%s", flag->name);
         return add_flag(cli, flag, value ? value : argv[++*i], err);
@@ -117,6 +123,8 @@ static int parse_flag(struct cli *cli, const struct command *command, int argc, 
         const struct flag *flag = flag_of(command, NULL, 0, *letter);
         if (!flag)
             return flag_unknown(cli, command, "", 0, *letter, arg, err);
+        if (!flag->value && letter[1] == '=')
+            return set_switch(cli, flag, letter + 2, err);
         if (!flag->value) {
             int status = add_flag(cli, flag, "true", err);
             if (status)

@@ -3,58 +3,27 @@
 
 #include <arpa/inet.h>
 #include <limits.h>
-#include <regex.h>
+#define PCRE2_CODE_UNIT_WIDTH 8
+#include <pcre2.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum { IPV4_BITS = 32, IPV6_BITS = 128 };
 
-/* A token is a character, an escape, the start of a class such as "[^]", or a named class such as "[:alpha:]". */
-static size_t token_length(const char *at, bool in_class)
-{
-    if (*at == '[' && !in_class) {
-        const size_t length = at[1] == '^' ? 2 : 1;
-        return length + (at[length] == ']');
-    }
-    const char *end = str_prefix(at, "[:") ? strstr(at, ":]") : NULL;
-    if (end != NULL) {
-        return (size_t)(end - at) + 2;
-    }
-    return *at == '\\' && at[1] != '\0' ? 2 : 1;
-}
-
-/* Returns a POSIX expression for one in Go's syntax. Unless it has an anchor, it must match the whole text. */
-static char *posix_pattern(const char *pattern)
-{
-    struct buf out = {0};
-    const bool anchored = strpbrk(pattern, "^$") != NULL;
-    buf_puts(&out, anchored ? "" : "^(");
-    bool in_class = false;
-    for (const char *at = pattern; *at != '\0';) {
-        const size_t length = token_length(at, in_class);
-        if (str_prefix(at, "\\d")) {
-            buf_puts(&out, in_class ? "0-9" : "[0-9]");
-        } else {
-            buf_add(&out, at, length);
-        }
-        in_class = *at == '[' || (in_class && *at != ']');
-        at += length;
-    }
-    buf_puts(&out, anchored ? "" : ")$");
-    return buf_take(&out);
-}
-
+/* lxc reads patterns in Go's syntax, which follows Perl's. A pattern without an anchor must match the whole text, and
+ * an invalid one matches only itself. */
 static bool pattern_matches(const char *pattern, const char *text)
 {
-    char *posix = posix_pattern(pattern);
-    regex_t regex;
-    bool match = str_eq(pattern, text);
-    if (regcomp(&regex, posix, REG_EXTENDED | REG_NOSUB) == 0) {
-        match = match || regexec(&regex, text, 0, NULL, 0) == 0;
-        regfree(&regex);
-    }
-    free(posix);
-    return match;
+    const uint32_t whole = strpbrk(pattern, "^$") != NULL ? 0 : PCRE2_ANCHORED | PCRE2_ENDANCHORED;
+    const uint32_t options = whole | PCRE2_UTF | PCRE2_DOLLAR_ENDONLY | PCRE2_NEVER_BACKSLASH_C;
+    int problem = 0;
+    PCRE2_SIZE offset = 0;
+    pcre2_code *regex = pcre2_compile((PCRE2_SPTR)pattern, PCRE2_ZERO_TERMINATED, options, &problem, &offset, NULL);
+    pcre2_match_data *data = pcre2_match_data_create(1, NULL);
+    const bool match = regex != NULL && pcre2_match(regex, (PCRE2_SPTR)text, strlen(text), 0, 0, data, NULL) >= 0;
+    pcre2_match_data_free(data);
+    pcre2_code_free(regex);
+    return match || str_eq(pattern, text);
 }
 
 /* Whether each dot-separated part of `abbreviation` begins the same part of `key`. */

@@ -209,7 +209,7 @@ int helper__limit(int64_t memory_bytes, int namespaces, struct error *err)
 #endif
     if (setrlimit(RLIMIT_CORE, &core) < 0 || setrlimit(RLIMIT_AS, &memory) < 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 ||
         prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0)
-        return error_errno(err, errno, "Failed to limit the unpacking process");
+        return error_errno(err, errno, "Failed to limit the helper process");
     if (unshare(CLONE_NEWNET | CLONE_NEWIPC | namespaces) < 0)
         return error_errno(err, errno, "Failed to create a namespace");
     return STATUS_OK;
@@ -225,7 +225,7 @@ static int child_begin(const struct confined *in, int ready, int go, struct erro
     if (helper__limit(CHILD_MEMORY_BYTES_MAX, in->uid >= 0 ? CLONE_NEWUSER : 0, err))
         return err->code;
     if (write(ready, "r", 1) != 1 || read(go, &byte, 1) != 1)
-        return error_set(err, STATUS_INTERNAL, "Failed to synchronize with the unpacking process");
+        return error_set(err, STATUS_INTERNAL, "Failed to synchronize with the helper process");
     if (in->uid >= 0 && (setresgid(0, 0, 0) < 0 || setgroups(0, NULL) < 0 || setresuid(0, 0, 0) < 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) < 0))
         return error_errno(err, errno, "Failed to become the mapped root");
     umask(0);
@@ -290,7 +290,7 @@ int helper__confined(const struct confined *in, helper_confined_work work, void 
     bool is_ready = read(ready[0], &byte, 1) == 1;
     int mapped = is_ready ? write_maps(in, pid, &map_error) : STATUS_OK;
     if (is_ready && !mapped && write(go[1], "g", 1) != 1)
-        mapped = error_errno(&map_error, errno, "Failed to synchronize with the unpacking process");
+        mapped = error_errno(&map_error, errno, "Failed to synchronize with the helper process");
     close(ready[0]);
     close(go[1]);
     ssize_t n = read(result[0], &told, sizeof(told));
@@ -309,8 +309,8 @@ int helper__confined(const struct confined *in, helper_confined_work work, void 
         return told.status;
     }
     if (WIFSIGNALED(wait_status))
-        return error_set(err, STATUS_INTERNAL, "The unpacking process was killed by signal %d", WTERMSIG(wait_status));
-    return error_set(err, STATUS_INTERNAL, "The unpacking process ended with exit code %d", WEXITSTATUS(wait_status));
+        return error_set(err, STATUS_INTERNAL, "The helper process was killed by signal %d", WTERMSIG(wait_status));
+    return error_set(err, STATUS_INTERNAL, "The helper process ended with exit code %d", WEXITSTATUS(wait_status));
 }
 
 /* ---- answers in JSON ---- */

@@ -71,6 +71,10 @@ static void the_last_switch_counts(void **state)
     assert_false(cli_switch(&line.cli, "force"));
     assert_true(cli_switch(&line.cli, "quiet"));
     done(&line);
+    line = parse("covey", "delete --force c1 -f=false");
+    assert_int_equal(line.status, 0);
+    assert_false(cli_switch(&line.cli, "force"));
+    done(&line);
     line = parse("covey", "delete --force=false --force c1");
     assert_true(cli_switch(&line.cli, "force"));
     done(&line);

@@ -114,13 +114,16 @@ static void aliases_expand(void **state)
     }
 }
 
-static void digits_in_a_class(void **state)
+static void patterns_have_perl_syntax(void **state)
 {
     static const struct {
         char *filter;
         bool matches;
-    } cases[] = {{"c\\d\\d", true},         {"c[\\d]+", true},  {"[a-c\\d]+", true}, {"^[^\\d]+$", false},
-                 {"[[:alpha:]\\d]+", true}, {"[]c]\\d+", true}, {"\\[?c\\d+", true}};
+    } cases[] = {
+        {"c\\d\\d", true},  {"c[\\d]+", true},   {"[a-c\\d]+", true}, {"^[^\\d]+$", false}, {"[[:alpha:]\\d]+", true},
+        {"[]c]\\d+", true}, {"\\[?c\\d+", true}, {"c[\\w]+", true},   {"c[\\D]+", false},   {"[a\\-z]12", false},
+        {"c[\\]1]2", true}, {"(?i)C12", true},   {"C12", false},      {"x|c1.", true},      {"1.", false},
+        {"c(12", false}};
     json_t *instance = json_pack("{s:s}", "name", "c12");
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         if (filters_match_instance(instance, (char *[]){cases[i].filter}, 1) != cases[i].matches) {
@@ -146,7 +149,7 @@ static void a_value_is_not_cut_at_a_null_byte(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(narrow_terminal), cmocka_unit_test(how_far),
-                                       cmocka_unit_test(aliases_expand), cmocka_unit_test(digits_in_a_class),
+                                       cmocka_unit_test(aliases_expand), cmocka_unit_test(patterns_have_perl_syntax),
                                        cmocka_unit_test(a_value_is_not_cut_at_a_null_byte)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
