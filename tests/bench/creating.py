@@ -15,6 +15,7 @@ import cpu_shares
 import harness
 import instances
 import loads
+import prepare
 
 CLIENTS = 16
 ROUNDS = 5  # each with a slice of plain writes and a slice of creations
@@ -24,8 +25,8 @@ LAUNCHES_AT_ONCE = 8
 
 
 def add_options(parser):
-    parser.add_argument("--instances", type=int, default=50_000, help="of the part creating")
-    parser.add_argument("--grow-seconds", type=float, default=600,
+    parser.add_argument("--instances", type=prepare.positive(int), default=50_000, help="of the part creating")
+    parser.add_argument("--grow-seconds", type=prepare.positive(float), default=600,
                         help="the longest time to create them; the part fails if that is not enough")
 
 

@@ -7,6 +7,7 @@ import statistics
 import time
 import urllib.parse
 
+import prepare
 import records
 import writes
 from loads import cpu_of, peak_mib, private_mib, version_in
@@ -21,7 +22,8 @@ SETTLE_SECONDS = 7  # the daemon and the gateway return free memory within this 
 
 
 def add_options(parser):
-    parser.add_argument("--records", type=int, nargs="+", default=[5000, 50_000], help="sizes of the part lists")
+    parser.add_argument("--records", type=prepare.positive(int), nargs="+", default=[5000, 50_000],
+                        help="sizes of the part lists")
 
 
 def discard_response(connection, path):

@@ -4,6 +4,7 @@ import sys
 import time
 
 import harness
+import prepare
 from loads import begin_test, cpu_of, end_test, family, idle_cpu, private_mib
 
 STARTED_AT_ONCE = 10
@@ -12,7 +13,7 @@ SETTLE_SECONDS = 15
 
 
 def add_options(parser):
-    parser.add_argument("--members", type=int, default=100, help="of the part members")
+    parser.add_argument("--members", type=prepare.positive(int), default=100, help="of the part members")
 
 
 def start_members(cluster, count):

@@ -7,6 +7,7 @@ import os
 import statistics
 
 import harness
+import prepare
 import writes
 from costs import cost_of
 from loads import version_in
@@ -25,7 +26,7 @@ CASES = {  # by the name of the instance; node1 receives the requests
 
 
 def add_options(parser):
-    parser.add_argument("--push-rounds", type=int, default=7, help="of the part pushes")
+    parser.add_argument("--push-rounds", type=prepare.positive(int), default=7, help="of the part pushes")
 
 
 def create_tree():

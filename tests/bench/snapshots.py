@@ -4,6 +4,7 @@ import statistics
 import time
 
 import harness
+import prepare
 from costs import cost_of, cpu_seconds
 from loads import begin_test, end_test, three_voters
 
@@ -14,8 +15,9 @@ POOL = "bench"
 
 
 def add_options(parser):
-    parser.add_argument("--snapshots", type=int, default=1000, help="of one object, in the part snapshots")
-    parser.add_argument("--import-rounds", type=int, default=3, help="of the part imports")
+    parser.add_argument("--snapshots", type=prepare.positive(int), default=1000,
+                        help="of one object, in the part snapshots")
+    parser.add_argument("--import-rounds", type=prepare.positive(int), default=3, help="of the part imports")
     parser.add_argument("--snapshot-driver", choices=["btrfs", "dir"], default="btrfs",
                         help="of the parts snapshots and imports; on dir, copying the files hides other costs")
 

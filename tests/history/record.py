@@ -73,4 +73,7 @@ class Recorder:
 
 def load(path):
     with open(path, encoding="utf-8") as file:
-        return [Operation(**json.loads(line)) for line in file]
+        try:
+            return [Operation(**json.loads(line)) for line in file]
+        except (TypeError, ValueError) as reason:
+            raise AssertionError(f"{path} is not a saved history: {reason}") from None

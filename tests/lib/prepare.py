@@ -1,5 +1,6 @@
 """Installs packages and builds this tree or an earlier commit, with the steps of prepare.sh that tests/run uses."""
 import argparse
+import math
 import os
 import shutil
 import site
@@ -31,7 +32,7 @@ def tree(purpose, *targets, needs_root=True, ui_tools=False):
             step("install_ui_tools")
         step("build_stage", "release", *targets)
         os.environ["COVEY_PREFIX"] = os.path.join(ROOT, "build", "release", "stage")
-    if not os.path.isdir(os.environ["COVEY_PREFIX"]):
+    if not os.path.isdir(os.path.join(os.environ["COVEY_PREFIX"], "bin")):
         sys.exit(f"{sys.argv[0]}: there is no installed tree {os.environ['COVEY_PREFIX']}; "
                  "unset COVEY_PREFIX and COVEY_SKIP_BUILD to build one")
 
@@ -50,6 +51,16 @@ def find_commit(name):
     if _git("rev-parse", "--is-shallow-repository").stdout == "true\n":
         raise LookupError("this clone is shallow; `git fetch --unshallow` gets its history")
     raise LookupError(found.stderr.strip() or "the repository has no such commit")
+
+
+def positive(kind):
+    """The argparse type of a count or a duration. `kind` is int or float."""
+    def number(text):
+        if not 0 < kind(text) < math.inf:
+            raise argparse.ArgumentTypeError(f"{text} must be a number greater than 0")
+        return kind(text)
+    number.__name__ = kind.__name__  # argparse uses it in its error for text that is no number
+    return number
 
 
 def version(text):
