@@ -11,9 +11,9 @@ static struct {
 } holders[HOLDERS_MAX];
 static size_t holder_count;
 
-static int call_own_dispatcher(const struct rpc_options *options, const char *service, const char *method,
-                               const ProtobufCMessage *request, ProtobufCMessage **response, struct arena *arena,
-                               struct error *err)
+int call_own_dispatcher(const struct rpc_options *options, const char *service, const char *method,
+                        const ProtobufCMessage *request, ProtobufCMessage **response, struct arena *arena,
+                        struct error *err)
 {
     struct rpc_channel *channel = member_channel(the_daemon, daemon_id(the_daemon), err);
     if (channel == NULL) {

@@ -12,6 +12,11 @@ enum { ASK_MS = 20000 };
 int ask_cluster(const struct rpc_call *behalf, const char *service, const char *method, const ProtobufCMessage *request,
                 ProtobufCMessage **response, struct arena *arena, struct error *err);
 
+/* The same with other options. */
+int call_own_dispatcher(const struct rpc_options *options, const char *service, const char *method,
+                        const ProtobufCMessage *request, ProtobufCMessage **response, struct arena *arena,
+                        struct error *err);
+
 /* The same for a notification whose response is not needed. The call `behalf` may already have ended, or end meanwhile.
  */
 int tell_cluster(const struct rpc_call *behalf, const char *service, const char *method,

@@ -2,6 +2,7 @@
  * is started for a report. */
 #include "halted.h"
 
+#include "automatic_start.h"
 #include "lifecycle.h"
 #include "ready.h"
 #include "server/cluster/cluster.h"
@@ -79,15 +80,14 @@ static void forget_old_restarts(void)
 }
 
 /* Does not wait for the operation. */
-static int request_start(const struct report *report, struct arena *arena, struct error *err)
+static int request_start(const struct report *report, const struct start_condition *condition, struct arena *arena,
+                         struct error *err)
 {
-    Covey__V1__UpdateInstanceStateRequest request = COVEY__V1__UPDATE_INSTANCE_STATE_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
-    request.project = report->project;
-    request.name = report->name;
-    request.action = "start";
+    Covey__V1__Operation *operation = NULL;
     log_info("instance.autorestart", "instance=%s project=%s", report->name, report->project);
-    return ask_cluster(NULL, "covey.v1.Instances", "UpdateInstanceState", &request.base, &answer, arena, err);
+    const int status =
+        automatic_start_request(report->project, report->name, condition, ASK_MS, arena, &operation, err);
+    return status != STATUS_OK && str_eq(err->text, START_SUPERSEDED_TEXT) ? STATUS_OK : status;
 }
 
 /* ---- one instance ---- */
@@ -112,9 +112,10 @@ static int exited_by_itself(const struct instance *instance, struct arena *arena
     return STATUS_OK;
 }
 
+/* Sets `restart` if the instance is to be started again. */
 static int handle_exit(const struct report *report, const struct instance *instance,
-                       const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, bool *restart,
-                       struct error *err)
+                       const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
+                       struct start_condition *restart, struct error *err)
 {
     const bool autorestart = config_flag(&instance->expanded.config, "boot.autorestart", false) != 0;
     /* Members of older versions do not say why a container stopped. That is enough to record it, unless an operation
@@ -125,8 +126,8 @@ static int handle_exit(const struct report *report, const struct instance *insta
         return (int)err->code;
     }
     if (by_itself && autorestart) {
-        *restart = count_restart(instance->id);
-        if (*restart) {
+        if (count_restart(instance->id)) {
+            *restart = (struct start_condition){.member = instance->member, .used_ns = instance->used_ns};
             return STATUS_OK;
         }
         log_warn("instance.autorestart", "instance=%s project=%s error=\"exited %d times within a minute: giving up\"",
@@ -144,7 +145,8 @@ static int handle_exit(const struct report *report, const struct instance *insta
 }
 
 /* With the instance locked. */
-static int examine_instance(const struct report *report, struct arena *arena, bool *restart, struct error *err)
+static int examine_instance(const struct report *report, struct arena *arena, struct start_condition *restart,
+                            struct error *err)
 {
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
@@ -186,15 +188,15 @@ static bool handle_report(struct report *report)
     }
     struct arena arena;
     struct error err = ERROR_INIT;
-    bool restart = false;
+    struct start_condition restart = {0};
     if (instance_enter(report->id, HALTED_ACTION, false, &err) != STATUS_OK) {
         return false;
     }
     arena_init(&arena);
     int status = examine_instance(report, &arena, &restart, &err);
     instance_leave(report->id);
-    if (status == STATUS_OK && restart) {
-        status = request_start(report, &arena, &err);
+    if (status == STATUS_OK && restart.member != 0) {
+        status = request_start(report, &restart, &arena, &err);
     }
     arena_clear(&arena);
     if (status != STATUS_OK && status != STATUS_NOT_FOUND) {

@@ -2,12 +2,14 @@
  * what the agent repeats harmlessly is repeated, what must be judged once (was it stopped when the request came?) is stored in the request. */
 #include "handlers.h"
 #include "lifecycle.h"
+#include "automatic_start.h"
 #include "halted.h"
 #include "nics.h"
 #include "ready.h"
 #include "shared_root.h"
 #include "snapshots.h"
 
+#include "covey/internal/v1/instance.pb-c.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
 #include "server/cluster/members.h"
@@ -24,12 +26,13 @@ enum { ARG_PROJECT, ARG_NAME, ARG_ACTION, ARG_FORCE, ARG_TIMEOUT, ARG_WAS, ARG_C
 static const char *const actions[] = {"start", "stop", "restart", "freeze", "unfreeze"};
 enum { ACTION_COUNT = sizeof actions / sizeof *actions };
 
-struct change { /* one state change; stored as a list of texts */
+struct change { /* one state change; stored as a StoredStateChange */
     const char *project, *name;
     const char *action;
     bool force;
     int64_t timeout_s; /* -1 = no limit */
     int64_t was;       /* live status when the request came; 0 = unknown, an operation was under way */
+    struct start_condition condition;
 };
 
 /* That it was not started with its member. */
@@ -358,6 +361,11 @@ static int change_run(struct op *op, const struct change *change, struct arena *
         status = refuse_phase(instance, err);
         status = status == STATUS_OK ? refuse_evacuated(instance, change->action, err) : status;
     }
+    /* A resumed start may have changed the record itself. */
+    if (status == STATUS_OK && change->condition.member != 0 &&
+        !(op_taken_up(op) && code_alive(instance_live_status(instance, spec, arena)))) {
+        status = start_condition_check(&change->condition, instance, err);
+    }
     if (status == STATUS_OK) {
         spec->operation = (char *)op_uuid(op);
         status = apply(op, change, instance, spec, arena, err);
@@ -371,10 +379,12 @@ static int change_run(struct op *op, const struct change *change, struct arena *
 
 /* ---- the operation of one instance ---- */
 
-static Covey__V1__StringList *change_pack(const struct change *change, struct arena *arena)
+static Covey__Internal__V1__StoredStateChange *change_pack(const struct change *change, struct arena *arena)
 {
-    Covey__V1__StringList *out = arena_alloc(arena, sizeof *out);
-    covey__v1__string_list__init(out);
+    Covey__Internal__V1__StoredStateChange *out = arena_alloc(arena, sizeof *out);
+    covey__internal__v1__stored_state_change__init(out);
+    out->if_member = change->condition.member;
+    out->if_last_use_ns = change->condition.used_ns;
     out->values = arena_alloc(arena, ARG_COUNT * sizeof *out->values);
     out->n_values = ARG_COUNT;
     out->values[ARG_PROJECT] = (char *)change->project;
@@ -388,8 +398,8 @@ static Covey__V1__StringList *change_pack(const struct change *change, struct ar
 
 static int change_unpack(struct op *op, struct change *out, struct error *err)
 {
-    const Covey__V1__StringList *list =
-        (const Covey__V1__StringList *)op_request(op, &covey__v1__string_list__descriptor, err);
+    const Covey__Internal__V1__StoredStateChange *list =
+        (const void *)op_request(op, &covey__internal__v1__stored_state_change__descriptor, err);
     if (list == NULL) {
         return err->code;
     }
@@ -402,6 +412,7 @@ static int change_unpack(struct op *op, struct change *out, struct error *err)
     out->name = list->values[ARG_NAME];
     out->action = list->values[ARG_ACTION];
     out->force = strcmp(list->values[ARG_FORCE], "1") == 0;
+    out->condition = (struct start_condition){.member = list->if_member, .used_ns = list->if_last_use_ns};
     return STATUS_OK;
 }
 
@@ -600,10 +611,11 @@ int update_instance_state(struct rpc_call *call, const Covey__V1__UpdateInstance
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     size_t action = 0;
     int status = change_read(request, &change, &action, err);
-    if (status != STATUS_OK) {
+    if (status != STATUS_OK || (status = start_condition_read(call, &change.condition, err)) != STATUS_OK) {
         return status;
     }
     int checks = instance_find(change.project, change.name, arena, &instance, &spec, err);
+    checks = checks == STATUS_OK ? start_condition_check(&change.condition, instance, err) : checks;
     checks = checks == STATUS_OK ? instance_reachable(instance, err) : checks;
     checks = checks == STATUS_OK ? refuse_evacuated(instance, change.action, err) : checks;
     if (checks == STATUS_OK && (!instance_busy(instance->id) || busy_with(BUSY_INSTANCE, instance->id, HALTED_ACTION))) {

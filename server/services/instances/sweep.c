@@ -3,10 +3,12 @@
 #include "lifecycle.h"
 #include "admission_audit.h"
 #include "apply.h"
+#include "automatic_start.h"
 #include "halted.h"
 #include "rules.h"
 #include "server/agent/registry/statuses.h"
 #include "server/services/volumes/volumes.h"
+#include "server/core/base/cluster_calls.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
 
@@ -80,19 +82,6 @@ static int by_priority(const void *a, const void *b)
     return p != q ? (p > q ? -1 : 1) : strcmp(x->name, y->name);
 }
 
-static int call_self(struct daemon *daemon, const char *service, const char *method, const ProtobufCMessage *request, ProtobufCMessage **response,
-                     struct arena *arena, int64_t timeout_ms, struct error *err)
-{
-    struct rpc_channel *self = member_channel(daemon, daemon_id(daemon), err);
-    struct rpc_options options = {.timeout_ms = timeout_ms};
-    if (self == NULL) {
-        return err->code;
-    }
-    int status = rpc_unary(self, service, method, request, response, arena, &options, err);
-    rpc_channel_unref(self);
-    return status;
-}
-
 static int compare_statuses(const void *a, const void *b)
 {
     const Covey__Internal__V1__InstanceStatus *x = *(void *const *)a, *y = *(void *const *)b;
@@ -128,7 +117,7 @@ static bool autostart_list(struct daemon *daemon, struct arena *arena, Covey__V1
     request.all_projects = true;
     request.recursion = 1;
     daemon_location(daemon, location, sizeof location);
-    if (call_self(daemon, "covey.v1.Instances", "ListInstances", &request.base, &answer, arena, 0, &err) != STATUS_OK) {
+    if (call_own_dispatcher(&(struct rpc_options){0}, "covey.v1.Instances", "ListInstances", &request.base, &answer, arena, &err) != STATUS_OK) {
         log_info("instances.autostart", "error=\"%s\"", err.text);
         return false;
     }
@@ -162,24 +151,29 @@ static bool autostart_list(struct daemon *daemon, struct arena *arena, Covey__V1
     return true;
 }
 
-static void autostart_one(struct daemon *daemon, const Covey__V1__Instance *instance)
+/* Returns false if the instance was skipped, because it has been started, moved or deleted since it was selected. */
+static bool autostart_one(struct daemon *daemon, const Covey__V1__Instance *instance)
 {
     struct arena arena;
     struct error err = ERROR_INIT;
-    ProtobufCMessage *answer = NULL;
-    Covey__V1__UpdateInstanceStateRequest request = COVEY__V1__UPDATE_INSTANCE_STATE_REQUEST__INIT;
+    Covey__V1__Operation *operation = NULL;
+    const struct start_condition condition = start_condition_of(instance);
     arena_init(&arena);
-    request.name = instance->name;
-    request.project = instance->project;
-    request.action = "start";
-    int status = call_self(daemon, "covey.v1.Instances", "UpdateInstanceState", &request.base, &answer, &arena, 0, &err);
+    int status = automatic_start_request(instance->project, instance->name, &condition, RPC_DEADLINE_MS_DEFAULT, &arena, &operation, &err);
+    const bool gone = status == STATUS_NOT_FOUND;
     if (status == STATUS_OK) {
         Covey__V1__WaitOperationRequest wait = COVEY__V1__WAIT_OPERATION_REQUEST__INIT;
-        wait.id = ((Covey__V1__Operation *)answer)->id;
-        status = call_self(daemon, "covey.v1.Operations", "WaitOperation", &wait.base, &answer, &arena, AUTOSTART_ONE_MS, &err);
+        const struct rpc_options options = {.timeout_ms = AUTOSTART_ONE_MS};
+        ProtobufCMessage *answer = NULL;
+        wait.id = operation->id;
+        status = call_own_dispatcher(&options, "covey.v1.Operations", "WaitOperation", &wait.base, &answer, &arena, &err);
+        operation = (Covey__V1__Operation *)answer;
     }
-    const char *failure = status != STATUS_OK ? err.text : ((Covey__V1__Operation *)answer)->err;
-    if (!str_empty(failure)) {
+    const char *failure = status != STATUS_OK ? err.text : operation->err;
+    const bool skipped = gone || str_eq(failure, START_SUPERSEDED_TEXT);
+    if (skipped) {
+        log_info("instances.autostart", "instance=%s project=%s text=\"skipped: %s\"", instance->name, instance->project, failure);
+    } else if (!str_empty(failure)) {
         const struct warning warning = {
             .kind = WARNING_AUTOSTART,
             .project = instance->project,
@@ -192,6 +186,7 @@ static void autostart_one(struct daemon *daemon, const Covey__V1__Instance *inst
         log_info("instances.autostart", "instance=%s project=%s", instance->name, instance->project);
     }
     arena_clear(&arena);
+    return !skipped;
 }
 
 static void *autostart_main(void *ud)
@@ -216,8 +211,8 @@ static void *autostart_main(void *ud)
     }
     atomic_store(&awaited_until_ms, time_mono_ms() + AWAITED_STARTS_MS);
     for (size_t i = 0; i < count && background_pause(0); i++) {
-        autostart_one(daemon, list[i]);
-        int64_t delay = i + 1 < count ? number_of(list[i], "boot.autostart.delay") : 0;
+        const bool tried = autostart_one(daemon, list[i]);
+        int64_t delay = tried && i + 1 < count ? number_of(list[i], "boot.autostart.delay") : 0;
         delay = delay > 0 ? delay : 0;
         background_pause((delay < AUTOSTART_DELAY_MAX_S ? delay : AUTOSTART_DELAY_MAX_S) * 1000);
     }
