@@ -10,6 +10,7 @@
 #include "server/agent/lxc/seccomp.h"
 #include "server/agent/network/networks.h"
 #include "server/agent/registry/exit_reason.h"
+#include "server/agent/registry/statuses.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/empty_root.h"
 #include "server/agent/storage/idmaps.h"
@@ -413,11 +414,17 @@ int instances__start(struct host *host, const InstanceSpec *spec, struct arena *
         registry__lock(host);
         if (!str_empty(spec->operation) && str_eq(one->operation, spec->operation))
             start_answer(one, arena, out);
+        else if (spec->automatic_start)
+            rc = error_set(err, STATUS_ABORTED, AUTOMATIC_START_CANCELLED);
         else
             rc = error_set(err, STATUS_FAILED_PRECONDITION, "The instance is already running");
         instances__release(host, one);
         registry__unlock(host);
         return rc;
+    }
+    if (spec->automatic_start && exit_reason__has_own_final_stop(host, one->key)) {
+        instances__leave(host, one);
+        return error_set(err, STATUS_ABORTED, AUTOMATIC_START_CANCELLED);
     }
     crash_point("start:begun");
     logs__adopt(host, spec);

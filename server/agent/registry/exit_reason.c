@@ -1,7 +1,8 @@
 /* See exit_reason.h. A container that shuts itself down stays stopped. While no stop has been requested, run.json in
  * its run-time directory records the host's boot and the container's cgroups, which remain if its monitor is killed.
  * The next daemon can therefore tell why the container stopped. A final stop leaves the link final-stop, whose target
- * is the host's run. A link needs no data block, so it can be made on a full disk. */
+ * names the host's run and the daemon's. A link of under 60 bytes needs no data block, so it can be made on a full
+ * disk. */
 #include "exit_reason.h"
 
 #include "proto/core/passing.h"
@@ -80,22 +81,39 @@ void exit_reason__record_stop(const struct host *host, const char *key)
     remove_record(run_path(host, key));
 }
 
-static bool has_final_stop(const struct host *host, const char *key)
+/* Identifies this process among those of all runs of the host. */
+static char *daemon_run(void)
 {
-    char *path = final_stop_path(host, key), *run = host_run(), target[HOST_RUN_BYTES_MAX] = "";
-    const bool found = readlink(path, target, sizeof target - 1) > 0 && str_eq(target, run);
+    char *host = host_run();
+    struct proc_stat self;
+    char *run = xasprintf("%s %llx", host, proc_read_stat(getpid(), &self) ? (unsigned long long)self.start_ticks : 0);
+    free(host);
+    return run;
+}
+
+/* Whether the final stop was recorded during `run`, which is the host's or the daemon's. Frees `run`. */
+static bool has_final_stop(const struct host *host, const char *key, char *run)
+{
+    char *path = final_stop_path(host, key), target[HOST_RUN_BYTES_MAX] = "";
+    const bool found = readlink(path, target, sizeof target - 1) > 0 && str_prefix(target, run) &&
+                       (target[strlen(run)] == '\0' || target[strlen(run)] == ' ');
     free(run);
     free(path);
     return found;
 }
 
+bool exit_reason__has_own_final_stop(const struct host *host, const char *key)
+{
+    return has_final_stop(host, key, daemon_run());
+}
+
 void exit_reason__record_final_stop(const struct host *host, const char *key)
 {
-    if (has_final_stop(host, key)) {
+    if (exit_reason__has_own_final_stop(host, key)) {
         return;
     }
-    char *path = final_stop_path(host, key), *run = host_run();
-    remove_record(xstrdup(path)); /* of an earlier run of the host */
+    char *path = final_stop_path(host, key), *run = daemon_run();
+    remove_record(xstrdup(path)); /* of an earlier daemon */
     if (symlink(run, path) < 0 && errno != ENOENT) {
         log_warn("host.run", "path=%s errno=%d", path, errno);
     }
@@ -106,7 +124,7 @@ void exit_reason__record_final_stop(const struct host *host, const char *key)
 bool host_has_final_stop(const struct host *host, const char *project, const char *name)
 {
     char *key = host_container_name(project, name);
-    const bool found = has_final_stop(host, key);
+    const bool found = has_final_stop(host, key, host_run());
     free(key);
     return found;
 }

@@ -4,6 +4,8 @@
 
 #include "server/agent/system/specs.h"
 
+#define AUTOMATIC_START_CANCELLED "The automatic start was cancelled: the instance has been started, stopped or moved"
+
 /* Returns the statuses of all containers that this host knows, allocated in `arena`. */
 void host_instances(struct host *host, struct arena *arena, InstanceStatus ***out, size_t *count);
 /* Whether a user's stop has reached the container since it last ran. The database may not have recorded it. */

@@ -351,22 +351,6 @@ static int renew(struct error *err)
 
 /* ---- restarting killed instances that still belong to this member ---- */
 
-/* Reads the record before it asks the host, so that a user's stop is noticed either here or by the leader. */
-static int request_restart(const struct guarded *one, struct arena *arena, struct error *err)
-{
-    Covey__V1__GetInstanceRequest request = COVEY__V1__GET_INSTANCE_REQUEST__INIT;
-    Covey__V1__Operation *operation = NULL;
-    ProtobufCMessage *answer = NULL;
-    request.project = one->project;
-    request.name = one->name;
-    const int status = ask_cluster(NULL, "covey.v1.Instances", "GetInstance", &request.base, &answer, arena, err);
-    if (status != STATUS_OK || host_has_final_stop(the_daemon->host, one->project, one->name)) {
-        return status;
-    }
-    const struct start_condition condition = start_condition_of((const Covey__V1__Instance *)answer);
-    return automatic_start_request(one->project, one->name, &condition, ASK_MS, arena, &operation, err);
-}
-
 /* Takes ownership of `ud`. It has its own thread, because the start needs the lock and a busy cluster responds slowly.
  */
 static void *restart_main(void *ud)
@@ -374,8 +358,10 @@ static void *restart_main(void *ud)
     struct guarded *one = ud;
     struct arena arena;
     struct error err = ERROR_INIT;
+    Covey__V1__Operation *operation = NULL;
+    const struct start_condition condition = {.member = daemon_id(the_daemon)};
     arena_init(&arena);
-    if (request_restart(one, &arena, &err) != STATUS_OK) {
+    if (automatic_start_request(one->project, one->name, &condition, ASK_MS, &arena, &operation, &err) != STATUS_OK) {
         log_warn("replicas.restart", "instance=%s project=%s error=\"%s\"", one->name, one->project, err.text);
     }
     arena_clear(&arena);

@@ -2,18 +2,10 @@
 #include "automatic_start.h"
 
 #include "server/core/base/cluster_calls.h"
-#include "server/core/base/timestamp.h"
 #include <inttypes.h>
 
 #define MEMBER_KEY "covey-if-member"
-#define LAST_USE_KEY "covey-if-last-use"
-
-struct start_condition start_condition_of(const Covey__V1__Instance *instance)
-{
-    struct start_condition condition = {.member = daemon_id(the_daemon)};
-    timestamp_read(instance->last_used_at, "last_used_at", &condition.used_ns, ERROR_IGNORED);
-    return condition;
-}
+#define CREATED_KEY "covey-if-created"
 
 int automatic_start_request(const char *project, const char *name, const struct start_condition *condition,
                             int64_t timeout_ms, struct arena *arena, Covey__V1__Operation **operation,
@@ -21,8 +13,8 @@ int automatic_start_request(const char *project, const char *name, const struct 
 {
     Covey__V1__UpdateInstanceStateRequest request = COVEY__V1__UPDATE_INSTANCE_STATE_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
-    const char *const metadata[] = {MEMBER_KEY, arena_printf(arena, "%" PRIu64, condition->member), LAST_USE_KEY,
-                                    arena_printf(arena, "%" PRId64, condition->used_ns), NULL};
+    const char *const metadata[] = {MEMBER_KEY, arena_printf(arena, "%" PRIu64, condition->member), CREATED_KEY,
+                                    arena_printf(arena, "%" PRId64, condition->created_ns), NULL};
     const struct rpc_options options = {.timeout_ms = timeout_ms, .metadata = metadata};
     request.project = (char *)project;
     request.name = (char *)name;
@@ -35,26 +27,22 @@ int automatic_start_request(const char *project, const char *name, const struct 
 
 int start_condition_read(const struct rpc_call *call, struct start_condition *out, struct error *err)
 {
-    const char *member = rpc_metadata(call, MEMBER_KEY), *last_use = rpc_metadata(call, LAST_USE_KEY);
+    const char *member = rpc_metadata(call, MEMBER_KEY), *created = rpc_metadata(call, CREATED_KEY);
     int64_t id = 0;
     *out = (struct start_condition){0};
-    if (member != NULL && (last_use == NULL || parse_i64(member, 1, INT64_MAX, &id) != 0 ||
-                           parse_i64(last_use, INT64_MIN, INT64_MAX, &out->used_ns) != 0)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, MEMBER_KEY " and " LAST_USE_KEY " must be an ID and a time");
+    if (member != NULL && (created == NULL || parse_i64(member, 1, INT64_MAX, &id) != 0 ||
+                           parse_i64(created, INT64_MIN, INT64_MAX, &out->created_ns) != 0)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, MEMBER_KEY " and " CREATED_KEY " must be an ID and a time");
     }
     out->member = (uint64_t)id;
     return STATUS_OK;
 }
 
-static int64_t zero_if_never(int64_t used_ns)
-{
-    return used_ns > 0 ? used_ns : 0;
-}
-
 int start_condition_check(const struct start_condition *condition, const struct instance *instance, struct error *err)
 {
-    const bool holds =
-        condition->member == 0 || (condition->member == instance->member &&
-                                   zero_if_never(condition->used_ns) == zero_if_never(instance->used_ns));
-    return holds ? STATUS_OK : error_set(err, STATUS_ABORTED, START_SUPERSEDED_TEXT);
+    const bool same_instance = condition->created_ns == 0 || condition->created_ns == instance->created_ns;
+    if (condition->member != 0 && (condition->member != instance->member || !same_instance)) {
+        return error_set(err, STATUS_ABORTED, AUTOMATIC_START_CANCELLED);
+    }
+    return STATUS_OK;
 }

@@ -1,21 +1,18 @@
 /* Starts that a daemon requests by itself: autostart, boot.autorestart, and the restart after an expired lease. Time
- * passes between the daemon's decision and the operation. The request therefore names the record that the decision was
- * based on, and the leader compares it while it holds the instance. Leaders of older versions do not compare it. */
+ * passes between the daemon's decision and the operation, and a user may act meanwhile. The leader therefore cancels
+ * the start if the instance has been moved or replaced, and the host cancels it if the container runs or a user has
+ * stopped it. The error is STATUS_ABORTED with AUTOMATIC_START_CANCELLED. Older versions do not cancel it. */
 #ifndef COVEY_SERVER_INSTANCES_AUTOMATIC_START_H
 #define COVEY_SERVER_INSTANCES_AUTOMATIC_START_H
 
 #include "instance.h"
-
-/* The error, with STATUS_ABORTED, of a request or an operation whose condition does not hold. */
-#define START_SUPERSEDED_TEXT "The instance was started or moved after its automatic start was scheduled"
+#include "server/agent/registry/statuses.h"
 
 struct start_condition {
-    uint64_t member; /* that holds the instance; 0: there is no condition */
-    int64_t used_ns; /* its last start */
+    uint64_t member;    /* that must hold the instance; 0 if the start is not automatic */
+    int64_t created_ns; /* distinguishes a new instance with the same name; 0 matches any */
 };
 
-/* The condition that an instance of this member stays as it was read. */
-struct start_condition start_condition_of(const Covey__V1__Instance *instance);
 /* Requests the start, and does not wait for the operation, which lives in `arena`. */
 int automatic_start_request(const char *project, const char *name, const struct start_condition *condition,
                             int64_t timeout_ms, struct arena *arena, Covey__V1__Operation **operation,
@@ -23,7 +20,7 @@ int automatic_start_request(const char *project, const char *name, const struct 
 
 /* ---- on the leader ---- */
 
-/* Reads the condition of an UpdateInstanceState call. A client's call has none. */
+/* Reads the condition of an UpdateInstanceState call. Only members and the Unix socket's clients can set it. */
 int start_condition_read(const struct rpc_call *call, struct start_condition *out, struct error *err);
 int start_condition_check(const struct start_condition *condition, const struct instance *instance, struct error *err);
 

@@ -87,7 +87,7 @@ static int request_start(const struct report *report, const struct start_conditi
     log_info("instance.autorestart", "instance=%s project=%s", report->name, report->project);
     const int status =
         automatic_start_request(report->project, report->name, condition, ASK_MS, arena, &operation, err);
-    return status != STATUS_OK && str_eq(err->text, START_SUPERSEDED_TEXT) ? STATUS_OK : status;
+    return status == STATUS_ABORTED ? STATUS_OK : status;
 }
 
 /* ---- one instance ---- */
@@ -127,7 +127,7 @@ static int handle_exit(const struct report *report, const struct instance *insta
     }
     if (by_itself && autorestart) {
         if (count_restart(instance->id)) {
-            *restart = (struct start_condition){.member = instance->member, .used_ns = instance->used_ns};
+            *restart = (struct start_condition){.member = instance->member, .created_ns = instance->created_ns};
             return STATUS_OK;
         }
         log_warn("instance.autorestart", "instance=%s project=%s error=\"exited %d times within a minute: giving up\"",

@@ -361,12 +361,8 @@ static int change_run(struct op *op, const struct change *change, struct arena *
         status = refuse_phase(instance, err);
         status = status == STATUS_OK ? refuse_evacuated(instance, change->action, err) : status;
     }
-    /* A resumed start may have changed the record itself. */
-    if (status == STATUS_OK && change->condition.member != 0 &&
-        !(op_taken_up(op) && code_alive(instance_live_status(instance, spec, arena)))) {
-        status = start_condition_check(&change->condition, instance, err);
-    }
-    if (status == STATUS_OK) {
+    if (status == STATUS_OK && (status = start_condition_check(&change->condition, instance, err)) == STATUS_OK) {
+        spec->automatic_start = change->condition.member != 0;
         spec->operation = (char *)op_uuid(op);
         status = apply(op, change, instance, spec, arena, err);
     }
@@ -384,7 +380,7 @@ static Covey__Internal__V1__StoredStateChange *change_pack(const struct change *
     Covey__Internal__V1__StoredStateChange *out = arena_alloc(arena, sizeof *out);
     covey__internal__v1__stored_state_change__init(out);
     out->if_member = change->condition.member;
-    out->if_last_use_ns = change->condition.used_ns;
+    out->if_created_ns = change->condition.created_ns;
     out->values = arena_alloc(arena, ARG_COUNT * sizeof *out->values);
     out->n_values = ARG_COUNT;
     out->values[ARG_PROJECT] = (char *)change->project;
@@ -412,7 +408,7 @@ static int change_unpack(struct op *op, struct change *out, struct error *err)
     out->name = list->values[ARG_NAME];
     out->action = list->values[ARG_ACTION];
     out->force = strcmp(list->values[ARG_FORCE], "1") == 0;
-    out->condition = (struct start_condition){.member = list->if_member, .used_ns = list->if_last_use_ns};
+    out->condition = (struct start_condition){.member = list->if_member, .created_ns = list->if_created_ns};
     return STATUS_OK;
 }
 
@@ -589,6 +585,9 @@ static int refuse_in_vain(const struct change *change, struct error *err)
     const char *reason = NULL;
     if (change->was == 0) {
         return STATUS_OK;
+    }
+    if (change->condition.member != 0 && code_alive(change->was)) {
+        return error_set(err, STATUS_ABORTED, AUTOMATIC_START_CANCELLED);
     }
     if (strcmp(change->action, "start") == 0) {
         reason = code_alive(change->was) ? "The instance is already running" : NULL;

@@ -9,6 +9,7 @@
 #include "server/agent/registry/statuses.h"
 #include "server/services/volumes/volumes.h"
 #include "server/core/base/cluster_calls.h"
+#include "server/core/base/timestamp.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
 
@@ -117,7 +118,8 @@ static bool autostart_list(struct daemon *daemon, struct arena *arena, Covey__V1
     request.all_projects = true;
     request.recursion = 1;
     daemon_location(daemon, location, sizeof location);
-    if (call_own_dispatcher(&(struct rpc_options){0}, "covey.v1.Instances", "ListInstances", &request.base, &answer, arena, &err) != STATUS_OK) {
+    if (call_own_dispatcher(&(struct rpc_options){0}, "covey.v1.Instances", "ListInstances", &request.base, &answer,
+                            arena, &err) != STATUS_OK) {
         log_info("instances.autostart", "error=\"%s\"", err.text);
         return false;
     }
@@ -151,28 +153,30 @@ static bool autostart_list(struct daemon *daemon, struct arena *arena, Covey__V1
     return true;
 }
 
-/* Returns false if the instance was skipped, because it has been started, moved or deleted since it was selected. */
-static bool autostart_one(struct daemon *daemon, const Covey__V1__Instance *instance)
+static void autostart_one(struct daemon *daemon, const Covey__V1__Instance *instance)
 {
     struct arena arena;
     struct error err = ERROR_INIT;
     Covey__V1__Operation *operation = NULL;
-    const struct start_condition condition = start_condition_of(instance);
+    struct start_condition condition = {.member = daemon_id(daemon)};
+    timestamp_read(instance->created_at, "created_at", &condition.created_ns, ERROR_IGNORED);
     arena_init(&arena);
-    int status = automatic_start_request(instance->project, instance->name, &condition, RPC_DEADLINE_MS_DEFAULT, &arena, &operation, &err);
-    const bool gone = status == STATUS_NOT_FOUND;
+    int status = automatic_start_request(instance->project, instance->name, &condition, RPC_DEADLINE_MS_DEFAULT, &arena,
+                                         &operation, &err);
+    const bool gone = status == STATUS_NOT_FOUND; /* deleted or renamed since it was selected */
     if (status == STATUS_OK) {
         Covey__V1__WaitOperationRequest wait = COVEY__V1__WAIT_OPERATION_REQUEST__INIT;
         const struct rpc_options options = {.timeout_ms = AUTOSTART_ONE_MS};
         ProtobufCMessage *answer = NULL;
         wait.id = operation->id;
-        status = call_own_dispatcher(&options, "covey.v1.Operations", "WaitOperation", &wait.base, &answer, &arena, &err);
+        status = call_own_dispatcher(&options, "covey.v1.Operations", "WaitOperation", &wait.base, &answer, &arena,
+                                     &err);
         operation = (Covey__V1__Operation *)answer;
     }
     const char *failure = status != STATUS_OK ? err.text : operation->err;
-    const bool skipped = gone || str_eq(failure, START_SUPERSEDED_TEXT);
-    if (skipped) {
-        log_info("instances.autostart", "instance=%s project=%s text=\"skipped: %s\"", instance->name, instance->project, failure);
+    if (gone || str_eq(failure, AUTOMATIC_START_CANCELLED)) { /* an operation has only the text of its error */
+        log_info("instances.autostart", "instance=%s project=%s text=\"%s\"", instance->name, instance->project,
+                 failure);
     } else if (!str_empty(failure)) {
         const struct warning warning = {
             .kind = WARNING_AUTOSTART,
@@ -186,7 +190,6 @@ static bool autostart_one(struct daemon *daemon, const Covey__V1__Instance *inst
         log_info("instances.autostart", "instance=%s project=%s", instance->name, instance->project);
     }
     arena_clear(&arena);
-    return !skipped;
 }
 
 static void *autostart_main(void *ud)
@@ -211,8 +214,8 @@ static void *autostart_main(void *ud)
     }
     atomic_store(&awaited_until_ms, time_mono_ms() + AWAITED_STARTS_MS);
     for (size_t i = 0; i < count && background_pause(0); i++) {
-        const bool tried = autostart_one(daemon, list[i]);
-        int64_t delay = tried && i + 1 < count ? number_of(list[i], "boot.autostart.delay") : 0;
+        autostart_one(daemon, list[i]);
+        int64_t delay = i + 1 < count ? number_of(list[i], "boot.autostart.delay") : 0;
         delay = delay > 0 ? delay : 0;
         background_pause((delay < AUTOSTART_DELAY_MAX_S ? delay : AUTOSTART_DELAY_MAX_S) * 1000);
     }
