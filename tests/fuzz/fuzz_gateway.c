@@ -21,7 +21,10 @@ static bool drain(int fd, struct buf *in, int ms)
     for (;;) {
         struct pollfd pfd = {fd, POLLIN, 0};
         char data[65536];
-        if (poll(&pfd, 1, ms) != 1)
+        const int ready = poll(&pfd, 1, ms);
+        if (ready < 0 && errno == EINTR) /* libFuzzer's timer, whose period is longer than any wait here */
+            continue;
+        if (ready != 1)
             return false;
         ssize_t n = recv(fd, data, sizeof(data), 0);
         if (n <= 0)
@@ -43,7 +46,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         at += n + 1;
         drain(fd, &in, SETTLE_MS);
     }
-    /* Behind the data and not with it: libmicrohttpd misses the end of an unfinished request when both come at once, until the idle timeout. */
+    /* Behind the data and not with it: libmicrohttpd misses the end of an unfinished request when both come at once, until the gateway's sweep. */
     shutdown(fd, SHUT_WR);
     bool ended = drain(fd, &in, ANSWER_MS_MAX);
     must(ended);
