@@ -460,7 +460,7 @@ void attach_lead(struct daemon *daemon, bool leader)
     Covey__Internal__V1__InstanceStatus **own = NULL;
     size_t own_count = 0;
     pthread_mutex_lock(&attach.own_statuses);
-    host_instances(daemon->host, &arena, &own, &own_count);
+    host_instances_for_leader(daemon->host, &arena, &own, &own_count);
     pthread_mutex_lock(&attach.lock);
     struct peer *peer, *next;
     HASH_ITER(hh, attach.peers, peer, next) {

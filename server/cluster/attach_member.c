@@ -206,7 +206,7 @@ static int send_report(struct rpc_call *call, uint64_t sequence, bool first, str
     pthread_mutex_unlock(&own.lock);
     if (all) {
         report.instances_complete = true;
-        host_instances(daemon->host, &arena, &report.instances, &report.n_instances);
+        host_instances_for_leader(daemon->host, &arena, &report.instances, &report.n_instances);
     }
     int status = rpc_try_send(call, &report.base, err);
     arena_clear(&arena);

@@ -61,7 +61,7 @@ static void note_halt(const struct peer *peer, const struct instance_entry *befo
     struct halted_entry *halted = NULL;
     HASH_FIND_STR(attach.halted, key, halted);
     bool rebooted = before != NULL && before->pid > 0 && now->pid > 0 && now->pid != before->pid;
-    if (!(((ran || now->halted) && halts) || rebooted) || stopping || halted != NULL) {
+    if (!(((ran || now->halted || now->final_stop) && halts) || rebooted) || stopping || halted != NULL) {
         return;
     }
     halted = xcalloc(1, sizeof *halted);

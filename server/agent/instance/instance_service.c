@@ -74,7 +74,7 @@ static int list_instances(struct rpc_call *call, const Covey__Internal__V1__List
 {
     Covey__Internal__V1__ListInstancesResponse *out = arena_alloc(rpc_arena(call), sizeof(*out));
     covey__internal__v1__list_instances_response__init(out);
-    host_instances(ud, rpc_arena(call), &out->instances, &out->n_instances);
+    host_instances_for_leader(ud, rpc_arena(call), &out->instances, &out->n_instances);
     *response = out;
     return STATUS_OK;
 }

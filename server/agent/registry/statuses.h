@@ -10,6 +10,8 @@
 void host_instances(struct host *host, struct arena *arena, InstanceStatus ***out, size_t *count);
 /* Whether a user's stop has reached the container since it last ran. The database may not have recorded it. */
 bool host_has_final_stop(const struct host *host, const char *project, const char *name);
+/* Like host_instances(), and also sets `final_stop`, for which it reads a link for each stopped container. */
+void host_instances_for_leader(struct host *host, struct arena *arena, InstanceStatus ***out, size_t *count);
 /* Returns liblxc's name for a container. The caller frees it. */
 char *host_container_name(const char *project, const char *name);
 

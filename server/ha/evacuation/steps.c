@@ -5,6 +5,7 @@
 #include "server/cluster/members.h"
 #include "server/services/instances/destination.h"
 #include "server/services/pools/remote.h"
+#include "server/services/instances/halted.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -231,7 +232,7 @@ int held_take(struct transfer *transfer, const struct instance_name *name, struc
     if (status == STATUS_OK && (out->instance->id != out->id || out->instance->phase != PHASE_CREATED)) {
         status = error_set(err, STATUS_NOT_FOUND, "Instance not found");
     }
-    return status;
+    return status == STATUS_OK ? instance_settle_stop(out->instance, out->spec, &out->arena, err) : status;
 }
 
 void held_release(struct held *held)

@@ -15,6 +15,8 @@
 #include <string.h>
 #include <uthash.h>
 
+#define POWER_KEY "volatile.last_state.power"
+
 enum {
     RESTARTS_MAX = 10, /* of one instance by boot.autorestart within the window; then it stays stopped */
     RESTART_WINDOW_MS = 60 * 1000,
@@ -92,8 +94,11 @@ static int request_start(const struct report *report, const struct start_conditi
 
 /* ---- one instance ---- */
 
-/* Whether the host saw the container exit without a stop request. */
-static int exited_by_itself(const struct instance *instance, struct arena *arena, bool *out, struct error *err)
+enum exit_cause { EXIT_OTHER, EXIT_BY_ITSELF, EXIT_FINAL_STOP };
+
+/* Asks the host why the container is stopped. */
+static int find_exit_cause(const struct instance *instance, struct arena *arena, enum exit_cause *out,
+                           struct error *err)
 {
     Covey__Internal__V1__ListInstancesRequest request = COVEY__INTERNAL__V1__LIST_INSTANCES_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
@@ -102,14 +107,40 @@ static int exited_by_itself(const struct instance *instance, struct arena *arena
         return (int)err->code;
     }
     const Covey__Internal__V1__ListInstancesResponse *list = (const void *)answer;
-    *out = false;
+    *out = EXIT_OTHER;
     for (size_t i = 0; i < list->n_instances; i++) {
         if (str_eq(list->instances[i]->name, instance->name) &&
             str_eq(list->instances[i]->project, instance->project)) {
-            *out = list->instances[i]->halted;
+            *out = list->instances[i]->final_stop ? EXIT_FINAL_STOP
+                   : list->instances[i]->halted   ? EXIT_BY_ITSELF
+                                                  : EXIT_OTHER;
         }
     }
     return STATUS_OK;
+}
+
+static int record_final_stop(const struct instance *instance, struct error *err)
+{
+    log_info("instance.stopped", "instance=%s project=%s text=\"recording an interrupted stop\"", instance->name,
+             instance->project);
+    return instance_record_stop(NULL, instance, false, err);
+}
+
+int instance_settle_stop(struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
+                         struct error *err)
+{
+    enum exit_cause cause = EXIT_OTHER;
+    if (!str_eq(settings_get(&instance->own.config, POWER_KEY), "RUNNING") ||
+        !member_online(the_daemon, instance->member) || instance_live_status(instance, spec, arena) != CODE_STOPPED) {
+        return STATUS_OK;
+    }
+    const int status = find_exit_cause(instance, arena, &cause, err);
+    if (status != STATUS_OK || cause != EXIT_FINAL_STOP) {
+        return status;
+    }
+    settings_set(&instance->own.config, POWER_KEY, "STOPPED", arena);
+    settings_set(&instance->expanded.config, POWER_KEY, "STOPPED", arena);
+    return record_final_stop(instance, err);
 }
 
 /* Sets `restart` if the instance is to be started again. */
@@ -121,10 +152,14 @@ static int handle_exit(const struct report *report, const struct instance *insta
     /* Members of older versions do not say why a container stopped. That is enough to record it, unless an operation
      * was at work: an evacuation, for example, relies on the record that the instance ran. */
     const bool needs_proof = instance->ephemeral || report->seen_busy;
-    bool by_itself = false;
-    if ((autorestart || needs_proof) && exited_by_itself(instance, arena, &by_itself, err) != STATUS_OK) {
+    enum exit_cause cause = EXIT_OTHER;
+    if ((autorestart || needs_proof) && find_exit_cause(instance, arena, &cause, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (cause == EXIT_FINAL_STOP) {
+        return record_final_stop(instance, err);
+    }
+    const bool by_itself = cause == EXIT_BY_ITSELF;
     if (by_itself && autorestart) {
         if (count_restart(instance->id)) {
             *restart = (struct start_condition){.member = instance->member, .created_ns = instance->created_ns};
@@ -157,7 +192,7 @@ static int examine_instance(const struct report *report, struct arena *arena, st
     /* An instance that stopped on an evacuated member must run again later. A member that returns reports its exits
      * again. */
     if (instance->id != report->id || instance->phase != PHASE_CREATED || instance->member_state == MEMBER_EVACUATED ||
-        !str_eq(settings_get(&instance->own.config, "volatile.last_state.power"), "RUNNING") ||
+        !str_eq(settings_get(&instance->own.config, POWER_KEY), "RUNNING") ||
         !member_online(the_daemon, instance->member) || attach_member_stopping(instance->member)) {
         return STATUS_OK;
     }

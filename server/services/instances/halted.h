@@ -4,6 +4,8 @@
 #ifndef COVEY_SERVER_INSTANCES_HALTED_H
 #define COVEY_SERVER_INSTANCES_HALTED_H
 
+#include "instance.h"
+
 /* The name under which an instance is locked while its exit is examined. */
 #define HALTED_ACTION "check"
 
@@ -11,5 +13,9 @@
 void instances_watch_halted(void);
 /* For the sweep: tries again those that had to wait. */
 void instances_settle_halted(void);
+/* Records a user's stop that reached the container but not the database, and updates `instance`. Only the host knows of
+ * such a stop, so an operation that holds the instance calls this before it replaces the host's state. */
+int instance_settle_stop(struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
+                         struct error *err);
 
 #endif

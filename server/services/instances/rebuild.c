@@ -2,6 +2,7 @@
  * devices. One transaction switches it over, so a crash leaves either the former root or the new one. On the leader. */
 #include "admission.h"
 #include "create.h"
+#include "halted.h"
 #include "handlers.h"
 #include "root_transfer.h"
 
@@ -172,7 +173,7 @@ static int rebuild_run(struct op *op, struct error *err)
     if (status == STATUS_OK && instance->id != id) { /* another instance has the name now */
         status = error_set(err, STATUS_NOT_FOUND, "Instance not found");
     }
-    if (status == STATUS_OK) {
+    if (status == STATUS_OK && (status = instance_settle_stop(instance, spec, op_arena(op), err)) == STATUS_OK) {
         struct rebuild in = {.arena = op_arena(op),
                              .op = op,
                              .image = list->values[ARG_IMAGE],

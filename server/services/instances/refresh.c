@@ -3,6 +3,7 @@
  * the instance over. The configuration stays: a client that wants the source's stores it afterwards.
  * Thread: an operation's. */
 #include "refresh.h"
+#include "halted.h"
 
 #include "copy_source.h"
 #include "root_transfer.h"
@@ -156,6 +157,9 @@ static int refresh_locked(struct refresh *in, int64_t id, struct error *err)
         return error_set(err, STATUS_NOT_FOUND, "Instance not found");
     }
     if (check_stopped(in->now, in->spec, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (instance_settle_stop(in->now, in->spec, in->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status =

@@ -2,6 +2,7 @@
  * database: volumes and logs on hosts go by ids, and what a host keeps by name is for one run of the instance. So a
  * rename is one transaction, after the member has given up the former name. Thread: any; may block. */
 #include "handlers.h"
+#include "halted.h"
 
 #include "admission.h"
 #include "apply.h"
@@ -378,6 +379,7 @@ static int run_held(struct run *run, struct error *err)
 {
     const struct change *change = run->change;
     if (find(run, err) != STATUS_OK ||
+        instance_settle_stop(run->instance, run->spec, op_arena(run->op), err) != STATUS_OK ||
         (change->group[0] != '\0' &&
          daemon_read(the_daemon, DB_LINEARIZABLE, read_target, run, NULL, err) != STATUS_OK)) {
         return err->code;

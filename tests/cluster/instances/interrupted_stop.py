@@ -29,9 +29,14 @@ def state(member, name):
     return member.rest.get(f"/1.0/instances/{name}/state")
 
 
+def power(member, name):
+    return member.rest.get(f"/1.0/instances/{name}")["config"]["volatile.last_state.power"]
+
+
 @test(400)
 def interrupted_stop():
-    """Autostart does not undo the stop. It does complete a restart, and resumes after a later host shutdown."""
+    """Autostart does not undo the stop. It does complete a restart, and resumes after a later host shutdown.
+    The leader records the stop, so that it also holds after a move or a rename."""
     needs_covey("LXD starts the instance again")
     cluster = Cluster(2)
     cluster.import_image()
@@ -40,6 +45,7 @@ def interrupted_stop():
     os.mkdir(share)
     os.chmod(share, 0o777)
     requests = {"plain": ("stop", {}), "service": ("stop", {"boot.autorestart": "true"}),
+                "moved": ("stop", {}), "renamed": ("stop", {}),
                 "last": ("restart", {"boot.autostart.priority": "-1"})}
     pids = [launch(host, name, share, config) for name, (_, config) in requests.items()]
     operations = [leader.rest.put(f"/1.0/instances/{name}/state", {"action": action, "timeout": 300}, wait=False)["id"]
@@ -53,6 +59,11 @@ def interrupted_stop():
     host.start()
     wait_until(lambda: state(host, "last")["status"] == "Running", SECONDS, "the end of autostart")
     assert [state(host, name)["status"] for name in ("plain", "service")] == ["Stopped", "Stopped"]
+    leader.rest.post(f"/1.0/instances/moved?target={leader.name}", {"name": "moved", "migration": True})
+    leader.rest.post("/1.0/instances/renamed", {"name": "new-name"})
+    assert [power(leader, name) for name in ("moved", "new-name")] == ["STOPPED", "STOPPED"]
+    wait_until(lambda: power(leader, "plain") == power(leader, "service") == "STOPPED", SECONDS, "the records")
+    assert state(host, "service")["status"] == "Stopped"
 
     os.unlink(f"{share}/plain.up")
     host.rest.put("/1.0/instances/plain/state", {"action": "start"})
