@@ -66,6 +66,7 @@ static void note_halt(const struct peer *peer, const struct instance_entry *befo
     }
     halted = xcalloc(1, sizeof *halted);
     halted->key = xstrdup(key);
+    halted->final_stop = now->final_stop;
     HASH_ADD_KEYPTR(hh, attach.halted, halted->key, strlen(halted->key), halted);
     if (attach.on_halt != NULL) {
         attach.on_halt();
@@ -90,7 +91,7 @@ size_t attach_take_halted(struct attach_halted **out, struct arena *arena)
         next = one->hh.next;
         char *key = arena_strdup(arena, one->key), *slash = strchr(key, '/');
         *slash = '\0';
-        (*out)[count++] = (struct attach_halted){.project = key, .name = slash + 1};
+        (*out)[count++] = (struct attach_halted){.project = key, .name = slash + 1, .final_stop = one->final_stop};
         free(one->key);
         free(one);
     }

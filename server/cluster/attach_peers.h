@@ -16,6 +16,7 @@ struct instance_entry {
 
 struct halted_entry {
     char *key; /* project/name */
+    bool final_stop;
     UT_hash_handle hh;
 };
 

@@ -51,6 +51,7 @@ int instances__make(struct host *host, const InstanceSpec *spec, const struct vo
     if (!rc && ((rc = dir_make(run, 0711, err)) || (rc = dir_make(logs, 0700, err))))
         volumes__root_delete(host, spec, ERROR_IGNORED);
     if (!rc) {
+        exit_reason__forget_final_stop(host, one->key); /* of an earlier stay on this member */
         instances__set_volume(one, spec->volume);
         links__set_root(host, spec);
     }
@@ -552,10 +553,9 @@ static int wait_stopped(struct host *host, const char *key, int64_t known, const
     return rc;
 }
 
-/* The leader marks a final stop by the power state that it will record. Other stops belong to a restart, a move or a shutdown. */
-static void record_stop(struct host *host, const char *key, const InstanceSpec *spec)
+static void record_stop(struct host *host, const char *key, bool final_stop)
 {
-    if (str_eq(config__get(spec, "volatile.last_state.power"), "STOPPED"))
+    if (final_stop)
         exit_reason__record_final_stop(host, key);
     exit_reason__record_stop(host, key);
 }
@@ -573,7 +573,7 @@ int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRe
     int64_t pid = 0;
     int status = instances__look(host, one, &pid);
     if (!instances__alive(status) && status != INSTANCE_ERROR) {
-        record_stop(host, one->key, request->spec); /* it may have exited just now, after a clean stop that timed out */
+        record_stop(host, one->key, request->final_stop); /* it may have exited just now, after a clean stop that timed out */
         registry__lock(host);
         one->halted = false;
         instances__release(host, one);
@@ -585,10 +585,14 @@ int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRe
         instances__leave(host, one);
         return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is frozen");
     }
-    record_stop(host, one->key, request->spec);
-    if (force)
-        return stop_by_force(host, one, err);
+    record_stop(host, one->key, request->final_stop);
     char *key = xstrdup(one->key);
+    if (force) {
+        if ((rc = stop_by_force(host, one, err)))
+            instances__note_run(host, key);
+        free(key);
+        return rc;
+    }
     json_t *answer = NULL;
     registry__lock(host);
     if (pid > 0 && one->pid == pid) /* else it is not known what it does, and the watcher goes on asking */

@@ -7,6 +7,7 @@
 
 #include "proto/core/passing.h"
 #include "proto/core/proc.h"
+#include "registry.h"
 #include "server/agent/system/host_context.h"
 #include "statuses.h"
 #include <errno.h>
@@ -66,7 +67,7 @@ void exit_reason__record_running(const struct host *host, const char *key, const
     char *path = run_path(host, key), *run = host_run();
     json_t *record = json_pack("{s:s, s:O?}", "host", run, "groups", (json_t *)groups);
     char *text = record != NULL ? json_dumps(record, JSON_COMPACT) : NULL;
-    remove_record(final_stop_path(host, key));
+    exit_reason__forget_final_stop(host, key);
     if (text != NULL && file_write_passing(path, text, strlen(text), 0600, &err) != STATUS_OK) {
         log_warn("host.run", "instance=%s text=\"%s\"", key, err.text);
     }
@@ -91,20 +92,22 @@ static char *daemon_run(void)
     return run;
 }
 
-/* Whether the final stop was recorded during `run`, which is the host's or the daemon's. Frees `run`. */
-static bool has_final_stop(const struct host *host, const char *key, char *run)
+/* Whether the final stop was recorded during `run`, which is the host's or the daemon's. */
+static bool has_final_stop(const struct host *host, const char *key, const char *run)
 {
     char *path = final_stop_path(host, key), target[HOST_RUN_BYTES_MAX] = "";
     const bool found = readlink(path, target, sizeof target - 1) > 0 && str_prefix(target, run) &&
                        (target[strlen(run)] == '\0' || target[strlen(run)] == ' ');
-    free(run);
     free(path);
     return found;
 }
 
 bool exit_reason__has_own_final_stop(const struct host *host, const char *key)
 {
-    return has_final_stop(host, key, daemon_run());
+    char *run = daemon_run();
+    const bool found = has_final_stop(host, key, run);
+    free(run);
+    return found;
 }
 
 void exit_reason__record_final_stop(const struct host *host, const char *key)
@@ -121,12 +124,31 @@ void exit_reason__record_final_stop(const struct host *host, const char *key)
     free(path);
 }
 
+void exit_reason__forget_final_stop(const struct host *host, const char *key)
+{
+    remove_record(final_stop_path(host, key));
+}
+
 bool host_has_final_stop(const struct host *host, const char *project, const char *name)
 {
-    char *key = host_container_name(project, name);
-    const bool found = has_final_stop(host, key, host_run());
+    char *key = host_container_name(project, name), *run = host_run();
+    const bool found = has_final_stop(host, key, run);
+    free(run);
     free(key);
     return found;
+}
+
+void host_instances_for_leader(struct host *host, struct arena *arena, InstanceStatus ***out, size_t *count)
+{
+    char *run = host_run();
+    host_instances(host, arena, out, count);
+    for (size_t i = 0; i < *count; i++) {
+        InstanceStatus *one = (*out)[i];
+        char *key = host_container_name(one->project, one->name);
+        one->final_stop = one->status_code == INSTANCE_STOPPED && has_final_stop(host, key, run);
+        free(key);
+    }
+    free(run);
 }
 
 /* A monitor that saw the container exit has removed the container's cgroups. */

@@ -12,7 +12,8 @@ void exit_reason__record_running(const struct host *host, const char *key, const
 void exit_reason__record_stop(const struct host *host, const char *key);
 /* Records that the container is to stay stopped, until it is next found running or the host restarts. */
 void exit_reason__record_final_stop(const struct host *host, const char *key);
-/* Whether this process has made that record. */
+void exit_reason__forget_final_stop(const struct host *host, const char *key);
+/* Whether this process has recorded a final stop that still holds. */
 bool exit_reason__has_own_final_stop(const struct host *host, const char *key);
 /* Whether the container stopped without a request. With `seen`, this process watched it exit, so a killed monitor
  * counts too. */

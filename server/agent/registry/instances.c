@@ -486,12 +486,3 @@ void host_instances(struct host *host, struct arena *arena, InstanceStatus ***ou
     }
     registry__unlock(host);
 }
-
-void host_instances_for_leader(struct host *host, struct arena *arena, InstanceStatus ***out, size_t *count)
-{
-    host_instances(host, arena, out, count);
-    for (size_t i = 0; i < *count; i++) {
-        InstanceStatus *one = (*out)[i];
-        one->final_stop = one->status_code == INSTANCE_STOPPED && host_has_final_stop(host, one->project, one->name);
-    }
-}

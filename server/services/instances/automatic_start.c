@@ -6,6 +6,7 @@
 
 #define MEMBER_KEY "covey-if-member"
 #define CREATED_KEY "covey-if-created"
+#define LAST_USE_KEY "covey-if-last-use"
 
 int automatic_start_request(const char *project, const char *name, const struct start_condition *condition,
                             int64_t timeout_ms, struct arena *arena, Covey__V1__Operation **operation,
@@ -13,8 +14,10 @@ int automatic_start_request(const char *project, const char *name, const struct 
 {
     Covey__V1__UpdateInstanceStateRequest request = COVEY__V1__UPDATE_INSTANCE_STATE_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
-    const char *const metadata[] = {MEMBER_KEY, arena_printf(arena, "%" PRIu64, condition->member), CREATED_KEY,
-                                    arena_printf(arena, "%" PRId64, condition->created_ns), NULL};
+    const char *const metadata[] = {MEMBER_KEY,   arena_printf(arena, "%" PRIu64, condition->member),
+                                    CREATED_KEY,  arena_printf(arena, "%" PRId64, condition->created_ns),
+                                    LAST_USE_KEY, arena_printf(arena, "%" PRId64, condition->used_ns),
+                                    NULL};
     const struct rpc_options options = {.timeout_ms = timeout_ms, .metadata = metadata};
     request.project = (char *)project;
     request.name = (char *)name;
@@ -25,23 +28,31 @@ int automatic_start_request(const char *project, const char *name, const struct 
     return status;
 }
 
+static bool read_number(const struct rpc_call *call, const char *key, int64_t min, int64_t *out)
+{
+    const char *text = rpc_metadata(call, key);
+    return text != NULL && parse_i64(text, min, INT64_MAX, out) == 0;
+}
+
 int start_condition_read(const struct rpc_call *call, struct start_condition *out, struct error *err)
 {
-    const char *member = rpc_metadata(call, MEMBER_KEY), *created = rpc_metadata(call, CREATED_KEY);
-    int64_t id = 0;
+    int64_t member = 0;
     *out = (struct start_condition){0};
-    if (member != NULL && (created == NULL || parse_i64(member, 1, INT64_MAX, &id) != 0 ||
-                           parse_i64(created, INT64_MIN, INT64_MAX, &out->created_ns) != 0)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, MEMBER_KEY " and " CREATED_KEY " must be an ID and a time");
+    if (rpc_metadata(call, MEMBER_KEY) != NULL &&
+        !(read_number(call, MEMBER_KEY, 1, &member) && read_number(call, CREATED_KEY, INT64_MIN, &out->created_ns) &&
+          read_number(call, LAST_USE_KEY, INT64_MIN, &out->used_ns))) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         MEMBER_KEY ", " CREATED_KEY " and " LAST_USE_KEY " must be an ID and two times");
     }
-    out->member = (uint64_t)id;
+    out->member = (uint64_t)member;
     return STATUS_OK;
 }
 
 int start_condition_check(const struct start_condition *condition, const struct instance *instance, struct error *err)
 {
     const bool same_instance = condition->created_ns == 0 || condition->created_ns == instance->created_ns;
-    if (condition->member != 0 && (condition->member != instance->member || !same_instance)) {
+    if (condition->member != 0 &&
+        (condition->member != instance->member || !same_instance || instance->used_ns > condition->used_ns)) {
         return error_set(err, STATUS_ABORTED, AUTOMATIC_START_CANCELLED);
     }
     return STATUS_OK;

@@ -1,7 +1,7 @@
 /* Starts that a daemon requests by itself: autostart, boot.autorestart, and the restart after an expired lease. Time
  * passes between the daemon's decision and the operation, and a user may act meanwhile. The leader therefore cancels
- * the start if the instance has been moved or replaced, and the host cancels it if the container runs or a user has
- * stopped it. The error is STATUS_ABORTED with AUTOMATIC_START_CANCELLED. Older versions do not cancel it. */
+ * the start if the instance has been started, moved or replaced, and the host cancels it if the container runs or a
+ * user has stopped it. The error is STATUS_ABORTED with AUTOMATIC_START_CANCELLED. Older versions do not cancel it. */
 #ifndef COVEY_SERVER_INSTANCES_AUTOMATIC_START_H
 #define COVEY_SERVER_INSTANCES_AUTOMATIC_START_H
 
@@ -11,6 +11,7 @@
 struct start_condition {
     uint64_t member;    /* that must hold the instance; 0 if the start is not automatic */
     int64_t created_ns; /* distinguishes a new instance with the same name; 0 matches any */
+    int64_t used_ns;    /* the instance must not have been started after this time */
 };
 
 /* Requests the start, and does not wait for the operation, which lives in `arena`. */

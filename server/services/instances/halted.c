@@ -26,10 +26,11 @@ enum {
 struct report { /* at most one per instance */
     char *key;  /* "project/name" */
     char *project, *name;
-    int64_t id;     /* 0: there is no such instance */
-    bool has_run;   /* the database says that it runs */
-    bool seen_idle; /* no operation held it in the round before */
-    bool seen_busy; /* an operation held it in some round, and may have stopped it on purpose */
+    int64_t id;      /* 0: there is no such instance */
+    bool has_run;    /* the database says that it runs */
+    bool seen_idle;  /* no operation held it in the round before */
+    bool seen_busy;  /* an operation held it in some round, and may have stopped it on purpose */
+    bool final_stop; /* the host has reported a user's stop */
     UT_hash_handle hh;
 };
 
@@ -134,9 +135,9 @@ int instance_settle_stop(struct instance *instance, const Covey__Internal__V1__I
         !member_online(the_daemon, instance->member) || instance_live_status(instance, spec, arena) != CODE_STOPPED) {
         return STATUS_OK;
     }
-    const int status = find_exit_cause(instance, arena, &cause, err);
-    if (status != STATUS_OK || cause != EXIT_FINAL_STOP) {
-        return status;
+    /* A member that does not answer is treated like one that is offline. */
+    if (find_exit_cause(instance, arena, &cause, ERROR_IGNORED) != STATUS_OK || cause != EXIT_FINAL_STOP) {
+        return STATUS_OK;
     }
     settings_set(&instance->own.config, POWER_KEY, "STOPPED", arena);
     settings_set(&instance->expanded.config, POWER_KEY, "STOPPED", arena);
@@ -151,7 +152,7 @@ static int handle_exit(const struct report *report, const struct instance *insta
     const bool autorestart = config_flag(&instance->expanded.config, "boot.autorestart", false) != 0;
     /* Members of older versions do not say why a container stopped. That is enough to record it, unless an operation
      * was at work: an evacuation, for example, relies on the record that the instance ran. */
-    const bool needs_proof = instance->ephemeral || report->seen_busy;
+    const bool needs_proof = instance->ephemeral || report->seen_busy || report->final_stop;
     enum exit_cause cause = EXIT_OTHER;
     if ((autorestart || needs_proof) && find_exit_cause(instance, arena, &cause, err) != STATUS_OK) {
         return (int)err->code;
@@ -162,7 +163,8 @@ static int handle_exit(const struct report *report, const struct instance *insta
     const bool by_itself = cause == EXIT_BY_ITSELF;
     if (by_itself && autorestart) {
         if (count_restart(instance->id)) {
-            *restart = (struct start_condition){.member = instance->member, .created_ns = instance->created_ns};
+            *restart = (struct start_condition){
+                .member = instance->member, .created_ns = instance->created_ns, .used_ns = instance->used_ns};
             return STATUS_OK;
         }
         log_warn("instance.autorestart", "instance=%s project=%s error=\"exited %d times within a minute: giving up\"",
@@ -259,6 +261,7 @@ static void take_reports(void)
             HASH_ADD_KEYPTR(hh, halted.reports, report->key, strlen(report->key), report);
         }
         report->seen_idle = false;
+        report->final_stop = list[i].final_stop;
     }
     arena_clear(&arena);
 }

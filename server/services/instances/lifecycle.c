@@ -200,6 +200,7 @@ static int do_stop(struct op *op, const struct change *change, const struct inst
     Covey__Internal__V1__StopInstanceRequest request = COVEY__INTERNAL__V1__STOP_INSTANCE_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
     request.spec = spec;
+    request.final_stop = strcmp(change->action, "stop") == 0;
     request.force = change->force || change->timeout_s == 0;
     request.timeout_ms = is_patient(change) ? INSTANCE_PATIENT_MS : change->timeout_s * 1000;
     int64_t wait_ms = request.force ? INSTANCE_STOP_SLACK_MS : request.timeout_ms + INSTANCE_STOP_SLACK_MS, pid = 0;
@@ -208,6 +209,9 @@ static int do_stop(struct op *op, const struct change *change, const struct inst
     if (status == STATUS_DEADLINE_EXCEEDED && is_patient(change)) {
         *err = (struct error)ERROR_INIT;
         status = wait_patiently(op, instance, pid, err);
+        if (status == STATUS_OK) { /* the host dropped its record of the request when its own wait ended */
+            agent_call(the_daemon, instance->member, "StopInstance", &request.base, &answer, arena, wait_ms, ERROR_IGNORED);
+        }
     }
     if (status == STATUS_OK) {
         instance_status_note(the_daemon, instance->member, instance->project, instance->name, CODE_STOPPED);
@@ -235,20 +239,9 @@ static int do_freeze(const struct change *change, const struct instance *instanc
                                       : status;
 }
 
-/* Tells the host that the instance is to stay stopped, in case its daemon restarts before the stop is recorded. */
-static void mark_final_stop(Covey__Internal__V1__InstanceSpec *spec)
-{
-    for (size_t i = 0; i < spec->n_config; i++) {
-        if (strcmp(spec->config[i]->key, "volatile.last_state.power") == 0) {
-            spec->config[i]->value = "STOPPED";
-        }
-    }
-}
-
 static int stop_and_tell(struct op *op, const struct change *change, const struct instance *instance,
                          Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, struct error *err)
 {
-    mark_final_stop(spec);
     if (do_stop(op, change, instance, spec, arena, err) != STATUS_OK ||
         instance_record_stop(op, instance, instance->ephemeral, err) != STATUS_OK) {
         return (int)err->code;
@@ -361,7 +354,12 @@ static int change_run(struct op *op, const struct change *change, struct arena *
         status = refuse_phase(instance, err);
         status = status == STATUS_OK ? refuse_evacuated(instance, change->action, err) : status;
     }
-    if (status == STATUS_OK && (status = start_condition_check(&change->condition, instance, err)) == STATUS_OK) {
+    /* A resumed start may have changed the time of the last use itself. */
+    if (status == STATUS_OK && change->condition.member != 0 &&
+        !(op_taken_up(op) && code_alive(instance_live_status(instance, spec, arena)))) {
+        status = start_condition_check(&change->condition, instance, err);
+    }
+    if (status == STATUS_OK) {
         spec->automatic_start = change->condition.member != 0;
         spec->operation = (char *)op_uuid(op);
         status = apply(op, change, instance, spec, arena, err);
@@ -381,6 +379,7 @@ static Covey__Internal__V1__StoredStateChange *change_pack(const struct change *
     covey__internal__v1__stored_state_change__init(out);
     out->if_member = change->condition.member;
     out->if_created_ns = change->condition.created_ns;
+    out->if_last_use_ns = change->condition.used_ns;
     out->values = arena_alloc(arena, ARG_COUNT * sizeof *out->values);
     out->n_values = ARG_COUNT;
     out->values[ARG_PROJECT] = (char *)change->project;
@@ -408,7 +407,8 @@ static int change_unpack(struct op *op, struct change *out, struct error *err)
     out->name = list->values[ARG_NAME];
     out->action = list->values[ARG_ACTION];
     out->force = strcmp(list->values[ARG_FORCE], "1") == 0;
-    out->condition = (struct start_condition){.member = list->if_member, .created_ns = list->if_created_ns};
+    out->condition = (struct start_condition){
+        .member = list->if_member, .created_ns = list->if_created_ns, .used_ns = list->if_last_use_ns};
     return STATUS_OK;
 }
 

@@ -160,6 +160,7 @@ static void autostart_one(struct daemon *daemon, const Covey__V1__Instance *inst
     Covey__V1__Operation *operation = NULL;
     struct start_condition condition = {.member = daemon_id(daemon)};
     timestamp_read(instance->created_at, "created_at", &condition.created_ns, ERROR_IGNORED);
+    timestamp_read(instance->last_used_at, "last_used_at", &condition.used_ns, ERROR_IGNORED);
     arena_init(&arena);
     int status = automatic_start_request(instance->project, instance->name, &condition, RPC_DEADLINE_MS_DEFAULT, &arena,
                                          &operation, &err);

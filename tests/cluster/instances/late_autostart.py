@@ -1,4 +1,7 @@
 """Autostart selects its instances when the daemon starts, but reaches some of them much later."""
+import os
+import signal
+
 from harness import Cluster, main, needs_covey, test, wait_until
 
 SECONDS = 120
@@ -30,7 +33,7 @@ def late_autostart():
     special = {"first": {"boot.autostart.priority": "1", "boot.autostart.delay": str(DELAY_SECONDS)},
                "last": {"boot.autostart.priority": "-1"}, "always": ALWAYS, "rebuilt": ALWAYS, "stopped-before": ALWAYS}
     expected = {"stopped": "Stopped", "always": "Stopped", "started": "Running", "moved": "Stopped",
-                "replaced": "Stopped", "rebuilt": "Running", "stopped-before": "Running"}
+                "replaced": "Stopped", "rebuilt": "Running", "stopped-before": "Running", "halted": "Stopped"}
     for name in ("first", "deleted", "last", *expected):
         create(host, name, special.get(name, {}))
         set_state(host, name, "start")
@@ -44,6 +47,8 @@ def late_autostart():
         set_state(leader, name, "start")
         set_state(leader, name, "stop")
     set_state(leader, "started", "start")
+    set_state(leader, "halted", "start")
+    os.kill(leader.rest.get("/1.0/instances/halted/state")["pid"], signal.SIGKILL)
     leader.rest.post(f"/1.0/instances/moved?target={leader.name}", {"name": "moved", "migration": True})
     leader.rest.delete("/1.0/instances/deleted")
     leader.rest.delete("/1.0/instances/replaced")
