@@ -41,8 +41,7 @@ static bool is_left_out(const struct walk *walk, const char *name)
 {
     if (str_eq(name, ".") || str_eq(name, ".."))
         return true;
-    return walk->volume && str_eq(walk->path, ".") &&
-           (str_prefix(name, VOLUME_MARKS) || str_prefix(name, BACKUP_CONFIG));
+    return walk->volume && str_eq(walk->path, ".") && helper__is_host_file(name);
 }
 
 /* `fd`: the open file or directory; -1 for other types. */

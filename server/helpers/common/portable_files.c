@@ -1,5 +1,6 @@
 /* See portable_files.h. */
 #include "portable_files.h"
+#include "server/model/id_ranges.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <fts.h>
@@ -7,6 +8,11 @@
 #include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
+
+bool helper__is_host_file(const char *name)
+{
+    return str_prefix(name, VOLUME_MARKS) || str_prefix(name, BACKUP_CONFIG);
+}
 
 /* overlayfs marks a deleted file with the character device 0:0, which anybody may create. */
 bool helper__is_device_node(mode_t mode, dev_t number)

@@ -4,6 +4,7 @@
  * no link. It has no time limit while it makes progress, which it reports in the file "progress". Removing that file
  * cancels it. */
 #include "commands.h"
+#include "server/helpers/common/portable_files.h"
 #include "server/helpers/common/writeback.h"
 #include "shift_plan.h"
 #include <dirent.h>
@@ -210,7 +211,7 @@ static int shift_folder(struct shift *shift, int parent, int depth, struct error
     }
     for (struct dirent *entry; !status && (entry = readdir(dir));)
         if (!str_eq(entry->d_name, ".") && !str_eq(entry->d_name, "..") &&
-            (depth || !str_prefix(entry->d_name, VOLUME_MARKS)))
+            (depth || !helper__is_host_file(entry->d_name)))
             status = shift_entry(shift, fd, entry->d_name, depth, err);
     closedir(dir);
     return status;
