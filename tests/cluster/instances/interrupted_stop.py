@@ -75,4 +75,22 @@ def interrupted_stop():
     wait_until(lambda: state(host, "plain")["status"] == "Running", SECONDS, "a start after the host's shutdown")
 
 
+@test(200)
+def interrupted_start_then_evacuation():
+    """An evacuation's stop is not taken for a user's, even if the start of the instance was never recorded."""
+    needs_covey("LXD does not record a user's stop on the host")
+    cluster = Cluster(2)
+    cluster.import_image()
+    leader, host = cluster[1], cluster[2]
+    leader.rest.post(f"/1.0/instances?target={host.name}", {
+        "name": "c", "source": {"type": "image", "alias": "busybox"},
+        "config": {"cluster.evacuate": "stop", "boot.host_shutdown_timeout": "1"}})
+    leader.rest.put("/1.0/instances/c/state", {"action": "start"})
+    leader.rest.patch("/1.0/instances/c", {"config": {"volatile.last_state.power": "STOPPED"}})
+    assert power(leader, "c") == "STOPPED"
+    for action, status in (("evacuate", "Stopped"), ("restore", "Running")):
+        leader.rest.post(f"/1.0/cluster/members/{host.name}/state", {"action": action})
+        assert state(leader, "c")["status"] == status, action
+
+
 main()
