@@ -1,6 +1,7 @@
 /* On the leader: what follows when a container stops or reboots without a request. One with boot.autorestart is started
  * again, an ephemeral one is deleted, and any other is recorded as stopped, so that it stays stopped when its member
- * restarts. Only the member's host can tell such an exit from a failed start or a power failure. */
+ * restarts. Only the member's host can tell such an exit from a failed start or a power failure. A user's stop that
+ * reached the container but not the database is recorded here too. */
 #ifndef COVEY_SERVER_INSTANCES_HALTED_H
 #define COVEY_SERVER_INSTANCES_HALTED_H
 
