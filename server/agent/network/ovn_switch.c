@@ -205,7 +205,7 @@ static int check_interface(struct local_switch *sw, const char *name, struct err
 }
 
 /* ovs-vswitchd may not have noticed the interface yet. An empty change makes it look again. */
-int ovs__confirm_interface(struct local_switch *sw, const char *name, struct error *err)
+static int await_interface(struct local_switch *sw, const char *name, struct error *err)
 {
     if (check_interface(sw, name, ERROR_IGNORED) == STATUS_OK) {
         return STATUS_OK;
@@ -214,6 +214,16 @@ int ovs__confirm_interface(struct local_switch *sw, const char *name, struct err
         return (int)err->code;
     }
     return check_interface(sw, name, err);
+}
+
+/* ovs-vswitchd enables promiscuous mode by writing back all flags that it read when it opened the interface, which
+ * undoes an "up" in between. It assigns the port number after that write. */
+int ovs__confirm_interface(struct local_switch *sw, const char *name, struct error *err)
+{
+    if (await_interface(sw, name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return TOOL(err, "ip", "link", "set", "dev", name, "up");
 }
 
 void ovs__insert_port(json_t *operations, const char *row_name, json_t *interface, json_t *external_ids)

@@ -1,9 +1,10 @@
-"""A part of OVN fails, and the rest goes on: one of two uplinks, or the northbound database."""
+"""A part of OVN fails, and the rest goes on: one of two uplinks, the northbound database, or a link's state."""
+import concurrent.futures
 import signal
 
 from harness import main, test, wait_until
-from overlay_cluster import SECONDS
-from ovn_lab import UPLINK_PARENT, OvnCluster
+from overlay_cluster import SECONDS, host
+from ovn_lab import OUTSIDE, UPLINK_PARENT, OvnCluster
 
 SUBNETS = {"ipv4.address": "10.50.0.1/24", "ipv4.nat": "true", "ipv6.address": "none"}
 PREFERRED_PRIORITY = 1024
@@ -83,6 +84,40 @@ def ovn_hanging_database():
     assert len(cluster.central.rows("Logical_Router")) == 1
     assert not [row for row in cluster.central.rows("DNS") if "gone.lxd" in row["records"]]
     assert cluster.instance("safe").ipv4 == addresses["safe"]
+
+
+def with_stale_flags(member, interface, request):
+    """Runs a request that brings the interface up and plugs it in, and returns the request's result.
+
+    ovs-vswitchd enables promiscuous mode by writing back all flags that it read when it opened the interface. This
+    reproduces the effect of an opening just before the interface came up."""
+    def is_up():
+        return interface in member.interfaces() and "UP" in host(member).link(interface)["flags"]
+    member.chassis.vsctl("set", "Open_vSwitch", ".", f"external_ids:test={interface}")  # waits for ovs-vswitchd
+    switch = member.chassis.processes["ovs-vswitchd"]
+    switch.send_signal(signal.SIGSTOP)
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        pending = pool.submit(request)
+        wait_until(is_up, SECONDS, f"{interface} to come up")
+        member.shell("ip", "link", "set", interface, "down")
+        switch.send_signal(signal.SIGCONT)
+        result = pending.result()
+    assert is_up(), f"{interface} stayed down"
+    return result
+
+
+@test(240)
+def ovn_links_stay_up():
+    """An uplink and a NIC work even if Open vSwitch takes their interfaces down while it adds them."""
+    cluster = OvnCluster(1)
+    member = cluster[1]
+    cluster.import_image()
+    cluster.create_uplink()
+    member.shell("ip", "link", "set", UPLINK_PARENT, "down")
+    network = with_stale_flags(member, UPLINK_PARENT, lambda: cluster.create_network("net", SUBNETS))
+    place = with_stale_flags(member, "chosen0",
+                             lambda: cluster.launch("a", member, "net", nic={"host_name": "chosen0"}))
+    assert place.reach(cluster.outside, OUTSIDE) == network["volatile.network.ipv4.address"]
 
 
 if __name__ == "__main__":
