@@ -40,9 +40,9 @@ int ovs__transact(struct local_switch *sw, json_t *operations, json_t **results,
 int ovs__commit(struct local_switch *sw, json_t *operations, struct error *err);
 /* Waits until ovs-vswitchd has applied the changes up to sw->next_cfg. Returns at once if it is not running. */
 int ovs__wait(struct local_switch *sw, struct error *err);
-/* Waits until the datapath has an interface that exists on the host, and ensures that the interface is up. Does not
- * wait if ovs-vswitchd is not running. */
-int ovs__confirm_interface(struct local_switch *sw, const char *name, struct error *err);
+/* Waits until the datapath has an interface that exists on the host, and ensures that adding it has not taken it down.
+ * `integration` is the row of the integration bridge. Does not wait if ovs-vswitchd is not running. */
+int ovs__confirm_interface(struct local_switch *sw, const json_t *integration, const char *name, struct error *err);
 /* Appends the insertion of a port, with the uuid-name `row_name`, and of its one interface. Takes the interface's row
  * and the port's `external_ids`, which may be NULL. */
 void ovs__insert_port(json_t *operations, const char *row_name, json_t *interface, json_t *external_ids);

@@ -216,14 +216,14 @@ static int await_interface(struct local_switch *sw, const char *name, struct err
     return check_interface(sw, name, err);
 }
 
-/* ovs-vswitchd enables promiscuous mode by writing back all flags that it read when it opened the interface, which
- * undoes an "up" in between. It assigns the port number after that write. */
-int ovs__confirm_interface(struct local_switch *sw, const char *name, struct error *err)
+/* The userspace datapath enables promiscuous mode by writing back all flags that it read when it opened the interface,
+ * which undoes an "up" in between. The port gets its number after that write. */
+int ovs__confirm_interface(struct local_switch *sw, const json_t *integration, const char *name, struct error *err)
 {
     if (await_interface(sw, name, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return TOOL(err, "ip", "link", "set", "dev", name, "up");
+    return ovs__is_userspace(integration) ? TOOL(err, "ip", "link", "set", "dev", name, "up") : STATUS_OK;
 }
 
 void ovs__insert_port(json_t *operations, const char *row_name, json_t *interface, json_t *external_ids)

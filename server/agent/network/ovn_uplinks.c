@@ -278,7 +278,7 @@ static int connect_uplink(struct run *run, const struct uplink *uplink, struct e
                                              : raise_link(uplink->port, uplink->at.mtu, err)) != STATUS_OK) {
         return (int)err->code;
     }
-    return ovs__confirm_interface(&run->sw, uplink->port, err);
+    return ovs__confirm_interface(&run->sw, run->integration, uplink->port, err);
 }
 
 /* ---- mappings ---- */
