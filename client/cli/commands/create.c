@@ -403,8 +403,9 @@ static int rebuild_instance(struct cli *cli, struct covey_client *client, json_t
         return (int)err->code;
     }
     const bool runs = instance != NULL && !str_eq(json_text(instance, "status"), "Stopped");
+    const int stopped = runs ? cli_stop_and_keep(cli, client, instance, err) : STATUS_OK;
     json_decref(instance);
-    if ((runs && cli_change_and_wait(cli, client, name, "stop", -1, true, err) != STATUS_OK) ||
+    if (stopped != STATUS_OK ||
         cli_call_wait(cli, client, "Instances/RebuildInstance", json_incref(request), NULL, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -305,14 +305,14 @@ static int stop_for_publishing(struct cli *cli, struct covey_client *client, con
     if (status)
         return status;
     const json_int_t code = json_integer_value(json_object_get(instance, "status_code"));
+    if (code != 0 && code != 102) {
+        status = cli_switch(cli, "force")
+                     ? cli_stop_and_keep(cli, client, instance, err)
+                     : error_set(err, STATUS_FAILED_PRECONDITION,
+                                 "The instance is currently running. Use --force to have it stopped and restarted");
+        *stopped = status == STATUS_OK;
+    }
     json_decref(instance);
-    if (code == 0 || code == 102)
-        return STATUS_OK;
-    if (!cli_switch(cli, "force"))
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "The instance is currently running. Use --force to have it stopped and restarted");
-    status = cli_change_and_wait(cli, client, name, "stop", -1, true, err);
-    *stopped = !status;
     return status;
 }
 

@@ -27,6 +27,27 @@ int cli_change_and_wait(struct cli *cli, struct covey_client *client, const char
     return error_set(err, said.code, "%s\nTry `%s info --show-log %s` for more info", said.text, cli->program, name);
 }
 
+static int set_ephemeral(struct cli *cli, struct covey_client *client, const char *name, bool ephemeral, struct error *err)
+{
+    json_t *request = json_pack("{s:s,s:b,s:s}", "name", name, "ephemeral", ephemeral, "update_mask", "ephemeral");
+    return cli_call(cli, client, "Instances/UpdateInstance", request, NULL, err);
+}
+
+int cli_stop_and_keep(struct cli *cli, struct covey_client *client, const json_t *instance, struct error *err)
+{
+    const char *name = json_text(instance, "name");
+    const bool ephemeral = json_is_true(json_object_get(instance, "ephemeral"));
+    struct error restored = ERROR_INIT;
+    if (ephemeral && set_ephemeral(cli, client, name, false, err) != STATUS_OK)
+        return (int)err->code;
+    const int status = cli_change_and_wait(cli, client, name, "stop", -1, true, err);
+    if (!ephemeral || set_ephemeral(cli, client, name, true, &restored) == STATUS_OK)
+        return status;
+    if (status == STATUS_OK)
+        *err = restored;
+    return error_prefix(err, "Instance \"%s\" is no longer ephemeral", name);
+}
+
 static int timeout_of(struct cli *cli, int64_t *timeout, struct error *err)
 {
     const char *text = cli_flag(cli, "timeout");
@@ -154,6 +175,12 @@ static int confirm_deletion(struct cli *cli, const char *arg, struct error *err)
     return status;
 }
 
+static bool is_protected(const json_t *instance)
+{
+    bool protected = false;
+    return parse_bool(json_text(json_object_get(instance, "expanded_config"), "security.protection.delete"), &protected) == 0 && protected;
+}
+
 int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct error *err)
 {
     if (cli_switch(cli, "interactive") && confirm_deletion(cli, arg, err))
@@ -176,9 +203,12 @@ int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct err
     bool running = code != 0 && code != 102 && code != 112;
     if (!status && running && !force)
         status = error_set(err, STATUS_FAILED_PRECONDITION, "The instance is currently running, stop it first or pass --force");
+    const bool ephemeral = json_is_true(json_object_get(instance, "ephemeral"));
+    if (!status && running && ephemeral && is_protected(instance)) /* the stop would delete it without the server's check */
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "The instance is protected by security.protection.delete");
     if (!status && running)
         status = cli_change_and_wait(cli, client, name, "stop", -1, true, err);
-    if (!status && running && json_is_true(json_object_get(instance, "ephemeral"))) {
+    if (!status && running && ephemeral) {
         json_decref(instance); /* gone by being stopped */
         free(name);
         return STATUS_OK;
