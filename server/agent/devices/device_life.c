@@ -52,6 +52,7 @@ int devices__begin(struct host *host, const char *key, const struct id_ranges *i
     const bool prepared = prepare_parts(&owner, view->parts, err) == STATUS_OK;
     json_t *record = json_pack("{s:O, s:o, s:i, s:o, s:o}", "started", view->parts, "now", by_start, "pid", 0, "ids",
                                id_ranges_json(ids), "waiting", device_record__waiting(view));
+    json_object_set_new(record, "starting", json_true());
     /* The record is written after a failure too, so that devices__ended() finds what was prepared. */
     const bool written = device_record__write(host, key, record, prepared ? err : ERROR_IGNORED) == STATUS_OK;
     json_decref(record);
@@ -69,6 +70,7 @@ int devices__started(struct host *host, const char *key, int64_t pid, struct err
     json_t *wanted = json_copy(json_object_get(record, "started"));
     int status = parts__change(&owner, record, wanted, err);
     json_decref(wanted);
+    crash_point("start:attached");
     if (status == STATUS_OK) {
         status = device_record__write(host, key, record, err);
         device_record__watch(host, key, record);
@@ -118,6 +120,11 @@ static bool was_recreated(const json_t *present, const json_t *part)
     return made;
 }
 
+static bool is_starting(const json_t *record)
+{
+    return json_is_true(json_object_get(record, "starting"));
+}
+
 void devices__restore(struct host *host, const char *key, int64_t pid)
 {
     const struct part_owner owner = {host, key, pid};
@@ -126,7 +133,8 @@ void devices__restore(struct host *host, const char *key, int64_t pid)
     if (record == NULL) {
         return;
     }
-    json_t *wanted = json_incref(json_object_get(record, "now")), *present = json_array(), *gone = json_array();
+    json_t *wanted = json_copy(json_object_get(record, is_starting(record) ? "started" : "now"));
+    json_t *present = json_array(), *gone = json_array();
     size_t i = 0;
     json_array_foreach(json_object_get(record, "started"), i, part)
     {
@@ -148,6 +156,10 @@ void devices__restore(struct host *host, const char *key, int64_t pid)
     }
     json_object_set_new(record, "now", present);
     json_object_set_new(record, "pid", json_integer(pid));
+    if (is_starting(record)) {
+        json_object_del(record, "starting");
+        json_object_del(record, "next");
+    }
     if (device_record__write(host, key, record, &err) != STATUS_OK) {
         log_warn("host.devices", "instance=%s text=\"%s\"", key, err.text);
     }
@@ -209,7 +221,8 @@ void devices__resume(struct host *host, const char *key, void (*rebooted)(struct
     const struct part_owner owner = {host, key, pid};
     if (status == INSTANCE_STOPPED) {
         devices__ended(host, key);
-    } else if (instances__alive(status) && json_integer_value(json_object_get(record, "pid")) != pid) {
+    } else if (instances__alive(status) &&
+               (is_starting(record) || json_integer_value(json_object_get(record, "pid")) != pid)) {
         rebooted(host, key);
         devices__restore(host, key, pid);
         device_record__watch(host, key, record);

@@ -197,6 +197,8 @@ int parts__change(const struct part_owner *owner, json_t *record, const json_t *
     json_object_set_new(record, "now", present);
     if (status != STATUS_OK) {
         *err = why;
+    } else {
+        json_object_del(record, "starting");
     }
     return status;
 }

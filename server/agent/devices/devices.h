@@ -103,7 +103,8 @@ int devices__begin(struct host *host, const char *key, const struct id_ranges *i
 int devices__started(struct host *host, const char *key, int64_t pid, struct error *err);
 /* Cleans up after the container has stopped or has failed to start. */
 void devices__ended(struct host *host, const char *key);
-/* Restores the current parts after a reboot from inside, for which liblxc used the configuration of the start. */
+/* Restores the current parts after a reboot from inside, for which liblxc used the configuration of the start. Also
+ * completes a start that was interrupted before devices__started() had succeeded. */
 void devices__restore(struct host *host, const char *key, int64_t pid);
 /* Rescans the hotplug devices after hardware has appeared or disappeared. */
 void devices__look_again(struct host *host, const char *key);

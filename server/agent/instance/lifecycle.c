@@ -350,13 +350,29 @@ static int start_helper(const struct device_view *view, const char *run, const c
     return rc;
 }
 
-/* It runs, and gets what liblxc does not give; without that it does not run. */
+/* A process loses its namespaces early in its exit, before its network interfaces disappear. */
+static bool has_exited(int64_t pid)
+{
+    char path[64];
+    snprintf(path, sizeof path, "/proc/%lld/ns/net", (long long)pid);
+    return access(path, F_OK) < 0 && errno == ENOENT;
+}
+
+/* Attaches the devices that liblxc does not provide, and stops the container if that fails. If the init has exited meanwhile, the start succeeds
+ * as it would without these devices, and the watcher handles the exit or reboot. With a `pid` of 0 or less there is no init to watch. */
 static int start_devices(const struct device_view *view, int64_t pid, struct error *err)
 {
-    int rc = devices__started(view->host, view->key, pid, err);
-    if (rc)
-        host__helper(view->host, "stop", instances__container_args(view->host, view->key), HELPER_STOP_MS_MAX, NULL, ERROR_IGNORED);
-    return rc;
+    struct error why = ERROR_INIT;
+    crash_point("start:running");
+    if (pid > 0 && (devices__started(view->host, view->key, pid, &why) == STATUS_OK || has_exited(pid)))
+        return STATUS_OK;
+    host__helper(view->host, "stop", instances__container_args(view->host, view->key), HELPER_STOP_MS_MAX, NULL, ERROR_IGNORED);
+    if (pid <= 0) {
+        devices__ended(view->host, view->key);
+        return STATUS_OK;
+    }
+    *err = why;
+    return (int)err->code;
 }
 
 static int refuse_unknown_state(struct error *err)

@@ -120,5 +120,19 @@ def ovn_links_stay_up():
     assert place.reach(cluster.outside, OUTSIDE) == network["volatile.network.ipv4.address"]
 
 
+@test(240)
+def ovn_init_exits_at_once():
+    """The NIC disappears while it is plugged in. That is the instance's own exit, not a failure of the device."""
+    cluster = OvnCluster(1)
+    member = cluster[1]
+    cluster.import_image()
+    cluster.create_uplink()
+    cluster.create_network("net", SUBNETS)
+    for _ in range(3):
+        member.covey("launch", "busybox", "brief", "-e", "--network=net", "-c", "raw.lxc=lxc.init.cmd=/bin/true")
+        wait_until(lambda: member.rest.request("GET", "/1.0/instances/brief").code == 404, SECONDS, "the deletion")
+        assert member.chassis.ports() == {}
+
+
 if __name__ == "__main__":
     main()

@@ -1,0 +1,53 @@
+"""A start is cut short after liblxc has started the container, and before the daemon has attached all devices."""
+import os
+import pathlib
+import socket
+
+from harness import Cluster, main, needs_covey, test, wait_until
+
+SECONDS = 60
+
+
+def add_proxy(member, name):
+    """Returns the path of the socket on which the proxy listens."""
+    path = f"{member.dir}.{name}"
+    member.covey("config", "device", "add", name, "web", "proxy", f"listen=unix:{path}", "connect=tcp:127.0.0.1:80")
+    return path
+
+
+def listens(path):
+    with socket.socket(socket.AF_UNIX) as client:
+        return client.connect_ex(path) == 0
+
+
+def check_crash(member, name, point):
+    member.covey("init", "busybox", name)
+    path = add_proxy(member, name)
+    with open(f"{member.dir}.crash", "w", encoding="ascii") as file:
+        file.write(point)
+    member.lxc("start", name, check=False)
+    wait_until(lambda: member.process.poll() is not None, SECONDS, "the daemon's death")
+    member.expected_down = True
+    pathlib.Path(path).unlink(missing_ok=True)  # of a proxy that the next daemon does not know to be complete
+    member.start()
+    wait_until(lambda: not member.rest.get("/1.0/operations").get("running"), SECONDS, "the resumed start")
+    wait_until(lambda: listens(path), SECONDS, f"the proxy after a crash at {point}")
+    member.covey("stop", name, "--force")
+    assert not os.path.exists(path)
+
+
+@test(300)
+def start_survives_its_daemon():
+    """The next daemon attaches the remaining devices."""
+    needs_covey("crash points")
+    cluster = Cluster(0, formed=False)
+    member = cluster.add(start=False)
+    os.environ["COVEY_TEST_CRASH_AT"] = f"@{member.dir}.crash"
+    member.start()
+    member.bootstrap()
+    cluster.import_image()
+    check_crash(member, "before", "start:running")
+    check_crash(member, "during", "start:attached")
+
+
+main()
