@@ -120,6 +120,8 @@ static int find_exit_cause(const struct instance *instance, struct arena *arena,
     return STATUS_OK;
 }
 
+/* Keeps an ephemeral instance. The host's record does not say that the instance was ephemeral when it stopped, and the
+ * row may have been edited or restored from a backup since. */
 static int record_final_stop(const struct instance *instance, struct error *err)
 {
     log_info("instance.stopped", "instance=%s project=%s text=\"recording an interrupted stop\"", instance->name,

@@ -1,5 +1,6 @@
-"""A daemon dies after it has passed a stop to the container, and before the stop is recorded."""
+"""A user's stop has reached the container but not the database, for example because the daemon died in between."""
 import os
+import time
 
 from harness import Cluster, main, needs_covey, test, wait_until
 
@@ -10,14 +11,22 @@ touch $0.up
 while :; do sleep 600 & wait; done
 """
 SECONDS = 120
+RENEWALS_SECONDS = 2  # Each renewal of the lease restarts one instance, in no fixed order.
 
 
-def launch(member, name, share, config):
+def make_share(member):
+    share = f"{member.dir}.share"
+    os.mkdir(share)
+    os.chmod(share, 0o777)
+    return share
+
+
+def launch(member, name, share, config, ephemeral=False):
     with open(f"{share}/{name}", "w", encoding="ascii") as file:
         file.write(INIT)
     os.chmod(f"{share}/{name}", 0o755)
     member.rest.post(f"/1.0/instances?target={member.name}", {
-        "name": name, "source": {"type": "image", "alias": "busybox"},
+        "name": name, "source": {"type": "image", "alias": "busybox"}, "ephemeral": ephemeral,
         "config": {"raw.lxc": f"lxc.init.cmd=/mnt/{name}", **config},
         "devices": {"share": {"type": "disk", "source": share, "path": "/mnt"}}})
     member.rest.put(f"/1.0/instances/{name}/state", {"action": "start"})
@@ -33,6 +42,25 @@ def power(member, name):
     return member.rest.get(f"/1.0/instances/{name}")["config"]["volatile.last_state.power"]
 
 
+def lose_record_of_stop(member, name):
+    """Makes the database say that the instance runs. Its member has no reason to report the stop again."""
+    member.rest.patch(f"/1.0/instances/{name}", {"config": {"volatile.last_state.power": "RUNNING"}})
+
+
+def request_halt(member, share, actions):
+    """Returns the operations, once each init has received its signal."""
+    operations = {member.rest.put(f"/1.0/instances/{name}/state", {"action": action, "timeout": 300}, wait=False)["id"]
+                  for name, action in actions.items()}
+    wait_until(lambda: all(os.path.exists(f"{share}/{name}.asked") for name in actions), SECONDS, "the halt signals")
+    return operations
+
+
+def wait_for_end(member, operations, pids):
+    wait_until(lambda: not any(os.path.exists(f"/proc/{pid}") for pid in pids), SECONDS, "the containers exit")
+    wait_until(lambda: not {one["id"] for one in member.rest.get("/1.0/operations?recursion=1").get("running", [])}
+               & operations, SECONDS, "the operations end")
+
+
 @test(400)
 def interrupted_stop():
     """Autostart does not undo the stop. It does complete a restart, and resumes after a later host shutdown.
@@ -41,21 +69,15 @@ def interrupted_stop():
     cluster = Cluster(2)
     cluster.import_image()
     leader, host = cluster[1], cluster[2]
-    share = f"{host.dir}.share"
-    os.mkdir(share)
-    os.chmod(share, 0o777)
+    share = make_share(host)
     requests = {"plain": ("stop", {}), "service": ("stop", {"boot.autorestart": "true"}),
                 "moved": ("stop", {}), "renamed": ("stop", {}),
                 "last": ("restart", {"boot.autostart.priority": "-1"})}
     pids = [launch(host, name, share, config) for name, (_, config) in requests.items()]
-    operations = [leader.rest.put(f"/1.0/instances/{name}/state", {"action": action, "timeout": 300}, wait=False)["id"]
-                  for name, (action, _) in requests.items()]
-    wait_until(lambda: all(os.path.exists(f"{share}/{name}.asked") for name in requests), SECONDS, "the halt signals")
+    operations = request_halt(leader, share, {name: action for name, (action, _) in requests.items()})
     host.kill()
     open(f"{share}/release", "wb").close()
-    wait_until(lambda: not any(os.path.exists(f"/proc/{pid}") for pid in pids), SECONDS, "the containers exit")
-    wait_until(lambda: not {one["id"] for one in leader.rest.get("/1.0/operations?recursion=1").get("running", [])}
-               & set(operations), SECONDS, "the operations fail")
+    wait_for_end(leader, operations, pids)
     host.start()
     wait_until(lambda: state(host, "last")["status"] == "Running", SECONDS, "the end of autostart")
     assert [state(host, name)["status"] for name in ("plain", "service")] == ["Stopped", "Stopped"]
@@ -73,6 +95,90 @@ def interrupted_stop():
     host.admin("shutdown")
     host.stop().start()
     wait_until(lambda: state(host, "plain")["status"] == "Running", SECONDS, "a start after the host's shutdown")
+
+
+@test(300)
+def unreported_stop():
+    """An operation that overtakes the member's report of a stop records the stop itself."""
+    needs_covey("LXD does not record a user's stop on the host")
+    cluster = Cluster(2)
+    cluster.import_image()
+    leader, host = cluster[1], cluster[2]
+    share = make_share(host)
+    for name in ("moved", "renamed", "evacuated"):
+        launch(host, name, share, {"cluster.evacuate": "stop"})
+        leader.rest.put(f"/1.0/instances/{name}/state", {"action": "stop", "force": True})
+    lose_record_of_stop(leader, "moved")
+    leader.rest.post(f"/1.0/instances/moved?target={leader.name}", {"name": "moved", "migration": True})
+    lose_record_of_stop(leader, "renamed")
+    leader.rest.post("/1.0/instances/renamed", {"name": "new-name"})
+    lose_record_of_stop(leader, "evacuated")
+    for action in ("evacuate", "restore"):
+        leader.rest.post(f"/1.0/cluster/members/{host.name}/state", {"action": action})
+    found = {name: (state(leader, name)["status"], power(leader, name)) for name in ("moved", "new-name", "evacuated")}
+    assert set(found.values()) == {("Stopped", "STOPPED")}, found
+
+
+@test(200)
+def earlier_stop_deletes_nothing():
+    """An instance that a user made persistent and stopped is kept when its earlier record is restored."""
+    needs_covey("LXD does not record a user's stop on the host")
+    cluster = Cluster(1)
+    cluster.import_image()
+    member = cluster[1]
+    launch(member, "kept", make_share(member), {}, ephemeral=True)
+    member.rest.patch("/1.0/instances/kept", {"ephemeral": False})
+    member.rest.put("/1.0/instances/kept/state", {"action": "stop", "force": True})
+    member.rest.patch("/1.0/instances/kept", {"ephemeral": True})
+    lose_record_of_stop(member, "kept")
+    member.stop().start()
+    wait_until(lambda: power(member, "kept") == "STOPPED", SECONDS, "the report")
+    assert member.rest.get("/1.0/instances") == ["/1.0/instances/kept"]
+
+
+@test(300)
+def slow_stop_is_final():
+    """The host waits only three seconds for a stop without a time limit. It still knows that a user requested it."""
+    needs_covey("LXD does not record a user's stop on the host")
+    cluster = Cluster(2)
+    cluster.import_image()
+    leader, host = cluster[1], cluster[2]
+    share = make_share(host)
+    leader.rest.patch("/1.0", {"config": {"cluster.offline_threshold": "300"}})  # for the update while it is down
+    pid = launch(host, "slow", share, {"boot.autorestart": "true"})
+    operation = leader.rest.put("/1.0/instances/slow/state", {"action": "stop", "timeout": -1}, wait=False)["id"]
+    wait_until(lambda: os.path.exists(f"{share}/slow.asked"), SECONDS, "the halt signal")
+    wait_until(lambda: state(host, "slow")["status"] == "Running", SECONDS, "the end of the host's wait")
+    open(f"{share}/release", "wb").close()
+    wait_for_end(leader, {operation}, [pid])
+    host.stop()
+    lose_record_of_stop(leader, "slow")
+    os.unlink(f"{share}/slow.up")
+    host.start()
+    wait_until(lambda: power(leader, "slow") == "STOPPED" or os.path.exists(f"{share}/slow.up"), SECONDS, "the report")
+    assert state(host, "slow")["status"] == "Stopped"
+
+
+@test(300)
+def stop_outlasts_lease():
+    """The watchdog kills replicated instances when their lease expires. The next daemon restarts them, except those
+    that a user was stopping."""
+    needs_covey("LXD has no replicas")
+    cluster = Cluster(2)
+    cluster.import_image()
+    leader, host = cluster[1], cluster[2]
+    leader.covey("cluster", "set", leader.name, "scheduler.instance=manual")  # no replica, and therefore no failover
+    leader.rest.patch("/1.0", {"config": {"cluster.offline_threshold": "10", "cluster.healing_threshold": "10"}})
+    share = make_share(host)
+    pids = [launch(host, name, share, {"replica.members": "1", "boot.autostart": "false"})
+            for name in ("first", "second")]
+    operations = request_halt(leader, share, {"first": "stop"})
+    host.kill()
+    wait_for_end(leader, operations, pids)
+    host.start()
+    wait_until(lambda: state(host, "second")["status"] == "Running", SECONDS, "the restart")
+    time.sleep(RENEWALS_SECONDS)
+    assert state(host, "first")["status"] == "Stopped"
 
 
 @test(200)
