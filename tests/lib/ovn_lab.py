@@ -13,8 +13,10 @@ import contextlib
 import json
 import os
 import shutil
+import signal
 import socket
 import subprocess
+import threading
 
 import harness
 from harness import wait_until
@@ -200,6 +202,15 @@ class Chassis(Programs):
             self.vsctl("wait-until", "Interface", "br-phy", "ofport>0")
             self.run(*self.launcher, "sh", "-ec",
                      f"ip addr replace {self.address}/24 dev br-phy; ip link set br-phy up")
+            threading.Thread(target=self._restart_after_abort, args=(self.processes["ovs-vswitchd"],),
+                             daemon=True).start()
+
+    def _restart_after_abort(self, process):
+        """Restarts ovs-vswitchd as its service would. In version 3.1, the userspace datapath can fail an assertion in
+        conn_update_state() while it translates addresses."""
+        if process.wait() == -signal.SIGABRT:
+            print(f"ovs-vswitchd of {self.name} aborted, and is restarted", flush=True)
+            self.start("ovs-vswitchd")
 
 
 class OvnMember(HostMember):
