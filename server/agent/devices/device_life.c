@@ -125,6 +125,25 @@ static bool is_starting(const json_t *record)
     return json_is_true(json_object_get(record, "starting"));
 }
 
+/* After a failure: attaches each missing part that liblxc does not provide, since these are independent. */
+static void attach_remaining(const struct part_owner *owner, json_t *started, json_t *present, const json_t *wanted)
+{
+    for (size_t i = 0; i < json_array_size(wanted); i++) {
+        json_t *part = json_array_get(wanted, i);
+        const struct part_kind *kind = parts__kind(part);
+        if (kind == NULL || kind->by_start || parts__have(present, part)) {
+            continue;
+        }
+        struct error err = ERROR_INIT;
+        json_t *extended = json_copy(present);
+        json_array_append(extended, part);
+        if (parts__go_to(owner, started, present, extended, &err) != STATUS_OK) {
+            log_warn("host.devices", "instance=%s text=\"%s\"", owner->key, err.text);
+        }
+        json_decref(extended);
+    }
+}
+
 void devices__restore(struct host *host, const char *key, int64_t pid)
 {
     const struct part_owner owner = {host, key, pid};
@@ -153,6 +172,7 @@ void devices__restore(struct host *host, const char *key, int64_t pid)
     json_decref(gone);
     if (parts__go_to(&owner, json_object_get(record, "started"), present, wanted, &err) != STATUS_OK) {
         log_warn("host.devices", "instance=%s text=\"%s\"", key, err.text);
+        attach_remaining(&owner, json_object_get(record, "started"), present, wanted);
     }
     json_object_set_new(record, "now", present);
     json_object_set_new(record, "pid", json_integer(pid));
@@ -163,6 +183,7 @@ void devices__restore(struct host *host, const char *key, int64_t pid)
     if (device_record__write(host, key, record, &err) != STATUS_OK) {
         log_warn("host.devices", "instance=%s text=\"%s\"", key, err.text);
     }
+    device_record__watch(host, key, record);
     hairpin__apply(host, key);
     json_decref(wanted);
     json_decref(record);
@@ -211,10 +232,13 @@ void devices__resume(struct host *host, const char *key, void (*rebooted)(struct
 {
     struct instance *one = NULL;
     int64_t pid = 0;
-    json_t *record = device_record__read(host, key), *part = NULL;
     size_t i = 0;
-    if (record == NULL || instances__enter_key(host, key, &one, ERROR_IGNORED) != STATUS_OK) {
-        json_decref(record);
+    if (!device_record__exists(host, key) || instances__enter_key(host, key, &one, ERROR_IGNORED) != STATUS_OK) {
+        return;
+    }
+    json_t *record = device_record__read(host, key), *part = NULL; /* only now, because an operation may change it */
+    if (record == NULL) {
+        instances__leave(host, one);
         return;
     }
     int status = instances__look(host, one, &pid);
@@ -225,7 +249,6 @@ void devices__resume(struct host *host, const char *key, void (*rebooted)(struct
                (is_starting(record) || json_integer_value(json_object_get(record, "pid")) != pid)) {
         rebooted(host, key);
         devices__restore(host, key, pid);
-        device_record__watch(host, key, record);
     } else if (instances__alive(status)) {
         if (json_object_get(record, "next") != NULL) {
             roll_back_change(&owner, record);

@@ -23,8 +23,9 @@ int parts__change(const struct part_owner *owner, json_t *record, const json_t *
 
 /* ---- device_record.c ----
  * A record has the lists of parts "started" and "now", "pid", "ids", and "waiting", which maps devices to their
- * options. During a change it also has the list "next". It has the flag "starting" until the container has first had
- * all its parts. */
+ * options. During a change it also has the list "next". It has the flag "starting" until the parts that liblxc does
+ * not provide have been attached, or devices__restore() has tried that. */
+bool device_record__exists(const struct host *host, const char *key);
 json_t *device_record__read(const struct host *host, const char *key); /* NULL if there is none */
 int device_record__write(const struct host *host, const char *key, const json_t *record, struct error *err);
 void device_record__remove(const struct host *host, const char *key);

@@ -17,6 +17,14 @@ static char *record_path(const struct host *host, const char *key)
     return xasprintf("%s/containers/%s/devices.json", host->state_dir, key);
 }
 
+bool device_record__exists(const struct host *host, const char *key)
+{
+    char *path = record_path(host, key);
+    const bool exists = access(path, F_OK) == 0;
+    free(path);
+    return exists;
+}
+
 json_t *device_record__read(const struct host *host, const char *key)
 {
     char *path = record_path(host, key);

@@ -358,14 +358,19 @@ static bool has_exited(int64_t pid)
     return access(path, F_OK) < 0 && errno == ENOENT;
 }
 
-/* Attaches the devices that liblxc does not provide, and stops the container if that fails. If the init has exited meanwhile, the start succeeds
- * as it would without these devices, and the watcher handles the exit or reboot. With a `pid` of 0 or less there is no init to watch. */
+/* Attaches the devices that liblxc does not provide, and stops the container if that fails. If the init has exited
+ * meanwhile, the start succeeds as it would without these devices, and the watcher handles the exit or reboot. A `pid`
+ * of 0 or less means that the init had already exited: the start succeeds too, and the container is cleaned up here. */
 static int start_devices(const struct device_view *view, int64_t pid, struct error *err)
 {
     struct error why = ERROR_INIT;
     crash_point("start:running");
-    if (pid > 0 && (devices__started(view->host, view->key, pid, &why) == STATUS_OK || has_exited(pid)))
+    if (pid > 0 && devices__started(view->host, view->key, pid, &why) == STATUS_OK)
         return STATUS_OK;
+    if (pid > 0 && has_exited(pid)) {
+        log_warn("host.devices", "instance=%s text=\"the init has exited: %s\"", view->key, why.text);
+        return STATUS_OK;
+    }
     host__helper(view->host, "stop", instances__container_args(view->host, view->key), HELPER_STOP_MS_MAX, NULL, ERROR_IGNORED);
     if (pid <= 0) {
         devices__ended(view->host, view->key);

@@ -20,15 +20,17 @@ def listens(path):
         return client.connect_ex(path) == 0
 
 
-def check_crash(member, name, point):
+def check_crash(member, name, point, *devices):
     member.covey("init", "busybox", name)
+    for device in devices:
+        member.covey("config", "device", "add", name, *device)
     path = add_proxy(member, name)
     with open(f"{member.dir}.crash", "w", encoding="ascii") as file:
         file.write(point)
     member.lxc("start", name, check=False)
     wait_until(lambda: member.process.poll() is not None, SECONDS, "the daemon's death")
     member.expected_down = True
-    pathlib.Path(path).unlink(missing_ok=True)  # of a proxy that the next daemon does not know to be complete
+    pathlib.Path(path).unlink(missing_ok=True)  # Only a proxy that the next daemon starts can pass.
     member.start()
     wait_until(lambda: not member.rest.get("/1.0/operations").get("running"), SECONDS, "the resumed start")
     wait_until(lambda: listens(path), SECONDS, f"the proxy after a crash at {point}")
@@ -38,7 +40,7 @@ def check_crash(member, name, point):
 
 @test(300)
 def start_survives_its_daemon():
-    """The next daemon attaches the remaining devices."""
+    """The next daemon attaches the remaining devices, also if one of them fails."""
     needs_covey("crash points")
     cluster = Cluster(0, formed=False)
     member = cluster.add(start=False)
@@ -48,6 +50,10 @@ def start_survives_its_daemon():
     cluster.import_image()
     check_crash(member, "before", "start:running")
     check_crash(member, "during", "start:attached")
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        blocked = ("blocked", "proxy", f"listen=tcp:127.0.0.1:{taken.getsockname()[1]}", "connect=tcp:127.0.0.1:80")
+        check_crash(member, "partly", "start:running", blocked)
+    assert "Address already in use" in member.log_tail(1000)
 
 
 main()
