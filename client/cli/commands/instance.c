@@ -27,25 +27,25 @@ int cli_change_and_wait(struct cli *cli, struct covey_client *client, const char
     return error_set(err, said.code, "%s\nTry `%s info --show-log %s` for more info", said.text, cli->program, name);
 }
 
-static int set_ephemeral(struct cli *cli, struct covey_client *client, const char *name, bool ephemeral, struct error *err)
+static int set_ephemeral(struct cli *cli, struct covey_client *client, const char *name, bool value, struct error *err)
 {
-    json_t *request = json_pack("{s:s,s:b,s:s}", "name", name, "ephemeral", ephemeral, "update_mask", "ephemeral");
+    json_t *request = json_pack("{s:s,s:b,s:s}", "name", name, "ephemeral", value, "update_mask", "ephemeral");
     return cli_call(cli, client, "Instances/UpdateInstance", request, NULL, err);
 }
 
 int cli_stop_and_keep(struct cli *cli, struct covey_client *client, const json_t *instance, struct error *err)
 {
     const char *name = json_text(instance, "name");
-    const bool ephemeral = json_is_true(json_object_get(instance, "ephemeral"));
-    struct error restored = ERROR_INIT;
-    if (ephemeral && set_ephemeral(cli, client, name, false, err) != STATUS_OK)
+    if (!json_is_true(json_object_get(instance, "ephemeral")))
+        return cli_change_and_wait(cli, client, name, "stop", -1, true, err);
+    if (set_ephemeral(cli, client, name, false, err) != STATUS_OK)
         return (int)err->code;
-    const int status = cli_change_and_wait(cli, client, name, "stop", -1, true, err);
-    if (!ephemeral || set_ephemeral(cli, client, name, true, &restored) == STATUS_OK)
-        return status;
-    if (status == STATUS_OK)
-        *err = restored;
-    return error_prefix(err, "Instance \"%s\" is no longer ephemeral", name);
+    /* After a failure the stop may still be pending, and would delete an instance that is ephemeral again. */
+    if (cli_change_and_wait(cli, client, name, "stop", -1, true, err) != STATUS_OK)
+        return error_prefix(err, "Instance \"%s\" is no longer ephemeral", name);
+    if (set_ephemeral(cli, client, name, true, err) != STATUS_OK)
+        return error_prefix(err, "Instance \"%s\" is stopped and no longer ephemeral", name);
+    return STATUS_OK;
 }
 
 static int timeout_of(struct cli *cli, int64_t *timeout, struct error *err)
@@ -178,7 +178,8 @@ static int confirm_deletion(struct cli *cli, const char *arg, struct error *err)
 static bool is_protected(const json_t *instance)
 {
     bool protected = false;
-    return parse_bool(json_text(json_object_get(instance, "expanded_config"), "security.protection.delete"), &protected) == 0 && protected;
+    const char *value = json_text(json_object_get(instance, "expanded_config"), "security.protection.delete");
+    return parse_bool(value, &protected) == 0 && protected;
 }
 
 int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct error *err)
@@ -204,7 +205,7 @@ int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct err
     if (!status && running && !force)
         status = error_set(err, STATUS_FAILED_PRECONDITION, "The instance is currently running, stop it first or pass --force");
     const bool ephemeral = json_is_true(json_object_get(instance, "ephemeral"));
-    if (!status && running && ephemeral && is_protected(instance)) /* the stop would delete it without the server's check */
+    if (!status && running && ephemeral && is_protected(instance)) /* the stop would delete it */
         status = error_set(err, STATUS_FAILED_PRECONDITION, "The instance is protected by security.protection.delete");
     if (!status && running)
         status = cli_change_and_wait(cli, client, name, "stop", -1, true, err);
