@@ -208,7 +208,7 @@ class Chassis(Programs):
     def _restart_after_abort(self, process):
         """Restarts ovs-vswitchd as its service would. In version 3.1, the userspace datapath can fail an assertion in
         conn_update_state() while it translates addresses."""
-        if process.wait() == -signal.SIGABRT:
+        if process.wait() == -signal.SIGABRT and self.processes.get("ovs-vswitchd") is process:
             print(f"ovs-vswitchd of {self.name} aborted, and is restarted", flush=True)
             self.start("ovs-vswitchd")
 

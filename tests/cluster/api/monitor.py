@@ -1,6 +1,6 @@
 """`covey monitor` prints the events of all types that its flags name."""
 import itertools
-import json
+import os
 import select
 import subprocess
 
@@ -14,13 +14,13 @@ def monitor_with_many_types():
     flags = ["--type=operation"] * 20 + ["--type=lifecycle"]
     numbers = itertools.count()
     with subprocess.Popen([program("covey"), "monitor", "--format=json", *flags], env=member.environment(),
-                          stdout=subprocess.PIPE, text=True) as monitor:
+                          stdout=subprocess.PIPE) as monitor:
         def has_printed():  # The client does not say when it has connected.
             member.rest.post("/1.0/profiles", {"name": f"p{next(numbers)}"})
-            return select.select([monitor.stdout], [], [], 0.5)[0]
+            return select.select([monitor.stdout], [], [], 0.5)[0] and \
+                b"profile-created" in os.read(monitor.stdout.fileno(), 1 << 16)
         try:
-            wait_until(has_printed, 30, "an event")
-            assert json.loads(monitor.stdout.readline())["metadata"]["action"] == "profile-created"
+            wait_until(has_printed, 30, "an event of the last type")
         finally:
             monitor.kill()
 

@@ -98,9 +98,11 @@ def with_stale_flags(member, interface, request):
     switch.send_signal(signal.SIGSTOP)
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         pending = pool.submit(request)
-        wait_until(is_up, SECONDS, f"{interface} to come up")
-        member.shell("ip", "link", "set", interface, "down")
-        switch.send_signal(signal.SIGCONT)
+        try:
+            wait_until(is_up, SECONDS, f"{interface} to come up")
+            member.shell("ip", "link", "set", interface, "down")
+        finally:
+            switch.send_signal(signal.SIGCONT)
         result = pending.result()
     assert is_up(), f"{interface} stayed down"
     return result
