@@ -146,7 +146,8 @@ def kill_all(test_id):
             break
         for pid in found:
             groups |= _cgroups(pid)
-        for number in (signal.SIGKILL, signal.SIGCONT):
+        # All are stopped first, because each of the watchdog's two processes would replace the other.
+        for number in (signal.SIGSTOP, signal.SIGKILL, signal.SIGCONT):
             for pid in found:
                 try:
                     os.kill(pid, number)
