@@ -3,7 +3,9 @@ import os
 import pathlib
 import socket
 
-from harness import Cluster, main, needs_covey, test, wait_until
+from harness import main, needs_covey, test, wait_until
+from host_cluster import HostCluster
+from namespaces import inside
 
 SECONDS = 60
 
@@ -25,13 +27,10 @@ def check_crash(member, name, point, *devices):
     for device in devices:
         member.covey("config", "device", "add", name, *device)
     path = add_proxy(member, name)
-    with open(f"{member.dir}.crash", "w", encoding="ascii") as file:
-        file.write(point)
+    member.crash_at(point)
     member.lxc("start", name, check=False)
-    wait_until(lambda: member.process.poll() is not None, SECONDS, "the daemon's death")
-    member.expected_down = True
     pathlib.Path(path).unlink(missing_ok=True)  # Only a proxy that the next daemon starts can pass.
-    member.start()
+    member.revive()
     wait_until(lambda: not member.rest.get("/1.0/operations").get("running"), SECONDS, "the resumed start")
     wait_until(lambda: listens(path), SECONDS, f"the proxy after a crash at {point}")
     member.covey("stop", name, "--force")
@@ -42,15 +41,14 @@ def check_crash(member, name, point, *devices):
 def start_survives_its_daemon():
     """The next daemon attaches the remaining devices, also if one of them fails."""
     needs_covey("crash points")
-    cluster = Cluster(0, formed=False)
-    member = cluster.add(start=False)
-    os.environ["COVEY_TEST_CRASH_AT"] = f"@{member.dir}.crash"
-    member.start()
-    member.bootstrap()
+    cluster = HostCluster(1)
+    member = cluster[1]
     cluster.import_image()
     check_crash(member, "before", "start:running")
     check_crash(member, "during", "start:attached")
-    with socket.create_server(("127.0.0.1", 0)) as taken:
+    with inside(member):
+        taken = socket.create_server(("127.0.0.1", 0))
+    with taken:
         blocked = ("blocked", "proxy", f"listen=tcp:127.0.0.1:{taken.getsockname()[1]}", "connect=tcp:127.0.0.1:80")
         check_crash(member, "partly", "start:running", blocked)
     assert "Address already in use" in member.log_tail(1000)
