@@ -37,6 +37,7 @@ enum {
 struct waiter;
 
 struct op {
+    struct op *parent; /* of a branch (branch.h), which is in no table; else NULL */
     char uuid[37];
     const struct op_kind *kind; /* NULL: a number that this version does not know */
     char *project;

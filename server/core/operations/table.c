@@ -261,7 +261,7 @@ ProtobufCMessage *op_request(struct op *op, const ProtobufCMessageDescriptor *de
 bool op_cancelled(const struct op *op)
 {
     pthread_mutex_lock(&ops.lock);
-    bool cancelled = op->cancelled;
+    bool cancelled = (op->parent != NULL ? op->parent : op)->cancelled;
     pthread_mutex_unlock(&ops.lock);
     return cancelled;
 }
@@ -285,6 +285,7 @@ void op_on_cancel(struct op *op, void (*fn)(struct op *op, void *ud), void *ud)
 
 void op_set_metadata(struct op *op, const char *key, json_t *value)
 {
+    op = op->parent != NULL ? op->parent : op;
     pthread_mutex_lock(&ops.lock);
     if (op->metadata == NULL) {
         op->metadata = json_object();
@@ -299,6 +300,7 @@ void op_set_metadata(struct op *op, const char *key, json_t *value)
 
 void op_set_resources(struct op *op, const char *resources_json)
 {
+    op = op->parent != NULL ? op->parent : op;
     json_t *resources = json_loads(resources_json, 0, NULL);
     covey_assert(resources == NULL || json_is_object(resources));
     pthread_mutex_lock(&ops.lock);
@@ -326,7 +328,7 @@ int op_write(struct op *op, const char *step, db_write_fn fn, void *ud, struct b
 {
     char key[100];
     pthread_mutex_lock(&ops.lock);
-    bool stale = op->stale;
+    bool stale = (op->parent != NULL ? op->parent : op)->stale;
     pthread_mutex_unlock(&ops.lock);
     if (stale) {
         return error_not_leader(err, daemon_leader_id(ops.daemon));
