@@ -12,6 +12,7 @@ const struct flag flag_table[] = {
     {"version", "version", 0, NULL, "Print the version"},
     {"format", "format", 'f', "format", "Output format: table, compact, csv, json or yaml"},
     {"target", "target", 0, "member", "Cluster member; for a new or moved instance, also @GROUP"},
+    {"after-reboot", "after-reboot", 0, "member", "First wait until this member begins to shut down"},
     {"failure-domain", "failure-domain", 0, "name", "Assume that all members of this failure domain die"},
     {"force", "force", 'f', NULL, "Force the action, as described above"},
     {"force-project", "force", 'f', NULL, "Delete the project's contents too, after a confirmation"},

@@ -25,3 +25,13 @@ int member_healed(struct sql *sql, uint64_t member, bool *healed, struct error *
     *healed = count > 0;
     return STATUS_OK;
 }
+
+int member_has_shutdown_mark(struct sql *sql, uint64_t member, bool *marked, struct error *err)
+{
+    int64_t count = 0;
+    const int status = sql_get_int(sql, &count, err,
+                                   "SELECT count(*) FROM nodes_config WHERE node_id = ?1 AND key = '" SHUTDOWN_MARK "'",
+                                   "i", (int64_t)member);
+    *marked = count > 0;
+    return status;
+}

@@ -1,11 +1,16 @@
-/* Tells a member that healing has marked as evacuated from one that an administrator has evacuated. The mark ends when
- * the member is restored. Both functions run inside a transaction, and do nothing until all members know the mark. */
+/* Tells a member that healing or its own shutdown has evacuated from one that an administrator has evacuated. The marks
+ * end when the member is restored. These functions run inside a transaction. */
 #ifndef COVEY_SERVER_CLUSTER_HEALED_H
 #define COVEY_SERVER_CLUSTER_HEALED_H
 
 #include "storage/sql.h"
 
+/* Both do nothing until all members know the mark. */
 int member_mark_healed(struct sql *sql, uint64_t member, struct error *err);
 int member_healed(struct sql *sql, uint64_t member, bool *healed, struct error *err);
+
+/* A key of the member. It stays until the instances are back, although the member is in service before that. */
+#define SHUTDOWN_MARK "volatile.evacuate.shutdown"
+int member_has_shutdown_mark(struct sql *sql, uint64_t member, bool *marked, struct error *err);
 
 #endif

@@ -15,6 +15,7 @@
 #include "server/services/instances/instance.h"
 #include "server/services/networks/networks_member.h"
 #include "server/core/operations/operations.h"
+#include "server/ha/evacuation/host_shutdown.h"
 #include "server/ha/recovery/offline.h"
 #include "server/ha/recovery/recovery.h"
 #include "server/ha/replicas/guard.h"
@@ -303,6 +304,9 @@ static void limit_stop(int signal)
 static void stop(struct daemon *daemon, int signal)
 {
     struct stop_manner how = stop_manner(signal);
+    if (how.instances && how.wait) { /* while this member still serves */
+        host_shutdown_evacuate(daemon);
+    }
     daemon_set_phase(DAEMON_STOPPING);
     log_info("daemon.stopping", "instances=%s wait=%d", how.instances ? "stop" : "keep", how.wait);
     if (signal == DAEMON_RESTART_SIGNAL) {

@@ -147,6 +147,12 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                    .fix =
                                        "Remove the cause on {member}; \"journalctl -u covey\" there has the details.",
                                    .severity = WARNING_MODERATE},
+    [WARNING_SHUTDOWN_EVACUATION] =
+        {.check = "shutdown",
+         .name = "Cluster member was not evacuated at its shutdown",
+         .fix = "Remove the cause before the next reboot, and run \"covey warning ack {uuid}\".",
+         .severity = WARNING_LOW,
+         .event = true},
     [WARNING_AWAITS_RESTORE] = {.check = "restore",
                                 .name = "Cluster member awaits a restore",
                                 .fix = "When the host is ready for instances, run \"covey cluster restore {member}\".",

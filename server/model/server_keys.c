@@ -21,6 +21,8 @@ enum {
     NUMBER_MAX = INT32_MAX, /* for seconds, days and so on, so that sums in nanoseconds cannot overflow */
     ADDRESS_BYTES_MAX = 300,
     URL_BYTES_MAX = 2048,
+    EVACUATION_PARALLELISM_MAX = 16,
+    SHUTDOWN_EVACUATION_MAX_S = 1200, /* systemd ends a shutdown by force after 30 minutes */
 };
 
 #define ALPHANUMERIC "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
@@ -184,6 +186,12 @@ static const struct value_type voter_count = {VALUE_INTEGER, "Value must be an o
                                               is_odd, .min = 3, .max = VOTERS_MAX};
 static const struct value_type standby_count = {VALUE_INTEGER, "Value must be between 0 and 5", .check = check_standby,
                                                 .max = STANDBY_MAX};
+static const struct value_type parallelism = {VALUE_INTEGER, "Value must be between 1 and 16", .min = 1,
+                                              .max = EVACUATION_PARALLELISM_MAX};
+static const struct value_type shutdown_action = {VALUE_STRING, "Value must be stop or evacuate",
+                                                  .choices = "stop evacuate"};
+static const struct value_type shutdown_seconds = {VALUE_INTEGER, "Value must be between 1 and 1200", .min = 1,
+                                                   .max = SHUTDOWN_EVACUATION_MAX_S};
 static const struct value_type as_number = {VALUE_INTEGER, "Value must not be negative", .max = UINT32_MAX - 1};
 static const struct value_type expiry = {VALUE_EXPIRY, "Invalid expiry expression"};
 static const struct value_type address = {VALUE_ADDRESS, .check = check_address};
@@ -252,6 +260,11 @@ static const struct config_key server_rows[] = {
     {"candid.api.url", &any_string, NULL, KEY_REFUSED, "Authentication by Candid."},
     {"candid.domains", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (Candid)."},
     {"candid.expiry", &integer, "3600", KEY_IGNORED, "Accepted but ignored (Candid)."},
+    {"cluster.evacuation_parallelism", &parallelism, "1", KEY_LIVE,
+     "Number of instances that an evacuation or a restore moves at a time; `cluster form` sets 4.", .later = true},
+    {"cluster.healing_restore_delay", &server_count, "0", KEY_LIVE,
+     "Seconds for which a healed member must be back before it is restored automatically; 0 disables this.",
+     .later = true},
     {"cluster.healing_threshold", &server_count, "0", KEY_LIVE,
      "Seconds without contact after which an offline member is evacuated; 0 disables this."},
     {"cluster.https_address", &concrete_address, NULL, KEY_LIVE,
@@ -263,6 +276,12 @@ static const struct config_key server_rows[] = {
     {"cluster.max_voters", &voter_count, "3", KEY_LIVE, "Maximum number of database voters."},
     {"cluster.offline_threshold", &offline_seconds, "20", KEY_LIVE,
      "Seconds without contact after which a member is offline."},
+    {"cluster.shutdown_action", &shutdown_action, "stop", KEY_LIVE,
+     "What a member does with its instances when its host shuts down: `stop` them, or `evacuate` first and restore at "
+     "the next boot.",
+     .later = true},
+    {"cluster.shutdown_evacuation_timeout", &shutdown_seconds, "600", KEY_LIVE,
+     "Seconds that the evacuation at a shutdown may take, before the remaining instances are stopped.", .later = true},
     {"core.bgp_address", &address, NULL, KEY_LIVE, "Address on which this member speaks BGP.", .local = true,
      .port = BGP_PORT},
     {"core.bgp_asn", &as_number, "0", KEY_LIVE, "Autonomous system number of the cluster; 0 disables BGP."},
@@ -405,12 +424,15 @@ bool server_key_was_ignored(const char *name)
 /* ---- cluster members ---- */
 
 static const struct value_type scheduler_mode = {VALUE_STRING, .choices = "all group manual"};
+static const struct value_type mark = {VALUE_STRING, .choices = "true"};
 
 static const struct config_key member_rows[] = {
     {"scheduler.instance", &scheduler_mode, "all", KEY_LIVE,
      "Which instances are placed on the member automatically: `all`, only those that target one of its groups "
      "(`group`), or none (`manual`)."},
     USER_KEYS,
+    {"volatile.evacuate.shutdown", &mark, NULL, KEY_LIVE,
+     "Set while a shutdown has evacuated the member. Unset it to keep the member evacuated after its boot."},
 };
 const struct key_table member_keys = {KEY_ROWS(member_rows)};
 

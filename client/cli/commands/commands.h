@@ -77,6 +77,8 @@ command_function run_operation_list, run_operation_show, run_operation_delete, r
 command_function run_cluster_rebalance;
 /* what_if.c */
 command_function run_cluster_what_if;
+/* cluster_wait.c */
+command_function run_cluster_wait;
 /* profile.c */
 command_function run_profile_list, run_profile_copy, run_profile_assign, run_profile_add, run_profile_remove;
 /* project.c */

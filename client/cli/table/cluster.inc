@@ -101,6 +101,13 @@
  .description = "Moves the member's instances back, and starts those that were running. The command shows "
                 "its plan before it asks.",
  .examples = "covey cluster restore node2"},
+{"cluster wait", "", "[<remote>:]", 0, 1, "after-reboot,timeout-t",
+ "Wait until the next host may shut down", run_cluster_wait,
+ .description = "Returns when all members are back and restored, their instances run, and the backends of load "
+                "balancers answer. A host needs a moment to begin its shutdown, so use --after-reboot directly after "
+                "the command that reboots it, and ask another member.",
+ .examples = "covey cluster wait --timeout 900\n"
+             "covey cluster wait --after-reboot node2"},
 {"cluster try-scriptlet", "", "<file> <request.yaml>", 2, 2, "format",
  "Test a placement scriptlet without installing it", run_cluster_try_scriptlet,
  .description = "Shows where the scriptlet would place an instance. The request file contains the body of POST "

@@ -1,11 +1,13 @@
-/* Evacuating a member: its instances leave one after another, in order of project and name, or are stopped where they are. */
+/* Evacuating a member: its instances leave in order of project and name, or are stopped where they are. */
 #include "sharing.h"
 
+#include "parallel.h"
 #include "server/cluster/cluster.h"
 #include "server/core/base/keys.h"
 #include "server/services/instances/move/relocate.h"
 #include "server/services/networks/addresses/failover_addresses.h"
 #include "server/services/volumes/remote.h"
+#include "stop_order.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -108,13 +110,34 @@ int held_move_away(struct transfer *transfer, struct held *held, const uint64_t 
     return status;
 }
 
+/* A shutdown stops an instance that stays later, by its own rules. One that belongs to a group waits for all moves, so that it serves while the others are down. */
+static int stop_in_place(struct transfer *transfer, struct held *held, bool force, struct error *err)
+{
+    if (transfer->cause == TRANSFER_BEFORE_SHUTDOWN) {
+        outcomes_entry(&transfer->outcomes, held->instance)->was_running |= held_ran(transfer, held);
+        return STATUS_OK;
+    }
+    const int status = stop_order_enter(held, err);
+    if (status != STATUS_OK || (held->ticket != NULL && transfer_defer(transfer))) {
+        return status;
+    }
+    if (stop_order_wait(transfer, held, false, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return held->stop_due ? held_finish_stop(transfer, held, err) : held_stop(transfer, held, true, force, &held->ran, err);
+}
+
 static int move_away(struct transfer *transfer, struct held *held, struct error *err)
 {
     bool moved = false;
     int status = held_plan_stop(transfer, held, true, err);
     status = status == STATUS_OK ? held_move_away(transfer, held, NULL, 0, &moved, err) : status;
+    if (status == STATUS_OK && !moved && transfer->cause == TRANSFER_BEFORE_SHUTDOWN && (held->stop_due || held->ran)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "No member can take instance \"%s\" in project \"%s\": %s", held->instance->name, held->instance->project,
+                         outcomes_entry(&transfer->outcomes, held->instance)->why);
+    }
     if (status == STATUS_OK && !moved) {
-        return held_finish_stop(transfer, held, err);
+        return held->stop_due ? stop_in_place(transfer, held, false, err) : STATUS_OK;
     }
     if (status != STATUS_OK || !held_starts(held, held->ran)) {
         return status;
@@ -152,11 +175,12 @@ static int evacuate_one(struct transfer *transfer, const struct instance_name *n
 {
     struct held held;
     int status = held_take(transfer, name, &held, err);
-    if (status == STATUS_OK && held.instance->member == transfer->member) {
+    const bool later = status == STATUS_OK && transfer->cause == TRANSFER_BEFORE_SHUTDOWN && !held_ran(transfer, &held) && transfer_defer(transfer); /* time is short */
+    if (status == STATUS_OK && held.instance->member == transfer->member && !later) {
         enum evacuation_way way = EVACUATION_STOP;
         status = held_way(transfer, &held, &way, err);
         if (status == STATUS_OK) {
-            status = way == EVACUATION_MIGRATE ? move_away(transfer, &held, err) : held_stop(transfer, &held, true, way == EVACUATION_FORCE_STOP, &held.ran, err);
+            status = way == EVACUATION_MIGRATE ? move_away(transfer, &held, err) : stop_in_place(transfer, &held, way == EVACUATION_FORCE_STOP, err);
         }
         const char *why = outcomes_entry(&transfer->outcomes, held.instance)->why;
         if (status == STATUS_OK && !str_empty(why)) {
@@ -176,10 +200,15 @@ static int evacuate_all(struct transfer *transfer, struct error *err)
     status = status == STATUS_OK ? outcomes_recover(&transfer->outcomes, transfer->op, transfer->name, err) : status;
     status = status == STATUS_OK && transfer->again ? transfer_start_moved(transfer, held_start, err) : status;
     status = status == STATUS_OK ? transfer_list(transfer, false, &list, &count, err) : status; /* after the change of state: nothing comes any more */
-    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        status = evacuate_one(transfer, &list[i], err);
+    status = status == STATUS_OK ? transfer_each(transfer, list, count, evacuate_one, err) : status;
+    if (status != STATUS_OK || alone) {
+        return status;
     }
-    return status == STATUS_OK && !alone ? remote_volumes_hand_on(transfer->member, err) : status; /* its host may be switched off next */
+    if (transfer->cause == TRANSFER_BEFORE_SHUTDOWN) { /* the instances that stay still use their volumes */
+        remote_volumes_hand_on(transfer->member, ERROR_IGNORED);
+        return STATUS_OK;
+    }
+    return remote_volumes_hand_on(transfer->member, err); /* its host may be switched off next */
 }
 
 int evacuate_run(struct op *op, struct error *err)
@@ -201,7 +230,7 @@ int evacuate_run(struct op *op, struct error *err)
     } else if (!transfer.again) {
         return status; /* refused */
     }
-    if (!transfer_continues(err)) { /* failed, now or in an earlier run: what was stopped here runs again; a member that is away does that itself from now on */
+    if (!transfer_continues(err) && transfer.cause == TRANSFER_REQUESTED) { /* failed, now or in an earlier run: what was stopped here runs again; a member that is away does that itself from now on */
         struct error ignored = ERROR_INIT;
         restart_stopped(&transfer, true, &ignored);
     }

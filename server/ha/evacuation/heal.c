@@ -11,6 +11,7 @@
 #include "server/cluster/healed.h"
 #include "server/cluster/members.h"
 #include "server/core/base/keys.h"
+#include "unattended.h"
 #include <inttypes.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -180,6 +181,7 @@ static int write_dead(struct sql *sql, void *ud, const char *uuid, struct error 
         if (status == STATUS_OK && sql_changes(sql) > 0) {
             changed++;
             status = member_mark_healed(sql, request->members[i], err);
+            status = status == STATUS_OK ? unattended_unmark(sql, request->members[i], err) : status; /* its boot must not undo this */
         }
     }
     return status == STATUS_OK && changed == 0 ? error_set(err, STATUS_FAILED_PRECONDITION, "The cluster members have already been evacuated or removed") : status;

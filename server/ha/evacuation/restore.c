@@ -1,8 +1,11 @@
 /* Restoring a member: what stayed starts again, what was moved away comes home. */
 #include "server/services/instances/move/relocate.h"
+#include "parallel.h"
 #include "plan.h"
 #include "server/cluster/members.h"
 #include "sharing.h"
+#include "stop_order.h"
+#include "unattended.h"
 
 int held_may_restart(struct transfer *transfer, struct held *held, const struct placement_assumptions *assumed, bool *may, struct error *err)
 {
@@ -24,7 +27,12 @@ static int restart_one(struct transfer *transfer, const struct instance_name *na
 {
     struct held held;
     int status = held_take(transfer, name, &held, err);
-    if (status == STATUS_OK && held.instance->member == transfer->member) {
+    if (status == STATUS_OK && op_taken_up(transfer->op) && transfer->again && !held_rests(&held)) { /* the former leader may just have started it */
+        stop_order_note_up(&held);
+    }
+    const bool autostarts = status == STATUS_OK && transfer->cause == TRANSFER_AFTER_SHUTDOWN && /* its member starts it, as after any boot */
+                            !str_eq(settings_get(&held.instance->own.config, EVACUATION_ORIGIN), transfer->name);
+    if (status == STATUS_OK && held.instance->member == transfer->member && !autostarts) {
         bool unknown = instance_live_status(held.instance, held.spec, &held.arena) == CODE_ERROR; /* then its daemon needs the mark: it starts it */
         bool starts = false;
         status = held_rests(&held) ? held_may_restart(transfer, &held, NULL, &starts, err) : STATUS_OK;
@@ -169,12 +177,12 @@ int restore_run(struct op *op, struct error *err)
         status = status == STATUS_OK ? daemon_write(the_daemon, NULL, write_forget_all, &transfer, NULL, NULL, NULL, err) : status;
     } else {
         status = outcomes_recover(&transfer.outcomes, op, "", err);
+        status = status == STATUS_OK && transfer.cause == TRANSFER_AFTER_SHUTDOWN ? unattended_await_holders(&transfer, err) : status;
         status = status == STATUS_OK ? restart_stopped(&transfer, false, err) : status;
         status = status == STATUS_OK ? transfer_list(&transfer, true, &list, &count, err) : status;
-        for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-            status = bring_home(&transfer, &list[i], err);
-        }
+        status = status == STATUS_OK ? transfer_each(&transfer, list, count, bring_home, err) : status;
         status = status == STATUS_OK && transfer.postponed ? restart_stopped(&transfer, false, err) : status;
+        status = status == STATUS_OK && transfer.cause == TRANSFER_AFTER_SHUTDOWN ? unattended_finish(&transfer, err) : status;
         if (status != STATUS_OK && !transfer_continues(err)) {
             struct error ignored = ERROR_INIT; /* the operation reports its first failure */
             transfer_list_undone(&transfer, &ignored);

@@ -1,13 +1,16 @@
 /* POST /1.0/cluster/members/NAME/state: what is judged before there is an operation. */
+#include "host_shutdown.h"
 #include "plan.h"
+#include "readiness.h"
+#include "unattended.h"
 
 #include "covey/v1/cluster.rpc.h"
 #include "proto/core/hint.h"
 #include "server/cluster/members.h"
 #include "server/cluster/noun.h"
 
-static const struct op_kind evacuate_kind = {.type = KIND_EVACUATE, .description = "Evacuating cluster member", .class = OP_TASK, .run = evacuate_run};
-static const struct op_kind restore_kind = {.type = KIND_RESTORE, .description = "Restoring cluster member", .class = OP_TASK, .run = restore_run};
+const struct op_kind evacuate_kind = {.type = KIND_EVACUATE, .description = "Evacuating cluster member", .class = OP_TASK, .run = evacuate_run};
+const struct op_kind restore_kind = {.type = KIND_RESTORE, .description = "Restoring cluster member", .class = OP_TASK, .run = restore_run};
 
 static int check_action(const char *action, const char *mode, bool *evacuate, struct error *err)
 {
@@ -60,6 +63,9 @@ static void bind(struct daemon *daemon)
     healing_bind();
     rebalance_bind();
     namesakes_bind();
+    unattended_bind();
+    readiness_bind();
+    host_shutdown_init();
 }
 
-const struct noun evacuation_noun = {.bind = bind, .tick = healing_watch};
+const struct noun evacuation_noun = {.bind = bind, .ready = host_shutdown_undo, .tick = healing_watch};

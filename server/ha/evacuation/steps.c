@@ -2,11 +2,15 @@
  * state (metadata) and how it failed (err); in the instance's, where it belongs and whether it should run. */
 #include "steps.h"
 
+#include "parallel.h"
+#include "server/cluster/healed.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/move/destination.h"
 #include "server/services/pools/remote.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/instances/run/power.h"
+#include "stop_order.h"
+#include "unattended.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -23,6 +27,7 @@ int transfer_open(struct op *op, struct transfer *out, struct error *err)
     const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, op_member(op)); /* it may have another name by now */
     *out = (struct transfer){.op = op, .outcomes = {op_arena(op)}, .member = op_member(op), .name = arena_strdup(op_arena(op), member != NULL ? member->name : request->name), .mode = request->mode};
     view_unref(view);
+    out->began_ms = time_mono_ms();
     return STATUS_OK;
 }
 
@@ -72,6 +77,7 @@ void transfer_progress(struct transfer *transfer, const char *verb, const struct
     if (place != NULL) {
         buf_printf(&text, " %s \"%s\"", preposition, place);
     }
+    transfer_put_count(transfer, &text);
     op_set_metadata(transfer->op, transfer->progress != NULL ? transfer->progress : "evacuation_progress", json_string(text.data));
     buf_free(&text);
 }
@@ -114,7 +120,11 @@ static int check_turn(struct sql *sql, void *ud, struct error *err)
     if (status == STATUS_OK && state == MEMBER_PENDING) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot evacuate or restore a pending cluster member");
     }
-    if (status == STATUS_OK && state == (int64_t)turn->state) {
+    bool unfinished = false; /* in service after a shutdown, but without all of its instances */
+    if (status == STATUS_OK && state == MEMBER_CREATED) {
+        status = member_has_shutdown_mark(sql, turn->transfer->member, &unfinished, err);
+    }
+    if (status == STATUS_OK && state == (int64_t)turn->state && !unfinished) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Cluster member is already %s", state == MEMBER_EVACUATED ? "evacuated" : "restored");
     }
     status = status == STATUS_OK ? sql_get_int(sql, &others, err, "SELECT count(*) FROM operations WHERE node_id = ?1 AND uuid <> ?2 AND type IN (?3, ?4) AND status = ?5 AND metadata <> ''",
@@ -132,8 +142,9 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
         return status;
     }
     status = check_turn(sql, ud, err);
+    status = status == STATUS_OK ? unattended_unmark(sql, turn->transfer->member, err) : status;
     status = status == STATUS_OK ? sql_exec(sql, err, "UPDATE nodes SET state = ?2 WHERE id = ?1", "ii", (int64_t)turn->transfer->member, (int64_t)turn->state) : status;
-    return status == STATUS_OK ? sql_exec(sql, err, "UPDATE operations SET metadata = '{\"evacuation_progress\":\"\"}' WHERE uuid = ?1", "s", uuid) : status;
+    return status == STATUS_OK ? sql_exec(sql, err, "UPDATE operations SET metadata = '" TRANSFER_BEGUN_METADATA "' WHERE uuid = ?1", "s", uuid) : status;
 }
 
 static int write_undo(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -147,6 +158,10 @@ static int write_undo(struct sql *sql, void *ud, struct buf *result, struct erro
 int transfer_begin(struct transfer *transfer, enum member_state state, struct error *err)
 {
     struct turn turn = {.transfer = transfer, .state = state};
+    if (str_eq(transfer->mode, UNATTENDED_MODE)) {
+        transfer->cause = state == MEMBER_EVACUATED ? TRANSFER_BEFORE_SHUTDOWN : TRANSFER_AFTER_SHUTDOWN;
+        transfer->mode = "";
+    }
     int status = daemon_write(the_daemon, NULL, write_begin, &turn, NULL, NULL, NULL, err);
     if (status == STATUS_OK) {
         crash_point("transfer:begun");
@@ -174,7 +189,7 @@ int transfer_undo(struct transfer *transfer, enum member_state state, struct err
 {
     struct turn turn = {.transfer = transfer, .state = state, .why = why};
     struct error err = ERROR_INIT;
-    if (transfer_continues(why)) {
+    if (transfer_continues(why) || transfer->cause != TRANSFER_REQUESTED) {
         return (int)why->code;
     }
     if (op_write(transfer->op, "undo", write_undo, &turn, NULL, &err) != STATUS_OK) {
@@ -259,6 +274,7 @@ int held_take(struct transfer *transfer, const struct instance_name *name, struc
 
 void held_release(struct held *held)
 {
+    stop_order_leave(held);
     if (held->id != 0) {
         instance_leave(held->id);
     }
@@ -301,6 +317,7 @@ int held_stop(struct transfer *transfer, struct held *held, bool home, bool forc
     if (status != STATUS_OK || code == CODE_STOPPED) {
         return status;
     }
+    transfer_decided(transfer);
     transfer_progress(transfer, "Stopping", instance, NULL, NULL);
     status = instance_shut_down(instance->member, held->spec, force || code == CODE_FROZEN ? 0 : instance_shutdown_s(&instance->expanded.config), true, err);
     if (status == STATUS_OK) {
@@ -317,6 +334,9 @@ int held_plan_stop(struct transfer *transfer, struct held *held, bool home, stru
     held->stop_home = home;
     held->stop_due = code_alive(instance_live_status(held->instance, held->spec, &held->arena));
     outcomes_entry(&transfer->outcomes, held->instance)->was_running |= held->stop_due && !instance_stays_stopped(held->instance);
+    if (stop_order_enter(held, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return held->stop_due ? STATUS_OK : held_stop(transfer, held, home, false, &held->ran, err);
 }
 
@@ -354,7 +374,7 @@ struct due_stop {
 static int stop_for_move(void *ud, struct error *err)
 {
     const struct due_stop *due = ud;
-    return held_finish_stop(due->transfer, due->held, err);
+    return stop_order_wait(due->transfer, due->held, true, err) == STATUS_OK ? held_finish_stop(due->transfer, due->held, err) : (int)err->code;
 }
 
 int held_move(struct transfer *transfer, struct held *held, uint64_t target, struct error *err)
@@ -365,6 +385,7 @@ int held_move(struct transfer *transfer, struct held *held, uint64_t target, str
                                    .restored = target == transfer->member,
                                    .stop = held->stop_due ? stop_for_move : NULL,
                                    .stop_ud = &(struct due_stop){transfer, held}};
+    transfer_decided(transfer);
     int status = instance_move_to(transfer->op, held->instance, &to, err);
     if (status == STATUS_OK) {
         crash_point("transfer:moved");
@@ -380,6 +401,7 @@ int held_start(struct transfer *transfer, struct held *held, struct error *err)
     outcomes_entry(&transfer->outcomes, held->instance)->was_running |= power_should_run(held->instance->power.state);
     int status = instance_start(transfer->op, held->instance, held->spec, &held->arena, err);
     if (status == STATUS_OK) {
+        stop_order_note_up(held);
         instance_event("instance-started", held->instance, op_requestor(transfer->op), NULL);
         op_tell(transfer->op);
     } else if (instance_stays_stopped(held->instance) && !transfer_continues(err)) {
@@ -412,6 +434,8 @@ int transfer_start_moved(struct transfer *transfer, int (*start)(struct transfer
         status = held_take(transfer, &list[i], &held, err);
         if (status == STATUS_OK && held.instance->member_state == MEMBER_CREATED && held_rests(&held)) {
             status = start(transfer, &held, err);
+        } else if (status == STATUS_OK && op_taken_up(transfer->op)) { /* the former leader may just have started it */
+            stop_order_note_up(&held);
         }
         held_release(&held);
         status = status == STATUS_NOT_FOUND ? STATUS_OK : status;

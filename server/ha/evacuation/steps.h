@@ -9,6 +9,9 @@
 
 enum { TRANSFER_BUSY_MS = 300000 }; /* how long it waits for another operation on an instance, e.g. its creation */
 
+enum transfer_cause { TRANSFER_REQUESTED, TRANSFER_BEFORE_SHUTDOWN, TRANSFER_AFTER_SHUTDOWN }; /* see unattended.h */
+#define TRANSFER_BEGUN_METADATA "{\"evacuation_progress\":\"\"}" /* of an operation that has changed the member's state */
+
 struct transfer {
     struct op *op; /* NULL in a plan */
     struct outcomes outcomes; /* its arena also serves the transfer's lists */
@@ -19,6 +22,9 @@ struct transfer {
     const char *remote_pools; /* set by transfer_find_pools() */
     bool postponed;           /* an instance was not restarted, because one on another member uses its volume */
     bool abandoned;           /* the member is dead, and shut out of pools that all members see */
+    enum transfer_cause cause;
+    int64_t began_ms;         /* of this run */
+    struct job *job;          /* in a step of transfer_each(), else NULL */
 };
 
 bool cluster_of_one(void);
@@ -31,7 +37,7 @@ int transfer_begin(struct transfer *transfer, enum member_state state, struct er
 int transfer_check(struct transfer *transfer, enum member_state state, struct error *err);
 /* Publishes the outcomes, unless the next run of the operation continues. Returns `status`, or the failure of that. */
 int transfer_end(struct transfer *transfer, int status, struct error *err);
-/* The operation has failed by `why`, whose code is returned: the member is in `state` again. Not when the next run goes on. */
+/* The operation has failed by `why`, whose code is returned: the member is in `state` again. Not when the next run goes on, nor around a shutdown. */
 int transfer_undo(struct transfer *transfer, enum member_state state, struct error *why);
 /* Whether a failure is none: leadership is lost or the outcome unknown, and the next run of the operation goes on, perhaps elsewhere. */
 bool transfer_continues(const struct error *err);
@@ -51,6 +57,7 @@ struct held { /* an instance that nobody else works on meanwhile */
     Covey__Internal__V1__InstanceSpec *spec;
     int64_t id; /* 0 = not held */
     bool stop_due, stop_home, ran; /* see held_plan_stop() */
+    struct stop_ticket *ticket;    /* see stop_order.h */
 };
 /* Waits for other operations on it. NOT_FOUND when it is gone. held_release in any case. */
 int held_take(struct transfer *transfer, const struct instance_name *name, struct held *out, struct error *err);
@@ -82,6 +89,7 @@ int held_forget_origin(struct transfer *transfer, struct held *held, struct erro
 
 /* Starts what is here, is stopped and ran by its record. With `all` failures are logged, else the first one ends it. */
 int restart_stopped(struct transfer *transfer, bool all, struct error *err); /* restore.c */
+extern const struct op_kind evacuate_kind, restore_kind; /* service.c */
 int evacuate_run(struct op *op, struct error *err);
 int restore_run(struct op *op, struct error *err);
 /* heal.c */

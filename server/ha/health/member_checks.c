@@ -99,8 +99,36 @@ static int check_absent(struct sql *sql, struct findings *findings, struct absen
     return check_stranded(sql, findings, member, err);
 }
 
+/* A member that is in service after a shutdown, but whose restore has failed. */
+static int check_returned(struct sql *sql, struct findings *findings, struct error *err)
+{
+    struct sql_stmt *s =
+        sql_query(sql,
+                  "SELECT n.id, n.name, EXISTS (SELECT 1 FROM operations o WHERE o.node_id = n.id"
+                  " AND o.type IN (?2, ?3) AND o.status = ?4) FROM nodes n JOIN nodes_config c"
+                  " ON c.node_id = n.id AND c.key = '" SHUTDOWN_MARK "' WHERE n.state = ?1 AND n.online",
+                  "iiii", (int64_t)MEMBER_CREATED, (int64_t)KIND_EVACUATE, (int64_t)KIND_RESTORE, (int64_t)OP_RUNNING);
+    while (sql_next(s)) {
+        const char *name = arena_strdup(findings->arena, sql_text(s, 1));
+        const char *cause =
+            arena_printf(findings->arena, "%s is back after a shutdown, but not all of its instances are.", name);
+        findings->unsettled = true;
+        if (sql_int(s, 2) == 0) {
+            findings_add(findings, (struct condition){.kind = WARNING_AWAITS_RESTORE,
+                                                      .object = CONDITION_MEMBER,
+                                                      .name = name,
+                                                      .member = (uint64_t)sql_int(s, 0),
+                                                      .cause = cause});
+        }
+    }
+    return sql_done(s, err);
+}
+
 int check_members(struct sql *sql, struct findings *findings, struct error *err)
 {
+    if (check_returned(sql, findings, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     struct sql_stmt *s =
         sql_query(sql, "SELECT id, name, online, state FROM nodes WHERE state = ?1 OR (state = ?2 AND NOT online)",
                   "ii", (int64_t)MEMBER_EVACUATED, (int64_t)MEMBER_CREATED);

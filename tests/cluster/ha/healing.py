@@ -48,8 +48,12 @@ def healing_dead_member():
     victim.start()
     wait_until(lambda: [line for line in log_lines(cluster, "instances.autostart") if "this member is evacuated" in line], 30, "the autostart's look")
     assert (state(), asked.rest.get("/1.0/instances/c1")["status"]) == ("Evacuated", "Stopped")
-    asked.rest.post(f"/1.0/cluster/members/{victim.name}/state", {"action": "restore"})
+    assert "has not been restored since it failed" in asked.covey("cluster", "wait", "--timeout", "1", check=False).stderr
+    asked.rest.post(f"/1.0/cluster/members/{asked.name}/state", {"action": "evacuate"})
+    asked.rest.patch("/1.0", {"config": {"cluster.healing_restore_delay": "2"}})
+    asked.covey("cluster", "wait", "--timeout", "60", seconds=90)
     assert (state(), asked.rest.get("/1.0/instances/c1")["status"]) == ("Online", "Running")
+    assert asked.members()[asked.name]["status"] == "Evacuated", "an administrator's evacuation was undone"
     assert len(log_lines(cluster, "healing.healed")) == 1
 
 

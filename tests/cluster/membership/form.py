@@ -122,6 +122,7 @@ def form_by_preseed():
             assert "(yes/no)" not in command.text and "a passphrase for" not in command.text, command.text
         assert_formed(cluster.members, "btrfs")
     assert cluster[3].rest.get("/1.0")["config"]["cluster.max_standby"] == "1"
+    assert cluster[3].rest.get("/1.0")["config"]["cluster.evacuation_parallelism"] == "4"
 
 
 class Disk:

@@ -146,11 +146,13 @@ def check_planned_stops(cluster):
     with no_request_fails(cluster):
         member.covey("restart", "a")
         wait_for_both(cluster)
-        member.covey("move", "b", "--stateless", "--target", "node3")
+        member.covey("move", "b", "--stateless", "--target", "node1")
         wait_for_both(cluster)
-        member.covey("cluster", "evacuate", "node1", "--force")
-        wait_for_both(cluster)
+        member.covey("config", "set", "cluster.evacuation_parallelism=2")
+        member.covey("cluster", "evacuate", "node1", "--force")  # has both backends
         member.covey("cluster", "restore", "node1", "--force")
+        member.covey("cluster", "wait", "--timeout", "50")
+        member.covey("move", "b", "--stateless", "--target", "node3")
         wait_for_both(cluster)
 
 

@@ -192,6 +192,8 @@ static int configure_server(struct form *form, const struct plan *plan, struct e
         if (!*json_text(json_object_get(server, "config"), "core.https_address"))
             json_object_set_new(config, "core.https_address", json_string(form->member_address));
         json_object_set_new(config, "cluster.https_address", json_string(form->member_address));
+        if (!*json_text(json_object_get(server, "config"), "cluster.evacuation_parallelism"))
+            json_object_set_new(config, "cluster.evacuation_parallelism", json_string("4"));
     }
     json_decref(server);
     json_object_update(config, json_object_get(form->preseed, "config"));

@@ -1,4 +1,6 @@
 /* Starts a member's instances when its daemon starts, through the leader. Thread: its own. */
+#include "autostart.h"
+
 #include "automatic_start.h"
 #include "checks.h"
 #include "covey/internal/v1/instance.pb-c.h"
@@ -28,6 +30,13 @@ struct candidate {
 };
 
 static _Atomic int64_t awaited_until_ms = INT64_MAX; /* 0: all have been started */
+
+static atomic_bool restore_expected;
+
+void instances_expect_restore(bool expected)
+{
+    atomic_store(&restore_expected, expected);
+}
 
 bool instances_starting(void)
 {
@@ -189,7 +198,12 @@ static bool autostart_list(struct daemon *daemon, bool booted, struct arena *are
             ++*count;
         }
     }
+    const bool postpones = atomic_load(&restore_expected); /* read before the view, which may change meanwhile */
     if (*count > 0 && member_evacuated(daemon)) {
+        if (postpones) {
+            error_set(err, STATUS_UNAVAILABLE, "This member may be about to be restored");
+            return false;
+        }
         log_info("instances.autostart", "instances=%zu text=\"not started: this member is evacuated\"", *count);
         *count = 0;
     }

@@ -1,0 +1,192 @@
+/* See readiness.h. Runs on the leader. */
+#include "readiness.h"
+
+#include "covey/v1/maintenance.rpc.h"
+#include "server/cluster/healed.h"
+#include "server/cluster/members.h"
+#include "server/services/instances/run/power.h"
+#include "server/services/networks/addresses/backends.h"
+#include "steps.h"
+
+enum { VOTERS_WITH_RESERVE = 3 };
+
+struct inspection {
+    struct arena *arena;
+    Covey__V1__MaintenanceStatus *status;
+    struct instance **backends; /* running instances that load balancers lead to */
+    size_t backend_count;
+};
+
+static void add_obstacle(struct inspection *in, const char *member, const char *description)
+{
+    Covey__V1__MaintenanceStatus *status = in->status;
+    Covey__V1__MaintenanceObstacle *obstacle = arena_alloc(in->arena, sizeof *obstacle);
+    covey__v1__maintenance_obstacle__init(obstacle);
+    obstacle->member = arena_strdup(in->arena, member);
+    obstacle->description = (char *)description;
+    status->obstacles = arena_grow(in->arena, status->obstacles, status->n_obstacles, sizeof(void *));
+    status->obstacles[status->n_obstacles++] = obstacle;
+}
+
+/* `operation` is the kind of one that is moving its instances, or 0. A member that an administrator has evacuated is no
+ * obstacle: it may be the one that goes next. */
+static int describe_member(struct sql *sql, uint64_t member, int64_t operation, const char **out, struct error *err)
+{
+    bool marked = false, healed = false;
+    if (member_has_shutdown_mark(sql, member, &marked, err) != STATUS_OK ||
+        member_healed(sql, member, &healed, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *out = NULL;
+    if (!attach_member_ready(member)) {
+        *out = "is down or shutting down";
+    } else if (operation != 0) {
+        *out = operation == KIND_RESTORE ? "is being restored" : "is being evacuated";
+    } else if (marked) {
+        *out = "has not been restored since its evacuation for a shutdown";
+    } else if (healed) {
+        *out = "has not been restored since it failed";
+    }
+    return STATUS_OK;
+}
+
+static int inspect_members(struct sql *sql, struct inspection *in, struct error *err)
+{
+    struct sql_stmt *rows = sql_query(sql,
+                                      "SELECT n.id, n.name, coalesce((SELECT max(o.type) FROM operations o"
+                                      " WHERE o.node_id = n.id AND o.type IN (?2, ?3, ?4) AND o.status = ?5), 0)"
+                                      " FROM nodes n WHERE n.state <> ?1 ORDER BY n.name",
+                                      "iiiii", (int64_t)MEMBER_PENDING, (int64_t)KIND_EVACUATE, (int64_t)KIND_RESTORE,
+                                      (int64_t)KIND_TAKEOVER, (int64_t)OP_RUNNING);
+    while (sql_next(rows)) {
+        const char *text = NULL;
+        if (describe_member(sql, (uint64_t)sql_int(rows, 0), sql_int(rows, 2), &text, err) != STATUS_OK) {
+            sql_done(rows, ERROR_IGNORED);
+            return (int)err->code;
+        }
+        if (text != NULL) {
+            add_obstacle(in, sql_text(rows, 1), arena_printf(in->arena, "%s %s", sql_text(rows, 1), text));
+        }
+    }
+    return sql_done(rows, err);
+}
+
+/* In a cluster of two, the voter hands its vote over when it stops. */
+static void inspect_quorum(struct inspection *in)
+{
+    const struct view *view = view_get();
+    size_t members = 0, voters = 0;
+    for (size_t i = 0; i < view->message->n_members; i++) {
+        members += view->message->members[i]->state != MEMBER_PENDING;
+        voters += view->message->members[i]->raft_role == ROLE_VOTER;
+    }
+    view_unref(view);
+    if (members >= VOTERS_WITH_RESERVE && voters < VOTERS_WITH_RESERVE) {
+        add_obstacle(in, "", arena_printf(in->arena, "only %zu members are voters", voters));
+    }
+}
+
+/* Nothing will start an instance whose start has failed, or which a boot leaves stopped. */
+static int check_start_due(struct sql *sql, int64_t id, bool *due, struct arena *arena, struct error *err)
+{
+    struct power power;
+    struct instance *instance = NULL;
+    *due = false;
+    int status = power_read(sql, id, arena, &power, err);
+    if (status != STATUS_OK || !power_should_run(power.state) || !str_empty(power.error)) {
+        return status;
+    }
+    status = instance_load_id(sql, id, arena, &instance, err);
+    *due = status == STATUS_OK && instance->member_state == MEMBER_CREATED &&
+           config_flag(&instance->expanded.config, "boot.autostart", true);
+    return status;
+}
+
+static const char *describe_instance(const struct instance *instance, const char *text, struct arena *arena)
+{
+    return arena_printf(arena, "\"%s\" in project \"%s\" %s", instance->name, instance->project, text);
+}
+
+static int inspect_instance(struct sql *sql, struct inspection *in, struct instance *instance, struct error *err)
+{
+    if (!code_alive(instance_status(the_daemon, instance->member, instance->project, instance->name, NULL))) {
+        bool due = false;
+        const int status = check_start_due(sql, instance->id, &due, in->arena, err);
+        if (due) {
+            add_obstacle(in, "", describe_instance(instance, "does not run yet", in->arena));
+        }
+        return status;
+    }
+    int64_t *balancers = NULL;
+    size_t count = 0;
+    const int status = backends_find_balancers(sql, instance->id, in->arena, &balancers, &count, err);
+    if (status == STATUS_OK && count > 0) {
+        in->backends =
+            (struct instance **)arena_grow(in->arena, (void *)in->backends, in->backend_count, sizeof(void *));
+        in->backends[in->backend_count++] = instance;
+    }
+    return status;
+}
+
+static int inspect_instances(struct sql *sql, struct inspection *in, struct error *err)
+{
+    struct instance *list = NULL;
+    size_t count = 0;
+    int status = instances_load(sql, &(struct instance_filter){0}, false, in->arena, &list, &count, err);
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        status = list[i].phase == PHASE_CREATED ? inspect_instance(sql, in, &list[i], err) : STATUS_OK;
+    }
+    return status;
+}
+
+static int read_obstacles(struct sql *sql, void *ud, struct error *err)
+{
+    struct inspection *in = ud;
+    if (inspect_members(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in->status->n_obstacles == 0) {
+        inspect_quorum(in);
+    }
+    return in->status->n_obstacles == 0 ? inspect_instances(sql, in, err) : STATUS_OK;
+}
+
+/* Ends at the first obstacle, because each look asks all members. */
+static int inspect_backends(struct inspection *in, struct error *err)
+{
+    for (size_t i = 0; i < in->backend_count && in->status->n_obstacles == 0; i++) {
+        bool in_service = false;
+        if (backends_is_in_service(in->backends[i]->id, &in_service, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (!in_service) {
+            add_obstacle(in, "", describe_instance(in->backends[i], "does not answer its load balancer", in->arena));
+        }
+    }
+    return STATUS_OK;
+}
+
+static int get_maintenance_status(struct rpc_call *call, const Covey__V1__GetMaintenanceStatusRequest *request,
+                                  Covey__V1__MaintenanceStatus **response, struct error *err, void *ud)
+{
+    struct inspection in = {.arena = rpc_arena(call)};
+    if (!daemon_clustered(the_daemon)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Server is not clustered");
+    }
+    in.status = arena_alloc(in.arena, sizeof *in.status);
+    covey__v1__maintenance_status__init(in.status);
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_obstacles, &in, NULL, err) != STATUS_OK ||
+        inspect_backends(&in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in.status->ready = in.status->n_obstacles == 0;
+    *response = in.status;
+    return STATUS_OK;
+}
+
+void readiness_bind(void)
+{
+    static const struct rpc_binding bindings[] = {
+        RPC_METHOD(Api_Maintenance, GetMaintenanceStatus, get_maintenance_status)};
+    rpc_bind("covey.v1.Maintenance", bindings, sizeof bindings / sizeof *bindings, NULL);
+}

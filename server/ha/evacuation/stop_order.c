@@ -1,0 +1,257 @@
+/* See stop_order.h. */
+#include "stop_order.h"
+
+#include "parallel.h"
+#include "server/services/instances/run/power.h"
+#include "server/services/networks/addresses/backends.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+#include <unistd.h>
+#include <utlist.h>
+
+enum {
+    STOP_ORDER_POLL_MS = 100,
+    BACKEND_POLL_MS = 500,        /* each look asks all members */
+    BACKEND_RECOVERY_MS = 120000, /* from a backend's start until its load balancers must use it */
+};
+
+struct stop_ticket {
+    struct arena arena;
+    int64_t instance, project;
+    const char *name;
+    const char *spread; /* the label of its spread group, or NULL */
+    int64_t *balancers;
+    size_t balancer_count;
+    bool down;       /* its turn has come, and it does not run yet */
+    bool was_unused; /* its load balancers did not use it before, so nobody waits for them */
+    bool starting;   /* it has been started, and its load balancers may not use it yet */
+    /* queue.lock protects the rest */
+    int64_t expires_ms; /* not 0: the ticket has no holder, and remains for the instance's load balancers */
+    const char *failed; /* the name of an earlier instance that has been left stopped */
+    struct stop_ticket *next;
+};
+
+static struct {
+    pthread_mutex_t lock;
+    struct stop_ticket *tickets; /* the oldest first */
+} queue = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static bool share_balancer(const struct stop_ticket *a, const struct stop_ticket *b)
+{
+    for (size_t i = 0; i < a->balancer_count; i++) {
+        for (size_t k = 0; k < b->balancer_count; k++) {
+            if (a->balancers[i] == b->balancers[k]) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static bool share_group(const struct stop_ticket *a, const struct stop_ticket *b)
+{
+    return (a->project == b->project && a->spread != NULL && str_eq(a->spread, b->spread)) || share_balancer(a, b);
+}
+
+static void ticket_destroy(struct stop_ticket *ticket)
+{
+    arena_clear(&ticket->arena);
+    free(ticket);
+}
+
+/* Drops the tickets without a holder that belong to `instance`, or that expired before `before_ms`. Under the lock. */
+static bool drop_remains(int64_t instance, int64_t before_ms)
+{
+    struct stop_ticket *ticket = NULL, *next = NULL;
+    bool found = false;
+    LL_FOREACH_SAFE(queue.tickets, ticket, next)
+    {
+        if (ticket->expires_ms != 0 && (ticket->instance == instance || ticket->expires_ms < before_ms)) {
+            found = found || ticket->instance == instance;
+            LL_DELETE(queue.tickets, ticket);
+            ticket_destroy(ticket);
+        }
+    }
+    return found;
+}
+
+static int read_balancers(struct sql *sql, void *ud, struct error *err)
+{
+    struct stop_ticket *ticket = ud;
+    return backends_find_balancers(sql, ticket->instance, &ticket->arena, &ticket->balancers, &ticket->balancer_count,
+                                   err);
+}
+
+int stop_order_enter(struct held *held, struct error *err)
+{
+    if (held->ticket != NULL) {
+        return STATUS_OK;
+    }
+    struct placement_rules rules;
+    struct stop_ticket *ticket = xcalloc(1, sizeof *ticket);
+    placement_rules_read(&held->instance->expanded.config, &rules);
+    arena_init(&ticket->arena);
+    ticket->instance = held->instance->id;
+    ticket->project = held->instance->project_id;
+    ticket->name = arena_strdup(&ticket->arena, held->instance->name);
+    ticket->spread = rules.spread != DISTANCE_NONE ? arena_strdup(&ticket->arena, rules.among) : NULL;
+    const int status = daemon_read(the_daemon, DB_LOCAL, read_balancers, ticket, NULL, err);
+    if (status != STATUS_OK || (ticket->spread == NULL && ticket->balancer_count == 0)) {
+        ticket_destroy(ticket);
+        return status;
+    }
+    pthread_mutex_lock(&queue.lock);
+    drop_remains(0, time_mono_ms());
+    ticket->starting = drop_remains(ticket->instance, 0);
+    LL_APPEND(queue.tickets, ticket);
+    pthread_mutex_unlock(&queue.lock);
+    held->ticket = ticket;
+    return STATUS_OK;
+}
+
+/* A copy of what a waiting instance needs to know about an earlier one. */
+struct predecessor {
+    int64_t instance, expires_ms;
+    char name[256];
+    bool failed;
+};
+
+static bool find_predecessor(const struct stop_ticket *own, struct predecessor *out)
+{
+    pthread_mutex_lock(&queue.lock);
+    const struct stop_ticket *other = queue.tickets;
+    while (other != own && !(other->expires_ms != 0 ? share_balancer(own, other) : share_group(own, other))) {
+        other = other->next;
+    }
+    *out = (struct predecessor){.instance = other->instance, .expires_ms = other->expires_ms};
+    out->failed = own->failed != NULL;
+    snprintf(out->name, sizeof out->name, "%s", out->failed ? own->failed : other->name);
+    pthread_mutex_unlock(&queue.lock);
+    return other != own;
+}
+
+struct power_lookup {
+    int64_t instance;
+    struct arena *arena;
+    struct power power;
+};
+
+static int read_power(struct sql *sql, void *ud, struct error *err)
+{
+    struct power_lookup *in = ud;
+    return power_read(sql, in->instance, in->arena, &in->power, err);
+}
+
+/* An instance that a user has stopped or deleted meanwhile is not awaited either. */
+static bool is_awaited(int64_t instance, struct arena *arena)
+{
+    struct power_lookup in = {.instance = instance, .arena = arena};
+    bool in_service = false;
+    if (daemon_read(the_daemon, DB_LOCAL, read_power, &in, NULL, ERROR_IGNORED) == STATUS_OK &&
+        !power_should_run(in.power.state)) {
+        return false;
+    }
+    return backends_is_in_service(instance, &in_service, ERROR_IGNORED) != STATUS_OK || !in_service;
+}
+
+/* One look at a backend that has been started. Its ticket is dropped when the wait for it ends. */
+static int poll_backend(const struct transfer *transfer, struct held *held, const struct predecessor *backend,
+                        struct error *err)
+{
+    const bool awaited = is_awaited(backend->instance, &held->arena);
+    if (awaited && time_mono_ms() < backend->expires_ms) {
+        usleep(BACKEND_POLL_MS * 1000);
+        return STATUS_OK;
+    }
+    pthread_mutex_lock(&queue.lock);
+    drop_remains(backend->instance, 0);
+    pthread_mutex_unlock(&queue.lock);
+    if (awaited && transfer->cause != TRANSFER_BEFORE_SHUTDOWN) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "\"%s\" of the same load balancer has not answered within %d seconds of its start",
+                         backend->name, BACKEND_RECOVERY_MS / 1000);
+    }
+    return STATUS_OK;
+}
+
+static int await_predecessors(struct transfer *transfer, struct held *held, struct error *err)
+{
+    for (int64_t announced = 0;;) {
+        struct predecessor earlier;
+        const bool found = find_predecessor(held->ticket, &earlier);
+        if (transfer_may_proceed(transfer, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (earlier.failed && transfer->cause != TRANSFER_BEFORE_SHUTDOWN) {
+            return error_set(err, STATUS_ABORTED, "\"%s\" of the same spread group or load balancer does not run again",
+                             earlier.name);
+        }
+        if (!found) {
+            return STATUS_OK;
+        }
+        if (!daemon_leads(the_daemon)) {
+            return error_not_leader(err, daemon_leader_id(the_daemon));
+        }
+        if (announced != earlier.instance) {
+            announced = earlier.instance;
+            transfer_progress(transfer, "Waiting to stop", held->instance, "after", earlier.name);
+        }
+        if (earlier.expires_ms == 0) {
+            usleep(STOP_ORDER_POLL_MS * 1000);
+        } else if (poll_backend(transfer, held, &earlier, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+}
+
+int stop_order_wait(struct transfer *transfer, struct held *held, bool returns, struct error *err)
+{
+    struct stop_ticket *ticket = held->ticket;
+    if (ticket == NULL) {
+        return transfer_may_proceed(transfer, err);
+    }
+    if (await_predecessors(transfer, held, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    ticket->was_unused =
+        returns && ticket->balancer_count > 0 && !ticket->starting && is_awaited(ticket->instance, &held->arena);
+    ticket->starting = false;
+    ticket->down = returns;
+    return STATUS_OK;
+}
+
+void stop_order_note_up(struct held *held)
+{
+    struct error err = ERROR_INIT;
+    if (stop_order_enter(held, &err) != STATUS_OK) {
+        log_warn("evacuation.order", "instance=%s error=\"%s\"", held->instance->name, err.text);
+    }
+    if (held->ticket != NULL) {
+        held->ticket->down = false;
+        held->ticket->starting = held->ticket->balancer_count > 0 && !held->ticket->was_unused;
+    }
+}
+
+void stop_order_leave(struct held *held)
+{
+    struct stop_ticket *ticket = held->ticket;
+    if (ticket == NULL) {
+        return;
+    }
+    held->ticket = NULL;
+    const bool down = ticket->down && held->ran && (held->instance == NULL || !instance_stays_stopped(held->instance));
+    pthread_mutex_lock(&queue.lock);
+    for (struct stop_ticket *later = ticket->next; down && later != NULL; later = later->next) {
+        if (later->expires_ms == 0 && share_group(ticket, later)) {
+            later->failed = arena_strdup(&later->arena, ticket->name);
+        }
+    }
+    if (ticket->starting) {
+        ticket->expires_ms = time_mono_ms() + BACKEND_RECOVERY_MS;
+    } else {
+        LL_DELETE(queue.tickets, ticket);
+        ticket_destroy(ticket);
+    }
+    pthread_mutex_unlock(&queue.lock);
+}
