@@ -362,8 +362,8 @@ int streams__serve(struct host *host, const VolumeSpec *volume, const json_t *as
 
 /* ---- the target's request ---- */
 
-/* A whole stream needs disk space beside the similar volume. After one has failed here, the instance's updates use the
- * files for a while, so that they do not fill the pool again each time. */
+/* A whole stream needs disk space beside the similar volume. After a stream has failed here, the instance's updates use
+ * the files for a while. They would otherwise fill the pool each time, or begin a new series that fails again. */
 static void pause_whole_streams(struct host *host, const VolumeSpec *like)
 {
     transfers__lock(host);
@@ -517,7 +517,7 @@ static int receive_stream(struct stream_target *in, struct error *err)
     bool cut = false;
     const int status = receive_into(&in->pool, in->folder, in->base.path, &in->talk, &cut, err);
     if (status != STATUS_OK) {
-        if (!cut && in->pull->like != NULL && in->base.name == NULL) {
+        if (!cut && in->pull->like != NULL) {
             pause_whole_streams(in->pool.host, in->pull->like);
         }
         rpc_cancel(in->talk.call); /* the source does not read, so it would send all the rest */

@@ -39,44 +39,15 @@ const struct volume *followers_missing(const struct followers *followers, const 
     return NULL;
 }
 
-static const struct device_set *other_devices(const struct followers *followers, const struct device_set *devices,
-                                              struct arena *arena)
-{
-    struct device_set *others = arena_alloc(arena, sizeof *others);
-    *others = (struct device_set){.items = arena_alloc(arena, (devices->count + 1) * sizeof *others->items)};
-    for (size_t i = 0; i < devices->count; i++) {
-        if (followers_attached_by(followers, &devices->items[i]) == NULL) {
-            others->items[others->count++] = devices->items[i];
-        }
-    }
-    return others;
-}
-
-static int refuse_namesakes(struct sql *sql, const struct volume *volume, struct placement_query *query,
-                            struct error *err)
-{
-    for (size_t i = 0; i < query->count; i++) {
-        struct error why = ERROR_INIT;
-        struct volume there = *volume;
-        there.member = query->members[i].id;
-        const int status = volume_name_free(sql, &there, &why);
-        if (status == STATUS_ALREADY_EXISTS) {
-            query->members[i].excluded = VERDICT_VOLUME_TAKEN;
-        } else if (status != STATUS_OK) {
-            *err = why;
-            return status;
-        }
-    }
-    return STATUS_OK;
-}
-
 int followers_placement_load(struct sql *sql, const struct followers *followers, struct placement_query *query,
                              struct arena *arena, struct error *err)
 {
-    query->devices = other_devices(followers, query->devices, arena);
+    const struct device_set others = volumes_other_devices(query->devices, followers->volumes, followers->count, arena);
+    query->devices = arena_memdup(arena, &others, sizeof others);
     int status = placement_load(sql, query, arena, err);
-    for (size_t i = 0; i < followers->count && status == STATUS_OK; i++) {
-        status = refuse_namesakes(sql, &followers->volumes[i], query, err);
+    for (size_t i = 0; i < query->count && status == STATUS_OK; i++) {
+        struct placement_member *member = &query->members[i];
+        status = volumes_taken(sql, followers->volumes, followers->count, member->id, &member->volume_taken, err);
     }
     return status;
 }

@@ -182,9 +182,15 @@ def replica_volumes():
     assert run(leader, "cat /data/note", "db-lost") == "newer\n"
     assert disk_usage(leader) == 2 * used
 
-    # Replicas continue from the new member, and nothing stays behind in the end.
+    # Replicas continue after the failover and after moves, and nothing stays behind in the end.
     leader.covey("replica", "update", "db")
     assert heir.name not in [one["location"] for one in listed(leader)]
+    leader.covey("move", "db", "--target", home.name, "--stateless")  # which has a replica
+    leader.covey("replica", "update", "db")
+    assert {one["location"]: len(one["volumes"]) for one in listed(leader)} == {leader.name: 2, other.name: 2}
+    leader.covey("move", "db", "--target", heir.name, "--stateless")
+    leader.covey("replica", "update", "db")
+    assert run(leader, "cat /root/bulk /data/bulk | sha256sum") == digest
     leader.covey("delete", "--force", "db-lost")
     for path in (f"{FAST}/data-lost", f"{PLAIN}/logs-lost"):
         rest.delete(path)
