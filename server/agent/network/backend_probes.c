@@ -115,32 +115,42 @@ static bool has_answered(const struct probe *probe, bool connected)
 
 /* ---- the firewall ---- */
 
-static int apply_balancer(const struct networks *all, const struct balancer_state *balancer, struct error *err)
+/* Returns a new object like `forwards` of struct rule_changes, and clears the flags. */
+static json_t *take_changes(struct backend_prober *prober)
 {
-    const struct network *network = NULL;
-    HASH_FIND_STR(all->all, balancer->network, network);
-    if (network == NULL || !network->up || all->down) {
-        return STATUS_OK;
+    json_t *changes = json_object();
+    for (struct balancer_state *one = prober->states.balancers; one != NULL; one = one->hh.next) {
+        if (!one->changed) {
+            continue;
+        }
+        if (json_object_get(changes, one->network) == NULL) {
+            json_object_set_new(changes, one->network, json_object());
+        }
+        json_object_set_new(json_object_get(changes, one->network), one->listen, json_true());
+        one->changed = false;
+        prober->unsaved = true;
     }
-    json_t *listen = json_pack("{s:b}", balancer->listen, true);
-    const int status = firewall__apply(network, listen, err);
-    json_decref(listen);
-    return status;
+    return changes;
 }
 
 int backends__apply(struct networks *all, struct error *err)
 {
+    json_t *changes = take_changes(all->backends);
+    const char *name = NULL;
+    json_t *addresses = NULL;
     int status = STATUS_OK;
-    for (struct balancer_state *one = all->backends->states.balancers; one != NULL; one = one->hh.next) {
+    json_object_foreach(changes, name, addresses)
+    {
+        const struct network *network = NULL;
         struct error why = ERROR_INIT;
-        if (one->changed && apply_balancer(all, one, &why) != STATUS_OK) {
+        HASH_FIND_STR(all->all, name, network);
+        if (network != NULL && network->up && !all->down && firewall__apply(network, addresses, &why) != STATUS_OK) {
             repair__schedule_now(all);
             *err = why;
             status = (int)why.code;
         }
-        all->backends->unsaved = all->backends->unsaved || one->changed;
-        one->changed = false;
     }
+    json_decref(changes);
     return status;
 }
 
@@ -202,8 +212,8 @@ static void await_results(int wake_fd, struct probes *probes, int64_t until_ms)
     }
 }
 
-/* Appends a struct conntrack_route to `lost` if the backend has stopped answering. */
-static void record_result(struct backend_states *states, const struct probe *probe, struct buf *lost)
+/* Adds the backend to `lost` if it has stopped answering. */
+static void record_result(struct backend_states *states, const struct probe *probe, struct conntrack_routes *lost)
 {
     struct balancer_state *balancer = backend_states_find(states, probe->network, probe->listen);
     struct backend *backend = backend_find(balancer, probe->key);
@@ -218,12 +228,11 @@ static void record_result(struct backend_states *states, const struct probe *pro
     log_info("network.backend", "network=%s listen=%s backend=\"%s\" status=%s", probe->network, probe->listen,
              probe->key, backend_status(backend));
     if (!probe->answered) {
-        const struct conntrack_route route = conntrack_route_to(balancer, backend);
-        buf_add(lost, &route, sizeof route);
+        conntrack_routes_add(lost, balancer, backend);
     }
 }
 
-static void record_results(struct backend_states *states, struct probes *probes, struct buf *lost)
+static void record_results(struct backend_states *states, struct probes *probes, struct conntrack_routes *lost)
 {
     size_t kept = 0;
     for (size_t i = 0; i < probes->count; i++) {
@@ -258,7 +267,7 @@ static void *run_probes(void *ud)
     struct probes *probes = xcalloc(1, sizeof *probes);
     pthread_setname_np(pthread_self(), "backends");
     for (bool stopping = false; !stopping;) {
-        struct buf lost = {0};
+        struct conntrack_routes lost = {0};
         pthread_mutex_lock(&all->lock);
         record_results(&prober->states, probes, &lost);
         backends__apply(all, ERROR_IGNORED); /* The repair reports a failure, and repeats it. */
@@ -267,8 +276,8 @@ static void *run_probes(void *ud)
         stopping = prober->stopping;
         const int64_t due_ms = stopping ? 0 : begin_due_probes(all, probes);
         pthread_mutex_unlock(&all->lock);
-        conntrack_forget((const struct conntrack_route *)lost.data, lost.len / sizeof(struct conntrack_route), true);
-        buf_free(&lost);
+        conntrack_forget(&lost, true);
+        free(lost.items);
         if (saved != NULL) {
             save_states(prober->path, saved);
         }

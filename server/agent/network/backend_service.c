@@ -5,18 +5,12 @@
 #include "covey/internal/v1/backends.rpc.h"
 #include "overlay.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 typedef Covey__Internal__V1__BackendAddresses Addresses;
 
 enum { HOLD_MS_MAX = 2 * 60 * 60 * 1000 };
-
-/* The backends that a request has changed, for the work that follows without the lock. */
-struct changed_backends {
-    struct conntrack_route *routes;
-    int64_t *drain_ms;
-    size_t count;
-};
 
 static bool is_listed(const Addresses *list, const char *network, const char *address)
 {
@@ -28,9 +22,9 @@ static bool is_listed(const Addresses *list, const char *network, const char *ad
     return false;
 }
 
-/* Drains the listed backends, or with a `hold_ms` of 0 releases them. */
-static int change_backends(struct networks *all, const Addresses *list, int64_t hold_ms, struct arena *arena,
-                           struct changed_backends *out, struct error *err)
+/* Drains the listed backends, or with a `hold_ms` of 0 releases them. Adds them to `out`. */
+static int change_backends(struct networks *all, const Addresses *list, int64_t hold_ms, struct conntrack_routes *out,
+                           struct error *err)
 {
     pthread_mutex_lock(&all->lock);
     struct backend_states *states = &all->backends->states;
@@ -44,16 +38,13 @@ static int change_backends(struct networks *all, const Addresses *list, int64_t 
             } else {
                 backend_release(states, balancer, backend, time_mono_ms());
             }
-            out->routes = arena_grow(arena, out->routes, out->count, sizeof *out->routes);
-            out->drain_ms = arena_grow(arena, out->drain_ms, out->count, sizeof *out->drain_ms);
-            out->routes[out->count] = conntrack_route_to(balancer, backend);
-            out->drain_ms[out->count++] = backend->state == BACKEND_DRAINING ? balancer->settings.drain_ms : 0;
+            conntrack_routes_add(out, balancer, backend);
         }
     }
     const int status = backends__apply(all, err);
     backends__wake(all);
     pthread_mutex_unlock(&all->lock);
-    conntrack_forget(out->routes, out->count, false);
+    conntrack_forget(out, false);
     return status;
 }
 
@@ -61,34 +52,27 @@ static int drain_backends(struct rpc_call *call, const Covey__Internal__V1__Drai
                           Covey__Internal__V1__DrainBackendsResponse **response, struct error *err, void *ud)
 {
     const struct host *host = ud;
-    struct changed_backends changed = {0};
+    struct conntrack_routes routes = {0};
     if (request->hold_ms <= 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "hold_ms must be positive");
     }
-    if (change_backends(host->networks, request->backends,
-                        request->hold_ms < HOLD_MS_MAX ? request->hold_ms : HOLD_MS_MAX, rpc_arena(call), &changed,
-                        err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    Covey__Internal__V1__DrainBackendsResponse *out = *response = arena_alloc(rpc_arena(call), sizeof *out);
-    covey__internal__v1__drain_backends_response__init(out);
-    for (size_t i = 0; i < changed.count; i++) {
-        bool open = false;
-        /* If the kernel cannot tell, connections get the whole time. */
-        if (!changed.routes[i].udp && changed.drain_ms[i] > out->wait_ms &&
-            (conntrack_has_open(&changed.routes[i], 1, &open, ERROR_IGNORED) != STATUS_OK || open)) {
-            out->wait_ms = changed.drain_ms[i];
-        }
-    }
-    return STATUS_OK;
+    const int status = change_backends(host->networks, request->backends,
+                                       request->hold_ms < HOLD_MS_MAX ? request->hold_ms : HOLD_MS_MAX, &routes, err);
+    *response = arena_alloc(rpc_arena(call), sizeof **response);
+    covey__internal__v1__drain_backends_response__init(*response);
+    (*response)->wait_ms = conntrack_find_wait(&routes);
+    free(routes.items);
+    return status;
 }
 
 static int release_backends(struct rpc_call *call, const Addresses *request, Covey__V1__Empty **response,
                             struct error *err, void *ud)
 {
     const struct host *host = ud;
-    struct changed_backends changed = {0};
-    return change_backends(host->networks, request, 0, rpc_arena(call), &changed, err);
+    struct conntrack_routes routes = {0};
+    const int status = change_backends(host->networks, request, 0, &routes, err);
+    free(routes.items);
+    return status;
 }
 
 static void add_reports(const struct balancer_state *balancer, Covey__Internal__V1__ListBackendsResponse *out,

@@ -5,6 +5,7 @@
 #include "server/model/acl_rules.h"
 
 #include <netinet/in.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -14,144 +15,190 @@
 
 enum { FILTER_BY_SOURCE = 1 << 0 }; /* CTA_FILTER_F_CTA_IP_SRC, which the kernel's headers do not export */
 
-struct conntrack_route conntrack_route_to(const struct balancer_state *balancer, const struct backend *backend)
+void conntrack_routes_add(struct conntrack_routes *routes, const struct balancer_state *balancer,
+                          const struct backend *backend)
 {
-    struct conntrack_route route = {.udp = backend->udp};
+    struct conntrack_route route = {.udp = backend->udp, .drain_ms = balancer->settings.drain_ms};
     const bool parsed = packet_address_parse(balancer->listen, &route.listen) == 0 &&
                         packet_address_parse(backend->address, &route.backend) == 0;
     covey_assert(parsed);
-    return route;
+    routes->items = xrealloc(routes->items, (routes->count + 1) * sizeof route);
+    routes->items[routes->count++] = route;
 }
 
-static size_t begin_message(struct buf *out, const struct conntrack_route *route, int type, int flags)
+static size_t address_bytes(int family)
 {
-    const struct nfgenmsg header = {.nfgen_family = (uint8_t)route->listen.family};
+    return family == AF_INET ? 4 : 16;
+}
+
+static int compare_routes(const void *left, const void *right)
+{
+    const struct conntrack_route *a = left;
+    const struct conntrack_route *b = right;
+    if (a->listen.family != b->listen.family) {
+        return a->listen.family - b->listen.family;
+    }
+    const int backend = memcmp(a->backend.address, b->backend.address, address_bytes(a->listen.family));
+    const int listen = memcmp(a->listen.address, b->listen.address, address_bytes(a->listen.family));
+    return backend != 0 ? backend : listen != 0 ? listen : (int)a->udp - (int)b->udp;
+}
+
+/* ---- reading the table ---- */
+
+struct connection {
+    struct netlink_attributes attributes;
+    const struct conntrack_route *route;
+    int tcp_state;
+};
+typedef void (*connection_visitor)(int fd, const struct connection *connection, void *ud);
+
+static size_t begin_message(struct buf *out, int family, int type, int flags)
+{
+    const struct nfgenmsg header = {.nfgen_family = (uint8_t)family};
     return netlink__begin_message(out, NFNL_SUBSYS_CTNETLINK << 8 | type, flags, &header, sizeof header);
 }
 
-static size_t address_bytes(const struct subnet *address)
-{
-    return address->family == AF_INET ? 4 : 16;
-}
-
-/* Makes the kernel leave out the connections that another address answers. */
-static void put_filter(struct buf *request, const struct conntrack_route *route)
+/* The kernel then leaves out the connections that another IPv4 address answers. */
+static void put_filter(struct buf *request, const struct subnet *backend)
 {
     const uint32_t filter = FILTER_BY_SOURCE;
     const size_t tuple = netlink__begin_nest(request, CTA_TUPLE_REPLY);
     const size_t addresses = netlink__begin_nest(request, CTA_TUPLE_IP);
-    netlink__put(request, route->backend.family == AF_INET ? CTA_IP_V4_SRC : CTA_IP_V6_SRC, route->backend.address,
-                 address_bytes(&route->backend));
+    netlink__put(request, CTA_IP_V4_SRC, backend->address, 4);
     netlink__end_nest(request, addresses);
     netlink__end_nest(request, tuple);
-    if (route->backend.family == AF_INET) { /* Some kernels invert the comparison of IPv6 addresses. */
-        const size_t nest = netlink__begin_nest(request, CTA_FILTER);
-        netlink__put(request, CTA_FILTER_REPLY_FLAGS, &filter, sizeof filter);
-        netlink__end_nest(request, nest);
-    }
+    const size_t nest = netlink__begin_nest(request, CTA_FILTER);
+    netlink__put(request, CTA_FILTER_REPLY_FLAGS, &filter, sizeof filter);
+    netlink__end_nest(request, nest);
 }
 
-/* A route of zeros lists all connections. */
-static int list_connections(int fd, const struct conntrack_route *route, struct buf *answers, struct error *err)
+static bool read_nested(struct netlink_attributes list, int outer, int middle, int inner, void *out, size_t bytes)
+{
+    const struct nlattr *found =
+        netlink__find(netlink__nested(netlink__find(netlink__nested(netlink__find(list, outer)), middle)), inner);
+    if (found == NULL || netlink__bytes(found) != bytes) {
+        return false;
+    }
+    memcpy(out, netlink__data(found), bytes);
+    return true;
+}
+
+/* Leaves `route` NULL for a connection that is on none of the routes. */
+static struct connection read_connection(const struct nlmsghdr *message, const struct conntrack_route *routes,
+                                         size_t count)
+{
+    const struct netlink_attributes list = netlink__attributes(message, sizeof(struct nfgenmsg));
+    const int family = routes->listen.family;
+    struct conntrack_route key = {.listen.family = family};
+    uint8_t protocol = 0;
+    uint8_t state = TCP_CONNTRACK_NONE;
+    if (!read_nested(list, CTA_TUPLE_ORIG, CTA_TUPLE_PROTO, CTA_PROTO_NUM, &protocol, 1) ||
+        !read_nested(list, CTA_TUPLE_ORIG, CTA_TUPLE_IP, family == AF_INET ? CTA_IP_V4_DST : CTA_IP_V6_DST,
+                     key.listen.address, address_bytes(family)) ||
+        !read_nested(list, CTA_TUPLE_REPLY, CTA_TUPLE_IP, family == AF_INET ? CTA_IP_V4_SRC : CTA_IP_V6_SRC,
+                     key.backend.address, address_bytes(family))) {
+        return (struct connection){0};
+    }
+    key.udp = protocol == IPPROTO_UDP;
+    (void)read_nested(list, CTA_PROTOINFO, CTA_PROTOINFO_TCP, CTA_PROTOINFO_TCP_STATE, &state, 1); /* only TCP has it */
+    const struct conntrack_route *route = bsearch(&key, routes, count, sizeof key, compare_routes);
+    if (route == NULL) {
+        key.backend = (struct subnet){0};
+        route = bsearch(&key, routes, count, sizeof key, compare_routes);
+    }
+    return (struct connection){list, route, state};
+}
+
+/* The routes are sorted, and of one family. */
+static int visit_family(int fd, const struct conntrack_route *routes, size_t count, connection_visitor visit, void *ud,
+                        struct error *err)
 {
     struct buf request = {0};
-    const size_t message = begin_message(&request, route, IPCTNL_MSG_CT_GET, NLM_F_DUMP);
-    if (route->backend.family != 0) {
-        put_filter(&request, route);
+    struct buf answers = {0};
+    const size_t message = begin_message(&request, routes->listen.family, IPCTNL_MSG_CT_GET, NLM_F_DUMP);
+    if (routes->backend.family == AF_INET &&
+        memcmp(routes->backend.address, routes[count - 1].backend.address, 4) == 0) {
+        put_filter(&request, &routes->backend);
     }
     netlink__end_message(&request, message);
-    const int status = netlink__query(fd, &request, answers, err);
+    const int status = netlink__query(fd, &request, &answers, err);
+    for (const struct nlmsghdr *at = NULL; (at = netlink__next_message(&answers, at)) != NULL;) {
+        const struct connection connection = read_connection(at, routes, count);
+        if (connection.route != NULL) {
+            visit(fd, &connection, ud);
+        }
+    }
+    buf_free(&answers);
     buf_free(&request);
     return status;
 }
 
-static const struct nlattr *find_nested(struct netlink_attributes list, int outer, int middle, int inner)
-{
-    return netlink__find(netlink__nested(netlink__find(netlink__nested(netlink__find(list, outer)), middle)), inner);
-}
-
-static bool has_value(const struct nlattr *attribute, const void *value, size_t bytes)
-{
-    return attribute != NULL && netlink__bytes(attribute) == bytes &&
-           memcmp(netlink__data(attribute), value, bytes) == 0;
-}
-
-static bool is_on_route(struct netlink_attributes entry, const struct conntrack_route *route)
-{
-    const bool ipv4 = route->listen.family == AF_INET;
-    const size_t bytes = address_bytes(&route->listen);
-    const uint8_t protocol = route->udp ? IPPROTO_UDP : IPPROTO_TCP;
-    return has_value(find_nested(entry, CTA_TUPLE_ORIG, CTA_TUPLE_PROTO, CTA_PROTO_NUM), &protocol, 1) &&
-           has_value(find_nested(entry, CTA_TUPLE_ORIG, CTA_TUPLE_IP, ipv4 ? CTA_IP_V4_DST : CTA_IP_V6_DST),
-                     route->listen.address, bytes) &&
-           (route->backend.family == 0 ||
-            has_value(find_nested(entry, CTA_TUPLE_REPLY, CTA_TUPLE_IP, ipv4 ? CTA_IP_V4_SRC : CTA_IP_V6_SRC),
-                      route->backend.address, bytes));
-}
-
-static int tcp_state(struct netlink_attributes entry)
-{
-    const struct nlattr *state = find_nested(entry, CTA_PROTOINFO, CTA_PROTOINFO_TCP, CTA_PROTOINFO_TCP_STATE);
-    return state != NULL && netlink__bytes(state) == 1 ? *(const uint8_t *)netlink__data(state) : TCP_CONNTRACK_NONE;
-}
-
-int conntrack_has_open(const struct conntrack_route *routes, size_t count, bool *found, struct error *err)
-{
-    static const struct conntrack_route all;
-    struct buf answers = {0};
-    int fd = -1;
-    *found = false;
-    if (netlink__open(NETLINK_NETFILTER, 0, &fd, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const int status = list_connections(fd, count == 1 ? routes : &all, &answers, err);
-    for (const struct nlmsghdr *at = NULL; !*found && (at = netlink__next_message(&answers, at)) != NULL;) {
-        const struct netlink_attributes entry = netlink__attributes(at, sizeof(struct nfgenmsg));
-        const int state = tcp_state(entry);
-        const bool is_open = state >= TCP_CONNTRACK_SYN_SENT && state <= TCP_CONNTRACK_CLOSE_WAIT;
-        for (size_t i = 0; is_open && !*found && i < count; i++) {
-            *found = is_on_route(entry, &routes[i]);
-        }
-    }
-    buf_free(&answers);
-    close(fd);
-    return status;
-}
-
-static int forget_route(int fd, const struct conntrack_route *route, struct error *err)
-{
-    struct buf answers = {0};
-    const int status = list_connections(fd, route, &answers, err);
-    for (const struct nlmsghdr *at = NULL; (at = netlink__next_message(&answers, at)) != NULL;) {
-        const struct netlink_attributes entry = netlink__attributes(at, sizeof(struct nfgenmsg));
-        if (!is_on_route(entry, route) || (!route->udp && tcp_state(entry) != TCP_CONNTRACK_SYN_SENT)) {
-            continue;
-        }
-        struct buf request = {0};
-        const size_t message = begin_message(&request, route, IPCTNL_MSG_CT_DELETE, 0);
-        netlink__put_copy(&request, netlink__find(entry, CTA_TUPLE_ORIG));
-        netlink__end_message(&request, message);
-        netlink__send(fd, &request, ERROR_IGNORED); /* The entry may have expired meanwhile. */
-        buf_free(&request);
-    }
-    buf_free(&answers);
-    return status;
-}
-
-void conntrack_forget(const struct conntrack_route *routes, size_t count, bool unanswered)
+/* Returns false, and logs why, if it may have missed a connection. */
+static bool visit_connections(struct conntrack_routes *routes, connection_visitor visit, void *ud)
 {
     struct error err = ERROR_INIT;
     int fd = -1;
-    int status = count > 0 ? netlink__open(NETLINK_NETFILTER, 0, &fd, &err) : STATUS_OK;
-    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        if (routes[i].udp || unanswered) {
-            status = forget_route(fd, &routes[i], &err);
+    qsort(routes->items, routes->count, sizeof *routes->items, compare_routes);
+    int status = netlink__open(NETLINK_NETFILTER, 0, &fd, &err);
+    for (size_t first = 0, end = 0; first < routes->count && status == STATUS_OK; first = end) {
+        while (end < routes->count && routes->items[end].listen.family == routes->items[first].listen.family) {
+            end++;
         }
+        status = visit_family(fd, &routes->items[first], end - first, visit, ud, &err);
+    }
+    if (fd >= 0) {
+        close(fd);
     }
     if (status != STATUS_OK) {
         log_warn("network.conntrack", "error=\"%s\"", err.text);
     }
-    if (fd >= 0) {
-        close(fd);
+    return status == STATUS_OK;
+}
+
+/* ---- its uses ---- */
+
+static void note_wait(int fd, const struct connection *connection, void *ud)
+{
+    int64_t *wait_ms = ud;
+    if (connection->tcp_state >= TCP_CONNTRACK_SYN_SENT && connection->tcp_state <= TCP_CONNTRACK_CLOSE_WAIT &&
+        connection->route->drain_ms > *wait_ms) {
+        *wait_ms = connection->route->drain_ms;
+    }
+}
+
+int64_t conntrack_find_wait(struct conntrack_routes *routes)
+{
+    int64_t longest_ms = 0;
+    int64_t wait_ms = 0;
+    for (size_t i = 0; i < routes->count; i++) {
+        if (!routes->items[i].udp && routes->items[i].drain_ms > longest_ms) {
+            longest_ms = routes->items[i].drain_ms;
+        }
+    }
+    return longest_ms == 0 || visit_connections(routes, note_wait, &wait_ms) ? wait_ms : longest_ms;
+}
+
+static void delete_connection(int fd, const struct connection *connection, void *ud)
+{
+    const bool *unanswered = ud;
+    if (!connection->route->udp && (!*unanswered || connection->tcp_state != TCP_CONNTRACK_SYN_SENT)) {
+        return;
+    }
+    struct buf request = {0};
+    const size_t message = begin_message(&request, connection->route->listen.family, IPCTNL_MSG_CT_DELETE, 0);
+    netlink__put_copy(&request, netlink__find(connection->attributes, CTA_TUPLE_ORIG));
+    netlink__end_message(&request, message);
+    netlink__send(fd, &request, ERROR_IGNORED); /* The entry may have expired meanwhile. */
+    buf_free(&request);
+}
+
+void conntrack_forget(struct conntrack_routes *routes, bool unanswered)
+{
+    bool needed = false;
+    for (size_t i = 0; i < routes->count; i++) {
+        needed = needed || unanswered || routes->items[i].udp;
+    }
+    if (needed) {
+        visit_connections(routes, delete_connection, &unanswered);
     }
 }

@@ -1,5 +1,5 @@
-/* The connections that this host has translated for a listen address, in the kernel's connection tracking. Any thread;
- * blocks on the kernel. */
+/* The connections that this host has translated for listen addresses, in the kernel's connection tracking. A call reads
+ * the kernel's table once for each address family, however many routes it has. Any thread; blocks on the kernel. */
 #ifndef COVEY_SERVER_AGENT_NETWORK_CONNTRACK_H
 #define COVEY_SERVER_AGENT_NETWORK_CONNTRACK_H
 
@@ -8,13 +8,22 @@
 struct conntrack_route {
     struct subnet listen, backend; /* a backend of zeros stands for all */
     bool udp;
+    int64_t drain_ms; /* the time that its connections get to end */
 };
-struct conntrack_route conntrack_route_to(const struct balancer_state *balancer, const struct backend *backend);
 
-/* Finds out whether a TCP connection on one of these routes can still carry data. */
-int conntrack_has_open(const struct conntrack_route *routes, size_t count, bool *found, struct error *err);
+/* Starts as zeros; free `items`. The functions below sort it. */
+struct conntrack_routes {
+    struct conntrack_route *items;
+    size_t count;
+};
+void conntrack_routes_add(struct conntrack_routes *routes, const struct balancer_state *balancer,
+                          const struct backend *backend);
+
+/* The longest `drain_ms` of a route on which a TCP connection can still carry data, or 0. If the kernel cannot tell,
+ * all routes count. */
+int64_t conntrack_find_wait(struct conntrack_routes *routes);
 /* Deletes the UDP flows on these routes and, with `unanswered`, the TCP connections that await their first answer. The
  * next packet of each then gets a backend again. Failures are logged. */
-void conntrack_forget(const struct conntrack_route *routes, size_t count, bool unanswered);
+void conntrack_forget(struct conntrack_routes *routes, bool unanswered);
 
 #endif

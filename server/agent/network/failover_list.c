@@ -247,13 +247,12 @@ static bool has_connections(void)
         const struct failover_address *address = &failover.addresses[i];
         if (!address->election.holds && address->released_ms != 0 &&
             now_ms - address->released_ms < FAILOVER_DRAIN_MS) {
-            released[count++] = (struct conntrack_route){.listen = address->address};
+            released[count++] = (struct conntrack_route){.listen = address->address, .drain_ms = FAILOVER_DRAIN_MS};
             found = found || now_ms - address->released_ms < SWITCH_MS;
         }
     }
     pthread_mutex_unlock(&failover.lock);
-    /* If the kernel does not list them, they get the whole time. */
-    return found || (count > 0 && (conntrack_has_open(released, count, &found, ERROR_IGNORED) != STATUS_OK || found));
+    return found || conntrack_find_wait(&(struct conntrack_routes){released, count}) > 0;
 }
 
 void failover__drain(void)

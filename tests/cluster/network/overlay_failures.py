@@ -11,7 +11,7 @@ from overlay_cluster import NAME, OUTSIDE, SECONDS, OverlayCluster, destinations
 PATH = f"/1.0/networks/{NAME}"
 OVERLAY = {"name": NAME, "config": {"bridge.mode": "overlay"}}
 OVERLAY_SCHEMA_STEP = 16
-LISTEN = "198.51.100.1"
+LISTEN, NAMED = "198.51.100.1", "198.51.100.77"
 
 
 def wait_offline(asked, member):
@@ -145,6 +145,8 @@ def check_failover(cluster, instances):
     rest.patch(f"/1.0/instances/{name}", {"config": {"replica.members": "1", "replica.schedule": "0 0 1 1 *"}})
     wait_until(lambda: rest.get(f"/1.0/instances/{name}/replicas"), SECONDS, "a replica")
     wait_until(lambda: cluster.start(name), SECONDS, "the start, which also gives the member its lease")
+    rest.post(f"{PATH}/forwards", {"listen_address": NAMED, "config": {"target_address": name}})
+    cluster.outside.run("ip", "route", "add", NAMED, "via", leader.host)
     cluster.cut(lost)
     power_off(lost)
     lost.shell("sh", "-c", f"ip link del {tunnel(lost).name}; ip link del {NAME}; nft flush ruleset")
@@ -156,6 +158,8 @@ def check_failover(cluster, instances):
     instances[name] = cluster.instance(name, leader)
     assert (instances[name].ipv4, instances[name].ipv6) == (before.ipv4, before.ipv6)
     assert_works(cluster, instances)
+    assert cluster.outside.reach(instances[name], NAMED) != "rejected"
+    assert rest.get(f"{PATH}/forwards/{NAMED}")["config"] == {"target_address": name}, "not the copy that is left"
     cluster.heal()
     lost.start()
     assert host(lost).reach(instances[name]) == cluster.own_address(lost)
