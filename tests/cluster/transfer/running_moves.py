@@ -82,12 +82,14 @@ def check_known_traps(source, top):
     written = time.time()
     wait_until(lambda: time.time() > written + SETTLE_SECONDS, 30, "old change times")
     copy = Copy(source, "traps")
-    assert copy.update()[1] < BULK_BYTES + (2 << 20)
+    copy.send()
+    writer.write_mapped()  # into a page that was dirty before the pass, and before apply() flushes the same disk
+    assert copy.apply()["bytes"] < BULK_BYTES + (2 << 20)
+    copy.update()
     copy.check()
     assert os.stat(f"{copy.path}/rootfs/sparse").st_blocks * 512 < 1 << 20
     assert copy.update()[1] == 0
 
-    writer.write_mapped()  # into a page that was dirty before the first pass
     write_at(f"{top}/rewritten", 0, b"R")
     write_at(f"{top}/large", 5_000_000, b"changed")
     for old, new in (("x", "t"), ("y", "x"), ("t", "y"), ("links", "zlinks"), ("shared", "t"), ("other", "shared")):
