@@ -23,6 +23,7 @@ from peer_daemons import PeerDaemon
 # The scopes of the test that cover each entity of the key metadata, by the first words of its name.
 ENTITY_SCOPES = {"server": ("server",), "instance": ("profile", "instance"), "project": ("project",),
                  "storage_volume": ("volume",), "storage": ("pool",), "cluster": ("member",),
+                 "network_forward": ("forward",),
                  "network": ("bridge", "served-bridge", "tunnel", "macvlan", "physical")}
 # These objects need OVN or a zone server, which the compared servers do not have. Other tests validate their keys.
 NOT_COMPARED = ("network_ovn", "network_load_balancer", "network_peer", "network_zone")

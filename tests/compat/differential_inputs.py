@@ -121,7 +121,8 @@ PROFILE = {
                  "security.syscalls.intercept.bpf security.syscalls.intercept.bpf.devices "
                  "security.syscalls.intercept.mknod security.syscalls.intercept.mount "
                  "security.syscalls.intercept.mount.shift security.syscalls.intercept.sched_setscheduler "
-                 "security.syscalls.intercept.setxattr security.syscalls.intercept.sysinfo snapshots.schedule.stopped"),
+                 "security.syscalls.intercept.setxattr security.syscalls.intercept.sysinfo snapshots.schedule.stopped "
+                 "volumes.follow"),
     **each(NUMBER, "boot.autostart.priority boot.stop.priority backups.keep replica.members"),
     **each(("7", "seven", "0", "-1"), "boot.autostart.delay"),
     **each(("30", "seven", "0", "-1"), "boot.host_shutdown_timeout"),
@@ -339,7 +340,7 @@ ACL_RULE = {
 ICMP_RULE = {"icmp_type": ("8", "echo", "0", "255", "256"), "icmp_code": ("0", "256", "255"),
              "source": ("192.0.2.1", "2001:db8::1", "192.0.2.1,2001:db8::1"), "destination_port": ("80",)}
 FORWARD = {"target_address": ("10.66.0.5", "host", "192.0.2.5", "fd66::5", "10.66.0.1"), "user.note": WORD,
-           "nonesuch": ("1",)}
+           "failover": ("true", "maybe"), "nonesuch": ("1",)}
 FORWARD_PORT = {
     "protocol": ("udp", "icmp4", "", "TCP"),
     "listen_port": PORTS[:5] + ("1-1024", "10000-12000") + PORTS[6:],

@@ -53,7 +53,7 @@ DIFFERENCES = {
     "Additional keys": (COVEY_ONLY, [
         r"server (cluster\.healing_threshold|core\.timezone|instances\.[\w.]+)=(?s:.*)",
         r"(server backups\.(database\.|target\.|unconfirmed_restore)|volume backups\.).*",
-        r"profile (backups\.|placement\.|replica\.|boot\.autorestart|boot\.host_shutdown_action).*",
+        r"profile (backups\.|placement\.|replica\.|volumes\.|boot\.autorestart|boot\.host_shutdown_action).*",
         r"profile security\.syscalls\.intercept\.sysinfo=.*",
         r"project (features\.storage\.buckets|features\.networks\.zones|restricted\.devices\.nic\.routes)=.*",
         r"bridge bgp\.ipv[46]\.nexthop=.*",
