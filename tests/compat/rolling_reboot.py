@@ -3,22 +3,28 @@ import concurrent.futures
 
 import harness
 from harness import main, needs_covey, test, wait_until
-from hosts import NETWORK, Hosts, make_packages
+from hosts import GROUPS, NETWORK, Hosts, make_packages
 
-SECONDS = 300
+SECONDS = 180
 FIRST = f"""config: {{core.https_address: "{NETWORK}.11:8443", cluster.shutdown_action: evacuate}}
 storage_pools: [{{name: local, driver: dir}}]
 profiles: [{{name: default, devices: {{root: {{type: disk, path: /, pool: local}}}}}}]
 cluster: {{server_name: host1, enabled: true}}"""
 JOINING = """cluster: {{enabled: true, server_address: "{address}:8443", cluster_token: "{token}"}}"""
+# The restore starts instances before Hosts.prepare() could run.
+INSTALL = f"""cat >/groups <<'END'
+{GROUPS}
+END
+mkdir /etc/systemd/system/covey.service.d
+printf '[Service]\\nExecStartPre=/bin/sh /groups\\n' >/etc/systemd/system/covey.service.d/groups.conf
+apt-get install --no-install-recommends covey covey-client"""
 BOOT = "ps -o lstart= -p 1"
 
 
 def form_cluster(hosts):
     hosts.mirror(make_packages())
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        list(pool.map(lambda number: hosts.run(number, "apt-get install --no-install-recommends covey covey-client"),
-                      (1, 2, 3)))
+        list(pool.map(lambda number: hosts.run(number, INSTALL), (1, 2, 3)))
     hosts.run(1, f"covey admin init --preseed <<'END'\n{FIRST}\nEND")
     for number in (2, 3):
         token = hosts.run(1, f"covey cluster add host{number} --quiet").stdout.split()[-1]
