@@ -133,7 +133,7 @@ static int move_away(struct transfer *transfer, struct held *held, struct error 
     int status = held_plan_stop(transfer, held, true, err);
     status = status == STATUS_OK ? held_move_away(transfer, held, NULL, 0, &moved, err) : status;
     if (status == STATUS_OK && !moved && transfer->cause == TRANSFER_BEFORE_SHUTDOWN && (held->stop_due || held->ran)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "No member can take instance \"%s\" in project \"%s\": %s", held->instance->name, held->instance->project,
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance \"%s\" in project \"%s\" cannot move: %s", held->instance->name, held->instance->project,
                          outcomes_entry(&transfer->outcomes, held->instance)->why);
     }
     if (status == STATUS_OK && !moved) {

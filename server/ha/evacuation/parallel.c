@@ -12,7 +12,8 @@ struct batch {
     transfer_step *step;
     struct job *jobs;
     size_t count;
-    size_t running; /* the operation's worker owns this */
+    size_t running; /* the operation's worker owns these two */
+    bool proven;    /* a step for a running instance has ended */
     bool second_pass;
     pthread_mutex_t lock; /* protects the rest, and the jobs' `state` */
     pthread_cond_t changed;
@@ -118,6 +119,7 @@ static void collect_job(struct job *job)
     const struct outcomes *outcomes = &job->transfer.outcomes;
     if (outcomes->count > 0) {
         job->outcome = (Outcome *)codec_copy(&outcomes->items[0]->base, job->batch->transfer->outcomes.arena);
+        job->batch->proven |= job->outcome->was_running;
     }
     op_branch_destroy(job->branch);
     job->batch->running--;
@@ -160,6 +162,14 @@ static int start_job(struct job *job, struct error *err)
     return STATUS_OK;
 }
 
+/* A host that has just booted, perhaps with a new kernel, may be unable to start instances. Only one finds that out. */
+static size_t parallelism_of(const struct batch *batch)
+{
+    const int64_t configured = config_int("cluster.evacuation_parallelism");
+    const bool on_trial = batch->transfer->cause == TRANSFER_AFTER_SHUTDOWN && !batch->proven;
+    return configured > 1 && !on_trial ? (size_t)configured : 1;
+}
+
 static void run_pass(struct batch *batch)
 {
     for (size_t i = 0; i < batch->count; i++) {
@@ -167,8 +177,7 @@ static void run_pass(struct batch *batch)
         if (batch->second_pass && !batch->jobs[i].deferred) {
             continue;
         }
-        const int64_t parallelism = config_int("cluster.evacuation_parallelism");
-        await_jobs(batch, parallelism > 1 ? (size_t)parallelism - 1 : 0);
+        await_jobs(batch, parallelism_of(batch) - 1);
         if (check_batch(batch, &err) != STATUS_OK || start_job(&batch->jobs[i], &err) != STATUS_OK) {
             note_failure(batch, &err);
             break;

@@ -152,6 +152,28 @@ def check_time_limit(cluster, member):
     asked.covey("delete", "--force", "slow")
 
 
+def check_failed_restore(cluster, member):
+    """A member that cannot start instances after its boot takes only one of them down."""
+    asked = cluster[1]
+    path = f"{member.dir}.source"
+    os.mkdir(path)
+    launch(member, "broken", "cluster.evacuate=migrate")
+    member.covey("config", "device", "add", "broken", "host", "disk", f"source={path}", "path=/mnt")
+    home = where(asked)
+    asked.covey("config", "set", "cluster.evacuation_parallelism=4")
+    shut_down(member)
+    web = where(asked)["web"]
+    os.rmdir(path)
+    member.start()
+    wait_until(lambda: "not all of its instances" in asked.admin("doctor", check=False).stdout, SECONDS, "the doctor")
+    assert where(asked)["web"] == web and asked.members()[member.name]["status"] == "Online"
+    os.mkdir(path)
+    asked.covey("cluster", "restore", member.name, "--force")
+    wait_for_cluster(asked)
+    assert where(asked) == home
+    asked.covey("delete", "--force", "broken")
+
+
 def check_all_hosts(cluster):
     launch(cluster[1], "db")
     home = where(cluster[1])
@@ -190,6 +212,7 @@ def shutdown_evacuates():
     member.covey("delete", "off")
     check_other_evacuations_stay(cluster, member)
     check_time_limit(cluster, member)
+    check_failed_restore(cluster, member)
     check_all_hosts(cluster)
 
 

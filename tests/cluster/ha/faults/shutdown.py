@@ -16,7 +16,7 @@ def no_member_takes_the_instance(cluster):
     member.stop(signal.SIGPWR, SECONDS)
     member.start()
     first.covey("cluster", "wait", "--timeout", str(SECONDS), seconds=2 * SECONDS)
-    problem, = yield Finding("shutdown", 'No member can take instance "web"', member=member)
+    problem = yield Finding("shutdown", '"web" in project "default" cannot move', member=member)
     run_fix(first, problem)
     yield
     for other in (cluster[1], cluster[2]):
