@@ -70,6 +70,9 @@ SERVER = {
                  "core.trust_ca_certificates"),
     **each(NUMBER, "images.remote_cache_expiry images.auto_update_interval core.shutdown_timeout core.bgp_asn "
                    "candid.expiry rbac.api.expiry rbac.expiry cluster.healing_threshold"),
+    **each(("2", "-1"), "cluster.evacuation_parallelism cluster.healing_restore_delay "
+                        "cluster.shutdown_evacuation_timeout"),
+    "cluster.shutdown_action": ("stop", "halt"),
     **each(EXPIRY, "cluster.join_token_expiry core.remote_token_expiry"),
     **each(TEXT, "user.note maas.machine maas.api.key candid.domains rbac.agent.username rbac.agent.private_key "
                  "rbac.agent.public_key rbac.api.key network.ovn.integration_bridge"),
@@ -246,7 +249,8 @@ POOL = {
                    "volatile.pool.pristine"),
 }
 
-MEMBER = {"scheduler.instance": ("manual", "never", "all", "group"), "user.note": TEXT, "nonesuch": ("1",)}
+MEMBER = {"scheduler.instance": ("manual", "never", "all", "group"), "user.note": TEXT, "nonesuch": ("1",),
+          "volatile.evacuate.shutdown": ("maybe",)}
 
 # On a bridge without addresses, which is quick to change.
 BRIDGE = {
