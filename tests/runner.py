@@ -109,7 +109,9 @@ def sanitized_tests(build, scenarios):
             for test in unit_tests(build) + scenarios if matches(test.name, patterns)]
 
 
-def suite_of(name, slow):
+def suite_of(name, slow, by_name):
+    if matches(name, by_name):
+        return None
     if name.startswith("vm/") and not name.startswith("vm/ci_"):
         return "vm"
     return "slow" if name.startswith(("vm/", *SANITIZED)) or matches(name, slow) else "main"
@@ -134,8 +136,8 @@ def select(options):
     if options.suite == "vm":
         tests = [test for test in tests if test.name.startswith("vm/")]
     elif options.suite != "main" or not options.prefixes or options.only_main:
-        slow = read_patterns("slow")
-        tests = [test for test in tests if suite_of(test.name, slow) == options.suite]
+        slow, by_name = read_patterns("slow"), read_patterns("by-name")
+        tests = [test for test in tests if suite_of(test.name, slow, by_name) == options.suite]
     background = read_patterns("background")
     for test in tests:
         test.background = matches(test.name, background)
