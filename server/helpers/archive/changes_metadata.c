@@ -33,7 +33,8 @@ bool metadata__read(struct file_reference file, const struct stat *st, struct ar
         return errno == ENOTSUP;
     }
     for (const char *name = names; name < names + length; name += strlen(name) + 1) {
-        if (!helper__is_portable_attribute(name, true, true)) {
+        /* XFS lists each ACL again under this prefix, and removing that name would remove the ACL. */
+        if (!helper__is_portable_attribute(name, true, true) || str_prefix(name, "trusted.SGI_ACL_")) {
             continue;
         }
         const ssize_t size = file.fd >= 0 ? fgetxattr(file.fd, name, attribute_value, sizeof attribute_value)

@@ -25,9 +25,10 @@ SETTLE_SECONDS = 3.1  # until a pass trusts a file's change time
 class Copy:
     """A directory that the helper program updates in passes, without a daemon."""
 
-    def __init__(self, source, name):
+    def __init__(self, source, name, ids=None):
         self.source, self.path, self.manifest = source, f"{harness.CURRENT.dir}/{name}", ""
         self.stream, self.count = f"{self.path}.stream", 0
+        self.ids = IDS if ids is None else ids
         os.mkdir(self.path)
 
     @staticmethod
@@ -43,7 +44,7 @@ class Copy:
     def apply(self, last=False):
         self.count += 1
         self.manifest = "" if last else f"{self.path}.{self.count}"
-        return self.helper("apply-changes", {"target": self.path, "ids": IDS, "empty": self.count == 1,
+        return self.helper("apply-changes", {"target": self.path, "ids": self.ids, "empty": self.count == 1,
                                              "manifest": self.manifest, "stream": self.stream})
 
     def update(self, last=False):
@@ -119,6 +120,18 @@ def check_damaged_input(source):
     assert "manifest of the volume's copy is damaged" in json.dumps(copy.send())
 
 
+def check_raw_acls():
+    """XFS shows a privileged reader each ACL under a second name, and removing that name removes the ACL. A similar
+    name stands for it here, so that any file system will do."""
+    source, name = f"{harness.CURRENT.dir}/privileged", "trusted.SGI_ACL_TEST"
+    os.makedirs(f"{source}/rootfs")
+    copy = Copy(source, "raw-acls", ids=[])
+    copy.update()
+    os.setxattr(f"{copy.path}/rootfs", name, b"raw")
+    copy.update(last=True)
+    assert name in os.listxattr(f"{copy.path}/rootfs")
+
+
 @contextlib.contextmanager
 def writing(writer):
     done = threading.Event()
@@ -160,6 +173,7 @@ def passes_are_exact():
     os.chown(source, OWNER, OWNER)
     with files_of(OWNER):
         run_passes(source)
+    check_raw_acls()
 
 
 def logged(cluster, pattern):
