@@ -47,13 +47,15 @@ static int choose_left_name(struct sql *sql, struct volume *left, struct arena *
     return STATUS_OK;
 }
 
-/* Schedules would expire the snapshots and backups from before the failure, or replace them with newer ones. */
+/* Schedules would expire the snapshots and backups from before the failure, or replace them with newer ones.
+ * "@never" stays, or the volume would be backed up with the instance that attaches it. */
 static struct settings without_schedules(const struct settings *config, struct arena *arena)
 {
     struct settings kept = {0};
     for (size_t i = 0; i < config->count; i++) {
         const char *key = config->items[i].key;
-        if (!str_eq(key, "snapshots.schedule") && !str_eq(key, "backups.schedule")) {
+        if ((!str_eq(key, "snapshots.schedule") && !str_eq(key, "backups.schedule")) ||
+            str_eq(config->items[i].value, "@never")) {
             settings_set(&kept, key, config->items[i].value, arena);
         }
     }

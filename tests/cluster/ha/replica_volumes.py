@@ -10,6 +10,7 @@ from harness import Cluster, execute, main, test, volumes_in, wait_until
 MIB = 1 << 20
 FAST = "/1.0/storage-pools/fast/volumes/custom"
 PLAIN = "/1.0/storage-pools/default/volumes/custom"
+LOGS_CONFIG = {"size": "10MiB", "backups.schedule": "@never"}
 COUNTERS = ("/root/count", "/data/count", "/logs/count")
 
 
@@ -59,7 +60,7 @@ def create_database(member, home):
     """The volume `data` is on btrfs. The others are on dir, and a profile attaches `logs`."""
     rest = member.rest
     rest.post(f"{FAST}?target={home.name}", {"name": "data", "config": {"size": "60MiB"}})
-    rest.post(f"{PLAIN}?target={home.name}", {"name": "logs", "config": {"size": "10MiB"}})
+    rest.post(f"{PLAIN}?target={home.name}", {"name": "logs", "config": LOGS_CONFIG})
     rest.post(f"/1.0/storage-pools/brief/volumes/custom?target={home.name}", {"name": "v"})
     rest.post("/1.0/profiles", {"name": "logs", "devices": {
         "logs": {"type": "disk", "pool": "default", "source": "logs", "path": "/logs"}}})
@@ -176,6 +177,7 @@ def replica_volumes():
     wait_until(lambda: rest.get("/1.0/instances/db-lost")["status"] == "Stopped", 60, "the former member's answer")
     left = rest.get(f"{FAST}/data-lost")
     assert [left["location"], left["config"]] == [home.name, {"size": "60MiB"}], left
+    assert rest.get(f"{PLAIN}/logs-lost")["config"] == LOGS_CONFIG  # or it would follow its instance's schedule
     assert left["used_by"] == ["/1.0/instances/db-lost"], left
     assert len(rest.get(f"{FAST}/data-lost/snapshots")) == 3
     rest.put("/1.0/instances/db-lost/state", {"action": "start"})
