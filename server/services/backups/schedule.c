@@ -1,6 +1,7 @@
 /* Requests the backups that backups.schedule asks for, and keeps the newest backups.keep of those on members. */
 #include "backups.h"
 
+#include "server/core/base/restrictions.h"
 #include "server/model/key_table.h"
 #include "server/model/storage_keys.h"
 #include "server/services/instances/read/scheduled.h"
@@ -38,12 +39,24 @@ static int plan_volume(struct sql *sql, const struct volume *volume, struct aren
             return (int)err->code;
         }
         const struct backup_plan plan = backup_plan_of_instance(instance);
-        if (!str_empty(plan.schedule) && !str_eq(plan.schedule, "@never") && !str_empty(plan.target)) {
+        if (str_empty(plan.schedule) || str_eq(plan.schedule, "@never") || str_empty(plan.target)) {
+            continue;
+        }
+        bool blocked = false; /* the request for the backup names the volume's project, which may be another one */
+        if (project_blocks(sql, instance->project_id, "restricted.backups", &blocked, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (!blocked) {
             out->schedule = plan.schedule;
             out->timing = plan.timing;
             out->target = !str_empty(out->target) ? out->target : plan.target;
             out->keep = settings_get(&volume->config, "backups.keep") != NULL ? out->keep : plan.keep;
         }
+    }
+    /* The schedule may have ended during a backup, and the default may be far less than its instance had kept. */
+    if ((str_empty(out->schedule) || str_eq(out->schedule, "@never")) &&
+        settings_get(&volume->config, "backups.keep") == NULL) {
+        out->keep = INT64_MAX;
     }
     return STATUS_OK;
 }

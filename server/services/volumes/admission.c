@@ -215,6 +215,14 @@ static bool gains_host_ids(const struct check *check)
     return false;
 }
 
+/* Scheduled backups are requested in the volume's project, so another project's restriction has to apply here. */
+static bool schedules_backups(const struct check *check)
+{
+    const char *schedule = settings_get(&check->changed, "backups.schedule");
+    return (!str_empty(schedule) && !str_eq(schedule, "@never")) ||
+           !str_empty(settings_get(&check->changed, "backups.target"));
+}
+
 static int check_restrictions_of(struct sql *sql, const struct check *check, int64_t project, struct error *err)
 {
     *err = (struct error)ERROR_INIT;
@@ -236,6 +244,9 @@ static int check_restrictions_of(struct sql *sql, const struct check *check, int
     int status = STATUS_OK;
     if (in->snapshot_count > 0 && restriction_blocks(&restrictions, "restricted.snapshots")) {
         status = error_set(err, STATUS_PERMISSION_DENIED, "Project \"%s\" doesn't allow for snapshot creation", name);
+    } else if (project != in->next->project_id && schedules_backups(check) &&
+               restriction_blocks(&restrictions, "restricted.backups")) {
+        status = error_set(err, STATUS_PERMISSION_DENIED, "Project \"%s\" doesn't allow for backup creation", name);
     } else if (gains_host_ids(check) && restriction_blocks(&restrictions, "restricted.containers.privilege")) {
         status = error_set(
             err, STATUS_PERMISSION_DENIED,

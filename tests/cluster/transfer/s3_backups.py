@@ -205,6 +205,28 @@ def check_conditions(cluster, clock, server):
     wait_until(lambda: late(member) == [], SECONDS, "the end of the warnings")
 
 
+def check_borrowed_schedules(cluster, clock, server):
+    """A volume of the default project gives a restricted project no backups. A detached volume loses none."""
+    rest, volumes = cluster[1].rest, "/1.0/storage-pools/default/volumes/custom"
+    keys = {"backups.schedule": "0 * * * *", "backups.target": "off"}
+    rest.post("/1.0/projects", {"name": "guest", "config": {"restricted": "true", "features.storage.volumes": "false"}})
+    rest.post(f"{volumes}?target={cluster[1].name}", {"name": "common"})
+    rest.post(f"/1.0/instances?project=guest&target={cluster[1].name}", {
+        "name": "g1", "source": {"type": "none"}, "config": keys,
+        "devices": {"root": {"type": "disk", "pool": "default", "path": "/"},
+                    "common": {"type": "disk", "pool": "default", "source": "common", "path": "/common"}}})
+    before = run_schedules(cluster, clock, server)[1]
+    assert server.objects("/common/") == []
+    rest.delete("/1.0/instances/g1?project=guest")
+    for key, value in keys.items():
+        refused(403, "allow for backup", rest.patch, f"{volumes}/common?project=guest", {"config": {key: value}})
+
+    cluster[1].covey("storage", "volume", "detach", "default", "data", "c1")  # as if during a scheduled backup
+    for _ in range(2):
+        rest.post(f"{volumes}/data/backups", {"scheduled": True, "target": {"name": "off"}})
+    assert len(before) == 2 and set(before) < set(scheduled(server)[1]), scheduled(server)
+
+
 def check_local_volume_schedule(cluster, clock):
     member, url = cluster[1], "/1.0/storage-pools/default/volumes/custom/v/backups?project=team"
     member.covey("storage", "volume", "set", "--project", "team", "default", "v", "backups.schedule=0 * * * *",
@@ -227,6 +249,7 @@ def backups_to_s3():
     check_clients(cluster, server)
     check_schedules(cluster, clock, server, manual)
     check_conditions(cluster, clock, server)
+    check_borrowed_schedules(cluster, clock, server)
     check_local_volume_schedule(cluster, clock)
 
 
