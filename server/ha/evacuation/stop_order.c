@@ -34,7 +34,7 @@ struct stop_ticket {
 
 static struct {
     pthread_mutex_t lock;
-    struct stop_ticket *tickets; /* the oldest first */
+    struct stop_ticket *tickets; /* those without a holder, then the others from the oldest on */
 } queue = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 static bool share_balancer(const struct stop_ticket *a, const struct stop_ticket *b)
@@ -52,6 +52,12 @@ static bool share_balancer(const struct stop_ticket *a, const struct stop_ticket
 static bool share_group(const struct stop_ticket *a, const struct stop_ticket *b)
 {
     return (a->project == b->project && a->spread != NULL && str_eq(a->spread, b->spread)) || share_balancer(a, b);
+}
+
+static bool must_wait_for(const struct stop_ticket *own, const struct stop_ticket *other)
+{
+    return other->expires_ms != 0 ? other->instance != own->instance && share_balancer(own, other)
+                                  : share_group(own, other);
 }
 
 static void ticket_destroy(struct stop_ticket *ticket)
@@ -103,7 +109,6 @@ int stop_order_enter(struct held *held, struct error *err)
     }
     pthread_mutex_lock(&queue.lock);
     drop_remains(0, time_mono_ms());
-    ticket->starting = drop_remains(ticket->instance, 0);
     LL_APPEND(queue.tickets, ticket);
     pthread_mutex_unlock(&queue.lock);
     held->ticket = ticket;
@@ -121,7 +126,7 @@ static bool find_predecessor(const struct stop_ticket *own, struct predecessor *
 {
     pthread_mutex_lock(&queue.lock);
     const struct stop_ticket *other = queue.tickets;
-    while (other != own && !(other->expires_ms != 0 ? share_balancer(own, other) : share_group(own, other))) {
+    while (other != own && !must_wait_for(own, other)) {
         other = other->next;
     }
     *out = (struct predecessor){.instance = other->instance, .expires_ms = other->expires_ms};
@@ -214,8 +219,12 @@ int stop_order_wait(struct transfer *transfer, struct held *held, bool returns, 
     if (await_predecessors(transfer, held, err) != STATUS_OK) {
         return (int)err->code;
     }
+    /* Until now, the instances ahead of this one had to wait for its last start. */
+    pthread_mutex_lock(&queue.lock);
+    const bool was_starting = drop_remains(ticket->instance, 0);
+    pthread_mutex_unlock(&queue.lock);
     ticket->was_unused =
-        returns && ticket->balancer_count > 0 && !ticket->starting && is_awaited(ticket->instance, &held->arena);
+        returns && ticket->balancer_count > 0 && !was_starting && is_awaited(ticket->instance, &held->arena);
     ticket->starting = false;
     ticket->down = returns;
     return STATUS_OK;
@@ -247,10 +256,12 @@ void stop_order_leave(struct held *held)
             later->failed = arena_strdup(&later->arena, ticket->name);
         }
     }
+    LL_DELETE(queue.tickets, ticket);
     if (ticket->starting) {
+        drop_remains(ticket->instance, 0);
         ticket->expires_ms = time_mono_ms() + BACKEND_RECOVERY_MS;
+        LL_PREPEND(queue.tickets, ticket);
     } else {
-        LL_DELETE(queue.tickets, ticket);
         ticket_destroy(ticket);
     }
     pthread_mutex_unlock(&queue.lock);

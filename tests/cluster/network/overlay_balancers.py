@@ -149,8 +149,10 @@ def check_planned_stops(cluster):
         member.covey("move", "b", "--stateless", "--target", "node1")
         wait_for_both(cluster)
         member.covey("config", "set", "cluster.evacuation_parallelism=2")
+        member.covey("exec", "b", "--", "sed", "-i", "s/ sleep 1;/ sleep 4;/", "/etc/inittab")
         member.covey("cluster", "evacuate", "node1", "--force")  # has both backends
-        member.covey("cluster", "restore", "node1", "--force")
+        member.covey("exec", "b", "--", "sed", "-i", "s/ sleep 4;/ sleep 1;/", "/etc/inittab")
+        member.covey("cluster", "restore", "node1", "--force")  # begins with a, while b does not answer yet
         member.covey("cluster", "wait", "--timeout", "50")
         member.covey("move", "b", "--stateless", "--target", "node3")
         wait_for_both(cluster)
