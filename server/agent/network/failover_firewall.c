@@ -26,6 +26,21 @@ static bool has_active(int family)
     return found;
 }
 
+/* Any instance can send a frame that looks like an advert, so only a failover address on its own link counts. */
+static void add_link_match(struct buf *out, int family, const char *key)
+{
+    const char *lead = "";
+    buf_printf(out, "iifname . %s { ", key);
+    for (size_t i = 0; i < failover.count; i++) {
+        const struct failover_address *address = &failover.addresses[i];
+        if (is_active(address, family)) {
+            buf_printf(out, "%s\"%s\" . %s", lead, address->link.name, address->text);
+            lead = ", ";
+        }
+    }
+    buf_puts(out, " }");
+}
+
 /* Writes the rule that `match` begins, if there are other members. Addresses of one overlay are adjacent. */
 static void add_fence_rule(struct buf *out, int family, const char *match, const char *key)
 {
@@ -46,7 +61,9 @@ static void add_fence_rule(struct buf *out, int family, const char *match, const
         }
     }
     if (senders.len > 0) {
-        buf_printf(out, "    %s { %s } update @fenced { %s timeout %ds }\n", match, senders.data, key, FENCE_S);
+        buf_printf(out, "    %s { %s } ", match, senders.data);
+        add_link_match(out, family, key);
+        buf_printf(out, " update @fenced { %s timeout %ds }\n", key, FENCE_S);
     }
     buf_free(&senders);
 }

@@ -2,18 +2,21 @@
 import concurrent.futures
 import signal
 import socket
+import struct
 
 from background import SHORT_OFFLINE, speed_up
 from harness import main, refused, test, wait_until
 from leftovers import power_off
 from namespaces import CLIENTS
 from overlay_cluster import NAME, PORT, SECONDS, OverlayCluster, host
-from published import LINK, answering, answers, ask, connect, plug, publish, serve, uninterrupted, wait_for_holder
+from published import (ETH_P_ARP, LINK, NEIGHBOR_ADVERTISEMENT, answering, answers, ask, connect, plug, publish, serve,
+                       uninterrupted, wait_for_holder)
 
 PATH = f"/1.0/networks/{NAME}"
 IPV4, IPV6 = ADDRESSES = f"{CLIENTS}.100", "fd78::100"
 ON_INTERFACE = {f"{IPV4}/32", f"{IPV6}/128"}
 CLIENT4, CLIENT6 = f"{CLIENTS}.254", "fd78::254"
+ETH_P_IPV6 = 0x86dd
 
 
 def set_up():
@@ -99,6 +102,33 @@ def check_guard(cluster, holder):
     assert wait_for_holder(cluster, IPV4) is holder
 
 
+def send_advert(place, interface, sender, address):
+    """Sends the part of an advert that the fence reads."""
+    hwaddr = bytes.fromhex(host(sender).link(NAME)["address"].replace(":", ""))
+    if ":" in address:
+        target, all_nodes = (socket.inet_pton(socket.AF_INET6, one) for one in (address, "ff02::1"))
+        frame = struct.pack("!IHBB16s16sB7x16sBB6s", 6 << 28, 32, socket.IPPROTO_ICMPV6, 255, target, all_nodes,
+                            NEIGHBOR_ADVERTISEMENT, target, 253, 1, hwaddr)
+        to = (interface, ETH_P_IPV6, 0, 0, bytes.fromhex("333300000001"))
+    else:
+        frame = struct.pack("!HHBBH10x6s4s", 1, 0x800, 6, 4, 1, hwaddr, socket.inet_aton(address))
+        to = (interface, ETH_P_ARP, 0, 0, b"\xff" * 6)
+    with place.raw_socket(socket.AF_PACKET, socket.SOCK_DGRAM, 0) as sending:
+        sending.sendto(frame, to)
+
+
+def check_stray_adverts(cluster, holder, web):
+    """An advert silences nothing if it comes from another link, or if it is about another address."""
+    own = f"{CLIENTS}.{holder.index}", f"fd78::{holder.index}"
+    for address in ADDRESSES:
+        send_advert(web, "eth0", cluster[3], address)
+    for address in own:
+        send_advert(cluster.outside, LINK, cluster[3], address)
+    web.reach(host(holder), cluster.own_address(holder), port=PORT + 1, target_port=PORT + 1)  # follows the frames
+    fenced = [holder.shell("nft", "list", "set", family, "covey_failover", "fenced") for family in ("arp", "ip6")]
+    assert "elements" not in "".join(fenced), fenced
+
+
 def check_restart(cluster, holder):
     with uninterrupted(cluster.outside, *ADDRESSES), connect(cluster.outside, IPV4) as connection:
         holder.restart()
@@ -175,6 +205,7 @@ def failover_addresses():
     publish(cluster[1], IPV6, web.ipv6)
     holder = check_evacuation(cluster)
     check_guard(cluster, holder)
+    check_stray_adverts(cluster, holder, web)
     check_shutdown(cluster, holder)
     check_dead_daemon(cluster, other(cluster, holder))
     check_restart(cluster, holder)
