@@ -317,24 +317,53 @@ int backends__start(struct networks *all, struct error *err)
     return STATUS_OK;
 }
 
-static void update_states(const struct networks *all, json_t *changed)
+/* Adds the UDP backends of `state` that `next` lacks to `out`. Either may be NULL. */
+static void find_removed(const struct balancer_state *state, const Covey__V1__NetworkLoadBalancer *next,
+                         struct conntrack_routes *out)
 {
+    if (state == NULL) {
+        return;
+    }
+    struct arena arena;
+    arena_init(&arena);
+    const struct balancer_endpoints endpoints =
+        next != NULL ? balancer_list_endpoints(next, false, &arena) : (struct balancer_endpoints){0};
+    json_t *kept = json_object();
+    for (size_t i = 0; i < endpoints.count; i++) {
+        json_object_set_new(kept, endpoints.items[i].key, json_true());
+    }
+    for (const struct backend *backend = state->backends; backend != NULL; backend = backend->hh.next) {
+        if (backend->udp && json_object_get(kept, backend->key) == NULL) {
+            conntrack_routes_add(out, state, backend);
+        }
+    }
+    json_decref(kept);
+    arena_clear(&arena);
+}
+
+/* `removed` may be NULL. */
+static void update_states(const struct networks *all, json_t *changed, struct conntrack_routes *removed)
+{
+    struct backend_states *states = &all->backends->states;
     const char *network = NULL;
     json_t *addresses = NULL;
     json_object_foreach(changed, network, addresses)
     {
         for (void *at = json_object_iter(addresses); at != NULL; at = json_object_iter_next(addresses, at)) {
             const char *listen = json_object_iter_key(at);
-            backend_states_update(&all->backends->states, network, listen,
-                                  rule_store_balancer(all->rules, network, listen), time_mono_ms());
+            const Covey__V1__NetworkLoadBalancer *next = rule_store_balancer(all->rules, network, listen);
+            if (removed != NULL) {
+                find_removed(backend_states_find(states, network, listen), next, removed);
+            }
+            backend_states_update(states, network, listen, next, time_mono_ms());
         }
     }
 }
 
-int backends__follow_rules(struct networks *all, json_t *changed, struct error *err)
+int backends__follow_rules(struct networks *all, json_t *changed, struct conntrack_routes *removed, struct error *err)
 {
     const bool had_balancers = all->backends->states.balancers != NULL;
-    update_states(all, changed);
+    update_states(all, changed, removed);
     all->backends->unsaved = all->backends->unsaved || (had_balancers && all->backends->states.balancers == NULL);
     backends__wake(all);
     return backends__start(all, err);
@@ -346,7 +375,7 @@ void backends__open(struct networks *all, const char *directory)
     struct buf text = {0};
     prober->path = xasprintf("%s/offline-backends.json", directory); /* too long for the name of a network */
     json_t *stored = rule_store_list_balancers(all->rules);
-    update_states(all, stored);
+    update_states(all, stored, NULL);
     json_decref(stored);
     if (file_read(prober->path, FILE_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK && text.len > 0) {
         json_t *saved = json_loadb(text.data, text.len, 0, NULL);

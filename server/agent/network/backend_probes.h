@@ -5,6 +5,7 @@
 
 #include "backend_states.h"
 
+struct conntrack_routes;
 struct host;
 struct networks;
 
@@ -30,8 +31,9 @@ void backends__close(struct networks *all);
 
 /* ---- the caller holds the lock ---- */
 
-/* Follows a change of the stored forwards; `changed` is that of struct rule_changes. */
-int backends__follow_rules(struct networks *all, json_t *changed, struct error *err);
+/* Follows a change of the stored forwards; `changed` is that of struct rule_changes. Adds the UDP backends that it
+ * removes to `removed`, whose flows the caller deletes when the firewall has changed. */
+int backends__follow_rules(struct networks *all, json_t *changed, struct conntrack_routes *removed, struct error *err);
 /* Brings the rules of each load balancer whose `changed` is set up to date. */
 int backends__apply(struct networks *all, struct error *err);
 /* Makes the thread look for probes that are due. */

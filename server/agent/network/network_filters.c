@@ -1,7 +1,10 @@
 /* Receives changes of the cluster's ACLs and forwards, and applies each to the networks that use it. Any thread. */
 #include "backend_probes.h"
+#include "conntrack.h"
 #include "dhcp_reservations.h"
 #include "firewall.h"
+
+#include <stdlib.h>
 
 static bool uses_any_acl(const struct network *network, const json_t *names)
 {
@@ -42,13 +45,14 @@ int networks__change_rules(struct host *host, const Covey__Internal__V1__Network
 {
     struct networks *all = host->networks;
     struct rule_changes changes = {0};
+    struct conntrack_routes removed = {0};
     pthread_mutex_lock(&all->lock);
     int status = rule_store_update(all->rules, change, complete, &changes, err);
     if (status == STATUS_OK) {
         failover__update(all); /* first, so that the file never lacks an address that the kernel has */
         /* The rules take effect even if the disk is full. */
         const int saved = rule_store_save(all->rules, err);
-        const int followed = backends__follow_rules(all, changes.forwards, err);
+        const int followed = backends__follow_rules(all, changes.forwards, &removed, err);
         const int applied = apply_changes(all, &changes, err);
         status = applied != STATUS_OK ? applied : followed != STATUS_OK ? followed : saved;
     }
@@ -57,6 +61,8 @@ int networks__change_rules(struct host *host, const Covey__Internal__V1__Network
     }
     void (*forwards_changed)(struct host * host) = changes.first_or_last_forward ? all->forwards_changed : NULL;
     pthread_mutex_unlock(&all->lock);
+    conntrack_forget(&removed, false);
+    free(removed.items);
     if (forwards_changed != NULL) {
         forwards_changed(host);
     }

@@ -209,7 +209,7 @@ def check_health(cluster):
 
 
 def check_udp(cluster):
-    """A flow leaves a backend whose port has closed."""
+    """A flow leaves a backend that is removed, and one whose port has closed."""
     address = "198.51.100.3"
     places = {name: cluster.instance(name) for name in ("a", "b")}
     with contextlib.ExitStack() as stack:
@@ -229,7 +229,15 @@ def check_udp(cluster):
                         pass
                     return name
             return None
-        servers.pop(wait_until(receiver, SECONDS, "a datagram")).close()
+
+        def use(*names):
+            cluster[1].rest.patch(f"{PATH}/load-balancers/{address}", {
+                "ports": [{"protocol": "udp", "listen_port": str(PORT), "target_backend": names}]})
+        kept = "b" if wait_until(receiver, SECONDS, "a datagram") == "a" else "a"
+        use(kept)
+        wait_until(lambda: receiver() == kept, SECONDS, "a datagram at the remaining backend")
+        use(*places)
+        servers.pop(kept).close()
         wait_until(receiver, SECONDS, "a datagram at the other backend")
     cluster[1].rest.delete(f"{PATH}/load-balancers/{address}")
 
