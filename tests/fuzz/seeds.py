@@ -321,6 +321,11 @@ put_all("migration", [
     json.dumps({"config": {"Volume": {"config": {"size": "1GiB"}, "subvolumes": ["a"]},
                            "VolumeSnapshots": [{"name": "s", "description": "d", "config": {}}]}})])
 put("multipart", "two", 'multipart/form-data; boundary="b"\n--b\r\nA: b\r\n\r\none\r\n--b\r\n\r\ntwo\r\n--b--\r\n')
+ADVERT = struct.pack("!6sBB16s", b"\2\0\0\0\0\x09", 4, 1, bytes([192, 0, 2, 1]))
+NEIGHBOR_ADVERTISEMENT = struct.pack("!IHBB32xB7x16s", 6 << 28, 56, 58, 255, 136, bytes(range(16)))
+put_all("neighbor_frames", [struct.pack("!HHBBH10x6s4s", 1, 0x800, 6, 4, operation, ADVERT[:6], bytes([192, 0, 2, 7])) + rest
+                            for operation, rest in ((1, ADVERT), (2, b""))] +
+        [NEIGHBOR_ADVERTISEMENT, NEIGHBOR_ADVERTISEMENT + bytes([253, 4]) + ADVERT + bytes(6)])
 put_all("network_rules", map(json.dumps, [
     {"name": "a", "ingress": [{"action": "allow", "source": "10.0.0.0/8, @internal,@n/p,other", "protocol": "tcp",
                                "destination": "10.0.0.1-10.0.0.9", "destination_port": "80,90-99"}],
