@@ -68,6 +68,10 @@ static int store_settings(struct sql *sql, const struct switchover *work, int64_
     settings_set(&own.config, "boot.autostart", "false", arena);
     settings_set(&own.config, REPLICA_MEMBERS, "0", arena);
     settings_set(&own.config, QUOTA_LEFT, "true", arena);
+    /* The schedule would replace the backups from before the failure, and would also apply to the attached volumes. */
+    if (!str_empty(settings_get(&work->now->expanded.config, "backups.schedule"))) {
+        settings_set(&own.config, "backups.schedule", "@never", arena);
+    }
     if (instance_expand(sql, work->now->profile_ids, work->now->profile_count, &own, &expanded, arena, err) !=
             STATUS_OK ||
         instance_fill_volatile(sql, &own, &expanded.devices, arena, err) != STATUS_OK) {

@@ -18,7 +18,11 @@
 typedef Covey__Internal__V1__InstanceSpec InstanceSpec;
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 
-enum { GUARD_MS = 10000 };
+enum {
+    GUARD_MS = 10000,
+    LOCK_MS = 300000, /* the wait for another operation on the instance; a move holds the lock while it copies */
+    ATTEMPTS_MAX = 3, /* of an update whose instance moves each time */
+};
 
 struct sending {
     struct op *op;
@@ -40,6 +44,8 @@ struct sending {
     struct sent_volumes volumes;
     bool has_parts;    /* all members have the table for them */
     bool sources_kept; /* a replica was stored, and with it the hidden snapshots */
+    bool may_repeat;
+    bool repeat; /* it has failed, and the instance has moved since it began */
 };
 
 /* The transfer to one member. */
@@ -143,6 +149,11 @@ static int write_step(struct sending *in, const char *step, db_write_fn fn, stru
     return op_write(in->op, arena_printf(op_arena(in->op), "%s-%s", step, in->source), fn, in, NULL, err);
 }
 
+static bool has_moved(const struct instance *before, const struct instance *now)
+{
+    return now->member != before->member || now->pool_id != before->pool_id;
+}
+
 /* The former holder of the lock may have given the instance another root. */
 static int read_root(struct sql *sql, void *ud, struct error *err)
 {
@@ -153,7 +164,7 @@ static int read_root(struct sql *sql, void *ud, struct error *err)
     if (instance_load_id(sql, before->id, arena, &now, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (now->member != before->member || now->pool_id != before->pool_id) {
+    if (has_moved(before, now)) {
         return error_set(err, STATUS_ABORTED, "The instance was moved meanwhile");
     }
     in->instance = now;
@@ -179,11 +190,26 @@ static int snapshot_locked(struct sending *in, struct error *err)
                                  err);
 }
 
+static int lock_instance(int64_t id, struct error *err)
+{
+    const int64_t until_ms = time_mono_ms() + LOCK_MS;
+    for (;;) {
+        struct error why = ERROR_INIT;
+        const int status = instance_enter(id, "replicate", false, &why); /* each try waits */
+        if (status == STATUS_OK) {
+            return STATUS_OK;
+        }
+        if (status != STATUS_FAILED_PRECONDITION || time_mono_ms() >= until_ms || !daemon_leads(the_daemon)) {
+            *err = why;
+            return status;
+        }
+    }
+}
+
 static int snapshot_source(struct sending *in, struct error *err)
 {
     const int64_t id = in->instance->id;
-    if (write_step(in, "source", write_source, err) != STATUS_OK ||
-        instance_enter(id, "replicate", false, err) != STATUS_OK) {
+    if (write_step(in, "source", write_source, err) != STATUS_OK || lock_instance(id, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = snapshot_locked(in, err);
@@ -385,11 +411,21 @@ static void update_warning(const struct sending *in, const struct error *failure
     }
 }
 
+static int read_repeat(struct sql *sql, void *ud, struct error *err)
+{
+    struct sending *in = ud;
+    struct instance *now = NULL;
+    const int status = instance_load_id(sql, in->instance->id, op_arena(in->op), &now, err);
+    in->repeat = status == STATUS_OK && has_moved(in->instance, now);
+    return status;
+}
+
 static int send_all(struct sending *in, struct error *err)
 {
     struct error first = ERROR_INIT;
     if (in->target_count > 0 && (require_lease(in, err) != STATUS_OK || snapshot_source(in, err) != STATUS_OK)) {
         first = *err;
+        *err = (struct error)ERROR_INIT;
     }
     /* One member's full pool does not keep the others from having theirs. */
     const bool taken = first.code == STATUS_OK;
@@ -409,6 +445,12 @@ static int send_all(struct sending *in, struct error *err)
     if (status != STATUS_OK) {
         return status;
     }
+    if (first.code != STATUS_OK && in->may_repeat) { /* if the read fails, the first failure is reported */
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_repeat, in, NULL, ERROR_IGNORED);
+    }
+    if (in->repeat) {
+        return STATUS_OK;
+    }
     update_warning(in, &first);
     if (first.code == STATUS_OK) {
         return STATUS_OK;
@@ -417,27 +459,37 @@ static int send_all(struct sending *in, struct error *err)
     return (int)err->code;
 }
 
+/* A move may have brought the instance to the member of a replica, so the update must not be left to the schedule. */
+static int update_replicas(struct op *op, const Covey__V1__InstanceReplicasRequest *request, struct error *err)
+{
+    for (int attempt = 1;; attempt++) {
+        struct sending in = {.op = op, .request = request, .may_repeat = attempt < ATTEMPTS_MAX};
+        uuid_new(in.source);
+        online_members(&in.online, op_arena(op));
+        if (daemon_read(the_daemon, DB_LINEARIZABLE, read_state, &in, NULL, err) != STATUS_OK ||
+            send_all(&in, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (!in.repeat) {
+            return STATUS_OK;
+        }
+    }
+}
+
 static const char lock_kind[] = "Replication of";
 
 static int replicate_run(struct op *op, struct error *err)
 {
-    struct sending in = {.op = op};
-    in.request = (const Covey__V1__InstanceReplicasRequest *)op_request(
+    const Covey__V1__InstanceReplicasRequest *request = (const Covey__V1__InstanceReplicasRequest *)op_request(
         op, &covey__v1__instance_replicas_request__descriptor, err);
-    if (in.request == NULL) {
+    if (request == NULL) {
         return (int)err->code;
     }
-    const char *url =
-        instance_url(op_arena(op), "instances", project_or_default(in.request->project), in.request->instance);
+    const char *url = instance_url(op_arena(op), "instances", project_or_default(request->project), request->instance);
     if (name_lock(lock_kind, url, err) != STATUS_OK) { /* scheduled and requested runs take turns */
         return (int)err->code;
     }
-    uuid_new(in.source);
-    online_members(&in.online, op_arena(op));
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_state, &in, NULL, err);
-    if (status == STATUS_OK) {
-        status = send_all(&in, err);
-    }
+    const int status = update_replicas(op, request, err);
     name_unlock(lock_kind, url);
     return status;
 }

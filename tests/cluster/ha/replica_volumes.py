@@ -1,5 +1,6 @@
 """Replicas with volumes.follow, mostly on btrfs: one instant, updates as differences, and a failover that keeps the old
 volumes."""
+import concurrent.futures
 import json
 import os
 
@@ -66,7 +67,7 @@ def create_database(member, home):
         "logs": {"type": "disk", "pool": "default", "source": "logs", "path": "/logs"}}})
     rest.post(f"/1.0/instances?target={home.name}", {
         "name": "db", "source": {"type": "image", "alias": "busybox"}, "profiles": ["logs"],
-        "config": {"replica.schedule": "0 0 1 1 *"},
+        "config": {"replica.schedule": "0 0 1 1 *", "backups.schedule": "0 0 1 1 *"},
         "devices": {"root": {"type": "disk", "pool": "fast", "path": "/", "size": "60MiB"},
                     "data": {"type": "disk", "pool": "fast", "source": "data", "path": "/data"},
                     "v": {"type": "disk", "pool": "brief", "source": "v", "path": "/v"}}})
@@ -141,6 +142,21 @@ def update_under_a_writer(member):
     run(member, "touch /root/stop; echo newer > /data/note")
 
 
+def update_during_a_move(member, target):
+    """The update waits for the move, and then sends from the new member."""
+    run(member, """echo '::shutdown:/bin/sh -c "touch /stopping; until [ -e /go ]; do sleep 0.1; done"' >>/etc/inittab
+                   kill -HUP 1""")
+    root = f"/proc/{member.rest.get('/1.0/instances/db/state')['pid']}/root"
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        move = pool.submit(member.covey, "move", "db", "--target", target.name, "--stateless")
+        wait_until(lambda: os.path.exists(f"{root}/stopping"), 60, "the stop")
+        update = member.rest.post("/1.0/instances/db/replicas", {}, wait=False)["id"]
+        with open(f"{root}/go", "w", encoding="ascii"):
+            pass
+        member.rest.wait(f"/1.0/operations/{update}", 120)
+        move.result()
+
+
 @test(300)
 def replica_volumes():
     cluster = start_cluster()
@@ -175,6 +191,7 @@ def replica_volumes():
     # The lost member keeps what it had.
     home.start()  # Its host has answered pings, so it was not evacuated.
     wait_until(lambda: rest.get("/1.0/instances/db-lost")["status"] == "Stopped", 60, "the former member's answer")
+    assert rest.get("/1.0/instances/db-lost")["expanded_config"]["backups.schedule"] == "@never"
     left = rest.get(f"{FAST}/data-lost")
     assert [left["location"], left["config"]] == [home.name, {"size": "60MiB"}], left
     assert rest.get(f"{PLAIN}/logs-lost")["config"] == LOGS_CONFIG  # or it would follow its instance's schedule
@@ -187,8 +204,7 @@ def replica_volumes():
     # Replicas continue after the failover and after moves, and nothing stays behind in the end.
     leader.covey("replica", "update", "db")
     assert heir.name not in [one["location"] for one in listed(leader)]
-    leader.covey("move", "db", "--target", home.name, "--stateless")  # which has a replica
-    leader.covey("replica", "update", "db")
+    update_during_a_move(leader, home)  # which has a replica
     assert {one["location"]: len(one["volumes"]) for one in listed(leader)} == {leader.name: 2, other.name: 2}
     leader.covey("move", "db", "--target", heir.name, "--stateless")
     leader.covey("replica", "update", "db")
