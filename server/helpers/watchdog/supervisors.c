@@ -4,6 +4,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,7 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { STAT_BYTES_MAX = 1024, BOOT_ID_BYTES = 36, RECORD_PATH_BYTES = 320 };
+enum { STAT_BYTES_MAX = 1024, BOOT_ID_BYTES = 36, DIRECTORY_PATH_BYTES = 48, RECORD_PATH_BYTES = 320 };
 
 static bool read_short_file(const char *path, char *out, size_t size)
 {
@@ -45,9 +46,22 @@ static const char *boot_id(void)
     return id;
 }
 
-static void record_path(const struct process_identity *process, char path[RECORD_PATH_BYTES])
+/* Each `parent` has its own directory, so that pruning does not read the records that other daemons have left. The name
+ * is a hash (FNV-1a); a collision is harmless, because each record repeats its `parent`. */
+static void records_directory(const char *parent, char path[DIRECTORY_PATH_BYTES])
 {
-    snprintf(path, RECORD_PATH_BYTES, SUPERVISORS_DIRECTORY "/%d-%llu", process->pid, process->start_ticks);
+    uint32_t hash = 2166136261U;
+    for (const char *at = parent; *at != '\0'; at++) {
+        hash = (hash ^ (unsigned char)*at) * 16777619U;
+    }
+    snprintf(path, DIRECTORY_PATH_BYTES, SUPERVISORS_DIRECTORY "/%08" PRIx32, hash);
+}
+
+static void record_path(const struct process_identity *process, const char *parent, char path[RECORD_PATH_BYTES])
+{
+    char directory[DIRECTORY_PATH_BYTES];
+    records_directory(parent, directory);
+    snprintf(path, RECORD_PATH_BYTES, "%s/%d-%llu", directory, process->pid, process->start_ticks);
 }
 
 /* Returns the instance's name if the record belongs to this directory, whatever its boot. */
@@ -67,15 +81,17 @@ bool supervisor_record(const struct process_identity *process, const char *paren
         errno = ENAMETOOLONG;
         return false;
     }
-    record_path(process, path);
+    record_path(process, parent, path);
     if (read_record(path, parent, present) != NULL && strcmp(present, record) == 0) {
         return true;
     }
     if (present[0] != '\0' && strcmp(present, record) != 0) { /* of an earlier boot */
         unlink(path);
     }
+    char directory[DIRECTORY_PATH_BYTES];
+    records_directory(parent, directory);
     return (mkdir(SUPERVISORS_DIRECTORY, 0700) == 0 || errno == EEXIST) &&
-           (symlink(record, path) == 0 || errno == EEXIST);
+           (mkdir(directory, 0700) == 0 || errno == EEXIST) && (symlink(record, path) == 0 || errno == EEXIST);
 }
 
 const char *supervisor_instance(int pid, const char *parent, char record[SUPERVISOR_RECORD_BYTES])
@@ -85,21 +101,22 @@ const char *supervisor_instance(int pid, const char *parent, char record[SUPERVI
     if (!process_identify(pid, &process)) {
         return NULL;
     }
-    record_path(&process, path);
+    record_path(&process, parent, path);
     const char *name = read_record(path, parent, record);
     return name != NULL && strncmp(record, boot_id(), strlen(boot_id())) == 0 ? name : NULL;
 }
 
 void supervisors_prune(const char *parent)
 {
-    char path[RECORD_PATH_BYTES], record[SUPERVISOR_RECORD_BYTES];
-    DIR *all = opendir(SUPERVISORS_DIRECTORY);
+    char directory[DIRECTORY_PATH_BYTES], path[RECORD_PATH_BYTES], record[SUPERVISOR_RECORD_BYTES];
+    records_directory(parent, directory);
+    DIR *all = opendir(directory);
     if (all == NULL) {
         return;
     }
     for (const struct dirent *entry; (entry = readdir(all)) != NULL;) {
         const int pid = atoi(entry->d_name);
-        snprintf(path, sizeof path, SUPERVISORS_DIRECTORY "/%s", entry->d_name);
+        snprintf(path, sizeof path, "%s/%s", directory, entry->d_name);
         /* Another daemon's PIDs may belong to another namespace. */
         if (pid > 0 && kill(pid, 0) < 0 && errno == ESRCH && read_record(path, parent, record) != NULL) {
             unlink(path);
