@@ -1,4 +1,5 @@
-"""A container for tests and benchmarks of moves. Its init reports each start and stop to a file of the host."""
+"""A container for tests and benchmarks of moves. Its init reports each start and stop to a file of the host, and
+its stop lasts while the file `hold` exists there."""
 import glob
 import os
 from typing import Any
@@ -7,7 +8,8 @@ import harness
 from harness import Cluster, Member
 
 INIT = b"""#!/bin/sh
-trap 'echo stop >>/host/log; echo >>/root/stops; [ ! -d /data ] || echo >>/data/stops; exit' PWR
+trap 'echo stop >>/host/log; echo >>/root/stops; [ ! -d /data ] || echo >>/data/stops
+  while [ -e /host/hold ]; do sleep 0.1; done; exit' PWR
 echo start >>/host/log
 while :; do sleep 1000 & wait; done
 """
@@ -27,7 +29,7 @@ class Mover:
     def __init__(self, cluster: Cluster, name: str, member: Member, pool: str = "default", volume: bool = False):
         self.cluster, self.name, self.pool, self.url = cluster, name, pool, f"/1.0/instances/{name}"
         shared = os.path.join(harness.CURRENT.dir, f"{name}-host")
-        self.log = os.path.join(shared, "log")
+        self.log, self.hold = os.path.join(shared, "log"), os.path.join(shared, "hold")
         os.mkdir(shared)
         with open(self.log, "w", encoding="ascii"):
             os.chmod(self.log, 0o666)

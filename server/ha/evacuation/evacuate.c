@@ -101,6 +101,7 @@ int held_move_away(struct transfer *transfer, struct held *held, const uint64_t 
         if (*moved || transfer_continues(err)) {
             return status;
         }
+        held_undo_stop(transfer, held);
         usleep(TARGET_POLL_MS * 1000); /* the end of its stream is told a moment later */
         if (attach_member_ready(query->member) && status != STATUS_PERMISSION_DENIED) { /* that one: evacuated, too */
             return error_prefix(err, "Failed to migrate instance \"%s\" in project \"%s\"", held->instance->name, held->instance->project);

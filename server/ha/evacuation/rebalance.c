@@ -98,6 +98,7 @@ static int stop_and_move(struct transfer *transfer, struct held *held, uint64_t 
     if (held_plan_stop(transfer, held, false, err) != STATUS_OK) {
         return (int)err->code;
     }
+    held->ran = held->ran || (transfer->again && held_rests(held)); /* an earlier leader has stopped it */
     transfer_progress(transfer, "Migrating", held->instance, "to", name);
     status = held_move(transfer, held, target, err);
     *moved = status == STATUS_OK;
@@ -116,7 +117,7 @@ static int relocate_instance(struct transfer *transfer, struct held *held, uint6
         return status;
     }
     struct error start = ERROR_INIT;
-    if ((held->ran || rested) && held_start(transfer, held, &start) != STATUS_OK &&
+    if ((held->ran || (rested && !held->stop_due)) && held_start(transfer, held, &start) != STATUS_OK &&
         (status == STATUS_OK || transfer_continues(&start))) {
         *err = start;
         status = (int)start.code;

@@ -7,6 +7,7 @@
 #include "server/cluster/members.h"
 #include "server/services/instances/move/destination.h"
 #include "server/services/pools/remote.h"
+#include "server/services/pools/rules.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/instances/run/power.h"
 #include "stop_order.h"
@@ -346,8 +347,12 @@ int held_finish_stop(struct transfer *transfer, struct held *held, struct error 
         return STATUS_OK;
     }
     held->stop_due = false;
-    const int status = instance_settle_stop(held->instance, held->spec, &held->arena, err); /* the guest may have powered off meanwhile */
-    return status == STATUS_OK ? held_stop(transfer, held, held->stop_home, false, &held->ran, err) : status;
+    const int status = instance_settle_stop_in_move(held->instance, held->spec, &held->arena, err); /* the guest may have powered off meanwhile */
+    if (status != STATUS_OK || held_stop(transfer, held, held->stop_home, false, &held->ran, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    held->ran = held->ran || power_should_run(held->instance->power.state); /* or crashed */
+    return STATUS_OK;
 }
 
 bool held_ran(struct transfer *transfer, struct held *held)
@@ -377,8 +382,33 @@ static int stop_for_move(void *ud, struct error *err)
     return stop_order_wait(due->transfer, due->held, true, err) == STATUS_OK ? held_finish_stop(due->transfer, due->held, err) : (int)err->code;
 }
 
+void held_undo_stop(struct transfer *transfer, struct held *held)
+{
+    const struct instance_name name = {held->instance->project, held->instance->name};
+    struct instance *now = NULL;
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    struct error why = ERROR_INIT;
+    if (!held->ran || held->stop_due) {
+        return;
+    }
+    const int status = instance_find(name.project, name.name, &held->arena, &now, &spec, &why); /* only its row says where it may run */
+    if (status == STATUS_OK) {
+        spec->operation = held->spec->operation;
+        held->instance = now;
+        held->spec = spec;
+    }
+    if (status != STATUS_OK || (held_rests(held) && held_start(transfer, held, &why) != STATUS_OK)) {
+        log_warn("evacuation.restart", "instance=%s project=%s error=\"%s\"", name.name, name.project, why.text);
+    }
+    held->stop_due = code_alive(instance_live_status(held->instance, held->spec, &held->arena));
+    held->ran = !held->stop_due;
+}
+
 int held_move(struct transfer *transfer, struct held *held, uint64_t target, struct error *err)
 {
+    if (op_taken_up(transfer->op) && held->spec->pool != NULL && !pool_driver_remote(held->spec->pool->driver)) {
+        held_undo_stop(transfer, held); /* of an earlier leader, whose copy begins again */
+    }
     const struct instance_name name = {held->instance->project, held->instance->name};
     const struct destination to = {.member = target,
                                    .abandoned = transfer->abandoned && held->instance->member == transfer->member,

@@ -68,6 +68,8 @@ int held_stop(struct transfer *transfer, struct held *held, bool home, bool forc
 /* held_stop() before a move, which sets held->ran. A running instance keeps running until held_move() has copied most of its data, or until held_finish_stop(). */
 int held_plan_stop(struct transfer *transfer, struct held *held, bool home, struct error *err);
 int held_finish_stop(struct transfer *transfer, struct held *held, struct error *err); /* does nothing unless that stop is still due */
+/* Starts an instance that was stopped for a move where it is, and makes its stop due again. If that fails, it can still move. */
+void held_undo_stop(struct transfer *transfer, struct held *held);
 /* Writes down that it belongs to the transfer's member, where it is or was. */
 int held_mark_home(struct transfer *transfer, struct held *held, struct error *err);
 /* Whether it runs, or ran before an earlier run of the operation stopped it. */

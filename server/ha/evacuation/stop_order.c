@@ -221,7 +221,7 @@ int stop_order_wait(struct transfer *transfer, struct held *held, bool returns, 
     }
     /* Until now, the instances ahead of this one had to wait for its last start. */
     pthread_mutex_lock(&queue.lock);
-    const bool was_starting = drop_remains(ticket->instance, 0);
+    const bool was_starting = drop_remains(ticket->instance, 0) || ticket->starting;
     pthread_mutex_unlock(&queue.lock);
     ticket->was_unused =
         returns && ticket->balancer_count > 0 && !was_starting && is_awaited(ticket->instance, &held->arena);

@@ -1,6 +1,7 @@
 """Dry runs explain where an instance would go. Decisions are kept across moves and evacuations. Affinity and
 anti-affinity rules hold."""
 import os
+import pathlib
 from concurrent.futures import ThreadPoolExecutor
 
 import harness
@@ -154,7 +155,11 @@ def rebalance(fleet):
         places = [one["location"] for one in rest.get("/1.0/instances?recursion=1")]
         return [places.count(name) for name in ("node1", "node2", "node3")]
 
-    plan = rest.get("/1.0/cluster/rebalance")
+    def last_passes():
+        logs = (pathlib.Path(member.logfile).read_text(encoding="utf-8") for member in fleet.cluster)
+        return sum(log.count(" last=1 ") for log in logs)
+
+    plan, passes = rest.get("/1.0/cluster/rebalance"), last_passes()
     assert [one["from"] for one in plan["moves"]] == ["node3"] * 4, plan
     assert sorted(one["instances_after"] for one in plan["members"]) == [2, 2, 3], plan
     shown = fleet.cluster[1].covey("cluster", "rebalance", "--dry-run").stdout
@@ -196,6 +201,8 @@ def rebalance(fleet):
     assert sorted(counts()) == [2, 2, 3] and fleet.location("kept") == "node3", counts()
     states = {one["name"]: one["status"] for one in rest.get("/1.0/instances?recursion=1")}
     assert [states[name] for name in names] == ["Running"] * 3 + ["Stopped"] * 3, states
+    ran_away = [name for name in names[:3] if fleet.location(name) != "node3"]
+    assert ran_away and last_passes() - passes == len(ran_away), "each was copied while it ran"
     moved = next(name for name in names if fleet.location(name) != "node3")
     placement, reasons = fleet.why(moved)
     assert (placement["reason"], placement["decided_by"]) == ("rebalance", "balance"), placement

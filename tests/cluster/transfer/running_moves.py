@@ -2,7 +2,9 @@
 import contextlib
 import json
 import os
+import pathlib
 import re
+import signal
 import subprocess
 import sys
 import threading
@@ -350,19 +352,68 @@ def crash_moves(roles):
                 mover.move(asked, leader if role == "source" else asked)
             source = check_settled(mover, asked)
             target = leader if role == "target" else third if source is not third else asked
+            before = len(mover.reports())
             crash_at(leader, point)
             mover.move(asked, target, wait=False)
             wait_for_crash(leader)
             leader.start()
             place = check_settled(mover, asked)
             assert place is target or (role != "leader" and point != "move:over"), (role, point)
+            if role == "leader" and point in ("migrate:stopped", "move:copied"):  # it runs during the second copy
+                assert mover.reports()[before:] == ["stop", "start"] * 2, (point, mover.reports()[before:])
     wait_for_one_copy(cluster, "default", place)
     return cluster, mover
 
 
+def member_state(leader, member, action, **options):
+    body = {"action": action, "mode": "migrate" if action == "evacuate" else ""}
+    return leader.rest.post(f"/1.0/cluster/members/{member.name}/state", body, **options)
+
+
+def check_lost_target(mover, leader, source, target):
+    """An evacuation's target dies after the stop. The instance runs on the source while it is copied to the leader."""
+    before, hold = len(mover.reports()), pathlib.Path(mover.hold)
+    leader.rest.post(f"/1.0/instances?target={leader.name}", {"name": "filler", "source": {"type": "none"}})
+    hold.touch()
+    operation = member_state(leader, source, "evacuate", wait=False)
+    wait_until(lambda: mover.reports()[before:] == ["stop"], 60, "the stop")
+    assert volumes_in(f"{target.dir}/storage-pools/default/containers")
+    target.kill()
+    hold.unlink()
+    entry, = leader.rest.wait(f"/1.0/operations/{operation['id']}", 120)["metadata"]["instances"]
+    assert (entry["to"], entry["running"], entry["why"]) == (leader.name, True, ""), entry
+    target.start()
+    assert check_settled(mover, leader) is leader
+    assert mover.reports()[before:] == ["stop", "start"] * 2, mover.reports()[before:]
+
+
+def check_crash_in_copy(mover, leader, target, request):
+    """The init is killed while the target is paused in the copy, and the move still starts the instance."""
+    source, before = mover.member(leader), len(mover.reports())
+    pid = source.rest.get(f"{mover.url}/state")["pid"]
+    wait_until(lambda: not copies_of(leader), 60, "the removal of earlier copies")
+    target.pause()
+    try:
+        operation = request()
+        wait_until(lambda: copies_of(leader), 60, "the beginning of the copy")
+        os.kill(pid, signal.SIGKILL)
+        wait_until(lambda: source.rest.get(f"{mover.url}/state")["status"] == "Stopped", 60, "the crash")
+    finally:
+        target.resume()
+    leader.rest.wait(f"/1.0/operations/{operation['id']}", 120)
+    assert (mover.member(leader), mover.get(leader)["status"]) == (target, "Running")
+    wait_until(lambda: mover.reports()[before:] == ["start"], 60, "one start")
+
+
+def copies_of(leader):
+    query = {"database": "global", "query": "SELECT id FROM volume_copies"}
+    return leader.rest.post("/internal/sql", query)["Results"][0]["rows"]
+
+
 @test(600)
 def running_move_crashes():
-    """The leader dies, and then the source and the target in the middle of a pass."""
+    """The leader dies, and then the source and the target in the middle of a pass. Then the target dies after the
+    stop, and the container during the copy."""
     cluster, mover = crash_moves(["leader"])
     for point in ("fetch:half", "pull:half"):
         leader = cluster.leader()
@@ -377,6 +428,15 @@ def running_move_crashes():
         assert mover.reports() == before, "the instance keeps running during a pass"
         victim.start()
         wait_for_one_copy(cluster, "default", check_settled(mover, leader))
+
+    leader = cluster.leader()
+    home, other = (member for member in cluster if member is not leader)
+    if mover.member(leader) is not home:
+        mover.move(leader, home)
+    check_settled(mover, leader)
+    check_lost_target(mover, leader, home, other)
+    check_crash_in_copy(mover, leader, home, lambda: member_state(leader, home, "restore", wait=False))
+    check_crash_in_copy(mover, leader, other, lambda: mover.move(leader, other, wait=False))
 
 
 @test(600)

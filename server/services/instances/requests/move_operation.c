@@ -53,7 +53,7 @@ static int stop(void *ud, struct error *err)
     struct rename_run *run = departure->run;
     struct instance *instance = run->instance;
     /* The guest may have powered off while its data was copied. */
-    if (instance_settle_stop(instance, run->spec, op_arena(run->op), err) != STATUS_OK) {
+    if (instance_settle_stop_in_move(instance, run->spec, op_arena(run->op), err) != STATUS_OK) {
         return (int)err->code;
     }
     const bool runs = code_alive(instance_live_status(instance, run->spec, op_arena(run->op)));
@@ -129,6 +129,23 @@ static int move_from_offline(struct rename_run *run, struct error *err)
     return relocate(run, true, NULL, err);
 }
 
+/* An earlier leader has stopped the instance. The copy begins again, so the instance runs until its last pass. */
+static bool restart_for_copy(struct rename_run *run)
+{
+    struct error why = ERROR_INIT;
+    struct rename_run again = *run; /* a failed read leaves it incomplete */
+    if (!op_taken_up(run->op) || has_arrived(run) ||
+        (run->spec->pool != NULL && pool_driver_remote(run->spec->pool->driver))) {
+        return false;
+    }
+    if (start_again(&again, &why) == STATUS_OK) {
+        *run = again;
+    } else {
+        log_warn("instance.move", "instance=%s error=\"%s\"", run->instance->name, why.text);
+    }
+    return code_alive(instance_live_status(run->instance, run->spec, op_arena(run->op)));
+}
+
 static int move_from_online(struct rename_run *run, struct error *err)
 {
     /* An earlier run may have fenced the member, which has returned since. */
@@ -154,7 +171,9 @@ static int move_from_online(struct rename_run *run, struct error *err)
     if (!runs && !run->request.keep_running && stop(&departure, err) != STATUS_OK) { /* perhaps by an earlier run */
         return (int)err->code;
     }
-    const int status = relocate(run, false, runs ? &departure : NULL, err);
+    const bool copies_in_use = runs || (departure.restarts && restart_for_copy(run));
+    departure.restarts = departure.restarts && !copies_in_use;
+    const int status = relocate(run, false, copies_in_use ? &departure : NULL, err);
     if (!departure.restarts || status == STATUS_UNKNOWN || (status != STATUS_OK && err->not_leader)) {
         return status; /* in the last two cases, the next run continues */
     }

@@ -137,8 +137,8 @@ static bool has_wrong_record(const struct instance *instance)
     return is_recorded_as_running(instance) && !instance->power.pending && !power_should_run(instance->power.state);
 }
 
-int instance_settle_stop(struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
-                         struct error *err)
+static int settle_stop(struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, bool moves,
+                       struct arena *arena, struct error *err)
 {
     if (!member_online(the_daemon, instance->member)) {
         return STATUS_OK;
@@ -157,8 +157,24 @@ int instance_settle_stop(struct instance *instance, const Covey__Internal__V1__I
     if (event == POWER_EXITED && (instance->ephemeral || restarts_automatically(instance))) {
         return STATUS_OK; /* the report deletes or restarts it */
     }
+    if (event == POWER_EXITED && moves && !str_empty(host.crash)) {
+        log_warn("instance.move", "instance=%s project=%s error=\"%s\"", instance->name, instance->project, host.crash);
+        return STATUS_OK;
+    }
     const bool records = event != POWER_NO_EVENT || (!host.alive && has_wrong_record(instance));
     return records ? record_result(instance, result_of(event, &host), arena, err) : STATUS_OK;
+}
+
+int instance_settle_stop(struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
+                         struct error *err)
+{
+    return settle_stop(instance, spec, false, arena, err);
+}
+
+int instance_settle_stop_in_move(struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                                 struct arena *arena, struct error *err)
+{
+    return settle_stop(instance, spec, true, arena, err);
 }
 
 /* Records the end of a run, and deletes an ephemeral instance. */

@@ -18,5 +18,9 @@ void instances_settle_halted(void);
  * before it replaces the host's state. */
 int instance_settle_stop(struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
                          struct error *err);
+/* The same before a move stops the instance. One that has crashed during the copy should still run, so the move starts
+ * it. */
+int instance_settle_stop_in_move(struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                                 struct arena *arena, struct error *err);
 
 #endif
