@@ -2,6 +2,7 @@
  * and a device overrides the whole device of the same name. */
 #include "quota.h"
 
+#include "project.h"
 #include "restrictions.h"
 #include "server/model/device_rules.h"
 #include "server/model/sql_values.h"
@@ -96,12 +97,34 @@ static const char root_disks_query[] =
     " counting AS (SELECT instance_name, device, own, max(place) FROM every GROUP BY instance, name)"
     " SELECT instance_name, " OPTION("size") " FROM counting WHERE " OPTION("path") " = '/' AND " OPTION(
         "type") " = 'disk' ORDER BY instance_name";
-static const char volumes_query[] =
-    "SELECT name, (SELECT value FROM storage_volumes_config WHERE storage_volume_id = storage_volumes.id AND"
-    " key = 'size') FROM storage_volumes WHERE project_id = ?1 AND type = " SQL_VOLUME_CUSTOM
-    " AND NOT EXISTS (SELECT 1 FROM storage_volumes_config v JOIN instances_config c"
-    " ON c.instance_id = CAST(v.value AS INTEGER) AND c.key = v.key WHERE v.storage_volume_id = storage_volumes.id"
-    " AND v.key = '" QUOTA_LEFT "') ORDER BY name";
+
+/* Joins the devices `d` of a table's objects that name the volume `v` in the pool `o`. */
+#define NAMING(table, reference)                                                                                       \
+    table "_devices d JOIN " table "_devices_config s ON s." reference                                                 \
+          " = d.id AND s.key = 'source' AND s.value = v.name"                                                          \
+          " JOIN " table "_devices_config q ON q." reference " = d.id AND q.key = 'pool' AND q.value = o.name"
+#define OWN_DEVICES NAMING("instances", "instance_device_id")
+#define PROFILE_DEVICES NAMING("profiles", "profile_device_id")
+/* The instance `i` counts, and may use the volumes of the project ?1. */
+#define COUNTED_USER                                                                                                   \
+    " WHERE (i.project_id = ?1 OR (?1 = (SELECT id FROM projects WHERE name = 'default')"                              \
+    " AND EXISTS (SELECT 1 FROM projects_config WHERE project_id = i.project_id"                                       \
+    " AND key = 'features.storage.volumes' AND lower(value) IN ('false', '0', 'no', 'off')))) AND " COUNTS
+/* A failover has left the volume, its instance does not count yet, and no instance that counts attaches it. */
+#define IS_LEFT                                                                                                        \
+    "CASE WHEN EXISTS (SELECT 1 FROM storage_volumes_config m JOIN instances_config c"                                 \
+    " ON c.instance_id = CAST(m.value AS INTEGER) AND c.key = m.key WHERE m.storage_volume_id = v.id"                  \
+    " AND m.key = '" QUOTA_LEFT "')"                                                                                   \
+    " THEN NOT EXISTS (SELECT 1 FROM " OWN_DEVICES " JOIN instances i ON i.id = d.instance_id" COUNTED_USER ")"        \
+    " AND NOT EXISTS (SELECT 1 FROM " PROFILE_DEVICES " JOIN instances_profiles p ON p.profile_id = d.profile_id"      \
+    " JOIN instances i ON i.id = p.instance_id" COUNTED_USER ") ELSE 0 END"
+#define VOLUMES                                                                                                        \
+    "SELECT v.name, (SELECT value FROM storage_volumes_config WHERE storage_volume_id = v.id AND key = 'size'), "      \
+    "o.name"                                                                                                           \
+    " FROM storage_volumes v JOIN storage_pools o ON o.id = v.storage_pool_id WHERE v.project_id = ?1"                 \
+    " AND v.type = " SQL_VOLUME_CUSTOM
+static const char volumes_query[] = VOLUMES " AND NOT " IS_LEFT " ORDER BY v.name";
+static const char left_volumes_query[] = VOLUMES " AND " IS_LEFT;
 
 /* Returns the amount that a value adds to a total, or 0 if the value sets no limit. */
 static int64_t amount_of(enum quota quota, const char *value)
@@ -309,7 +332,49 @@ static const char *instance_value(const struct spec *expanded, enum quota quota)
 struct claims {
     const struct quota_claim *items;
     size_t count;
+    bool with_volumes; /* the project has the volumes that the instances attach */
 };
+
+/* Whether a device attaches this custom volume, or any if `pool` is NULL. */
+static bool attaches_volume(const struct spec *expanded, const char *pool, const char *name)
+{
+    for (size_t i = 0; expanded != NULL && i < expanded->devices.count; i++) {
+        const char *in = settings_get(&expanded->devices.items[i].options, "pool");
+        const char *source = settings_get(&expanded->devices.items[i].options, "source");
+        if (in != NULL && source != NULL && (pool == NULL || (str_eq(in, pool) && str_eq(source, name)))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Adds the sizes of the volumes that a failover has left, and that begin to count because a claim attaches them. */
+static int add_left_volumes(struct sql *sql, int64_t project, const struct claims *claims, int64_t *claimed,
+                            struct error *err)
+{
+    struct sql_stmt *s = sql_query(sql, left_volumes_query, "i", project);
+    while (sql_next(s)) {
+        const char *name = sql_text(s, 0), *pool = sql_text(s, 2);
+        bool attached = false;
+        for (size_t i = 0; i < claims->count && !attached; i++) {
+            attached = attaches_volume(claims->items[i].after, pool, name) &&
+                       !attaches_volume(claims->items[i].before, pool, name);
+        }
+        *claimed = add_saturated(*claimed, attached ? amount_of(QUOTA_DISK, sql_text(s, 1)) : 0);
+    }
+    return sql_done(s, err);
+}
+
+/* For the project whose volumes the instances of another project use. */
+static int check_lent_volumes(struct sql *sql, int64_t project, const struct limit *limit, const void *ud,
+                              struct error *err)
+{
+    int64_t claimed = 0;
+    if (limit->quota == QUOTA_DISK && add_left_volumes(sql, project, ud, &claimed, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return claimed > 0 ? check_total(sql, project, limit, claimed, err) : STATUS_OK;
+}
 
 static bool is_accepted_zero(const struct quota_claim *claim, enum quota quota, const char *value)
 {
@@ -333,13 +398,26 @@ static int check_claims(struct sql *sql, int64_t project, const struct limit *li
         released = add_saturated(released, amount_of(quota, before));
         claimed = add_saturated(claimed, amount_of(quota, after));
     }
+    if (quota == QUOTA_DISK && claims->with_volumes &&
+        add_left_volumes(sql, project, claims, &claimed, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return claimed > released ? check_total(sql, project, limit, claimed - released, err) : STATUS_OK;
 }
 
 int quota_admit(struct sql *sql, int64_t project, const struct quota_claim *claims, size_t count, const char *change,
                 struct error *err)
 {
-    return each_limit(sql, project, check_claims, &(struct claims){claims, count}, change, err);
+    bool attaches = false;
+    for (size_t i = 0; i < count && !attaches; i++) {
+        attaches = attaches_volume(claims[i].after, NULL, NULL);
+    }
+    const int64_t owner = attaches ? project_of_feature(sql, project, "features.storage.volumes") : project;
+    const struct claims all = {.items = claims, .count = count, .with_volumes = attaches && owner == project};
+    if (owner != project && each_limit(sql, owner, check_lent_volumes, &all, change, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return each_limit(sql, project, check_claims, &all, change, err);
 }
 
 static int check_instance_limit(struct sql *sql, int64_t project, const struct limit *limit, const void *ud,

@@ -20,7 +20,8 @@ enum { QUOTA_NONE = -1 }; /* no limit */
 
 /* This instance key marks the copy that a failover left on a lost member. The copy counts only once it has been
  * started. Users cannot set the key. On a custom volume it is hidden, and names the row of such an instance. The
- * volume counts once that instance counts or is deleted, or the volume's configuration is changed. */
+ * volume counts once that instance counts or is deleted, or the volume's configuration is changed, and while an
+ * instance that counts attaches it. */
 #define QUOTA_LEFT "volatile.replica.left"
 
 /* Convert between a quota and its key, such as "limits.cpu". quota_of() returns QUOTAS for any other key. */

@@ -6,7 +6,7 @@ import os
 
 import leftovers
 from background import speed_up
-from harness import Cluster, execute, main, test, volumes_in, wait_until
+from harness import Cluster, execute, main, refused, test, volumes_in, wait_until
 
 MIB = 1 << 20
 FAST = "/1.0/storage-pools/fast/volumes/custom"
@@ -157,6 +157,34 @@ def update_during_a_move(member, target):
         move.result()
 
 
+def attached_volume_counts(member, home):
+    """The volume data-lost counts toward the quota while another instance attaches it, also through a profile."""
+    rest, url = member.rest, "/1.0/instances/reader"
+    root = {"root": {"type": "disk", "pool": "fast", "path": "/", "size": "10MiB"}}
+    lost = {"data": {"type": "disk", "pool": "fast", "source": "data-lost", "path": "/data"}}
+    rest.post("/1.0/profiles", {"name": "reader"})
+    reader = {"name": "reader", "source": {"type": "none"}, "profiles": ["reader"], "devices": root}
+    rest.post(f"/1.0/instances?target={home.name}", reader)
+    rest.post("/1.0/projects", {"name": "guest", "config": {"features.storage.volumes": "false"}})
+    used = disk_usage(member)
+    member.covey("project", "set", "default", f"limits.disk={used + 60 * MIB - 1}")
+    for path in (url, "/1.0/profiles/reader"):
+        refused(400, "limits.disk", rest.patch, path, {"devices": lost})
+    guest = (f"/1.0/instances?project=guest&target={home.name}", reader | {"profiles": [], "devices": root | lost})
+    refused(400, "limits.disk", rest.post, *guest)
+    member.covey("project", "set", "default", f"limits.disk={used + 60 * MIB}")
+    for path, devices in ((url, root), ("/1.0/profiles/reader", {})):
+        rest.patch(path, {"devices": lost})
+        assert disk_usage(member) == used + 60 * MIB
+        rest.put(path, rest.get(path) | {"devices": devices})
+        assert disk_usage(member) == used
+    rest.post(*guest)
+    assert disk_usage(member) == used + 60 * MIB
+    member.covey("project", "unset", "default", "limits.disk")
+    for path in (url, f"{url}?project=guest"):
+        rest.delete(path)
+
+
 @test(300)
 def replica_volumes():
     cluster = start_cluster()
@@ -197,6 +225,7 @@ def replica_volumes():
     assert rest.get(f"{PLAIN}/logs-lost")["config"] == LOGS_CONFIG  # or it would follow its instance's schedule
     assert left["used_by"] == ["/1.0/instances/db-lost"], left
     assert len(rest.get(f"{FAST}/data-lost/snapshots")) == 3
+    attached_volume_counts(leader, home)
     rest.put("/1.0/instances/db-lost/state", {"action": "start"})
     assert run(leader, "cat /data/note", "db-lost") == "newer\n"
     assert disk_usage(leader) == 2 * used
