@@ -83,7 +83,8 @@ static const char *find_obstacle(const struct forecast *forecast, const struct s
 static int load_query(struct sql *sql, const struct forecast *forecast, const struct subject *subject,
                       struct placement_query *query, struct arena *arena, struct error *err)
 {
-    if (failover_query_load(sql, subject->instance, &forecast->survivors, query, arena, err) != STATUS_OK) {
+    if ((subject->shared ? failover_query_load_shared : failover_query_load)(
+            sql, subject->instance, &forecast->survivors, query, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < query->count; i++) {

@@ -28,19 +28,34 @@ static int refuse_incomplete(struct sql *sql, const struct instance *instance, c
     return STATUS_OK;
 }
 
+static struct placement_query query_for(const struct instance *instance, const struct online_members *online)
+{
+    return (struct placement_query){.reason = REASON_FAILOVER,
+                                    .project = instance->project_id,
+                                    .instance = instance->id,
+                                    .leaves = instance->member,
+                                    .group = settings_get(&instance->own.config, "volatile.cluster.group"),
+                                    .type = instance->type,
+                                    .architecture = architecture_name((int)instance->architecture),
+                                    .config = &instance->expanded.config,
+                                    .devices = &instance->expanded.devices,
+                                    .online = *online};
+}
+
+int failover_query_load_shared(struct sql *sql, const struct instance *instance, const struct online_members *online,
+                               struct placement_query *query, struct arena *arena, struct error *err)
+{
+    *query = query_for(instance, online);
+    if (placement_load(sql, query, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return instance_avoid_namesakes(sql, instance, query, arena, err);
+}
+
 int failover_query_load(struct sql *sql, const struct instance *instance, const struct online_members *online,
                         struct placement_query *query, struct arena *arena, struct error *err)
 {
-    *query = (struct placement_query){.reason = REASON_FAILOVER,
-                                      .project = instance->project_id,
-                                      .instance = instance->id,
-                                      .leaves = instance->member,
-                                      .group = settings_get(&instance->own.config, "volatile.cluster.group"),
-                                      .type = instance->type,
-                                      .architecture = architecture_name((int)instance->architecture),
-                                      .config = &instance->expanded.config,
-                                      .devices = &instance->expanded.devices,
-                                      .online = *online};
+    *query = query_for(instance, online);
     struct followers followers;
     if (followers_load(sql, instance, arena, &followers, err) != STATUS_OK ||
         followers_placement_load(sql, &followers, query, arena, err) != STATUS_OK ||

@@ -9,6 +9,9 @@
 /* Inside a transaction: loads the placement facts for an instance that must leave its member. */
 int failover_query_load(struct sql *sql, const struct instance *instance, const struct online_members *online,
                         struct placement_query *query, struct arena *arena, struct error *err);
+/* The same for an instance in a shared pool. It has no replica, so its local volumes stay on the lost member. */
+int failover_query_load_shared(struct sql *sql, const struct instance *instance, const struct online_members *online,
+                               struct placement_query *query, struct arena *arena, struct error *err);
 /* Returns the newest of the instance's replicas on a suitable member, or NULL. If several members have that replica,
  * placement decides. The query then holds the decision. `turn` is NULL, except for a prediction (turn.h). */
 const struct replica *failover_choose_replica(const struct instance *instance, const struct replica *replicas,

@@ -4,6 +4,7 @@ import time
 
 import leftovers
 from harness import Cluster, certificate_body, client_certificate, main, refused, test, wait_until
+from moving import create_pool
 from namespaces import NetworkCluster
 
 PATH = "/1.0/cluster/what-if"
@@ -96,9 +97,13 @@ def what_if_on_shared_storage():
     proxy = {"type": "proxy", "listen": "tcp:127.0.0.1:8080", "connect": "tcp:127.0.0.1:80"}
     instances = {"a": {}, "b": {}, "pinned": {"config": {"cluster.evacuate": "stop"}},
                  "proxied": {"devices": {"http": proxy}}}
+    create_pool(cluster, "local", "dir")
+    first.rest.post("/1.0/storage-pools/local/volumes/custom?target=node3", {"name": "data"})
+    instances["with-volume"] = {"config": {"volumes.follow": "true", "cluster.evacuate": "migrate"},
+                                "devices": {"data": {"type": "disk", "pool": "local", "source": "data", "path": "/d"}}}
     for name, fields in instances.items():
         first.rest.post("/1.0/instances?target=node3", {"name": name, "source": {"type": "none"}, **fields})
-    first.admin("sql", "global", "UPDATE storage_pools SET driver = 'ceph'")
+    first.admin("sql", "global", "UPDATE storage_pools SET driver = 'ceph' WHERE name = 'default'")
 
     wait_until(lambda: forecast(first, "members=node3")[1]["a"]["fails_over"], 90, "a failover in the forecast")
     fates = forecast(first, "members=node3")[1]
@@ -106,6 +111,11 @@ def what_if_on_shared_storage():
     assert fates["a"]["data_loss_seconds"] == 0 and "scriptlet" not in fates["a"]["reason"], fates
     assert not fates["pinned"]["fails_over"] and "cluster.evacuate" in fates["pinned"]["reason"], fates
     assert not fates["proxied"]["fails_over"] and '"http"' in fates["proxied"]["reason"], fates
+
+    # A local volume cannot follow from a lost member. Only a member with a volume of that name can take the instance.
+    assert not fates["with-volume"]["fails_over"], fates
+    first.rest.post("/1.0/storage-pools/local/volumes/custom?target=node2", {"name": "data"})
+    assert forecast(first, "members=node3")[1]["with-volume"]["target"] == "node2"
 
     scriptlet = "def instance_placement(request, candidate_members):\n    pass\n"
     first.rest.patch("/1.0", {"config": {"instances.placement.scriptlet": scriptlet}})
