@@ -1,6 +1,7 @@
 """Instances, volumes and backups that come from real LXD and Incus daemons, and from their migration tools."""
 import os
 import shutil
+import struct
 import subprocess
 from datetime import datetime
 
@@ -10,6 +11,8 @@ from namespaces import NetworkCluster
 from peer_daemons import PeerDaemon
 
 MODES = ("pull", "push", "relay")
+NO_ID = 0xFFFFFFFF
+ACLS = {"text": "system.posix_acl_access", ".": "system.posix_acl_default"}
 
 
 def shell(run, instance, script):
@@ -23,6 +26,17 @@ def connect(peer, member):
         return
     token = member.lxc("config", "trust", "add", "--name", "incus", "--quiet").stdout.split()[-1]
     peer.client("remote", "add", "covey", token)
+
+
+def acls_of(server, name, directory):
+    """Yields the path, attribute and value of ACLs in a running container that name its user 33 and its group 44."""
+    root = f"/proc/{server.rest.get(f'/1.0/instances/{name}/state')['pid']}/root"
+    etc = os.stat(f"{root}/etc")
+    entries = ((1, 7, NO_ID), (2, 4, etc.st_uid + 33), (4, 4, NO_ID), (8, 4, etc.st_gid + 44), (16, 4, NO_ID),
+               (32, 0, NO_ID))
+    value = struct.pack("<I", 2) + b"".join(struct.pack("<HHI", *entry) for entry in entries)
+    for file, attribute in ACLS.items():
+        yield f"{root}/{directory}/{file}", attribute, value
 
 
 def prepare_source(peer):
@@ -40,6 +54,8 @@ def prepare_source(peer):
     peer.client("start", "c1")
     shell(peer.client, "c1",
           "for d in /root /data; do echo one >$d/text; chown 1000:1001 $d/text; mknod $d/gone c 0 0; done")
+    for acl in (*acls_of(peer, "c1", "root"), *acls_of(peer, "c1", "data")):
+        os.setxattr(*acl)
     peer.rest.post("/1.0/storage-pools/default/volumes/custom/data/snapshots",
                    {"name": "used", "expires_at": "2100-01-02T03:04:05Z"})
     peer.client("storage", "volume", "detach", "default", "data", "c1")
@@ -120,14 +136,28 @@ def copy_volumes(peer, member):
     member.lxc("stop", "-f", reader)
 
 
+def check_acls(member, name):
+    member.lxc("start", name)
+    for path, attribute, value in (*acls_of(member, name, "root"), *acls_of(member, name, "data")):
+        assert attribute in os.listxattr(path) and os.getxattr(path, attribute) == value, path
+    member.lxc("stop", "-f", name)
+
+
 def import_backup(peer, member):
     backup = os.path.join(harness.CURRENT.dir, f"{peer.kind}.tar.gz")
     name = f"{peer.kind}-imported"
     peer.client("export", "c1", backup)
     member.lxc("import", backup, name)
+    os.unlink(f"{peer.dir}/storage-pools/default/custom/default_data/stray")  # an import refuses its owner
+    peer.client("storage", "volume", "export", "default", "data", backup)
+    member.lxc("storage", "volume", "import", "default", backup, name)
+    member.lxc("storage", "volume", "attach", "default", name, name, "/data")
     check_instance(member, name, "three")
+    check_acls(member, name)
     member.lxc("restore", name, "running")
     check_instance(member, name, "one")
+    member.lxc("storage", "volume", "attach", "default", name, name, "/data")
+    check_acls(member, name)
 
 
 def copy_back(peer, member):

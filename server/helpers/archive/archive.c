@@ -49,9 +49,9 @@ struct archive *helper__archive_open(int fd, struct gunzip **gunzip, struct erro
     return open_filtered(fd, archive_read_support_format_tar, gunzip, err);
 }
 
-struct archive *helper__archive_open_raw(int fd, struct error *err)
+struct archive *helper__archive_open_raw(int fd, struct gunzip **gunzip, struct error *err)
 {
-    return open_filtered(fd, archive_read_support_format_raw, NULL, err);
+    return open_filtered(fd, archive_read_support_format_raw, gunzip, err);
 }
 
 static la_ssize_t read_span(struct archive *a, void *ud, const void **block)
@@ -73,12 +73,12 @@ static la_ssize_t read_span(struct archive *a, void *ud, const void **block)
     return 0;
 }
 
-struct archive *helper__archive_open_span(struct archive_span *span, struct error *err)
+struct archive *helper__archive_open_span(struct archive_span *span, bool raw, struct error *err)
 {
     struct archive *a = archive_read_new();
     if (!a)
         core_oom();
-    if (archive_read_support_format_tar(a) == ARCHIVE_OK && archive_read_open(a, span, NULL, read_span, NULL) == ARCHIVE_OK)
+    if ((raw ? archive_read_support_format_raw(a) : archive_read_support_format_tar(a)) == ARCHIVE_OK && archive_read_open(a, span, NULL, read_span, NULL) == ARCHIVE_OK)
         return a;
     error_set(err, STATUS_DATA_LOSS, "The backup is damaged: %s", archive_error_string(a));
     archive_read_free(a);

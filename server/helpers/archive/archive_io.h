@@ -15,14 +15,14 @@ int helper__archive_check(int fd, struct error *err);
  * read. Otherwise pass it to helper__gunzip_close() after closing the archive, also after a failure. */
 struct archive *helper__archive_open(int fd, struct gunzip **gunzip, struct error *err);
 /* Opens a file with the same filters, as one entry that holds its decompressed bytes. */
-struct archive *helper__archive_open_raw(int fd, struct error *err);
+struct archive *helper__archive_open_raw(int fd, struct gunzip **gunzip, struct error *err);
 /* A run of entries in an uncompressed tar archive that comes through a pipe. */
 struct archive_span {
     int fd;
     int64_t skip, length; /* the bytes before the run, and its length; nothing after it is read */
 };
-/* `span` is changed as the archive is read, and must outlive it. */
-struct archive *helper__archive_open_span(struct archive_span *span, struct error *err);
+/* `span` is changed as the archive is read, and must outlive it. With `raw`, one entry holds all bytes. */
+struct archive *helper__archive_open_span(struct archive_span *span, bool raw, struct error *err);
 
 /* Reads the current entry, a regular file of at most `bytes_max`. `what` names it in errors. */
 int helper__read_entry(struct archive *a, struct archive_entry *entry, const char *what, size_t bytes_max,

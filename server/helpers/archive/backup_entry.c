@@ -35,9 +35,12 @@ static void store_acls(struct archive_entry *entry, const char *path)
     }
 }
 
-/* Adds an ACL in libarchive's form. libarchive sets it after all files exist, so that they do not inherit it. */
-static void add_acl(struct archive_entry *entry, int type, const unsigned char *value, size_t size)
+/* libarchive sets the ACL after all files exist, so that they do not inherit it. */
+void helper__add_acl(struct archive_entry *entry, bool is_default, const void *acl, size_t size,
+                     const struct id_ranges *owners)
 {
+    const int type = is_default ? ARCHIVE_ENTRY_ACL_TYPE_DEFAULT : ARCHIVE_ENTRY_ACL_TYPE_ACCESS;
+    const unsigned char *value = acl;
     static const struct {
         uint16_t kernel;
         int tag;
@@ -51,18 +54,18 @@ static void add_acl(struct archive_entry *entry, int type, const unsigned char *
         memcpy(&id, value + at + 4, sizeof(id));
         id = le32toh(id);
         for (size_t i = 0; i < sizeof(tags) / sizeof(*tags); i++) {
-            /* UINT32_MAX is an ID outside the container */
-            if (tags[i].kernel == tag && (!tags[i].named || id != UINT32_MAX)) {
-                archive_entry_acl_add_entry(entry, type, value[at + 2] & 7, tags[i].tag, tags[i].named ? (int)id : -1,
-                                            NULL);
+            const int64_t inside =
+                tags[i].named ? id_ranges_inside(owners, tags[i].tag == ARCHIVE_ENTRY_ACL_GROUP, id) : -1;
+            /* -1 and UINT32_MAX are IDs outside the container */
+            if (tags[i].kernel == tag && (!tags[i].named || (inside >= 0 && inside != UINT32_MAX))) {
+                archive_entry_acl_add_entry(entry, type, value[at + 2] & 7, tags[i].tag, (int)inside, NULL);
             }
         }
     }
 }
 
-void helper__adopt_lists(struct archive_entry *entry)
+void helper__adopt_lists(struct archive_entry *entry, const struct id_ranges *owners)
 {
-    static const int types[] = {ARCHIVE_ENTRY_ACL_TYPE_ACCESS, ARCHIVE_ENTRY_ACL_TYPE_DEFAULT};
     const char *name = NULL;
     const void *value = NULL;
     size_t size = 0;
@@ -70,7 +73,7 @@ void helper__adopt_lists(struct archive_entry *entry)
     while (archive_entry_xattr_next(entry, &name, &value, &size) == ARCHIVE_OK) {
         for (size_t i = 0; i < sizeof(lists) / sizeof(*lists); i++) {
             if (str_eq(name, lists[i])) {
-                add_acl(entry, types[i], value, size);
+                helper__add_acl(entry, i == 1, value, size, owners);
             }
         }
     }
@@ -147,7 +150,7 @@ int helper__adopt_entry(struct archive_entry *entry, const struct backup_place *
              type == AE_IFCHR || type == AE_IFBLK;
     archive_entry_set_uid(entry, adopt_id(owners, false, archive_entry_uid(entry), helper__in_rootfs(path)));
     archive_entry_set_gid(entry, adopt_id(owners, true, archive_entry_gid(entry), helper__in_rootfs(path)));
-    helper__adopt_lists(entry);
+    helper__adopt_lists(entry, owners);
     archive_entry_set_uname(entry, NULL);
     archive_entry_set_gname(entry, NULL);
     archive_entry_set_pathname(entry, path);

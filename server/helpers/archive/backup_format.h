@@ -25,7 +25,10 @@ int helper__adopt_entry(struct archive_entry *entry, const struct backup_place *
                         bool *taken, struct error *err);
 /* Converts ACLs that are stored as extended attributes, as in LXD's images and backups, to ACL entries. libarchive
  * would not restore them otherwise. */
-void helper__adopt_lists(struct archive_entry *entry);
+void helper__adopt_lists(struct archive_entry *entry, const struct id_ranges *owners);
+/* Adds an ACL that has the kernel's format. Its IDs follow the map `owners`, which may be empty. */
+void helper__add_acl(struct archive_entry *entry, bool is_default, const void *acl, size_t size,
+                     const struct id_ranges *owners);
 /* Adds a directory of the volume, which is this process's root, to an open archive. */
 int helper__pack_folder(struct archive *out, const char *folder, struct confined_result *result, struct error *err);
 /* Writes a volume to the stream as a part of a backup. `size`: see id_ranges.h. */

@@ -260,7 +260,7 @@ static int copy_decompressed(void *ud, json_t *out, struct error *err)
     static char block[BLOCK_BYTES];
     const struct read_job *reading = ud;
     struct archive_entry *entry;
-    struct archive *archive = helper__archive_open_raw(reading->archive, err);
+    struct archive *archive = helper__archive_open_raw(reading->archive, NULL, err);
     if (!archive) {
         return (int)err->code;
     }

@@ -8,6 +8,7 @@
 #include "commands.h"
 #include "entries.h"
 #include "server/helpers/common/writeback.h"
+#include "shifted_backup.h"
 #include "tar_part.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -293,10 +294,13 @@ static int restore_entry(struct archive *in, struct incoming_volume *arriving, s
     return STATUS_OK;
 }
 
-static struct archive *open_backup(struct transfer *transfer, struct gunzip **gunzip, struct error *err)
+static struct archive *open_backup(struct transfer *transfer, struct gunzip **gunzip, struct shifted_backup *shifted, struct error *err)
 {
+    const bool raw = transfer->owners.count > 0;
     transfer->span.fd = transfer->stream;
-    return transfer->span.length > 0 ? helper__archive_open_span(&transfer->span, err) : helper__archive_open(transfer->stream, gunzip, err);
+    struct archive *in = transfer->span.length > 0 ? helper__archive_open_span(&transfer->span, raw, err)
+                                                   : (raw ? helper__archive_open_raw : helper__archive_open)(transfer->stream, gunzip, err);
+    return in && raw ? shifted_backup_open(shifted, in, err) : in;
 }
 
 static int restore_work(void *ud, struct confined_result *result, struct error *err)
@@ -310,7 +314,8 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
     if (arrives)
         status = incoming_volume_open(&arriving, transfer->stream, err);
     struct gunzip *gunzip = NULL;
-    struct archive *in = arrives ? arriving.archive : status ? NULL : open_backup(transfer, &gunzip, err), *disk = archive_write_disk_new();
+    struct shifted_backup shifted = {0};
+    struct archive *in = arrives ? arriving.archive : status ? NULL : open_backup(transfer, &gunzip, &shifted, err), *disk = archive_write_disk_new();
     if (!disk)
         core_oom();
     if (!status && !in)
@@ -320,7 +325,7 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
                                              (transfer->place ? ARCHIVE_EXTRACT_SPARSE : 0)); /* disks are mostly zeros */
     while (!status) {
         struct archive_entry *entry;
-        int rc = archive_read_next_header(in, &entry);
+        int rc = shifted.tar ? shifted_backup_next(&shifted, &entry) : archive_read_next_header(in, &entry);
         if (rc == ARCHIVE_EOF)
             break;
         bool taken = true;
@@ -339,6 +344,8 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
     archive_write_free(disk);
     if (arrives)
         incoming_volume_close(&arriving);
+    else if (shifted.tar)
+        shifted_backup_close(&shifted);
     else
         archive_read_free(in);
     const int whole = helper__gunzip_close(gunzip, !status, err);

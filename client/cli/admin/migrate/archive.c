@@ -1,6 +1,7 @@
 /* Turns the tar stream of a backup into a listing; see listing.h. Nothing here sends a request. */
 #include "client/cli/admin/migrate/listing.h"
 #include "server/model/file_attributes.h"
+#include "server/model/pax_records.h"
 
 #include <archive.h>
 #include <archive_entry.h>
@@ -16,72 +17,31 @@ enum { BLOCK_BYTES = 64 << 10 };
 
 /* ---- the stream ---- */
 
-/* libarchive hides the pax records that it cannot parse, so the bytes of the current entry's header are kept. */
 struct tar_stream {
     int fd;
-    struct buf kept;
-    int64_t kept_position;   /* of the first kept byte in the stream */
-    int64_t header_position; /* -1 while an entry's data is read */
+    struct pax_records records;
+    char block[BLOCK_BYTES];
 };
 
 static la_ssize_t read_block(struct archive *archive, void *ud, const void **block)
 {
     struct tar_stream *stream = ud;
-    const size_t dropped =
-        stream->header_position < 0 ? stream->kept.len : (size_t)(stream->header_position - stream->kept_position);
-    if (dropped > 0) {
-        memmove(stream->kept.data, stream->kept.data + dropped, stream->kept.len - dropped);
-        stream->kept.len -= dropped;
-        stream->kept_position += (int64_t)dropped;
-    }
-    char *space = buf_grow(&stream->kept, BLOCK_BYTES);
     ssize_t count = 0;
     do {
-        count = read(stream->fd, space, BLOCK_BYTES);
+        count = read(stream->fd, stream->block, sizeof stream->block);
     } while (count < 0 && errno == EINTR);
     if (count < 0) {
         archive_set_error(archive, errno, "%s", strerror(errno));
+        return count;
     }
-    stream->kept.len -= BLOCK_BYTES - (size_t)(count > 0 ? count : 0);
-    *block = space;
+    pax_records_add(&stream->records, stream->block, (size_t)count);
+    *block = stream->block;
     return count;
-}
-
-/* Returns the value of a pax record of the current entry, or NULL. A record is "LENGTH KEY=VALUE\n". */
-static const char *find_pax_record(const struct tar_stream *stream, struct archive *archive, const char *key,
-                                   size_t *size)
-{
-    enum { HEADER_BYTES = 512, TYPE_OFFSET = 156, LENGTH_DIGITS_MAX = 9 };
-    const int64_t start = stream->header_position - stream->kept_position;
-    const int64_t end = archive_filter_bytes(archive, 0) - stream->kept_position;
-    if (end - start <= HEADER_BYTES || stream->kept.data[start + TYPE_OFFSET] != 'x') {
-        return NULL;
-    }
-    const char *record = stream->kept.data + start + HEADER_BYTES, *limit = stream->kept.data + end - HEADER_BYTES;
-    while (record < limit) {
-        size_t length = 0, digits = 0;
-        for (; digits < LENGTH_DIGITS_MAX && record[digits] >= '0' && record[digits] <= '9'; digits++) {
-            length = length * 10 + (size_t)(record[digits] - '0');
-        }
-        if (length <= digits || length > (size_t)(limit - record)) { /* the padding after the last record */
-            break;
-        }
-        const size_t value = digits + strlen(" ") + strlen(key) + strlen("=");
-        if (value < length && memcmp(record + digits + 1, key, strlen(key)) == 0 && record[value - 1] == '=') {
-            *size = length - value - 1;
-            return record + value;
-        }
-        record += length;
-    }
-    return NULL;
 }
 
 /* ---- attributes ---- */
 
-static const struct {
-    const char *attribute, *record;
-} acl_names[LISTED_ACLS] = {{"system.posix_acl_access", "SCHILY.acl.access"},
-                            {"system.posix_acl_default", "SCHILY.acl.default"}};
+static const char *const acl_names[LISTED_ACLS] = {"system.posix_acl_access", "system.posix_acl_default"};
 
 static uint64_t checksum(const char *name, const void *value, size_t size)
 {
@@ -111,7 +71,7 @@ static void add_attribute(struct listed_file *file, const char *name, const void
                           struct arena *arena)
 {
     for (size_t i = 0; i < LISTED_ACLS && size > 0; i++) {
-        if (str_eq(name, acl_names[i].attribute)) {
+        if (str_eq(name, acl_names[i])) {
             file->acls[i] = (struct listed_acl){.value = arena_memdup(arena, value, size), .size = size};
         }
     }
@@ -141,15 +101,13 @@ static void read_attributes(struct listed_file *file, struct archive_entry *entr
     json_decref(seen);
 }
 
-/* For a shifted root disk, LXD and Incus convert an ACL to the container's IDs, and write it in the kernel's format
- * into a record that is meant for text. */
 static void read_converted_acls(struct listed_file *file, const struct tar_stream *stream, struct archive *archive,
                                 struct arena *arena)
 {
     for (size_t i = 0; i < LISTED_ACLS; i++) {
         size_t size = 0;
-        const char *value = find_pax_record(stream, archive, acl_names[i].record, &size);
-        if (value != NULL && size > 0) {
+        const char *value = pax_records_find_acl(&stream->records, archive_filter_bytes(archive, 0), i == 1, &size);
+        if (value != NULL) {
             file->acls[i] =
                 (struct listed_acl){.value = arena_memdup(arena, value, size), .size = size, .inside = true};
         }
@@ -240,7 +198,7 @@ static bool add_file(struct listing *listing, struct tar_stream *stream, struct 
                                .mtime_s = archive_entry_mtime(entry)};
     read_attributes(&file, entry, &listing->arena);
     read_converted_acls(&file, stream, archive, &listing->arena);
-    stream->header_position = -1;
+    stream->records.header_position = -1;
     if (file.name == NULL) {
         return archive_read_data_skip(archive) == ARCHIVE_OK;
     }
@@ -299,7 +257,7 @@ int listing_parse(int fd, bool instance, struct listing *out, struct error *err)
     archive_read_support_format_tar(archive);
     int code = archive_read_open(archive, &stream, NULL, read_block, NULL);
     while (code == ARCHIVE_OK || code == ARCHIVE_WARN) {
-        stream.header_position = archive_filter_bytes(archive, 0);
+        stream.records.header_position = archive_filter_bytes(archive, 0);
         code = archive_read_next_header(archive, &entry);
         if ((code == ARCHIVE_OK || code == ARCHIVE_WARN) && !add_file(out, &stream, archive, entry, instance)) {
             code = ARCHIVE_FATAL;
@@ -310,7 +268,7 @@ int listing_parse(int fd, bool instance, struct listing *out, struct error *err)
                            ? STATUS_OK
                            : error_set(err, STATUS_DATA_LOSS, "Invalid backup: %s", reason != NULL ? reason : "");
     archive_read_free(archive);
-    buf_free(&stream.kept);
+    buf_free(&stream.records.kept);
     uselocale(former);
     freelocale(plain);
     if (status == STATUS_OK && out->count > 0) {
