@@ -1,5 +1,6 @@
 /* Other programs, by posix_spawn (a process with gRPC threads must not fork). Blocking: the caller is a worker thread; every wait is bounded. */
 #include "core.h"
+#include "process.h"
 #include "program.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -30,6 +31,9 @@ struct run {
     size_t input_left;
     size_t out_max;
     struct process_result *result;
+    struct process_limit limit;
+    int64_t started_ms;
+    bool unwanted;
 };
 
 static void close_fd(int *fd)
@@ -152,7 +156,8 @@ static bool pump(struct run *run, int64_t deadline_ms)
 {
     while (!reap(run)) {
         int64_t left = deadline_ms - time_mono_ms(), longest = run->pidfd < 0 ? POLL_MS_NO_PIDFD : POLL_MS_MAX;
-        if (left <= 0)
+        run->unwanted = run->limit.may_continue && !run->limit.may_continue(run->started_ms);
+        if (left <= 0 || run->unwanted)
             return false;
         struct pollfd fds[] = {
             {run->ours[IN], POLLOUT, 0}, {run->ours[OUT], POLLIN, 0}, {run->ours[ERR], POLLIN, 0}, {run->pidfd, POLLIN, 0}};
@@ -184,9 +189,17 @@ static void kill_group(struct run *run)
 int process_run(const char *const argv[], const char *const envp[], const char *input, size_t out_max, int64_t timeout_ms,
                 struct process_result *result, struct error *err)
 {
+    return process_run_limited(argv, envp, input, out_max, (struct process_limit){.timeout_ms = timeout_ms}, result, err);
+}
+
+int process_run_limited(const char *const argv[], const char *const envp[], const char *input, size_t out_max, struct process_limit limit,
+                        struct process_result *result, struct error *err)
+{
+    const int64_t timeout_ms = limit.timeout_ms;
     *result = (struct process_result){0};
-    struct run run = {{-1, -1, -1}, {-1, -1, -1}, .pidfd = -1, .input = input, .input_left = input ? strlen(input) : 0, .out_max = out_max, .result = result};
-    int64_t deadline = time_mono_ms() + (timeout_ms > 0 ? timeout_ms : 0);
+    struct run run = {{-1, -1, -1}, {-1, -1, -1}, .pidfd = -1, .input = input, .input_left = input ? strlen(input) : 0, .out_max = out_max, .result = result,
+                      .limit = limit, .started_ms = time_mono_ms()};
+    int64_t deadline = run.started_ms + (timeout_ms > 0 ? timeout_ms : 0);
     int status = STATUS_OK, rc = pipes_make(&run) < 0 ? errno : spawn(&run, argv, envp);
     for (int i = 0; i < PIPES; i++)
         close_fd(&run.theirs[i]);
@@ -198,7 +211,8 @@ int process_run(const char *const argv[], const char *const envp[], const char *
             kill_group(&run);
             drain(&run, OUT);
             drain(&run, ERR);
-            status = error_set(err, STATUS_DEADLINE_EXCEEDED, "%s did not end within %lld ms", argv[0], (long long)timeout_ms);
+            status = run.unwanted ? error_set(err, STATUS_CANCELLED, "%s was interrupted", argv[0])
+                                  : error_set(err, STATUS_DEADLINE_EXCEEDED, "%s did not end within %lld ms", argv[0], (long long)timeout_ms);
         }
         result->exit_code = WIFEXITED(run.wait_status) ? WEXITSTATUS(run.wait_status) : 128 + WTERMSIG(run.wait_status);
     }

@@ -4,6 +4,7 @@
 #include "nouns.h"
 #include "proto/rpc/open_calls.h"
 #include "server/agent/host.h"
+#include "server/agent/images/download.h"
 #include "server/agent/network/networks.h"
 #include "server/agent/storage/storage.h"
 #include "server/agent/system/host_config.h"
@@ -308,6 +309,7 @@ static void stop(struct daemon *daemon, int signal)
         host_shutdown_evacuate(daemon);
     }
     daemon_set_phase(DAEMON_STOPPING);
+    host_limit_bucket_requests();
     log_info("daemon.stopping", "instances=%s wait=%d", how.instances ? "stop" : "keep", how.wait);
     if (signal == DAEMON_RESTART_SIGNAL) {
         restart_keep_sockets();

@@ -9,6 +9,7 @@
 #include "server/agent/system/limits.h"
 #include "server/agent/system/tools.h"
 #include "server/agent/system/worker.h"
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -23,8 +24,7 @@ typedef Covey__Internal__V1__ImageFacts Facts;
 typedef Covey__Internal__V1__ImageFacts__PropertiesEntry Property;
 
 /* Passes on only those variables of the daemon's environment that configure proxies and certificates. */
-int host_run_downloader(struct host *host, const char *command, json_t *in, int64_t timeout_ms, json_t **out,
-                        struct error *err)
+static int run_downloader(const char *command, json_t *in, struct process_limit limit, json_t **out, struct error *err)
 {
     static const char *const passed[] = {"SSL_CERT_FILE", "https_proxy", "HTTPS_PROXY", "no_proxy", "NO_PROXY"};
     char *program = program_find("covey-download", err);
@@ -42,12 +42,53 @@ int host_run_downloader(struct host *host, const char *command, json_t *in, int6
             count++;
         }
     }
-    int status = host__program("covey-download", argv, env, in, timeout_ms, out, err);
+    int status = host__program("covey-download", argv, env, in, limit, out, err);
     for (size_t i = 0; i < count; i++)
         free(made[i]);
     free(program);
     return status;
 }
+
+int host_run_downloader(struct host *host, const char *command, json_t *in, int64_t timeout_ms, json_t **out,
+                        struct error *err)
+{
+    return run_downloader(command, in, (struct process_limit){.timeout_ms = timeout_ms}, out, err);
+}
+
+/* ---- buckets ---- */
+
+enum {
+    BUCKET_MS_MAX = 60 * 60 * 1000, /* the helper gives up much sooner on a silent server */
+    BUCKET_STOPPING_MS_MAX = 3000,
+};
+
+static _Atomic int64_t stopping_since_ms; /* 0 until the daemon stops */
+static atomic_bool buckets_given_up;      /* or each of the queued requests would delay the stop again */
+
+void host_limit_bucket_requests(void)
+{
+    atomic_store(&stopping_since_ms, time_mono_ms());
+}
+
+static bool bucket_request_may_continue(int64_t started_ms)
+{
+    const int64_t since_ms = atomic_load(&stopping_since_ms);
+    if (since_ms != 0 && time_mono_ms() - (since_ms > started_ms ? since_ms : started_ms) >= BUCKET_STOPPING_MS_MAX) {
+        atomic_store(&buckets_given_up, true);
+    }
+    return !atomic_load(&buckets_given_up);
+}
+
+int host_run_bucket_request(const char *command, json_t *in, json_t **out, struct error *err)
+{
+    const struct process_limit limit = {BUCKET_MS_MAX, bucket_request_may_continue};
+    const int status = run_downloader(command, in, limit, out, err);
+    return status == STATUS_CANCELLED
+               ? error_set(err, STATUS_UNKNOWN, "The request was interrupted because the daemon is stopping")
+               : status;
+}
+
+/* ---- image servers ---- */
 
 static json_t *request_for(const Server *server)
 {

@@ -10,5 +10,10 @@ struct host;
 /* Takes `in`. The caller releases *out; `out` may be NULL. */
 int host_run_downloader(struct host *host, const char *command, json_t *in, int64_t timeout_ms, json_t **out,
                         struct error *err);
+/* The same for a request to a bucket. STATUS_UNKNOWN if the daemon's stop has interrupted it, so that its operation
+ * runs again. */
+int host_run_bucket_request(const char *command, json_t *in, json_t **out, struct error *err);
+/* When the daemon begins to stop. From then on, the first such request that takes a few seconds ends all of them. */
+void host_limit_bucket_requests(void);
 
 #endif

@@ -95,11 +95,12 @@ int host__helper(struct host *host, const char *command, json_t *in, int64_t tim
     static const char *const env[] = {HOST_TOOLS_ENV, "LC_ALL=C.UTF-8", NULL};
     const bool archives = is_archive_command(command);
     const char *argv[] = {archives ? host->archive_helper : host->helper, command, NULL};
-    return host__program(archives ? "covey-archive" : "covey-instance", argv, env, in, timeout_ms, out, err);
+    return host__program(archives ? "covey-archive" : "covey-instance", argv, env, in,
+                         (struct process_limit){.timeout_ms = timeout_ms}, out, err);
 }
 
-int host__program(const char *name, const char *const argv[], const char *const env[], json_t *in, int64_t timeout_ms,
-                  json_t **out, struct error *err)
+int host__program(const char *name, const char *const argv[], const char *const env[], json_t *in,
+                  struct process_limit limit, json_t **out, struct error *err)
 {
     struct error local = ERROR_INIT;
     if (out)
@@ -109,9 +110,10 @@ int host__program(const char *name, const char *const argv[], const char *const 
     if (!input)
         return error_set(err, STATUS_INVALID_ARGUMENT, "The helper's request contains text that is not UTF-8");
     struct process_result result = {0};
+    limit.timeout_ms *= host_patience;
     int rc = host__step(&local);
     if (!rc)
-        rc = process_run(argv, env, input, HELPER_ANSWER_BYTES_MAX, timeout_ms * host_patience, &result, &local);
+        rc = process_run_limited(argv, env, input, HELPER_ANSWER_BYTES_MAX, limit, &result, &local);
     if (!rc)
         rc = parse_response(name, argv, &result, out, &local);
     process_result_free(&result);

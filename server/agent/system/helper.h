@@ -2,6 +2,7 @@
 #ifndef COVEY_SERVER_AGENT_SYSTEM_HELPER_H
 #define COVEY_SERVER_AGENT_SYSTEM_HELPER_H
 
+#include "proto/core/process.h"
 #include "specs.h"
 #include <jansson.h>
 
@@ -14,8 +15,8 @@ const char *host_helper_path(const struct host *host);
 int host__helper(struct host *host, const char *command, json_t *in, int64_t timeout_ms, json_t **out,
                  struct error *err);
 /* The same for another program with this protocol. `name` appears in error messages. */
-int host__program(const char *name, const char *const argv[], const char *const env[], json_t *in, int64_t timeout_ms,
-                  json_t **out, struct error *err);
+int host__program(const char *name, const char *const argv[], const char *const env[], json_t *in,
+                  struct process_limit limit, json_t **out, struct error *err);
 /* Returns the error that a helper's response contains, or STATUS_OK. */
 int host__answer_status(const json_t *answer, struct error *err);
 

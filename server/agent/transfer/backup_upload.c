@@ -6,24 +6,21 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-enum {
-    PARTS_AT_ONCE_MAX = 4,        /* each is held in memory */
-    PART_MS_MAX = 60 * 60 * 1000, /* the helper gives up much sooner on a silent server */
-};
+enum { PARTS_AT_ONCE_MAX = 4 }; /* each is held in memory */
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* protects the counters */
 static pthread_cond_t changed = PTHREAD_COND_INITIALIZER;
 static uint64_t arrived, ended;
 
 /* Runs the helper when it is this part's turn. Takes `command`. */
-static int put_part(struct host *host, json_t *command, json_t **answer, struct error *err)
+static int put_part(json_t *command, json_t **answer, struct error *err)
 {
     pthread_mutex_lock(&lock);
     for (const uint64_t turn = arrived++; turn >= ended + PARTS_AT_ONCE_MAX;) {
         pthread_cond_wait(&changed, &lock);
     }
     pthread_mutex_unlock(&lock);
-    const int status = host_run_downloader(host, "s3-put-part", command, PART_MS_MAX, answer, err);
+    const int status = host_run_bucket_request("s3-put-part", command, answer, err);
     pthread_mutex_lock(&lock);
     ended++;
     pthread_cond_broadcast(&changed);
@@ -47,7 +44,7 @@ int backups__upload_part(struct host *host, const Covey__Internal__V1__UploadBac
     json_object_set_new(command, "read_from", json_string(path));
     free(path);
     crash_point("backup:part-read");
-    if (put_part(host, command, &answer, err) != STATUS_OK) {
+    if (put_part(command, &answer, err) != STATUS_OK) {
         return (int)err->code;
     }
     const char *etag = json_string_value(json_object_get(answer, "etag"));

@@ -7,10 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum {
-    STEP_MS_MAX = 60 * 60 * 1000, /* for one run of the helper, which gives up much sooner on a silent server */
-    LIST_PAGES_MAX = 1000,        /* of up to 1,000 objects each */
-};
+enum { LIST_PAGES_MAX = 1000 }; /* of up to 1,000 objects each */
 
 /* ---- settings ---- */
 
@@ -111,7 +108,7 @@ json_t *bucket_command(const struct bucket *bucket, const char *key, struct aren
 
 int bucket_run(const char *verb, json_t *command, json_t **out, struct error *err)
 {
-    int status = host_run_downloader(the_daemon->host, verb, json_incref(command), STEP_MS_MAX, out, err);
+    int status = host_run_bucket_request(verb, json_incref(command), out, err);
     if (status != STATUS_OK) {
         status = error_prefix(err, "%s", backup_text(command, "label"));
     }

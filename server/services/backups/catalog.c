@@ -173,6 +173,43 @@ static int build_catalog(char **text, struct error *err)
 
 /* ---- storing ---- */
 
+static int compare_times(const void *a, const void *b)
+{
+    const struct stored_name *x = &((const struct stored *)a)->name, *y = &((const struct stored *)b)->name;
+    return (x->created_ms > y->created_ms) - (x->created_ms < y->created_ms);
+}
+
+/* A backup's time is that of its request, so its catalog is the last one before it or the first one after it. */
+static bool is_beside_backup(const struct stored *by_time, size_t count, size_t i)
+{
+    return (i > 0 && by_time[i - 1].name.kind != STORED_CONFIGURATION) ||
+           (i + 1 < count && by_time[i + 1].name.kind != STORED_CONFIGURATION);
+}
+
+/* Any client that may change a profile and request a backup can add catalogs. Their number alone must therefore not
+ * remove one that a backup needs. */
+static int prune_catalogs(const struct bucket *bucket, const struct stored_name *fresh, struct arena *arena,
+                          struct error *err)
+{
+    struct stored *list = NULL;
+    size_t count = 0, newer = 1;
+    if (bucket_list(bucket, arena_printf(arena, "%s/", fresh->cluster), arena, &list, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (count > 0) {
+        qsort(list, count, sizeof *list, compare_times);
+    }
+    for (size_t i = count; i-- > 0;) {
+        const struct stored_name *name = &list[i].name;
+        if (name->kind == STORED_CONFIGURATION && stored_competes(fresh, name) &&
+            name->created_ms < fresh->created_ms && ++newer > CATALOGS_KEPT && !is_beside_backup(list, count, i) &&
+            bucket_delete(bucket, list[i].key, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int upload_text(struct op *op, const struct bucket *bucket, const struct stored_name *name, const char *text,
                        struct error *err)
 {
@@ -186,10 +223,6 @@ static int upload_text(struct op *op, const struct bucket *bucket, const struct 
         status = upload_named(&upload, name, err);
     }
     host_backup_end(the_daemon->host, &file, false);
-    struct error pruning = ERROR_INIT;
-    if (status == STATUS_OK && upload_prune(&upload, name, CATALOGS_KEPT, &pruning) != STATUS_OK) {
-        log_warn("backup.prune", "error=\"%s\"", pruning.text); /* that must not prevent the backup itself */
-    }
     return status;
 }
 
@@ -219,6 +252,11 @@ static int store_if_changed(struct op *op, const struct bucket *bucket, struct e
     const bool same = newest != NULL && newest->id == name.id && newest->epoch == name.epoch;
     const int status = same ? STATUS_OK : upload_text(op, bucket, &name, text, err);
     free(text);
+    struct error pruning = ERROR_INIT;
+    if (status == STATUS_OK && !same && count >= CATALOGS_KEPT &&
+        prune_catalogs(bucket, &name, arena, &pruning) != STATUS_OK) {
+        log_warn("backup.prune", "error=\"%s\"", pruning.text); /* that must not prevent the backup itself */
+    }
     return status;
 }
 

@@ -4,10 +4,12 @@ import hashlib
 import io
 import os
 import pathlib
+import signal
 import struct
 import subprocess
 import tarfile
 import time
+from datetime import datetime, timedelta
 
 import harness
 from background import speed_up
@@ -154,6 +156,29 @@ def check_clients(cluster, server):
     assert "backup/index.yaml" in tarfile.open(server.bucket / "plain text" / key).getnames()
     refused(403, "", tenant.get, "/1.0/backup-targets/plain/backups")
     refused(403, "", tenant.post, "/1.0/backup-targets/plain/import?project=team", {"key": key, "name": "w"})
+    check_configurations_stay(server, tenant, url)
+    member.covey("config", "set", "backups.database.encrypted=false")
+    key = member.covey("backup", "create", "plain", "--database").stdout.strip()
+    assert not (server.bucket / "plain text" / key).read_bytes().startswith(b"CVYENC01")
+    member.covey("config", "unset", "backups.database.encrypted")
+
+
+def check_configurations_stay(server, tenant, url):
+    """Later configurations, as a tenant can cause them, do not displace the one of an older backup."""
+    def configurations():
+        return [name for name in server.objects("/configuration/") if name.startswith("plain text/")]
+
+    first, = configurations()
+    directory, name = os.path.split(first)
+    created, rest = name.split("_", 1)
+    server.stop()
+    for number in range(1, 111):
+        later = datetime.strptime(created, "%Y%m%dT%H%M%S.%fZ") + timedelta(milliseconds=number)
+        (server.bucket / directory / f"{later.strftime('%Y%m%dT%H%M%S.%f')[:-3]}Z_{rest}").write_bytes(b"{}")
+    server.start()
+    tenant.post("/1.0/profiles?project=team", {"name": "change"})
+    tenant.post(url, {"target": {"name": "plain"}})
+    assert configurations()[0] == first and len(configurations()) == 101, configurations()
 
 
 def scheduled(server):
@@ -236,6 +261,21 @@ def check_local_volume_schedule(cluster, clock):
         wait_until(lambda: [f"/{name}" in one for one in member.rest.get(url)] == [True], SECONDS, f"only {name}")
 
 
+def check_hung_bucket(cluster, server):
+    """The stop of a server that cannot hand its operation over does not wait for the bucket. The backup is completed
+    after the next start."""
+    alone = cluster.add().bootstrap(server.config("off", path="alone"))
+    server.process.send_signal(signal.SIGSTOP)
+    try:
+        alone.rest.post(f"{TARGET}/database", {}, wait=False)
+        wait_until(lambda: alone.children("covey-download"), SECONDS, "a request to the bucket")
+        alone.stop(seconds=25)
+    finally:
+        server.process.send_signal(signal.SIGCONT)
+    alone.start()
+    wait_until(lambda: [name for name in server.objects("alone/") if "/database/" in name], SECONDS, "the backup")
+
+
 @test(600)
 def backups_to_s3():
     cluster, clock, server = prepare(2)
@@ -251,6 +291,7 @@ def backups_to_s3():
     check_conditions(cluster, clock, server)
     check_borrowed_schedules(cluster, clock, server)
     check_local_volume_schedule(cluster, clock)
+    check_hung_bucket(cluster, server)
 
 
 @contextlib.contextmanager

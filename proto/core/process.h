@@ -1,0 +1,17 @@
+/* process_run() of core.h, for a caller that may lose interest before the time limit. */
+#ifndef COVEY_CORE_PROCESS_H
+#define COVEY_CORE_PROCESS_H
+
+#include "core.h"
+
+struct process_limit {
+    int64_t timeout_ms;
+    /* NULL, or called at least once a second with the program's start by time_mono_ms(). If it returns false, the
+     * program is killed, and the result is STATUS_CANCELLED. */
+    bool (*may_continue)(int64_t started_ms);
+};
+
+int process_run_limited(const char *const argv[], const char *const envp[], const char *input, size_t out_max,
+                        struct process_limit limit, struct process_result *result, struct error *err);
+
+#endif
