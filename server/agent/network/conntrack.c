@@ -3,6 +3,7 @@
 
 #include "server/agent/system/netlink.h"
 #include "server/model/acl_rules.h"
+#include "server/model/port_lists.h"
 
 #include <netinet/in.h>
 #include <stdlib.h>
@@ -15,6 +16,12 @@
 
 enum { FILTER_BY_SOURCE = 1 << 0 }; /* CTA_FILTER_F_CTA_IP_SRC, which the kernel's headers do not export */
 
+static void append_route(struct conntrack_routes *routes, const struct conntrack_route *route)
+{
+    routes->items = xrealloc(routes->items, (routes->count + 1) * sizeof *route);
+    routes->items[routes->count++] = *route;
+}
+
 void conntrack_routes_add(struct conntrack_routes *routes, const struct balancer_state *balancer,
                           const struct backend *backend)
 {
@@ -22,8 +29,16 @@ void conntrack_routes_add(struct conntrack_routes *routes, const struct balancer
     const bool parsed = packet_address_parse(balancer->listen, &route.listen) == 0 &&
                         packet_address_parse(backend->address, &route.backend) == 0;
     covey_assert(parsed);
-    routes->items = xrealloc(routes->items, (routes->count + 1) * sizeof route);
-    routes->items[routes->count++] = route;
+    append_route(routes, &route);
+}
+
+void conntrack_routes_add_forward(struct conntrack_routes *routes, const char *listen,
+                                  const Covey__V1__NetworkForward *forward)
+{
+    struct conntrack_route route = {.udp = true, .forward = forward};
+    const int parsed = packet_address_parse(listen, &route.listen);
+    covey_assert(parsed == 0);
+    append_route(routes, &route);
 }
 
 static size_t address_bytes(int family)
@@ -49,6 +64,7 @@ struct connection {
     struct netlink_attributes attributes;
     const struct conntrack_route *route;
     int tcp_state;
+    struct subnet target; /* the address that answers */
 };
 typedef void (*connection_visitor)(int fd, const struct connection *connection, void *ud);
 
@@ -101,12 +117,13 @@ static struct connection read_connection(const struct nlmsghdr *message, const s
     }
     key.udp = protocol == IPPROTO_UDP;
     (void)read_nested(list, CTA_PROTOINFO, CTA_PROTOINFO_TCP, CTA_PROTOINFO_TCP_STATE, &state, 1); /* only TCP has it */
+    const struct subnet target = key.backend;
     const struct conntrack_route *route = bsearch(&key, routes, count, sizeof key, compare_routes);
     if (route == NULL) {
         key.backend = (struct subnet){0};
         route = bsearch(&key, routes, count, sizeof key, compare_routes);
     }
-    return (struct connection){list, route, state};
+    return (struct connection){list, route, state, target};
 }
 
 /* The routes are sorted, and of one family. */
@@ -178,18 +195,22 @@ int64_t conntrack_find_wait(struct conntrack_routes *routes)
     return longest_ms == 0 || visit_connections(routes, note_wait, &wait_ms) ? wait_ms : longest_ms;
 }
 
-static void delete_connection(int fd, const struct connection *connection, void *ud)
+static void delete_connection(int fd, const struct connection *connection)
 {
-    const bool *unanswered = ud;
-    if (!connection->route->udp && (!*unanswered || connection->tcp_state != TCP_CONNTRACK_SYN_SENT)) {
-        return;
-    }
     struct buf request = {0};
     const size_t message = begin_message(&request, connection->route->listen.family, IPCTNL_MSG_CT_DELETE, 0);
     netlink__put_copy(&request, netlink__find(connection->attributes, CTA_TUPLE_ORIG));
     netlink__end_message(&request, message);
     netlink__send(fd, &request, ERROR_IGNORED); /* The entry may have expired meanwhile. */
     buf_free(&request);
+}
+
+static void forget_connection(int fd, const struct connection *connection, void *ud)
+{
+    const bool *unanswered = ud;
+    if (connection->route->udp || (*unanswered && connection->tcp_state == TCP_CONNTRACK_SYN_SENT)) {
+        delete_connection(fd, connection);
+    }
 }
 
 void conntrack_forget(struct conntrack_routes *routes, bool unanswered)
@@ -199,6 +220,69 @@ void conntrack_forget(struct conntrack_routes *routes, bool unanswered)
         needed = needed || unanswered || routes->items[i].udp;
     }
     if (needed) {
-        visit_connections(routes, delete_connection, &unanswered);
+        visit_connections(routes, forget_connection, &unanswered);
+    }
+}
+
+/* The port to which a port specification leads `port`, or -1 if it does not listen on it. */
+static int64_t map_port(const Covey__V1__NetworkForwardPort *specification, int64_t port)
+{
+    int64_t first = 0;
+    int64_t last = -1;
+    int64_t position = 0;
+    for (const char *at = specification->listen_port; port < first || port > last;) {
+        position += last - first + 1;
+        if (!port_list_next_range(&at, &first, &last)) {
+            return -1;
+        }
+    }
+    position = port_list_count(specification->target_port) > 1 ? position + port - first : 0;
+    for (const char *at = specification->target_port; port_list_next_range(&at, &first, &last);) {
+        if (position <= last - first) {
+            return first + position;
+        }
+        position -= last - first + 1;
+    }
+    return port;
+}
+
+/* Returns the target of a UDP port and changes *port to the target's, or returns NULL if it is not forwarded. */
+static const char *find_target(const Covey__V1__NetworkForward *forward, int64_t *port)
+{
+    for (size_t i = 0; forward != NULL && i < forward->n_ports; i++) {
+        const int64_t mapped = str_eq(forward->ports[i]->protocol, "udp") ? map_port(forward->ports[i], *port) : -1;
+        if (mapped >= 0) {
+            *port = mapped;
+            return forward->ports[i]->target_address;
+        }
+    }
+    return forward != NULL ? forward_default_target(forward) : NULL;
+}
+
+/* A flow that began before its port was forwarded is not translated, and stays so until it is deleted. */
+static void follow_forward(int fd, const struct connection *connection, void *ud)
+{
+    const struct netlink_attributes list = connection->attributes;
+    struct subnet wanted = connection->route->listen;
+    uint16_t listen_port = 0;
+    uint16_t target_port = 0;
+    if (!read_nested(list, CTA_TUPLE_ORIG, CTA_TUPLE_PROTO, CTA_PROTO_DST_PORT, &listen_port, sizeof listen_port) ||
+        !read_nested(list, CTA_TUPLE_REPLY, CTA_TUPLE_PROTO, CTA_PROTO_SRC_PORT, &target_port, sizeof target_port)) {
+        return;
+    }
+    int64_t port = ntohs(listen_port);
+    const char *target = find_target(connection->route->forward, &port);
+    const bool parsed = target == NULL || packet_address_parse(target, &wanted) == 0;
+    covey_assert(parsed);
+    if (port != ntohs(target_port) ||
+        memcmp(wanted.address, connection->target.address, address_bytes(wanted.family)) != 0) {
+        delete_connection(fd, connection);
+    }
+}
+
+void conntrack_follow_forwards(struct conntrack_routes *routes)
+{
+    if (routes->count > 0) {
+        visit_connections(routes, follow_forward, NULL);
     }
 }

@@ -3,6 +3,7 @@
 #include "conntrack.h"
 #include "dhcp_reservations.h"
 #include "firewall.h"
+#include "proto/rpc/codec.h"
 
 #include <stdlib.h>
 
@@ -40,12 +41,30 @@ static int apply_changes(const struct networks *all, const struct rule_changes *
     return status;
 }
 
+/* The forwards are copied, because the flows are deleted without the lock. */
+static void list_udp_forwards(const struct networks *all, const struct rule_changes *changes, struct arena *arena,
+                              struct conntrack_routes *out)
+{
+    const char *listen = NULL;
+    const json_t *network = NULL;
+    json_object_foreach(changes->udp, listen, network)
+    {
+        const Covey__V1__NetworkForward *forward =
+            json_is_string(network) ? rule_store_forward(all->rules, json_string_value(network), listen) : NULL;
+        conntrack_routes_add_forward(
+            out, listen, forward != NULL ? (const Covey__V1__NetworkForward *)codec_copy(&forward->base, arena) : NULL);
+    }
+}
+
 int networks__change_rules(struct host *host, const Covey__Internal__V1__NetworkRulesChange *change, bool complete,
                            struct error *err)
 {
     struct networks *all = host->networks;
     struct rule_changes changes = {0};
     struct conntrack_routes removed = {0};
+    struct conntrack_routes forwards = {0};
+    struct arena arena;
+    arena_init(&arena);
     pthread_mutex_lock(&all->lock);
     int status = rule_store_update(all->rules, change, complete, &changes, err);
     if (status == STATUS_OK) {
@@ -55,6 +74,7 @@ int networks__change_rules(struct host *host, const Covey__Internal__V1__Network
         const int followed = backends__follow_rules(all, changes.forwards, &removed, err);
         const int applied = apply_changes(all, &changes, err);
         status = applied != STATUS_OK ? applied : followed != STATUS_OK ? followed : saved;
+        list_udp_forwards(all, &changes, &arena, &forwards);
     }
     if (status != STATUS_OK) {
         repair__schedule_now(all);
@@ -62,7 +82,10 @@ int networks__change_rules(struct host *host, const Covey__Internal__V1__Network
     void (*forwards_changed)(struct host * host) = changes.first_or_last_forward ? all->forwards_changed : NULL;
     pthread_mutex_unlock(&all->lock);
     conntrack_forget(&removed, false);
+    conntrack_follow_forwards(&forwards);
     free(removed.items);
+    free(forwards.items);
+    arena_clear(&arena);
     if (forwards_changed != NULL) {
         forwards_changed(host);
     }

@@ -83,9 +83,21 @@ static bool put_rule(const struct rule_store *store, struct stored_rule **rules,
     return replace_message(&rule->balancer, balancer) || changed;
 }
 
-/* Deletes the rule with this key, or with NULL all rules, unless the current update has contained them. */
+/* Takes NULL. */
+static bool passes_udp(const Covey__V1__NetworkForward *forward)
+{
+    for (size_t i = 0; forward != NULL && i < forward->n_ports; i++) {
+        if (str_eq(forward->ports[i]->protocol, "udp")) {
+            return true;
+        }
+    }
+    return forward != NULL && forward_default_target(forward) != NULL;
+}
+
+/* Deletes the rule with this key, or with NULL all rules, unless the current update has contained them. `udp` is that
+ * of struct rule_changes for forwards, and NULL for ACLs. */
 static void delete_outdated(const struct rule_store *store, struct stored_rule **rules, const char *key,
-                            json_t *changed)
+                            json_t *changed, json_t *udp)
 {
     struct stored_rule *next = key != NULL ? find_rule(*rules, key) : *rules;
     while (next != NULL && *rules != NULL) {
@@ -93,6 +105,10 @@ static void delete_outdated(const struct rule_store *store, struct stored_rule *
         next = key != NULL ? NULL : rule->hh.next;
         if (rule->update != store->update) {
             json_object_set_new(changed, rule->key, json_true());
+            if (udp != NULL && json_object_get(udp, rule->key) == NULL &&
+                passes_udp((const Covey__V1__NetworkForward *)rule->message)) {
+                json_object_set_new(udp, rule->key, json_null());
+            }
             HASH_DEL(*rules, rule);
             protobuf_c_message_free_unpacked(rule->message, NULL);
             protobuf_c_message_free_unpacked(rule->balancer, NULL);
@@ -124,9 +140,14 @@ static void put_forward(struct rule_store *store, const Covey__Internal__V1__For
         HASH_ADD_KEYPTR(hh, store->forwards, network->network, strlen(network->network), network);
         changes->first_or_last_forward = true;
     }
-    if (put_rule(store, &network->rules, spec->forward->listen_address, &spec->forward->base,
-                 (const ProtobufCMessage *)spec->balancer)) {
-        note_forwards(changes, spec->network, json_pack("{s:b}", spec->forward->listen_address, true));
+    const char *listen = spec->forward->listen_address;
+    const bool udp = passes_udp(spec->forward) || passes_udp(rule_store_forward(store, spec->network, listen));
+    if (!put_rule(store, &network->rules, listen, &spec->forward->base, (const ProtobufCMessage *)spec->balancer)) {
+        return;
+    }
+    note_forwards(changes, spec->network, json_pack("{s:b}", listen, true));
+    if (udp) {
+        json_object_set_new(changes->udp, listen, json_string(spec->network));
     }
 }
 
@@ -137,7 +158,7 @@ static void delete_outdated_forwards(struct rule_store *store, struct network_fo
         return;
     }
     json_t *deleted = json_object();
-    delete_outdated(store, &network->rules, listen, deleted);
+    delete_outdated(store, &network->rules, listen, deleted, changes->udp);
     note_forwards(changes, network->network, deleted);
     if (network->rules == NULL) {
         changes->first_or_last_forward = true;
@@ -150,7 +171,7 @@ static void delete_outdated_forwards(struct rule_store *store, struct network_fo
 static void apply(struct rule_store *store, const Change *change, bool complete, struct rule_changes *out)
 {
     const Rules *rules = change->rules;
-    *out = (struct rule_changes){.acls = json_object(), .forwards = json_object()};
+    *out = (struct rule_changes){.acls = json_object(), .forwards = json_object(), .udp = json_object()};
     store->update++;
     for (size_t i = 0; rules != NULL && i < rules->n_acls; i++) {
         if (put_rule(store, &store->acls, rules->acls[i]->name, &rules->acls[i]->base, NULL)) {
@@ -161,7 +182,7 @@ static void apply(struct rule_store *store, const Change *change, bool complete,
         put_forward(store, rules->forwards[i], out);
     }
     for (size_t i = 0; i < change->n_acls; i++) {
-        delete_outdated(store, &store->acls, change->acls[i], out->acls);
+        delete_outdated(store, &store->acls, change->acls[i], out->acls, NULL);
     }
     for (size_t i = 0; i < change->n_forwards; i++) {
         const char *listen = change->forwards[i]->listen_address;
@@ -169,7 +190,7 @@ static void apply(struct rule_store *store, const Change *change, bool complete,
                                  *listen != '\0' ? listen : NULL, out);
     }
     if (complete) {
-        delete_outdated(store, &store->acls, NULL, out->acls);
+        delete_outdated(store, &store->acls, NULL, out->acls, NULL);
         for (struct network_forwards *network = store->forwards, *next = NULL; network != NULL; network = next) {
             next = network->hh.next;
             delete_outdated_forwards(store, network, NULL, out);
@@ -235,6 +256,7 @@ void rule_changes_free(struct rule_changes *changes)
 {
     json_decref(changes->acls);
     json_decref(changes->forwards);
+    json_decref(changes->udp);
     *changes = (struct rule_changes){0};
 }
 

@@ -23,6 +23,7 @@ struct stored_rule {
 struct rule_changes {
     json_t *acls;               /* an object whose keys are names */
     json_t *forwards;           /* for each network, an object whose keys are listen addresses */
+    json_t *udp;                /* of those addresses, the ones that passed or pass UDP, with their network or null */
     bool first_or_last_forward; /* of any network */
 };
 
