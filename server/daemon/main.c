@@ -306,7 +306,7 @@ static void stop(struct daemon *daemon, int signal)
 {
     struct stop_manner how = stop_manner(signal);
     if (how.instances && how.wait) { /* while this member still serves */
-        host_shutdown_evacuate(daemon);
+        how.wait = host_shutdown_evacuate(daemon, stop_signalled_again);
     }
     daemon_set_phase(DAEMON_STOPPING);
     host_limit_bucket_requests();

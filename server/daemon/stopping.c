@@ -26,6 +26,13 @@ struct stop_manner stop_manner(int signal)
     return how;
 }
 
+bool stop_signalled_again(void)
+{
+    sigset_t pending;
+    return sigpending(&pending) == 0 && (sigismember(&pending, SIGTERM) == 1 || sigismember(&pending, SIGINT) == 1 ||
+                                         sigismember(&pending, SIGQUIT) == 1 || sigismember(&pending, SIGPWR) == 1);
+}
+
 int stop_ask(bool force, bool keep_instances, struct error *err)
 {
     if (atomic_exchange(&asked, true)) {

@@ -11,6 +11,8 @@ struct stop_manner {
 
 /* What a signal asks for (0 or another one: nothing but the end), and what a client that asked for shutdown wants besides. */
 struct stop_manner stop_manner(int signal);
+/* Whether another signal that stops the daemon is pending. */
+bool stop_signalled_again(void);
 /* A client asks for the end, once: FAILED_PRECONDITION `Shutdown already in progress`. The caller raises SIGTERM afterwards. */
 int stop_ask(bool force, bool keep_instances, struct error *err);
 /* Keeps the call of the client that asked for the stop, with the handler's reference, until stop_answer(). */

@@ -63,7 +63,7 @@ static int poll_operation(Covey__V1__Operation **operation, struct arena *arena,
     return status;
 }
 
-static int evacuate(struct arena *arena, struct error *err)
+static int evacuate(bool (*is_interrupted)(void), struct arena *arena, struct error *err)
 {
     const int64_t until_ms = time_mono_ms() + config_int("cluster.shutdown_evacuation_timeout") * 1000 + SWITCH_MS;
     Covey__V1__Operation *operation = NULL;
@@ -80,6 +80,9 @@ static int evacuate(struct arena *arena, struct error *err)
         if (status == STATUS_OK && operation->status_code >= OP_FAILURE) {
             return error_set(err, STATUS_ABORTED, "%s", operation->err);
         }
+        if (is_interrupted()) {
+            return error_set(err, STATUS_CANCELLED, "A second signal has interrupted the evacuation");
+        }
         if (status == STATUS_OK || status == STATUS_ABORTED) {
             answered_ms = time_mono_ms();
         } else if (!is_unanswered(status)) {
@@ -95,12 +98,12 @@ static int evacuate(struct arena *arena, struct error *err)
     return error_set(err, STATUS_DEADLINE_EXCEEDED, "cluster.shutdown_evacuation_timeout has passed");
 }
 
-void host_shutdown_evacuate(struct daemon *daemon)
+bool host_shutdown_evacuate(struct daemon *daemon, bool (*is_interrupted)(void))
 {
     char action[16];
     config_text("cluster.shutdown_action", action, sizeof action);
     if (!str_eq(action, "evacuate") || !daemon_clustered(daemon) || cluster_of_one()) {
-        return;
+        return true;
     }
     pthread_mutex_lock(&order.lock);
     order.shutting_down = true;
@@ -110,17 +113,18 @@ void host_shutdown_evacuate(struct daemon *daemon)
     arena_init(&arena);
     log_info("shutdown.evacuation", "text=\"evacuating this member\"");
     const int status = daemon_phase() == DAEMON_READY
-                           ? evacuate(&arena, &err)
+                           ? evacuate(is_interrupted, &arena, &err)
                            : error_set(&err, STATUS_UNAVAILABLE, "The member was not serving yet");
     arena_clear(&arena);
     if (status == STATUS_OK) {
         log_info("shutdown.evacuation", "text=\"this member is evacuated\"");
-        return;
+        return true;
     }
     log_warn("shutdown.evacuation", "text=\"not evacuated, stopping the remaining instances\" error=\"%s\"", err.text);
     if (local_state_set(daemon->local, FAILURE_KEY, err.text, &storing) != STATUS_OK) {
         log_warn("shutdown.evacuation", "error=\"%s\"", storing.text);
     }
+    return !is_interrupted();
 }
 
 /* ---- after the start ---- */
@@ -159,7 +163,9 @@ static bool report_failure(struct arena *arena)
         .message = arena_printf(arena, "Its last shutdown has stopped instances instead of moving them: %s", failure)};
     free(failure);
     struct error err = ERROR_INIT;
-    if (warnings_report(the_daemon, &warning, &err) != STATUS_OK ||
+    /* An earlier shutdown's warning is resolved first. It would keep its reason, and stay acknowledged. */
+    if (warnings_report(the_daemon, &(struct warning){.kind = warning.kind, .message = ""}, &err) != STATUS_OK ||
+        warnings_report(the_daemon, &warning, &err) != STATUS_OK ||
         local_state_set(the_daemon->local, FAILURE_KEY, NULL, &err) != STATUS_OK) {
         log_warn("shutdown.restore", "error=\"%s\"", err.text);
     }
