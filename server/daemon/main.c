@@ -322,7 +322,7 @@ static void stop(struct daemon *daemon, int signal)
     background_end();
     if (how.instances) {
         bgp_speaker_down();
-        instances_stop_all(daemon);
+        instances_stop_all(daemon, how.wait);
         host_networks_down(daemon->host);
         host_pools_down(daemon->host);
     }

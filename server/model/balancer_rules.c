@@ -20,7 +20,7 @@ static const struct value_type drain_seconds = {VALUE_INTEGER, "a number from 0 
 
 static const struct config_key rows[] = {
     {"drain.timeout", &drain_seconds, "10", KEY_LIVE,
-     "Seconds for which the stop of a backend waits for its open connections. Only overlays have this key."},
+     "Seconds for which the stop of a backend waits for its open connections."},
     FAILOVER_KEY_ROW,
     {"healthcheck", &boolean, "false", KEY_LIVE, "Probe the backends, and send no traffic to those that fail."},
     {"healthcheck.interval", &positive, "10", KEY_LIVE, "Seconds between two probes."},

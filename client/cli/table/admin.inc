@@ -14,7 +14,7 @@
  .examples = "covey admin waitready --timeout 60"},
 {"admin shutdown", "", "", 0, 0, "timeout-t,force",
  "Stop all instances of this server, and then the daemon", run_admin_shutdown,
- .description = "With --force, the daemon does not wait for running operations."},
+ .description = "With --force, the daemon does not wait for running operations or open connections."},
 {"admin activateifneeded", "", "", 0, 0, "",
  "Start the daemon if instances or network clients need it", run_admin_activateifneeded,
  .description = "For use at boot with socket activation."},

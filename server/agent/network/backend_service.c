@@ -1,9 +1,11 @@
 /* The handlers of covey.internal.v1.BackendAgent. They run on worker threads and block on tools. */
 #include "backend_probes.h"
+#include "backend_sockets.h"
 #include "backends.h"
 #include "conntrack.h"
 #include "covey/internal/v1/backends.rpc.h"
 #include "overlay.h"
+#include "server/agent/registry/statuses.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -110,6 +112,23 @@ static int list_backends(struct rpc_call *call, const Covey__Internal__V1__ListB
     return STATUS_OK;
 }
 
+static int inspect_backend(struct rpc_call *call, const Covey__Internal__V1__InspectBackendRequest *request,
+                           Covey__Internal__V1__InspectBackendResponse **response, struct error *err, void *ud)
+{
+    InstanceStatus **all = NULL;
+    size_t count = 0;
+    *response = arena_alloc(rpc_arena(call), sizeof **response);
+    covey__internal__v1__inspect_backend_response__init(*response);
+    host_instances(ud, rpc_arena(call), &all, &count);
+    for (size_t i = 0; i < count && request->instance != NULL; i++) {
+        if (str_eq(all[i]->name, request->instance->name) && str_eq(all[i]->project, request->instance->project) &&
+            all[i]->init_pid > 0) {
+            return backend_sockets_inspect(all[i]->init_pid, request, *response, err);
+        }
+    }
+    return error_set(err, STATUS_NOT_FOUND, "The instance has no network namespace on this host");
+}
+
 static void add_local_backends(const struct network *network, const struct balancer_state *balancer,
                                struct arena *arena, Addresses *out)
 {
@@ -148,6 +167,7 @@ void backends__bind(struct host *host)
         RPC_METHOD(Internal_BackendAgent, DrainBackends, drain_backends),
         RPC_METHOD(Internal_BackendAgent, ReleaseBackends, release_backends),
         RPC_METHOD(Internal_BackendAgent, ListBackends, list_backends),
+        RPC_METHOD(Internal_BackendAgent, InspectBackend, inspect_backend),
     };
     rpc_bind("covey.internal.v1.BackendAgent", bindings, sizeof bindings / sizeof *bindings, host);
 }

@@ -16,8 +16,8 @@ void host_failover_watch_standing(void (*read)(struct failover_standing *out));
  * never block. */
 bool host_failover_is_used(void);
 bool host_is_failover_address(const char *text);
-/* Before the host shuts down: hands its addresses over, and claims none again. Waits up to 15 s for the successors and
- * for open connections. */
-void host_failover_resign(void);
+/* Before the host shuts down: hands its addresses over, and claims none again. Waits up to 15 s for the successors and,
+ * if `patient`, for open connections. */
+void host_failover_resign(bool patient);
 
 #endif

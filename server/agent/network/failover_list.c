@@ -255,7 +255,7 @@ static bool has_connections(void)
     return found || conntrack_find_wait(&(struct conntrack_routes){released, count}) > 0;
 }
 
-void failover__drain(void)
+void failover__drain(bool patient)
 {
     const int64_t start_ms = time_mono_ms();
     while (awaits_successor() && time_mono_ms() - start_ms < HANDOVER_MS) {
@@ -264,12 +264,12 @@ void failover__drain(void)
     if (awaits_successor()) {
         log_warn("failover.drain", "text=\"No other member has taken over a failover address\"");
     }
-    while (has_connections() && time_mono_ms() - start_ms < HANDOVER_MS + FAILOVER_DRAIN_MS) {
+    while (patient && has_connections() && time_mono_ms() - start_ms < HANDOVER_MS + FAILOVER_DRAIN_MS) {
         usleep(DRAIN_POLL_MS * 1000);
     }
 }
 
-void host_failover_resign(void)
+void host_failover_resign(bool patient)
 {
     pthread_mutex_lock(&failover.lock);
     failover.resigning = true;
@@ -277,5 +277,5 @@ void host_failover_resign(void)
         failover__wake();
     }
     pthread_mutex_unlock(&failover.lock);
-    failover__drain();
+    failover__drain(patient);
 }

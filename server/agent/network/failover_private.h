@@ -55,8 +55,9 @@ void failover__wake(void);
 void failover__stop_thread(void); /* without the lock */
 
 /* ---- failover_list.c ---- */
-/* Waits for the handover of an evacuated or resigning member's addresses, and for its connections. Without the lock. */
-void failover__drain(void);
+/* Waits for the handover of an evacuated or resigning member's addresses and, if `patient`, for its
+ * connections. Without the lock. */
+void failover__drain(bool patient);
 
 /* ---- failover_firewall.c: the lock is held ---- */
 /* Makes the tables match the addresses, and lifts the fence of those that this member holds or is about to claim. Sets

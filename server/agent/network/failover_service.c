@@ -78,7 +78,7 @@ static int report_addresses(struct rpc_call *call, const Covey__V1__Empty *reque
 static int drain_addresses(struct rpc_call *call, const Covey__V1__Empty *request, Covey__V1__Empty **response,
                            struct error *err, void *ud)
 {
-    failover__drain();
+    failover__drain(true);
     return STATUS_OK;
 }
 

@@ -155,11 +155,11 @@ static int read_obstacles(struct sql *sql, void *ud, struct error *err)
 static int inspect_backends(struct inspection *in, struct error *err)
 {
     for (size_t i = 0; i < in->backend_count && in->status->n_obstacles == 0; i++) {
-        bool in_service = false;
-        if (backends_is_in_service(in->backends[i]->id, &in_service, err) != STATUS_OK) {
+        struct backend_service service;
+        if (backends_read_service(in->backends[i]->id, &service, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (!in_service) {
+        if (service.gaps > 0) {
             add_obstacle(in, "", describe_instance(in->backends[i], "does not answer its load balancer", in->arena));
         }
     }

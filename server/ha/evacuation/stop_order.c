@@ -23,12 +23,12 @@ struct stop_ticket {
     const char *spread; /* the label of its spread group, or NULL */
     int64_t *balancers;
     size_t balancer_count;
-    bool down;       /* its turn has come, and it does not run yet */
-    bool was_unused; /* its load balancers did not use it before, so nobody waits for them */
-    bool starting;   /* it has been started, and its load balancers may not use it yet */
+    bool down;     /* its turn has come, and it does not run yet */
+    bool starting; /* it has been started, and its load balancers may not use it yet */
     /* queue.lock protects the rest */
-    int64_t expires_ms; /* not 0: the ticket has no holder, and remains for the instance's load balancers */
-    const char *failed; /* the name of an earlier instance that has been left stopped */
+    int64_t expires_ms;            /* not 0: the ticket has no holder, and remains for the instance's load balancers */
+    struct backend_service before; /* its use before its stop; without gaps, it must come back without any */
+    const char *failed;            /* the name of an earlier instance that has been left stopped */
     struct stop_ticket *next;
 };
 
@@ -67,19 +67,16 @@ static void ticket_destroy(struct stop_ticket *ticket)
 }
 
 /* Drops the tickets without a holder that belong to `instance`, or that expired before `before_ms`. Under the lock. */
-static bool drop_remains(int64_t instance, int64_t before_ms)
+static void drop_remains(int64_t instance, int64_t before_ms)
 {
     struct stop_ticket *ticket = NULL, *next = NULL;
-    bool found = false;
     LL_FOREACH_SAFE(queue.tickets, ticket, next)
     {
         if (ticket->expires_ms != 0 && (ticket->instance == instance || ticket->expires_ms < before_ms)) {
-            found = found || ticket->instance == instance;
             LL_DELETE(queue.tickets, ticket);
             ticket_destroy(ticket);
         }
     }
-    return found;
 }
 
 static int read_balancers(struct sql *sql, void *ud, struct error *err)
@@ -118,6 +115,7 @@ int stop_order_enter(struct held *held, struct error *err)
 /* A copy of what a waiting instance needs to know about an earlier one. */
 struct predecessor {
     int64_t instance, expires_ms;
+    struct backend_service before;
     char name[256];
     bool failed;
 };
@@ -129,7 +127,7 @@ static bool find_predecessor(const struct stop_ticket *own, struct predecessor *
     while (other != own && !must_wait_for(own, other)) {
         other = other->next;
     }
-    *out = (struct predecessor){.instance = other->instance, .expires_ms = other->expires_ms};
+    *out = (struct predecessor){.instance = other->instance, .expires_ms = other->expires_ms, .before = other->before};
     out->failed = own->failed != NULL;
     snprintf(out->name, sizeof out->name, "%s", out->failed ? own->failed : other->name);
     pthread_mutex_unlock(&queue.lock);
@@ -148,23 +146,28 @@ static int read_power(struct sql *sql, void *ud, struct error *err)
     return power_read(sql, in->instance, in->arena, &in->power, err);
 }
 
-/* An instance that a user has stopped or deleted meanwhile is not awaited either. */
-static bool is_awaited(int64_t instance, struct arena *arena)
+/* A backend that some members could not reach is awaited until it is as good as before. Either count shows that, in
+ * case a member has come or gone. An instance that a user has stopped or deleted meanwhile is not awaited. */
+static bool is_awaited(const struct predecessor *backend, struct arena *arena)
 {
-    struct power_lookup in = {.instance = instance, .arena = arena};
-    bool in_service = false;
+    struct power_lookup in = {.instance = backend->instance, .arena = arena};
+    const struct backend_service before = backend->before;
+    struct backend_service now;
     if (daemon_read(the_daemon, DB_LOCAL, read_power, &in, NULL, ERROR_IGNORED) == STATUS_OK &&
         !power_should_run(in.power.state)) {
         return false;
     }
-    return backends_is_in_service(instance, &in_service, ERROR_IGNORED) != STATUS_OK || !in_service;
+    if (backends_read_service(backend->instance, &now, ERROR_IGNORED) != STATUS_OK) {
+        return true;
+    }
+    return now.gaps > before.gaps ? before.gaps == 0 || now.uses < before.uses : now.gaps > 0 && now.uses == 0;
 }
 
 /* One look at a backend that has been started. Its ticket is dropped when the wait for it ends. */
 static int poll_backend(const struct transfer *transfer, struct held *held, const struct predecessor *backend,
                         struct error *err)
 {
-    const bool awaited = is_awaited(backend->instance, &held->arena);
+    const bool awaited = is_awaited(backend, &held->arena);
     if (awaited && time_mono_ms() < backend->expires_ms) {
         usleep(BACKEND_POLL_MS * 1000);
         return STATUS_OK;
@@ -210,6 +213,29 @@ static int await_predecessors(struct transfer *transfer, struct held *held, stru
     }
 }
 
+/* An instance that is still starting keeps the mark that it had to reach. */
+static void note_service(struct stop_ticket *ticket, bool returns)
+{
+    struct backend_service before = ticket->before;
+    bool was_starting = ticket->starting;
+    pthread_mutex_lock(&queue.lock);
+    for (const struct stop_ticket *other = queue.tickets; other != NULL; other = other->next) {
+        if (other->expires_ms != 0 && other->instance == ticket->instance) {
+            before = other->before;
+            was_starting = true;
+        }
+    }
+    drop_remains(ticket->instance, 0); /* Until now, the instances ahead of this one had to wait for its last start. */
+    pthread_mutex_unlock(&queue.lock);
+    if (returns && ticket->balancer_count > 0 && !was_starting &&
+        backends_read_service(ticket->instance, &before, ERROR_IGNORED) != STATUS_OK) {
+        before = (struct backend_service){.gaps = 1}; /* An outage of OVN blocks no evacuation. */
+    }
+    pthread_mutex_lock(&queue.lock);
+    ticket->before = before;
+    pthread_mutex_unlock(&queue.lock);
+}
+
 int stop_order_wait(struct transfer *transfer, struct held *held, bool returns, struct error *err)
 {
     struct stop_ticket *ticket = held->ticket;
@@ -219,12 +245,7 @@ int stop_order_wait(struct transfer *transfer, struct held *held, bool returns, 
     if (await_predecessors(transfer, held, err) != STATUS_OK) {
         return (int)err->code;
     }
-    /* Until now, the instances ahead of this one had to wait for its last start. */
-    pthread_mutex_lock(&queue.lock);
-    const bool was_starting = drop_remains(ticket->instance, 0) || ticket->starting;
-    pthread_mutex_unlock(&queue.lock);
-    ticket->was_unused =
-        returns && ticket->balancer_count > 0 && !was_starting && is_awaited(ticket->instance, &held->arena);
+    note_service(ticket, returns);
     ticket->starting = false;
     ticket->down = returns;
     return STATUS_OK;
@@ -237,8 +258,9 @@ void stop_order_note_up(struct held *held)
         log_warn("evacuation.order", "instance=%s error=\"%s\"", held->instance->name, err.text);
     }
     if (held->ticket != NULL) {
+        const bool was_unused = held->ticket->before.gaps > 0 && held->ticket->before.uses == 0;
         held->ticket->down = false;
-        held->ticket->starting = held->ticket->balancer_count > 0 && !held->ticket->was_unused;
+        held->ticket->starting = held->ticket->balancer_count > 0 && !was_unused;
     }
 }
 

@@ -154,7 +154,7 @@ void instances_autostart(struct daemon *daemon);
 /* Some of these are still to be started: who waits for the daemon waits for them, too, but not for ever (delays, no leader). */
 bool instances_starting(void);
 /* Clean stop of all containers on this member (shutdown): in parallel, bounded, killed after their timeout; works without a leader. */
-void instances_stop_all(struct daemon *daemon);
+void instances_stop_all(struct daemon *daemon, bool patient); /* `patient`: open connections get time to end */
 void instances_sweep_register(void);
 
 #endif

@@ -43,6 +43,7 @@ static int parse_target(const struct listener *listener, const char *text, struc
 struct target {
     const char *host, *ports;
     struct port_walk walk;
+    json_int_t rank; /* its enum ovn_backend_state */
 };
 
 /* `source` has the fields target_address and target_port. */
@@ -54,6 +55,8 @@ static int read_target(struct listener *listener, const json_t *source, struct t
     }
     *out = (struct target){.host = host_text(listener->network, &address), .ports = field(source, "target_port")};
     out->walk = port_walk_begin(out->ports);
+    out->rank = json_integer_value(
+        json_object_get(listener->network->withdrawn, ovn_address_text(listener->network, &address)));
     json_object_set_new(listener->targets, out->host, json_true());
     return STATUS_OK;
 }
@@ -70,6 +73,21 @@ static int64_t next_target_port(struct target *target, int64_t listen_port)
     return port >= 0 ? port : listen_port;
 }
 
+/* Keeps the targets with the lowest rank, so a port has some even if all are withdrawn. Returns their number. */
+static size_t keep_best(struct target *targets, size_t count)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (kept > 0 && targets[i].rank < targets[0].rank) {
+            kept = 0;
+        }
+        if (kept == 0 || targets[i].rank == targets[0].rank) {
+            targets[kept++] = targets[i];
+        }
+    }
+    return kept;
+}
+
 static int add_ports(struct listener *listener, const json_t *specification, struct error *err)
 {
     json_t *vips = json_object_get(listener->vips, field(specification, "protocol"));
@@ -78,7 +96,7 @@ static int add_ports(struct listener *listener, const json_t *specification, str
     }
     /* A port of a forward is its own target. */
     const json_t *names = json_object_get(specification, "target_backend");
-    const size_t count = names != NULL ? json_array_size(names) : 1;
+    size_t count = names != NULL ? json_array_size(names) : 1;
     struct target *targets = arena_alloc(listener->network->arena, (count + 1) * sizeof *targets);
     for (size_t i = 0; i < count; i++) {
         const char *name = json_string_value(json_array_get(names, i));
@@ -87,6 +105,7 @@ static int add_ports(struct listener *listener, const json_t *specification, str
             return (int)err->code;
         }
     }
+    count = keep_best(targets, count);
     const char *host = host_text(listener->network, &listener->address);
     struct port_walk walk = port_walk_begin(field(specification, "listen_port"));
     for (int64_t port; count > 0 && (port = port_walk_next(&walk)) >= 0;) {
@@ -170,6 +189,9 @@ static void want_row(const struct listener *listener, struct ovn_rows *rows, con
     }
     json_t *options = ovsdb_map();
     ovsdb_map_add(options, "neighbor_responder", "all"); /* Listen addresses lie outside the uplink's subnet. */
+    if (!str_eq(protocol, "tcp")) { /* A UDP flow that keeps sending would never leave a former target. */
+        ovsdb_map_add(options, "ct_flush", "true");
+    }
     ovn_rows_add(rows, OVN_BALANCER, key,
                  json_pack("{s:s,s:o,s:o,s:o,s:o}", "name",
                            arena_printf(network->arena, "%s-lb-%s", network->prefix, key), "protocol",

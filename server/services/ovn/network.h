@@ -59,6 +59,8 @@ struct logical_network {
     struct ovn_gateway *gateways;
     struct ovn_peer *peers;
     size_t port_count, acl_count, listener_count, gateway_count, peer_count;
+
+    const json_t *withdrawn; /* from ovn_withdrawn_addresses(), or NULL */
 };
 
 /* ---- network.c: pure; results are in the network's arena ---- */

@@ -10,7 +10,7 @@
 
 extern const struct noun ovn_noun;
 
-/* ---- marks: call these in the transaction ---- */
+/* ---- marks: call these in the transaction, if there is one ---- */
 
 /* The network was created, changed or deleted, or one of its forwards, load balancers or peers. Its peers follow by
  * themselves, also when it stops being their peer. */

@@ -7,6 +7,7 @@
 #include "ovn.h"
 #include "server/lib/ovsdb/ovsdb_values.h"
 #include "server/services/config/watch.h"
+#include "withdrawals.h"
 
 #include <stdlib.h>
 
@@ -168,7 +169,11 @@ static int find_difference(struct attempt *attempt, json_t **out, struct error *
     }
     struct ovn_rows wanted;
     ovn_rows_init(&wanted);
+    json_t *withdrawn = ovn_withdrawn_addresses(attempt->network.id);
+    attempt->network.withdrawn = withdrawn;
     const int status = attempt->too_narrow ? STATUS_OK : build_rows(attempt, &wanted, err);
+    attempt->network.withdrawn = NULL;
+    json_decref(withdrawn);
     /* The routes of NICs are also in address sets, and in the routers of peers. */
     if (attempt->scope->nic_count > 0 && has_routes(&attempt->network, &wanted, &attempt->stored)) {
         attempt->too_narrow = true;

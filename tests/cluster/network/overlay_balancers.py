@@ -68,14 +68,14 @@ def served(cluster, members=None):
 
 
 @contextlib.contextmanager
-def no_request_fails(cluster, members=None):
+def no_request_fails(cluster, members=None, failover=True):
     results, ended = [], threading.Event()
 
     def run(member):
         while not ended.wait(0.02):
             results.append(request(cluster, member))
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        clients = [pool.submit(run, member) for member in (*(members or cluster), None)]
+        clients = [pool.submit(run, member) for member in [*(members or cluster)] + [None] * failover]
         try:
             yield
         finally:
@@ -140,17 +140,38 @@ def check_creation(cluster, a, b):
             {"backends": [{"name": name, "target_address": "typo"} for name in ("first", "second")]})
 
 
+@contextlib.contextmanager
+def unreachable(cluster, name, member):
+    """The member's probes of the backend fail."""
+    member.shell("nft", "add table ip lost; add chain ip lost out { type filter hook output priority 0; }; "
+                 f"add rule ip lost out ip daddr {cluster.leases(name)[0]} tcp dport 8080 reject with tcp reset")
+    yield
+    member.shell("nft", "delete", "table", "ip", "lost")
+
+
 def check_planned_stops(cluster):
     """The load balancer has no health checks here."""
     member = cluster[3]
+
+    def wait_for_a(unreachable_from):
+        for address in (LISTEN, FAILOVER):
+            def is_reached():
+                state = member.rest.get(f"{PATH}/load-balancers/{address}/state")["backend_health"]["first"]["ports"][0]
+                return state["status"] != "offline" and (state.get("unreachable_from") or []) == unreachable_from
+            wait_until(is_reached, SECONDS, f"all members but {unreachable_from} to reach a")
     with no_request_fails(cluster):
-        member.covey("restart", "a")
-        wait_for_both(cluster)
         member.covey("move", "b", "--stateless", "--target", "node1")
         wait_for_both(cluster)
-        member.covey("config", "set", "cluster.evacuation_parallelism=2")
-        member.covey("exec", "b", "--", "sed", "-i", "s/ sleep 1;/ sleep 4;/", "/etc/inittab")
-        member.covey("cluster", "evacuate", "node1", "--force")  # has both backends
+    member.covey("config", "set", "cluster.evacuation_parallelism=2")
+    member.covey("exec", "b", "--", "sed", "-i", "s/ sleep 1;/ sleep 4;/", "/etc/inittab")
+    with unreachable(cluster, "a", cluster[2]):
+        with no_request_fails(cluster):
+            member.covey("restart", "a")
+            wait_for_a(["node2"])
+        with no_request_fails(cluster, [cluster[1], member], failover=False):  # They must use a before b stops.
+            member.covey("cluster", "evacuate", "node1", "--force")  # has both backends
+    wait_for_a([])
+    with no_request_fails(cluster):
         member.covey("exec", "b", "--", "sed", "-i", "s/ sleep 4;/ sleep 1;/", "/etc/inittab")
         member.covey("cluster", "restore", "node1", "--force")  # begins with a, while b does not answer yet
         member.covey("cluster", "wait", "--timeout", "50")
@@ -199,12 +220,10 @@ def check_health(cluster):
     wait_for_health(cluster, "online", "online")
     member.rest.patch(PATH, {"config": {"security.acls": ""}})
 
-    cluster[2].shell("nft", "add table ip lost; add chain ip lost out { type filter hook output priority 0; }; "
-                     f"add rule ip lost out ip daddr {cluster.leases('a')[0]} tcp dport 8080 reject with tcp reset")
-    wait_for_health(cluster, "degraded", "online")
-    assert "degraded (unreachable from node2)" in balancer(member, "info")
-    assert served(cluster, [cluster[2]]) == {"b": 4} and served(cluster, [cluster[1]]) == {"a": 2, "b": 2}
-    cluster[2].shell("nft", "delete", "table", "ip", "lost")
+    with unreachable(cluster, "a", cluster[2]):
+        wait_for_health(cluster, "degraded", "online")
+        assert "degraded (unreachable from node2)" in balancer(member, "info")
+        assert served(cluster, [cluster[2]]) == {"b": 4} and served(cluster, [cluster[1]]) == {"a": 2, "b": 2}
     wait_for_health(cluster, "online", "online")
 
 
@@ -242,6 +261,41 @@ def check_udp(cluster):
     cluster[1].rest.delete(f"{PATH}/load-balancers/{address}")
 
 
+def check_udp_forward(cluster):
+    """Flows follow a change of their port's target, and those of other ports are left alone."""
+    a, b, path = cluster.instance("a"), cluster.instance("b"), f"{PATH}/forwards/{FORWARD}"
+
+    def lead(target, port):
+        cluster[1].rest.put(path, {"ports": [
+            {"protocol": "udp", "listen_port": "53", "target_address": target, "target_port": str(port)},
+            {"protocol": "udp", "listen_port": "60,70-71", "target_address": "a", "target_port": f"1-2,{PORT + 2}"}]})
+
+    def arrives(client, port, server):
+        client.sendto(b"?", (FORWARD, port))
+        server.settimeout(0.2)
+        return server.recvfrom(1)[1]
+    with cluster.outside.socket(socket.SOCK_DGRAM, FORWARD) as client, listening(a, PORT + 2) as steady:
+        client.sendto(b"?", (FORWARD, 53))  # This flow is older than its port.
+        lead("a", PORT)
+        source = wait_until(lambda: arrives(client, 71, steady), SECONDS, "a datagram for the other port")
+        for name, place, port in (("a", a, PORT), ("b", b, PORT), ("b", b, PORT + 1)):
+            with listening(place, port) as server:
+                lead(name, port)
+                wait_until(lambda: arrives(client, 53, server), SECONDS, f"a datagram at port {port} of {name}")
+        steady.sendto(b"!", source)
+        assert client.recvfrom(1) == (b"!", (FORWARD, 71))
+
+
+def check_forced_shutdown(cluster):
+    balancer(cluster[3], "set", "drain.timeout=300")
+    with connect(cluster.outside, LISTEN, source_of(cluster[2])), \
+            connect(cluster.outside, LISTEN, source_of(cluster[2])):
+        cluster[1].expected_down = True
+        cluster[1].admin("shutdown", "--force", "--timeout", "45")  # httpd closes idle connections after 60 s
+    assert served(cluster, [cluster[2], cluster[3]]) == {"b": 8}
+    cluster[1].stop()
+
+
 def check_shutdown(cluster):
     others = [cluster[2], cluster[3]]
     balancer(cluster[3], "unset", "healthcheck")
@@ -269,10 +323,12 @@ def overlay_balancer_drains_backends():
     check_open_connections(cluster)
     check_health(cluster)
     check_udp(cluster)
+    check_udp_forward(cluster)
     check_shutdown(cluster)
-    cluster[1].rest.delete(BALANCER)
+    check_forced_shutdown(cluster)
+    cluster[3].rest.delete(BALANCER)
     assert not any(f"daddr {LISTEN} " in member.shell("nft", "list", "table", "inet", f"covey_{NAME}")
-                   for member in cluster)
+                   for member in cluster.running())
 
 
 @test(300)

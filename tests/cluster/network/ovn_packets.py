@@ -1,11 +1,12 @@
 """OVN networks with real packets between three hosts."""
+import concurrent.futures
 import json
 import os
 import socket
 
 import harness
 from harness import main, needs_covey, test, wait_until
-from overlay_cluster import PORT, SECONDS
+from overlay_cluster import PORT, SECONDS, listening
 from ovn_lab import OUTSIDE, OvnCluster, expect, ping
 
 BLUE = {"ipv4.address": "10.50.0.1/24", "ipv4.nat": "true", "ipv6.address": "fd50::1/64", "ipv6.nat": "true"}
@@ -109,6 +110,78 @@ def check_forward_and_balancer(cluster, one, two):
         for name, place, status in (("one", one, "online"), ("two", two, "offline")):
             assert f"  {name} ({place.ipv4}):\n    - tcp/8080: {status}\n" in shown, shown
         incus(cluster, "network", "load-balancer", "delete", "blue", BALANCER)
+
+
+def check_udp_forward(cluster, one, two):
+    """An established flow follows a change of the target."""
+    path = "/1.0/networks/blue/forwards/203.0.113.7"
+    cluster.asked().rest.post("/1.0/networks/blue/forwards", {"listen_address": "203.0.113.7"})
+    with cluster.outside.socket(socket.SOCK_DGRAM, OUTSIDE) as client:
+        def arrives(server):
+            client.sendto(b"?", ("203.0.113.7", PORT))
+            server.settimeout(0.2)
+            return server.recv(1)
+        for target in (one, two):
+            cluster.asked().rest.put(path, {"ports": [
+                {"protocol": "udp", "listen_port": str(PORT), "target_address": target.ipv4}]})
+            cluster.settle()
+            with listening(target) as server:
+                wait_until(lambda: arrives(server), SECONDS, f"a datagram at {target.ipv4}")
+    cluster.asked().rest.delete(path)
+
+
+def check_draining(cluster, one):
+    """The load balancer has no health checks. The member of `web` is not the gateway, and shuts down last."""
+    asked, path = cluster.asked(), f"/1.0/networks/blue/load-balancers/{BALANCER}"
+    host = cluster[2 if asked.rest.get("/1.0/networks/blue/state")["ovn"]["chassis"] == cluster[3].name else 3]
+
+    def start_server(name):
+        asked.covey("exec", name, "--", "sh", "-ec", "mkdir -p /www; hostname >/www/index.html; httpd -p 8080 -h /www")
+
+    def connect():
+        client = cluster.outside.socket(socket.SOCK_STREAM, BALANCER)
+        client.connect((BALANCER, 80))
+        return client
+
+    def finish(client):
+        with client, client.makefile("rb") as reply:
+            client.sendall(b"GET / HTTP/1.0\r\n\r\n")
+            return reply.read().decode().split()[-1]
+
+    def served():
+        return {finish(connect()) for _ in range(16)}
+
+    def status():
+        return asked.rest.get(f"{path}/state")["backend_health"]["web"]["ports"][0]["status"]
+
+    def drain(*command, member=asked):
+        wait_until(lambda: served() == {"one", "web"}, SECONDS, "both backends")
+        clients = [connect() for _ in range(24)]
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            stop = pool.submit(member.covey, *command)
+            wait_until(lambda: status() == "draining" and served() == {"one"}, SECONDS, "the draining")
+            assert not stop.done() and {finish(client) for client in clients} == {"one", "web"}
+            stop.result()
+        assert status() == "offline" and served() == {"one"}
+    cluster.launch("web", host, "blue")
+    for name in ("one", "web"):
+        start_server(name)
+    asked.rest.post("/1.0/networks/blue/load-balancers", {
+        "listen_address": BALANCER, "config": {"drain.timeout": "300"},
+        "backends": [{"name": name, "target_address": target, "target_port": "8080"}
+                     for name, target in (("one", one.ipv4), ("web", "web"))],
+        "ports": [{"protocol": "tcp", "listen_port": "80", "target_backend": ["one", "web"]}]})
+    cluster.settle()
+    drain("restart", "web")
+    start_server("web")
+    host.expected_down = True
+    drain("admin", "shutdown", member=host)
+    host.stop()
+    host.start()
+    cluster.wait_online(SECONDS)
+    asked.rest.delete(path)
+    wait_until(lambda: asked.covey("delete", "--force", "web", check=False).returncode == 0, SECONDS,
+               "the deletion, beside the automatic start")
 
 
 def check_peers(cluster, one, far):
@@ -239,10 +312,13 @@ def ovn_packets():
     check_basics(cluster, router, one, two)
     check_port_security_and_routes(cluster, router, one, two)
     check_forward_and_balancer(cluster, one, two)
+    check_udp_forward(cluster, one, two)
     check_peers(cluster, one, far)
     check_acls(cluster, one, two, far)
     check_move(cluster, router, one, two)
-    cluster.asked().lxc("delete", "-f", "one", "far")
+    cluster.asked().lxc("delete", "-f", "far")
+    check_draining(cluster, one)
+    cluster.asked().lxc("delete", "-f", "one")
     check_tenants(cluster)
     assert_all_flows_parse(cluster)
 

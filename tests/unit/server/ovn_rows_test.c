@@ -5,6 +5,7 @@
 #include "server/services/ovn/marks.h"
 #include "server/services/ovn/match.h"
 #include "server/services/ovn/stall.h"
+#include "server/services/ovn/withdrawals.h"
 
 #include <setjmp.h>
 #include <stdlib.h>
@@ -157,6 +158,37 @@ static void listen_ports_map_to_target_ports(void **state)
     const json_t *vips = json_object_get(ovn_rows_get(&rows, OVN_BALANCER, "2001:db8::1-udp"), "vips");
     assert_string_equal(ovsdb_map_get(vips, "[2001:db8::1]:80"), "[fd00::1]:80,[fd00::2]:9,[fd00::3]:5");
     assert_string_equal(ovsdb_map_get(vips, "[2001:db8::1]:81"), "[fd00::1]:81,[fd00::2]:9,[fd00::3]:7");
+}
+
+/* Takes `withdrawn`. */
+static void assert_targets(json_t *withdrawn, const char *expected)
+{
+    struct ovn_listener balancer = {
+        "203.0.113.1",
+        "{\"backends\": [{\"name\": \"a\", \"target_address\": \"10.0.0.2\"},"
+        " {\"name\": \"b\", \"target_address\": \"10.0.0.3\"}], \"ports\":"
+        " [{\"protocol\": \"tcp\", \"listen_port\": \"80\", \"target_backend\": [\"a\", \"b\"]}]}",
+        true};
+    struct logical_network copy = network;
+    struct ovn_rows wanted;
+    copy.listeners = &balancer;
+    copy.listener_count = 1;
+    copy.withdrawn = withdrawn;
+    ovn_rows_init(&wanted);
+    assert_int_equal(ovn_want_balancers(&copy, &wanted, ERROR_IGNORED), STATUS_OK);
+    const json_t *vips = json_object_get(ovn_rows_get(&wanted, OVN_BALANCER, "203.0.113.1-tcp"), "vips");
+    assert_string_equal(ovsdb_map_get(vips, "203.0.113.1:80"), expected);
+    ovn_rows_clear(&wanted);
+    json_decref(withdrawn);
+}
+
+static void a_port_keeps_its_best_backends(void **state)
+{
+    assert_targets(json_pack("{s:i}", "10.0.0.3", OVN_BACKEND_DRAINING), "10.0.0.2:80");
+    assert_targets(json_pack("{s:i,s:i}", "10.0.0.2", OVN_BACKEND_AWAITED, "10.0.0.3", OVN_BACKEND_DRAINING),
+                   "10.0.0.3:80");
+    assert_targets(json_pack("{s:i,s:i}", "10.0.0.2", OVN_BACKEND_AWAITED, "10.0.0.3", OVN_BACKEND_AWAITED),
+                   "10.0.0.2:80,10.0.0.3:80");
 }
 
 static json_int_t priority_of(const char *chassis)
@@ -365,6 +397,7 @@ int main(void)
         TEST(text_never_reaches_a_match),
         TEST(external_routes_follow_the_ingress_mode),
         TEST(listen_ports_map_to_target_ports),
+        TEST(a_port_keeps_its_best_backends),
         TEST(gateways_are_spread_and_stable),
         TEST(internal_routes_stay_in_their_project),
         TEST(a_mark_that_times_out_starves_no_other),

@@ -5,6 +5,7 @@
 #include "server/cluster/members.h"
 #include "server/services/instances/instance.h"
 #include "server/services/networks/addresses/backends.h"
+#include "server/services/networks/addresses/ovn_drain.h"
 #include "server/services/networks/delivery/drain.h"
 #include <inttypes.h>
 
@@ -233,18 +234,25 @@ int power_call(uint64_t member, const char *method, const ProtobufCMessage *requ
 {
     const bool is_stop = request->descriptor == &covey__internal__v1__stop_instance_request__descriptor;
     struct drain drain;
+    struct ovn_drain ovn;
     drain_init(&drain);
-    backends_add_to_drain(spec->project, spec->name, &drain);
+    ovn_drain_init(&ovn, &drain.arena);
+    if (backends_add_to_drain(spec->project, spec->name, &drain)) {
+        ovn_drain_add(&ovn, spec->project, spec->name);
+    }
     if (is_stop) {
-        drain_begin(&drain, timeout_ms, !((const Covey__Internal__V1__StopInstanceRequest *)request)->force);
+        const bool patient = !((const Covey__Internal__V1__StopInstanceRequest *)request)->force;
+        ovn_drain_begin(&ovn, timeout_ms, patient);
+        drain_begin(&drain, timeout_ms, patient);
     }
     /* The wait may have outlasted the leadership, and a call without it would pass the host's check. */
-    int status = is_stop && drain.backends.n_addresses > 0 ? leads_still(err) : STATUS_OK;
+    int status = is_stop && drain.backends.n_addresses + ovn.request.n_instances > 0 ? leads_still(err) : STATUS_OK;
     if (status == STATUS_OK) {
         status = call_with_generation(member, method, request, spec, answer, arena, timeout_ms, err);
     }
     if (releases_backends(is_stop, status)) {
         drain_release(&drain);
+        ovn_drain_release(&ovn);
     }
     drain_clear(&drain);
     return status;

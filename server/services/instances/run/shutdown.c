@@ -9,6 +9,8 @@
 #include "server/agent/registry/statuses.h"
 #include "server/cluster/cluster.h"
 #include "server/model/key_table.h"
+#include "server/services/networks/addresses/backends.h"
+#include "server/services/networks/addresses/ovn_drain.h"
 #include "server/services/networks/delivery/drain.h"
 #include <pthread.h>
 #include <stdlib.h>
@@ -72,8 +74,9 @@ struct shutdown {
     struct arena arena;
     struct stop *stops;
     size_t count;
-    pthread_mutex_t lock; /* protects next */
-    size_t next, end;     /* the stops of one priority */
+    bool relies_on_leader; /* this member has no copy of the database, and the leader has answered instead */
+    pthread_mutex_t lock;  /* protects next */
+    size_t next, end;      /* the stops of one priority */
 };
 
 static void plan_stop(struct stop *stop, const struct settings *config)
@@ -165,7 +168,9 @@ static void plan_shutdown(struct shutdown *in)
     if (daemon_read(in->daemon, DB_LOCAL, plan_from_database, in, NULL, &local) != STATUS_OK) {
         log_info("instances.stop", "error=\"%s\"", local.text);
     }
-    if (is_spare(in->daemon) && plan_from_leader(in, &remote) != STATUS_OK) {
+    in->relies_on_leader = is_spare(in->daemon);
+    if (in->relies_on_leader && plan_from_leader(in, &remote) != STATUS_OK) {
+        in->relies_on_leader = false;
         log_info("instances.stop", "error=\"%s\"", remote.text);
     }
     qsort(in->stops, in->count, sizeof *in->stops, by_priority);
@@ -210,21 +215,39 @@ static void stop_next_priority(struct shutdown *in)
     }
 }
 
-void instances_stop_all(struct daemon *daemon)
+static void list_ovn_backends(const struct shutdown *in, struct ovn_drain *out)
+{
+    struct drain overlays; /* the host knows these better */
+    drain_init(&overlays);
+    for (size_t i = 0; i < in->count; i++) {
+        const Covey__Internal__V1__InstanceStatus *one = in->stops[i].status;
+        if (in->relies_on_leader || backends_add_to_drain(one->project, one->name, &overlays)) {
+            ovn_drain_add(out, one->project, one->name);
+        }
+    }
+    drain_clear(&overlays);
+}
+
+void instances_stop_all(struct daemon *daemon, bool patient)
 {
     struct shutdown in = {.daemon = daemon, .lock = PTHREAD_MUTEX_INITIALIZER};
     arena_init(&in.arena);
     host_boot_note_shutdown(daemon->host);
-    host_failover_resign();
+    host_failover_resign(patient);
     plan_shutdown(&in);
     struct drain drain;
+    struct ovn_drain ovn;
     drain_init(&drain);
+    ovn_drain_init(&ovn, &drain.arena);
+    list_ovn_backends(&in, &ovn);
     host_list_local_backends(daemon->host, &drain.arena, &drain.backends);
-    drain_begin(&drain, (int64_t)STOP_MAX_S * 1000, true);
+    ovn_drain_begin(&ovn, (int64_t)STOP_MAX_S * 1000, patient);
+    drain_begin(&drain, (int64_t)STOP_MAX_S * 1000, patient);
     while (in.next < in.count) {
         stop_next_priority(&in);
     }
     drain_release(&drain);
+    ovn_drain_release(&ovn);
     drain_clear(&drain);
     arena_clear(&in.arena);
 }

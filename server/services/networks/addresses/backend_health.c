@@ -7,6 +7,7 @@
 #include "server/services/networks/delivery/drain.h"
 #include "server/services/networks/delivery/rules.h"
 #include "server/services/ovn/monitors.h"
+#include "server/services/ovn/withdrawals.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -128,33 +129,46 @@ static struct endpoint_health overlay_health(const json_t *reports, const struct
     for (size_t i = 0; i < STATUS_COUNT; i++) {
         members[i] = json_object_get(reports, report_key(placed->network, placed->listen, endpoint, names[i], arena));
     }
+    struct endpoint_health health = {.status = names[UNKNOWN]};
     if (members[DRAINING] != NULL) {
-        return (struct endpoint_health){.status = names[DRAINING]};
+        health.status = names[DRAINING];
+    } else if (members[OFFLINE] != NULL && members[ONLINE] != NULL) {
+        health = degraded_health(members[OFFLINE], arena);
+    } else if (members[OFFLINE] != NULL) {
+        health.status = names[OFFLINE];
+    } else if (members[ONLINE] != NULL && members[UNKNOWN] == NULL && placed->checks_health) {
+        health.status = names[ONLINE]; /* Without health checks, a backend is no longer probed once it has answered. */
     }
-    if (members[OFFLINE] != NULL) {
-        return members[ONLINE] != NULL ? degraded_health(members[OFFLINE], arena)
-                                       : (struct endpoint_health){.status = names[OFFLINE]};
+    health.uses = json_array_size(members[ONLINE]);
+    health.gaps =
+        json_array_size(members[UNKNOWN]) + json_array_size(members[DRAINING]) + json_array_size(members[OFFLINE]);
+    health.gaps += health.uses + health.gaps == 0; /* No member has reported it. */
+    return health;
+}
+
+static struct endpoint_health ovn_health(const json_t *monitors, const struct placed_balancer *placed,
+                                         const struct balancer_endpoint *endpoint)
+{
+    const enum ovn_backend_state state = ovn_backend_state(placed->network_id, endpoint->address);
+    if (state != OVN_BACKEND_IN_USE) {
+        return (struct endpoint_health){.status = state == OVN_BACKEND_DRAINING ? "draining" : "offline", .gaps = 1};
     }
-    /* Without health checks, a backend is no longer probed once it has answered. */
-    const bool answered = members[ONLINE] != NULL && members[UNKNOWN] == NULL;
-    return (struct endpoint_health){.status = names[answered && placed->checks_health ? ONLINE : UNKNOWN],
-                                    .in_service = answered};
+    if (!placed->checks_health) {
+        return (struct endpoint_health){.status = "unknown", .uses = 1};
+    }
+    const char *status = ovn_monitor_status(monitors, placed->network_id, endpoint->key);
+    const bool online = str_eq(status, "online");
+    return (struct endpoint_health){.status = status, .uses = online, .gaps = !online};
 }
 
 struct endpoint_health backend_survey_health(const struct backend_survey *survey, const struct placed_balancer *placed,
                                              const struct balancer_endpoint *endpoint, struct arena *arena)
 {
     if (*endpoint->address == '\0') {
-        return (struct endpoint_health){.status = "offline"};
+        return (struct endpoint_health){.status = "offline", .gaps = 1};
     }
-    if (!placed->is_ovn) {
-        return overlay_health(survey->overlays, placed, endpoint->key, arena);
-    }
-    if (!placed->checks_health) {
-        return (struct endpoint_health){.status = "unknown", .in_service = true};
-    }
-    const char *status = ovn_monitor_status(survey->ovn, placed->network_id, endpoint->key);
-    return (struct endpoint_health){.status = status, .in_service = str_eq(status, "online")};
+    return placed->is_ovn ? ovn_health(survey->ovn, placed, endpoint)
+                          : overlay_health(survey->overlays, placed, endpoint->key, arena);
 }
 
 /* ---- the API's form ---- */

@@ -31,7 +31,7 @@ void backend_survey_clear(struct backend_survey *survey);
 
 struct endpoint_health {
     const char *status;      /* as in NetworkLoadBalancerPortHealth */
-    bool in_service;         /* nothing keeps connections from it */
+    size_t uses, gaps;       /* the members that send connections to it, and those that do not; OVN counts as one */
     char **unreachable_from; /* in the arena; only for the status "degraded" */
     size_t unreachable_count;
 };

@@ -1,25 +1,10 @@
 /* See backends.h. */
 #include "backends.h"
 
-#include "backend_health.h"
 #include "server/services/networks/delivery/drain.h"
 #include "targets.h"
 
 #include <string.h>
-
-/* A load balancer, and the address at which it reaches the instance. */
-struct backend_use {
-    struct placed_balancer placed;
-    const char *address;
-};
-
-struct backend_uses {
-    int64_t instance;
-    const char *project, *name; /* if `instance` is 0 */
-    struct arena *arena;
-    struct backend_use *items;
-    size_t count;
-};
 
 static bool leads_to(const struct placed_balancer *placed, const char *address)
 {
@@ -42,8 +27,10 @@ static int read_uses(struct sql *sql, void *ud, struct error *err)
     }
     struct sql_stmt *rows = sql_query(
         sql,
-        "SELECT " PLACED_BALANCER_COLUMNS ", iif(instr(b.listen_address, ':'), a.ipv6, " SQL_NIC_IPV4 ") AS address"
+        "SELECT " PLACED_BALANCER_COLUMNS ", iif(instr(b.listen_address, ':'), a.ipv6, " SQL_NIC_IPV4 ") AS address,"
+        " owner.id, owner.node_id, (SELECT name FROM projects WHERE id = owner.project_id), owner.name"
         " FROM networks_addresses AS a CROSS JOIN networks_load_balancers AS b ON b.network_id = a.network_id"
+        " CROSS JOIN instances AS owner ON owner.id = a.instance_id"
         " JOIN networks AS n ON n.id = a.network_id WHERE a.instance_id = coalesce(nullif(?1, 0), (SELECT i.id"
         " FROM projects AS p JOIN instances AS i ON i.project_id = p.id WHERE p.name = ?2 AND i.name = ?3))"
         " AND iif(instr(b.listen_address, ':'), address IS NOT NULL, instr(b.content, address || '\"'))",
@@ -57,9 +44,18 @@ static int read_uses(struct sql *sql, void *ud, struct error *err)
         if (leads_to(&use.placed, use.address)) {
             uses->items = arena_grow(uses->arena, uses->items, uses->count, sizeof use);
             uses->items[uses->count++] = use;
+            uses->instance = sql_int(rows, PLACED_BALANCER_COLUMN_COUNT + 1);
+            uses->member = (uint64_t)sql_int(rows, PLACED_BALANCER_COLUMN_COUNT + 2);
+            uses->project = arena_strdup(uses->arena, sql_text(rows, PLACED_BALANCER_COLUMN_COUNT + 3));
+            uses->name = arena_strdup(uses->arena, sql_text(rows, PLACED_BALANCER_COLUMN_COUNT + 4));
         }
     }
     return sql_done(rows, err);
+}
+
+int backends__read_uses(struct backend_uses *uses, struct error *err)
+{
+    return daemon_read(the_daemon, DB_LOCAL, read_uses, uses, NULL, err);
 }
 
 int backends_find_balancers(struct sql *sql, int64_t instance, struct arena *arena, int64_t **ids, size_t *count,
@@ -75,30 +71,31 @@ int backends_find_balancers(struct sql *sql, int64_t instance, struct arena *are
     return status;
 }
 
-static int check_use(const struct backend_use *use, bool *in_service, struct arena *arena, struct error *err)
+static int count_use(const struct backend_use *use, struct backend_service *sum, struct arena *arena, struct error *err)
 {
     struct backend_survey survey = {0};
     const int status = backend_survey_one(&survey, &use->placed, err);
     for (size_t i = 0; i < use->placed.endpoints.count; i++) {
         const struct balancer_endpoint *endpoint = &use->placed.endpoints.items[i];
-        if (str_eq(endpoint->address, use->address) &&
-            !backend_survey_health(&survey, &use->placed, endpoint, arena).in_service) {
-            *in_service = false;
+        if (str_eq(endpoint->address, use->address)) {
+            const struct endpoint_health health = backend_survey_health(&survey, &use->placed, endpoint, arena);
+            sum->uses += health.uses;
+            sum->gaps += health.gaps;
         }
     }
     backend_survey_clear(&survey);
     return status;
 }
 
-int backends_is_in_service(int64_t instance, bool *in_service, struct error *err)
+int backends_read_service(int64_t instance, struct backend_service *out, struct error *err)
 {
     struct arena arena;
     struct backend_uses uses = {.instance = instance, .arena = &arena};
     arena_init(&arena);
-    int status = daemon_read(the_daemon, DB_LOCAL, read_uses, &uses, NULL, err);
-    *in_service = status == STATUS_OK;
-    for (size_t i = 0; i < uses.count && *in_service && status == STATUS_OK; i++) {
-        status = check_use(&uses.items[i], in_service, &arena, err);
+    *out = (struct backend_service){0};
+    int status = backends__read_uses(&uses, err);
+    for (size_t i = 0; i < uses.count && status == STATUS_OK; i++) {
+        status = count_use(&uses.items[i], out, &arena, err);
     }
     arena_clear(&arena);
     return status;
@@ -120,16 +117,20 @@ static void add_address(const struct backend_use *use, struct drain *drain)
     list->addresses[list->n_addresses++] = address;
 }
 
-void backends_add_to_drain(const char *project, const char *name, struct drain *drain)
+bool backends_add_to_drain(const char *project, const char *name, struct drain *drain)
 {
     struct backend_uses uses = {.project = project, .name = name, .arena = &drain->arena};
     struct error err = ERROR_INIT;
-    if (daemon_read(the_daemon, DB_LOCAL, read_uses, &uses, NULL, &err) != STATUS_OK) {
+    bool on_ovn = false;
+    if (backends__read_uses(&uses, &err) != STATUS_OK) {
         log_warn("network.drain", "instance=%s project=%s error=\"%s\"", name, project, err.text);
     }
     for (size_t i = 0; i < uses.count; i++) {
-        if (!uses.items[i].placed.is_ovn) {
+        if (uses.items[i].placed.is_ovn) {
+            on_ovn = true;
+        } else {
             add_address(&uses.items[i], drain);
         }
     }
+    return on_ovn;
 }

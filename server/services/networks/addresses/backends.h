@@ -2,6 +2,7 @@
 #ifndef COVEY_SERVER_SERVICES_NETWORKS_ADDRESSES_BACKENDS_H
 #define COVEY_SERVER_SERVICES_NETWORKS_ADDRESSES_BACKENDS_H
 
+#include "backend_health.h"
 #include "server/core/base/daemon.h"
 
 struct drain;
@@ -11,12 +12,35 @@ struct drain;
 int backends_find_balancers(struct sql *sql, int64_t instance, struct arena *arena, int64_t **ids, size_t *count,
                             struct error *err);
 
-/* Finds out whether all load balancers of the instance send connections to it, on every member that responds. True for
- * an instance that is no backend. On the leader; blocks for a few seconds at most. */
-int backends_is_in_service(int64_t instance, bool *in_service, struct error *err);
+/* Counts pairs of a member that responds and a port of a backend. Both are 0 for an instance that is no backend. */
+struct backend_service {
+    size_t uses; /* the member sends connections to the port */
+    size_t gaps; /* it does not */
+};
+/* On the leader; blocks for a few seconds at most. */
+int backends_read_service(int64_t instance, struct backend_service *out, struct error *err);
 
-/* Adds the addresses at which the instance is a backend on an overlay to `drain`. Reads this member's database; a
- * failure is logged. */
-void backends_add_to_drain(const char *project, const char *name, struct drain *drain);
+/* Adds the addresses at which the instance is a backend on an overlay to `drain`, and returns whether it is one on an
+ * OVN network. Reads this member's database; a failure is logged. */
+bool backends_add_to_drain(const char *project, const char *name, struct drain *drain);
+
+/* ---- for this directory ---- */
+
+/* A load balancer, and the address at which it reaches the instance. */
+struct backend_use {
+    struct placed_balancer placed;
+    const char *address;
+};
+
+struct backend_uses {
+    int64_t instance;
+    const char *project, *name; /* if `instance` is 0 */
+    uint64_t member;
+    struct arena *arena;
+    struct backend_use *items;
+    size_t count;
+};
+/* Reads the uses from this member's database. If there are any, it also sets the fields that describe the instance. */
+int backends__read_uses(struct backend_uses *uses, struct error *err);
 
 #endif

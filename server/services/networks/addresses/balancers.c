@@ -6,6 +6,7 @@
 #include "covey/v1/network_load_balancer.rpc.h"
 #include "external_subnets.h"
 #include "failover_addresses.h"
+#include "ovn_drain.h"
 #include "proto/core/hint.h"
 #include "proxy_ports.h"
 #include "server/core/base/change.h"
@@ -255,8 +256,8 @@ static const char *complete_content(struct sql *sql, const struct balancer_work 
 {
     char *content = content_of(balancer, work->arena);
     for (size_t i = 0; i < balancer->n_config && work->network.driver->logical; i++) {
-        if (str_eq(balancer->config[i]->key, "drain.timeout")) {
-            error_set(err, STATUS_INVALID_ARGUMENT, "Invalid option \"drain.timeout\": only overlays drain backends");
+        if (str_eq(balancer->config[i]->key, "drain.timeout") &&
+            rules_need_upgrade("Load balancers with drain.timeout", err) != STATUS_OK) {
             return NULL;
         }
     }
@@ -481,4 +482,5 @@ void balancers_bind(void)
     rpc_bind("covey.v1.NetworkLoadBalancers", bindings, sizeof bindings / sizeof *bindings, NULL);
     network_check_register(check_network);
     backend_faults_bind();
+    ovn_drain_bind();
 }
