@@ -103,9 +103,9 @@
  .examples = "covey cluster restore node2"},
 {"cluster wait", "", "[<remote>:]", 0, 1, "after-reboot,timeout-t",
  "Wait until the next host may shut down", run_cluster_wait,
- .description = "Returns when all members are back and restored, their instances run, and the backends of load "
-                "balancers answer. A host needs a moment to begin its shutdown, so use --after-reboot directly after "
-                "the command that reboots it, and ask another member.",
+ .description = "Returns when all members are back and restored, their instances run, the backends of load "
+                "balancers answer, and every failover address has a standby. A host needs a moment to begin its "
+                "shutdown, so use --after-reboot directly after the command that reboots it, and ask another member.",
  .examples = "covey cluster wait --timeout 900\n"
              "covey cluster wait --after-reboot node2"},
 {"cluster try-scriptlet", "", "<file> <request.yaml>", 2, 2, "format",

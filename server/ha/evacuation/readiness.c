@@ -6,6 +6,7 @@
 #include "server/cluster/members.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/networks/addresses/backends.h"
+#include "server/services/networks/addresses/failover_addresses.h"
 #include "steps.h"
 
 enum { VOTERS_WITH_RESERVE = 3 };
@@ -86,36 +87,37 @@ static void inspect_quorum(struct inspection *in)
     }
 }
 
-/* Nothing will start an instance whose start has failed, or which a boot leaves stopped. */
-static int check_start_due(struct sql *sql, int64_t id, bool *due, struct arena *arena, struct error *err)
-{
-    struct power power;
-    struct instance *instance = NULL;
-    *due = false;
-    int status = power_read(sql, id, arena, &power, err);
-    if (status != STATUS_OK || !power_should_run(power.state) || !str_empty(power.error)) {
-        return status;
-    }
-    status = instance_load_id(sql, id, arena, &instance, err);
-    *due = status == STATUS_OK && instance->member_state == MEMBER_CREATED &&
-           config_flag(&instance->expanded.config, "boot.autostart", true);
-    return status;
-}
-
 static const char *describe_instance(const struct instance *instance, const char *text, struct arena *arena)
 {
     return arena_printf(arena, "\"%s\" in project \"%s\" %s", instance->name, instance->project, text);
 }
 
+/* An instance that a boot leaves stopped is no obstacle. One that has failed is, until a user starts or stops it. */
+static int inspect_stopped(struct sql *sql, struct inspection *in, int64_t id, struct error *err)
+{
+    struct power power;
+    struct instance *instance = NULL;
+    int status = power_read(sql, id, in->arena, &power, err);
+    if (status != STATUS_OK || !(power_should_run(power.state) || power.state == POWER_FAILED)) {
+        return status;
+    }
+    status = instance_load_id(sql, id, in->arena, &instance, err);
+    if (status != STATUS_OK || instance->member_state != MEMBER_CREATED) {
+        return status;
+    }
+    if (!str_empty(power.error)) {
+        const char *text = arena_printf(in->arena, "should run, but does not: %s", power.error);
+        add_obstacle(in, "", describe_instance(instance, text, in->arena));
+    } else if (power_should_run(power.state) && config_flag(&instance->expanded.config, "boot.autostart", true)) {
+        add_obstacle(in, "", describe_instance(instance, "does not run yet", in->arena));
+    }
+    return STATUS_OK;
+}
+
 static int inspect_instance(struct sql *sql, struct inspection *in, struct instance *instance, struct error *err)
 {
     if (!code_alive(instance_status(the_daemon, instance->member, instance->project, instance->name, NULL))) {
-        bool due = false;
-        const int status = check_start_due(sql, instance->id, &due, in->arena, err);
-        if (due) {
-            add_obstacle(in, "", describe_instance(instance, "does not run yet", in->arena));
-        }
-        return status;
+        return inspect_stopped(sql, in, instance->id, err);
     }
     int64_t *balancers = NULL;
     size_t count = 0;
@@ -166,6 +168,18 @@ static int inspect_backends(struct inspection *in, struct error *err)
     return STATUS_OK;
 }
 
+static int inspect_addresses(struct inspection *in, struct error *err)
+{
+    const char **risks = NULL;
+    size_t count = 0;
+    const int status =
+        in->status->n_obstacles == 0 ? failover_addresses_list_risks(in->arena, &risks, &count, err) : STATUS_OK;
+    for (size_t i = 0; i < count; i++) {
+        add_obstacle(in, "", risks[i]);
+    }
+    return status;
+}
+
 static int get_maintenance_status(struct rpc_call *call, const Covey__V1__GetMaintenanceStatusRequest *request,
                                   Covey__V1__MaintenanceStatus **response, struct error *err, void *ud)
 {
@@ -176,7 +190,7 @@ static int get_maintenance_status(struct rpc_call *call, const Covey__V1__GetMai
     in.status = arena_alloc(in.arena, sizeof *in.status);
     covey__v1__maintenance_status__init(in.status);
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_obstacles, &in, NULL, err) != STATUS_OK ||
-        inspect_backends(&in, err) != STATUS_OK) {
+        inspect_backends(&in, err) != STATUS_OK || inspect_addresses(&in, err) != STATUS_OK) {
         return (int)err->code;
     }
     in.status->ready = in.status->n_obstacles == 0;

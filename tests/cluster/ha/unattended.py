@@ -43,7 +43,7 @@ def lifecycle(events):
 
 def shutdown_warnings(member):
     return {one["location"]: one["last_message"] for one in member.rest.get("/1.0/warnings?recursion=1")
-            if "at its shutdown" in one["type"]}
+            if "at its shutdown" in one["type"] and one["status"] == "new"}
 
 
 def shut_down(member):
@@ -152,6 +152,29 @@ def check_time_limit(cluster, member):
     asked.covey("delete", "--force", "slow")
 
 
+def check_second_signal(cluster, member):
+    """The first instance keeps the evacuation waiting, so the second one is stopped where it is."""
+    asked = cluster[1]
+    for warning in asked.rest.get("/1.0/warnings"):  # That of the previous shutdown must not hide the next one.
+        asked.rest.put(warning, {"status": "acknowledged"})
+    launch_slow(member, "slow")
+    home = where(asked)
+    pid = asked.rest.get("/1.0/instances/web/state")["pid"]
+    member.expected_down = True
+    member.process.send_signal(signal.SIGPWR)
+    wait_until(lambda: is_stopping(asked, "slow"), SECONDS, "the first stop")
+    member.process.send_signal(signal.SIGTERM)
+    wait_until(lambda: not os.path.exists(f"/proc/{pid}/root"), SECONDS, "the stop of the second instance")
+    let_stop(asked, "slow")
+    shut_down(member)
+    assert where(asked)["web"][0] == member.name
+    member.start()
+    wait_for_cluster(asked)
+    assert where(asked) == home
+    wait_until(lambda: "second signal" in shutdown_warnings(asked).get(member.name, ""), SECONDS, "the warning")
+    asked.covey("delete", "--force", "slow")
+
+
 def check_failed_restore(cluster, member):
     """A member that cannot start instances after its boot takes only one of them down."""
     asked = cluster[1]
@@ -171,7 +194,13 @@ def check_failed_restore(cluster, member):
     asked.covey("cluster", "restore", member.name, "--force")
     wait_for_cluster(asked)
     assert where(asked) == home
-    asked.covey("delete", "--force", "broken")
+    os.rmdir(path)
+    assert asked.covey("restart", "--force", "broken", check=False).returncode == 1
+    late = asked.covey("cluster", "wait", "--timeout", "1", check=False)
+    assert late.returncode == 1 and '"broken" in project "default" should run, but does not' in late.stderr, late
+    asked.covey("stop", "broken")
+    wait_for_cluster(asked)
+    asked.covey("delete", "broken")
 
 
 def check_all_hosts(cluster):
@@ -212,6 +241,7 @@ def shutdown_evacuates():
     member.covey("delete", "off")
     check_other_evacuations_stay(cluster, member)
     check_time_limit(cluster, member)
+    check_second_signal(cluster, member)
     check_failed_restore(cluster, member)
     check_all_hosts(cluster)
 

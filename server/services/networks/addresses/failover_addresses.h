@@ -34,7 +34,11 @@ int failover_addresses_load(struct sql *sql, struct arena *arena, struct stored_
  * left it. An address that no other member can take stays. */
 void failover_addresses_drain(uint64_t member);
 
-/* failover_status.c: the service NetworkFailoverAddresses, and the leader's periodic check. */
+/* ---- failover_status.c ---- */
+
+/* Describes each address that lacks one holder and a standby, or has another fault, in `arena`. Blocks. */
+int failover_addresses_list_risks(struct arena *arena, const char ***out, size_t *count, struct error *err);
+/* Registers the service NetworkFailoverAddresses, and the leader's periodic check. */
 void failover_addresses_bind(void);
 
 #endif

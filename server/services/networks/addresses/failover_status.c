@@ -142,7 +142,9 @@ static int list_addresses(struct rpc_call *call, const Covey__V1__ListNetworkFai
 
 /* ---- conditions ---- */
 
-static bool describe_fault(const struct survey *survey, const struct address_status *status, struct condition *out)
+/* A member that does not report is offline or still starting. Only with `strict` does it count as no standby. */
+static bool describe_fault(const struct survey *survey, const struct address_status *status, bool strict,
+                           struct condition *out)
 {
     const Address *address = &status->message;
     const size_t members = survey->view->message->n_members;
@@ -159,13 +161,31 @@ static bool describe_fault(const struct survey *survey, const struct address_sta
     } else if (address->n_holders > 1) {
         fault = arena_printf(survey->arena, "is held by both %s and %s", address->holders[0], address->holders[1]);
         out->fix = "Make the link pass ARP and neighbor discovery between the members.";
-    } else if (address->n_standbys == 0 && members > 1 && status->reporting == members) {
+    } else if (address->n_standbys == 0 && members > 1 && (strict || status->reporting == members)) {
         fault = arena_printf(survey->arena, "is held by %s, and no other member can take it over", address->holders[0]);
     } else {
         return false;
     }
     out->cause = arena_printf(survey->arena, "The failover address %s %s", address->listen_address, fault);
     return true;
+}
+
+int failover_addresses_list_risks(struct arena *arena, const char ***out, size_t *count, struct error *err)
+{
+    struct survey survey = {.arena = arena};
+    if (take_survey(&survey, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *out = (const char **)arena_alloc(arena, (survey.count + 1) * sizeof **out);
+    *count = 0;
+    for (size_t i = 0; i < survey.count; i++) {
+        struct condition risk = {0};
+        if (describe_fault(&survey, find_status(&survey, &survey.addresses[i]), true, &risk)) {
+            (*out)[(*count)++] = risk.cause;
+        }
+    }
+    view_unref(survey.view);
+    return STATUS_OK;
 }
 
 static json_t *suspected;      /* the causes that the last check has found; only the job uses it */
@@ -187,7 +207,7 @@ static void check_addresses(void)
                                                    .name = survey.addresses[i].network,
                                                    .part = survey.addresses[i].address,
                                                    .by_leader = true};
-            if (describe_fault(&survey, find_status(&survey, &survey.addresses[i]), &conditions[count])) {
+            if (describe_fault(&survey, find_status(&survey, &survey.addresses[i]), false, &conditions[count])) {
                 json_object_set_new(found, conditions[count].cause, json_true());
                 count += json_object_get(suspected, conditions[count].cause) != NULL;
             }
