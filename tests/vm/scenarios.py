@@ -91,6 +91,11 @@ def lvm_existing_groups():
     in_machine(USER_MODE, script("lvm-groups"))
 
 
+@scenario(HOUR)
+def lvm_cluster_moves():
+    in_machine(USER_MODE, script("cluster_moves.py"), "lvm")
+
+
 @scenario(2 * HOUR)
 def zfs_suite():
     run(script("add-zfs"))

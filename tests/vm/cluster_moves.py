@@ -1,0 +1,70 @@
+#!/usr/bin/python3
+"""For tests/vm/run: a running container and the volume that follows it move between two members, and back.
+
+    cluster_moves.py zfs|lvm
+"""
+import pathlib
+import re
+import sys
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+sys.dont_write_bytecode = True
+import harness  # noqa: E402
+
+BULK_BYTES = 4 << 20
+SECONDS = 900
+VOLUME = "/1.0/storage-pools/own/volumes/custom/data"
+NAME_KEYS = {"zfs": "zfs.pool_name", "lvm": "lvm.vg_name"}
+LAST_PASSES = {"zfs": r"stream\.sent bytes=(\d+)", "lvm": r"transfer\.pass .* last=1 .* bytes=(\d+)"}
+
+
+def run(member, script):
+    return member.covey("exec", "c1", "--", "sh", "-ec", script).stdout
+
+
+def create_instance(cluster, driver):
+    rest, first = cluster[1].rest, cluster[1].name
+    for member in cluster:
+        config = {"size": "1GiB", NAME_KEYS[driver]: f"own-{member.name}"}
+        rest.post(f"/1.0/storage-pools?target={member.name}", {"name": "own", "driver": driver, "config": config})
+    rest.post("/1.0/storage-pools", {"name": "own", "driver": driver, "config": {"volume.size": "64MiB"}},
+              timeout=SECONDS)
+    cluster.import_image()
+    rest.post(f"/1.0/storage-pools/own/volumes/custom?target={first}", {"name": "data"}, timeout=SECONDS)
+    rest.post(f"/1.0/instances?target={first}", {
+        "name": "c1", "source": {"type": "image", "alias": "busybox"}, "config": {"volumes.follow": "true"},
+        "devices": {"root": {"type": "disk", "pool": "own", "path": "/"},
+                    "data": {"type": "disk", "pool": "own", "source": "data", "path": "/data"}}}, timeout=SECONDS)
+    rest.put("/1.0/instances/c1/state", {"action": "start"}, timeout=SECONDS)
+
+
+def check_moves(cluster, driver):
+    first, second = cluster
+    run(first, f"head -c {BULK_BYTES} /dev/urandom | tee /root/bulk >/data/bulk")
+    first.rest.post(f"{VOLUME}/snapshots", {"name": "before"}, timeout=SECONDS)
+    for source, target in ((first, second), (second, first)):
+        digest = "cat /root/bulk /data/bulk /data/log | sha256sum"
+        wanted = run(first, f"echo {target.name} >>/data/log; {digest}")
+        first.rest.post(f"/1.0/instances/c1?target={target.name}", {"migration": True, "live": False}, timeout=SECONDS)
+        assert [first.rest.get(path)["location"] for path in ("/1.0/instances/c1", VOLUME)] == [target.name] * 2
+        assert run(first, digest) == wanted and len(first.rest.get(f"{VOLUME}/snapshots")) == 1
+        log = pathlib.Path((source if driver == "zfs" else cluster.leader()).logfile).read_text(encoding="utf-8")
+        sent = [int(size) for size in re.findall(LAST_PASSES[driver], log)[-2:]]
+        print(f"{driver}: to {target.name}, the last passes sent {sent} bytes", flush=True)
+        assert len(sent) == 2 and max(sent) < BULK_BYTES / 4, sent
+
+
+def check(driver):
+    harness.CURRENT = harness.Test(f"moves-{driver}")
+    try:
+        cluster = harness.Cluster(2)
+        create_instance(cluster, driver)
+        check_moves(cluster, driver)
+    except BaseException:
+        for member in harness.CURRENT.members:
+            print(member.name, member.log_tail(), flush=True)
+        raise
+
+
+if __name__ == "__main__":
+    check(sys.argv[1])
