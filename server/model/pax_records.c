@@ -18,6 +18,12 @@ void pax_records_add(struct pax_records *records, const void *block, size_t size
     buf_add(&records->kept, block, size);
 }
 
+void pax_records_skip(struct pax_records *records, size_t size)
+{
+    records->kept_position += (int64_t)(records->kept.len + size);
+    records->kept.len = 0;
+}
+
 /* A record is "LENGTH KEY=VALUE\n". */
 static const char *find_record(const struct pax_records *records, int64_t end_position, const char *key, size_t *size)
 {

@@ -136,10 +136,16 @@ def copy_volumes(peer, member):
     member.lxc("stop", "-f", reader)
 
 
-def check_acls(member, name):
-    member.lxc("start", name)
-    for path, attribute, value in (*acls_of(member, name, "root"), *acls_of(member, name, "data")):
+def check_acls(member, name, directory):
+    for path, attribute, value in acls_of(member, name, directory):
         assert attribute in os.listxattr(path) and os.getxattr(path, attribute) == value, path
+
+
+def check_imported(member, name):
+    member.lxc("start", name)
+    check_acls(member, name, "root")
+    check_acls(member, name, "data")
+    assert shell(member.lxc, name, "stat -c %u:%g /data/stray /data/text") == ["0:0", "1000:1001"]
     member.lxc("stop", "-f", name)
 
 
@@ -148,16 +154,27 @@ def import_backup(peer, member):
     name = f"{peer.kind}-imported"
     peer.client("export", "c1", backup)
     member.lxc("import", backup, name)
-    os.unlink(f"{peer.dir}/storage-pools/default/custom/default_data/stray")  # an import refuses its owner
     peer.client("storage", "volume", "export", "default", "data", backup)
     member.lxc("storage", "volume", "import", "default", backup, name)
     member.lxc("storage", "volume", "attach", "default", name, name, "/data")
     check_instance(member, name, "three")
-    check_acls(member, name)
+    check_imported(member, name)
     member.lxc("restore", name, "running")
     check_instance(member, name, "one")
     member.lxc("storage", "volume", "attach", "default", name, name, "/data")
-    check_acls(member, name)
+    check_imported(member, name)
+
+
+def launch_published_image(peer, member):
+    name = f"{peer.kind}-published"
+    image = os.path.join(harness.CURRENT.dir, name)
+    peer.client("publish", "c1", "--alias", name)
+    peer.client("image", "export", name, image)
+    member.lxc("image", "import", f"{image}.tar.gz", "--alias", name)
+    member.lxc("launch", name, name)
+    check_acls(member, name, "root")
+    assert shell(member.lxc, name, "stat -c %u:%g /root/text /bin") == ["1000:1001", "0:0"]
+    member.lxc("stop", "-f", name)
 
 
 def copy_back(peer, member):
@@ -218,6 +235,7 @@ def move_in(kind):
     copy_with_raw_idmap(peer, member)
     copy_volumes(peer, member)
     import_backup(peer, member)
+    launch_published_image(peer, member)
     copy_back(peer, member)
     run_migration_tool(peer, member)
 

@@ -3,6 +3,7 @@
  * there. Any thread; blocks on the disk. */
 #include "backup_files.h"
 #include "backups.h"
+#include "received_owners.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/storage/disk.h"
 #include "server/agent/storage/idmaps.h"
@@ -103,13 +104,26 @@ static int read_from_pass(const struct unpacking *in, json_t *request, struct er
 
 /* ---- one volume ---- */
 
+/* Returns the map that converts the owners in the archive. A damaged map is passed on, and the helper refuses it. */
+static json_t *archive_owners(const struct unpacking *in)
+{
+    json_t *owners = backups__owners(in->index, in);
+    struct id_ranges ids = {0};
+    if (in->custom && id_ranges_read(owners, &ids, ERROR_IGNORED) == STATUS_OK) {
+        received_owners__add_unshifted(&ids);
+        json_decref(owners);
+        owners = id_ranges_json(&ids);
+    }
+    id_ranges_free(&ids);
+    return owners;
+}
+
 static int unpack_volume(const struct unpacking *in, const char *folder, const struct id_ranges *ids, struct error *err)
 {
     char *prefix = archive_path(in);
     const char *inside = in->disk ? VOLUME_DISK : in->custom ? "rootfs" : "";
-    json_t *request =
-        json_pack("{s:s, s:s, s:s, s:s, s:o, s:o}", "stream", in->file, "prefix", prefix, "folder", inside, "target",
-                  folder, "ids", id_ranges_json(ids), "owners", backups__owners(in->index, in));
+    json_t *request = json_pack("{s:s, s:s, s:s, s:s, s:o, s:o}", "stream", in->file, "prefix", prefix, "folder",
+                                inside, "target", folder, "ids", id_ranges_json(ids), "owners", archive_owners(in));
     free(prefix);
     if (request == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", folder);

@@ -79,6 +79,12 @@ static void add_unshifted(struct id_ranges *ids, bool group)
     }
 }
 
+void received_owners__add_unshifted(struct id_ranges *ids)
+{
+    add_unshifted(ids, false);
+    add_unshifted(ids, true);
+}
+
 int received_owners__shift(struct host *host, const char *folder, const char *sender, const struct id_ranges *to,
                            struct error *err)
 {
@@ -89,8 +95,7 @@ int received_owners__shift(struct host *host, const char *folder, const char *se
     if (status != STATUS_OK) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The volume's volatile.idmap.last is not a valid ID map");
     }
-    add_unshifted(&from, false);
-    add_unshifted(&from, true);
+    received_owners__add_unshifted(&from);
     status = idmap__record(host, folder, &from, err);
     id_ranges_free(&from);
     if (status != STATUS_OK) {

@@ -13,8 +13,12 @@ void received_owners__drop_duplicates(struct id_ranges *ids);
  * templates to the container's root. LXD leaves those to the host's root, whom the confined helpers cannot act as. */
 int received_owners__adopt(const struct host *host, const char *folder, const struct id_ranges *ids, struct error *err);
 
-/* Shifts the files of a custom volume to the map `to`. `sender` is the map that they had there, as JSON, or "". Owners
- * below that map count as container IDs, because the sender has not shifted those files. */
+/* Extends the map that a custom volume had on the sender: owners below it count as container IDs, because the sender
+ * has not shifted those files. */
+void received_owners__add_unshifted(struct id_ranges *ids);
+
+/* Shifts the files of a custom volume to the map `to`. `sender` is the map that they had there, as JSON, or "". It is
+ * extended as above. */
 int received_owners__shift(struct host *host, const char *folder, const char *sender, const struct id_ranges *to,
                            struct error *err);
 

@@ -9,11 +9,29 @@ static const char *reason_of(struct archive *archive)
     return archive_error_string(archive) != NULL ? archive_error_string(archive) : "it is truncated";
 }
 
+/* Passes the current block to `records`, up to the position `end`. Only headers are copied. */
+static void record_until(struct shifted_backup *backup, int64_t end)
+{
+    const int64_t wanted = end - backup->records.kept_position - (int64_t)backup->records.kept.len;
+    if (wanted <= 0 || backup->unrecorded_size == 0) {
+        return;
+    }
+    const size_t size = (uint64_t)wanted < backup->unrecorded_size ? (size_t)wanted : backup->unrecorded_size;
+    if (backup->records.header_position < 0) {
+        pax_records_skip(&backup->records, size);
+    } else {
+        pax_records_add(&backup->records, backup->unrecorded, size);
+    }
+    backup->unrecorded += size;
+    backup->unrecorded_size -= size;
+}
+
 static la_ssize_t read_block(struct archive *tar, void *ud, const void **block)
 {
     struct shifted_backup *backup = ud;
     size_t size = 0;
     la_int64_t offset = 0;
+    record_until(backup, INT64_MAX);
     const int code = archive_read_data_block(backup->bytes, block, &size, &offset);
     if (code == ARCHIVE_EOF) {
         return 0;
@@ -22,11 +40,12 @@ static la_ssize_t read_block(struct archive *tar, void *ud, const void **block)
         archive_set_error(tar, EIO, "%s", reason_of(backup->bytes));
         return ARCHIVE_FATAL;
     }
-    pax_records_add(&backup->records, *block, size);
+    backup->unrecorded = *block;
+    backup->unrecorded_size = size;
     return (la_ssize_t)size;
 }
 
-struct archive *shifted_backup_open(struct shifted_backup *backup, struct archive *bytes, struct error *err)
+struct archive *shifted_backup_open(struct shifted_backup *backup, struct archive *bytes, const char **reason)
 {
     struct archive_entry *whole = NULL;
     backup->bytes = bytes;
@@ -35,12 +54,12 @@ struct archive *shifted_backup_open(struct shifted_backup *backup, struct archiv
         core_oom();
     }
     if (archive_read_next_header(bytes, &whole) != ARCHIVE_OK) {
-        error_set(err, STATUS_DATA_LOSS, "The backup is damaged: %s", reason_of(bytes));
+        *reason = reason_of(bytes);
         return NULL;
     }
     if (archive_read_support_format_tar(backup->tar) != ARCHIVE_OK ||
         archive_read_open(backup->tar, backup, NULL, read_block, NULL) != ARCHIVE_OK) {
-        error_set(err, STATUS_DATA_LOSS, "The backup is damaged: %s", reason_of(backup->tar));
+        *reason = reason_of(backup->tar);
         return NULL;
     }
     return backup->tar;
@@ -52,8 +71,10 @@ int shifted_backup_next(struct shifted_backup *backup, struct archive_entry **en
     if (archive_file_count(backup->tar) > 0 && archive_read_data_skip(backup->tar) < ARCHIVE_WARN) {
         return ARCHIVE_FATAL;
     }
+    record_until(backup, archive_filter_bytes(backup->tar, 0));
     backup->records.header_position = archive_filter_bytes(backup->tar, 0);
     const int code = archive_read_next_header(backup->tar, entry);
+    record_until(backup, archive_filter_bytes(backup->tar, 0));
     for (int is_default = 0; is_default <= 1 && (code == ARCHIVE_OK || code == ARCHIVE_WARN); is_default++) {
         size_t size = 0;
         const char *acl =

@@ -300,7 +300,10 @@ static struct archive *open_backup(struct transfer *transfer, struct gunzip **gu
     transfer->span.fd = transfer->stream;
     struct archive *in = transfer->span.length > 0 ? helper__archive_open_span(&transfer->span, raw, err)
                                                    : (raw ? helper__archive_open_raw : helper__archive_open)(transfer->stream, gunzip, err);
-    return in && raw ? shifted_backup_open(shifted, in, err) : in;
+    const char *reason = NULL;
+    if (in && raw && !(in = shifted_backup_open(shifted, in, &reason)))
+        error_set(err, STATUS_DATA_LOSS, "The backup is damaged: %s", reason);
+    return in;
 }
 
 static int restore_work(void *ud, struct confined_result *result, struct error *err)

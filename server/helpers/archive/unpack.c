@@ -5,6 +5,7 @@
 #include "commands.h"
 #include "entries.h"
 #include "server/helpers/common/writeback.h"
+#include "shifted_backup.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/openat2.h>
@@ -125,7 +126,13 @@ static int write_entry(struct unpack *u, struct archive *in, struct archive *dis
 static int extract(struct unpack *u, struct error *err)
 {
     struct gunzip *gunzip;
-    struct archive *in = helper__archive_open(u->image, &gunzip, err);
+    struct shifted_backup image = {0};
+    const char *reason = NULL;
+    struct archive *in = helper__archive_open_raw(u->image, &gunzip, err);
+    if (in && !(in = shifted_backup_open(&image, in, &reason))) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "The file is not a readable archive: %s", reason);
+        shifted_backup_close(&image);
+    }
     if (!in) {
         helper__gunzip_close(gunzip, false, err);
         return err->code;
@@ -140,7 +147,7 @@ static int extract(struct unpack *u, struct error *err)
     while (!status) {
         struct archive_entry *entry;
         char path[HELPER_PATH_BYTES_MAX];
-        int rc = archive_read_next_header(in, &entry);
+        int rc = shifted_backup_next(&image, &entry);
         if (rc == ARCHIVE_EOF)
             break;
         if (rc < ARCHIVE_WARN) {
@@ -168,7 +175,7 @@ static int extract(struct unpack *u, struct error *err)
     if (archive_write_close(disk) < ARCHIVE_WARN && !status)
         status = error_set(err, STATUS_INTERNAL, "Failed to unpack the image: %s", archive_error_string(disk));
     archive_write_free(disk);
-    archive_read_free(in);
+    shifted_backup_close(&image);
     const int ended = helper__gunzip_close(gunzip, !status, err);
     return status ? status : ended;
 }
