@@ -7,7 +7,7 @@ import signal
 import socket
 from unittest import mock
 
-from harness import Cluster, Member, execute, main, test, wait_until
+from harness import Cluster, Member, execute, main, refused, test, wait_until
 
 EARLIER, CURRENT = os.environ["COVEY_EARLIER_PREFIX"], os.environ["COVEY_PREFIX"]
 LEASES = {"cluster.offline_threshold": "10", "cluster.healing_threshold": "10"}
@@ -173,6 +173,17 @@ def moves_under_new_leader():
 @test()
 def moves_under_earlier_leader():
     move_and_rename(upgraded=2)
+
+
+@test()
+def new_keys_wait_for_the_last_member():
+    cluster = Hosts(2)
+    cluster[1].upgrade()
+    cluster.wait_online()
+    cluster[2].restart()  # hands the leadership to the upgraded member
+    cluster.wait_online()
+    for key in ("volumes.follow", "backups.target"):  # node2 would start no container that has them
+        refused(400, f"Cannot set {key} yet", cluster[1].rest.patch, "/1.0/profiles/default", {"config": {key: "true"}})
 
 
 def replicas_across_versions(upgraded):

@@ -9,6 +9,7 @@
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/networks/addresses/proxy_ports.h"
 #include "server/services/snapshots/names.h"
+#include "server/services/volumes/admission.h"
 #include "server/services/volumes/devices.h"
 #include <string.h>
 
@@ -53,6 +54,23 @@ static int check_own_values(const struct spec *before, const struct spec *after,
         return (int)err->code;
     }
     return device_set_check(&devices, false, err);
+}
+
+/* A member refuses to start a container that has a key which it does not know, also from a profile. */
+static int check_keys_known(struct sql *sql, const struct settings *before, const struct settings *after,
+                            struct error *err)
+{
+    static const struct {
+        const char *key;
+        int64_t level;
+    } newer[] = {{"backups.target", COVEY_API_BUCKETS}, {VOLUMES_FOLLOW, COVEY_API_BUCKETS}};
+    for (size_t i = 0; i < sizeof newer / sizeof *newer; i++) {
+        if (settings_get(after, newer[i].key) != NULL && settings_get(before, newer[i].key) == NULL &&
+            volume_require_level(sql, newer[i].level, err) != STATUS_OK) {
+            return error_prefix(err, "Cannot set %s yet", newer[i].key);
+        }
+    }
+    return STATUS_OK;
 }
 
 static const char *root_pool(const struct spec *expanded)
@@ -117,6 +135,7 @@ static int check_validity(struct sql *sql, const struct check *check, struct err
     const struct admission *admission = check->admission;
     const struct instance *next = admission->next;
     if (check_own_values(check->own, &next->own, false, check->arena, err) != STATUS_OK ||
+        check_keys_known(sql, &check->own->config, &next->own.config, err) != STATUS_OK ||
         check_device_set(check, err) != STATUS_OK ||
         config_check_new(&check->accepted->config, &next->expanded.config, err) != STATUS_OK ||
         device_set_supported(&check->accepted->devices, &next->expanded.devices, err) != STATUS_OK ||
@@ -348,6 +367,7 @@ int admission_check_profile(struct sql *sql, const struct profile_admission *pro
     }
     const struct device_set changed = devices_changed(&now->devices, &next->devices, arena);
     if (check_own_values(now, next, true, arena, err) != STATUS_OK ||
+        check_keys_known(sql, &now->config, &next->config, err) != STATUS_OK ||
         config_check_new(&now->config, &next->config, err) != STATUS_OK ||
         device_set_supported(&now->devices, &next->devices, err) != STATUS_OK ||
         project_id(sql, profile->project, &project, err) != STATUS_OK) {
