@@ -103,6 +103,12 @@ def zfs_suite():
 
 
 @scenario(2 * HOUR)
+def zfs_cluster_moves():
+    run(script("add-zfs"))
+    in_machine(QEMU, script("cluster_moves.py"), "zfs")
+
+
+@scenario(2 * HOUR)
 def zfs_life_cycle():
     run(script("add-zfs"))
     in_machine(QEMU, script("life-cycle"), "zfs", "size=1GiB")
