@@ -34,11 +34,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     check_name(data, len);
     must(ftruncate(file, 0) == 0 && pwrite(file, data, len, 0) == (ssize_t)len);
     json_t *out = NULL;
+    int64_t disk_bytes = 0;
     must(lseek(file, 0, SEEK_SET) == 0);
-    if (helper__archive_metadata(file, (int64_t)len, len % 2 == 0, &out, &err) != STATUS_OK)
+    if (helper__archive_metadata(file, (int64_t)len, len % 2 == 0, &out, &disk_bytes, &err) != STATUS_OK)
         must_tell(err);
     else
-        must(json_is_object(out));
+        must(json_is_object(out) && disk_bytes >= 0);
     json_decref(out);
     return 0;
 }

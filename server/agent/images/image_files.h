@@ -16,6 +16,8 @@ struct host_image_info {
     char fingerprint[HOST_FINGERPRINT_SIZE];
     int64_t size; /* of both files together */
     bool split;
+    bool machine;                     /* the image is that of a virtual machine */
+    int64_t disk_bytes;               /* the size of its disk, as the guest sees it */
     char *architecture;               /* the canonical name, such as "x86_64" */
     int64_t creation_date;            /* Unix seconds */
     int64_t expiry_date;              /* Unix seconds; 0 if the image does not expire */

@@ -39,7 +39,7 @@ static const struct {
 } compressions[] = {
     {".tar.gz", 0, 2, "\x1f\x8b"},       {".tar.bz2", 0, 2, "BZ"},     {".tar.xz", 0, 5, "\xfd" "7zXZ"}, {".tar.lzma", 0, 3, "\x5d\x00\x00"},
     {".tar.zst", 0, 4, "\x28\xb5\x2f\xfd"}, {".tar", 257, 5, "ustar"}, {".squashfs", 0, 4, "hsqs"},
-    {".tar.lz4", 0, 4, "\x04\x22\x4d\x18"},
+    {".tar.lz4", 0, 4, "\x04\x22\x4d\x18"}, {".qcow2", 0, 4, "QFI\xfb"},
 };
 
 /* The file name's end by the first bytes, NULL if not known. */
@@ -135,12 +135,14 @@ static int read_info(struct host *host, char *const path[2], int fd[2], const in
     bool split = fd[1] >= 0;
     const char *extension[2] = {extension_of(fd[0]), split ? extension_of(fd[1]) : ""};
     if (!extension[0] || !extension[1])
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Unsupported compression; this file is not an image, which is a tar archive (optionally compressed) or a squashfs");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Unsupported compression; this file is not an image, which is a tar archive (optionally compressed) or a squashfs, with a qcow2 disk for a virtual machine");
     json_t *answer = NULL, *in = json_pack("{s:s, s:s, s:b}", "path", path[0], "rootfs", split ? path[1] : "", "check", check);
     int rc = host__helper(host, "metadata", in, HELPER_METADATA_MS_MAX, &answer, err);
     if (rc)
         return rc;
     rc = metadata__info(json_object_get(answer, "metadata"), out, err);
+    out->disk_bytes = json_integer_value(json_object_get(answer, "disk_bytes"));
+    out->machine = out->disk_bytes > 0;
     json_decref(answer);
     out->split = split;
     out->size = size[0] + size[1];
@@ -220,6 +222,13 @@ void host_image_info_free(struct host_image_info *info)
     free(info->filename);
     free(info->rootfs_filename);
     *info = (struct host_image_info){0};
+}
+
+char *images__scratch_path(const struct host *host)
+{
+    char hex[17];
+    random_hex(hex, 8);
+    return xasprintf("%s/images/" TEMPORARY "%s", host->state_dir, hex);
 }
 
 /* ---- what is held ---- */

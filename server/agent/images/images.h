@@ -20,6 +20,8 @@ bool images__fingerprint_ok(const char *fingerprint);
 bool images__claim(struct host *host, const char *fingerprint);
 /* Returns the paths of a stored image; *rootfs is "" for a unified image. The caller frees both. */
 int images__paths(struct host *host, const char *fingerprint, char **image, char **rootfs, struct error *err);
+/* Returns an unused path for a large temporary file, which the next startup would remove. The caller frees it. */
+char *images__scratch_path(const struct host *host);
 int images__pull(struct host *host, const Covey__Internal__V1__PullImageRequest *request, struct rpc_call *call,
                  struct error *err);
 int images__fetch(struct host *host, const char *fingerprint, struct rpc_call *call, struct error *err);

@@ -6,6 +6,7 @@
 #include "server/agent/system/worker.h"
 #include "server/model/compression.h"
 #include <stdlib.h>
+#include <unistd.h>
 
 struct publishing {
     struct host *host;
@@ -13,6 +14,7 @@ struct publishing {
     struct rpc_call *call;
     struct host_image_upload *upload;
     struct compression how;
+    char *scratch; /* for the converted disk of a machine; NULL for a container */
 };
 
 static json_t *helper_request(const struct publishing *in, const char *volume)
@@ -24,9 +26,9 @@ static json_t *helper_request(const struct publishing *in, const char *volume)
     char *scratch = xasprintf("%s/images", in->host->state_dir);
     json_t *compression = compression_json(&in->how, scratch);
     free(scratch);
-    return json_pack("{s:s, s:I, s:o, s:s, s:o, s:I}", "volume", volume, "size", (json_int_t)in->host->map.size,
+    return json_pack("{s:s, s:I, s:o, s:s, s:o, s:I, s:s*}", "volume", volume, "size", (json_int_t)in->host->map.size,
                      "compression", compression, "architecture", request->architecture, "properties", properties,
-                     "expires_at", (json_int_t)request->expires_at);
+                     "expires_at", (json_int_t)request->expires_at, "scratch", in->scratch);
 }
 
 /* Stores everything that the helper writes. */
@@ -71,7 +73,12 @@ int images__publish(struct host *host, const Covey__Internal__V1__PublishImageRe
         host_image_begin(host, false, &in.upload, err) != STATUS_OK) {
         return (int)err->code;
     }
+    in.scratch = request->volume->machine ? images__scratch_path(host) : NULL;
     int status = volumes__read(host, request->volume, pack_volume, &in, err);
+    if (in.scratch != NULL) {
+        unlink(in.scratch);
+        free(in.scratch);
+    }
     if (status) {
         host_image_abort(in.upload);
         return status;

@@ -4,6 +4,7 @@
 #include "idmaps.h"
 
 #include "server/agent/registry/registry.h"
+#include "server/model/instance_type.h"
 #include "storage_state.h"
 #include "volumes.h"
 #include <errno.h>
@@ -173,6 +174,10 @@ static int compute_map(struct host *host, const InstanceSpec *spec, const char *
     struct isolated_range own = {0, host->map.size};
     *out = (struct id_ranges){0};
     *base = 0;
+    if (instance_type_is_machine(spec->type)) { /* only the helpers that copy its volume use the map */
+        id_ranges_plain(out, host->map.uid, host->map.gid, host->map.size);
+        return STATUS_OK;
+    }
     if (config__bool(spec, "security.privileged"))
         return STATUS_OK;
     if (config__bool(spec, "security.idmap.isolated")) {
@@ -277,12 +282,15 @@ void idmap__next(struct host *host, const InstanceSpec *spec, struct arena *aren
                  Covey__Internal__V1__InstanceKeys **out)
 {
     enum { KEYS = 3 };
+    *out = arena_alloc(arena, sizeof(**out));
+    covey__internal__v1__instance_keys__init(*out);
+    if (instance_type_is_machine(spec->type)) {
+        return;
+    }
     struct id_ranges next, now;
     int64_t base;
     char *volume = NULL, *key = instances__key(spec->project, spec->name);
     bool runs = instances__alive(instances__status(host, spec, NULL)); /* a running container keeps its range */
-    *out = arena_alloc(arena, sizeof(**out));
-    covey__internal__v1__instance_keys__init(*out);
     (*out)->volatile_ = arena_alloc(arena, KEYS * sizeof(void *));
     if (compute_map(host, spec, key, !runs, &next, &base, ERROR_IGNORED) == STATUS_OK) {
         add_key(*out, arena, "volatile.idmap.next", id_ranges_text(&next));

@@ -22,12 +22,10 @@ static char *volume_path(const char *pool, const char *fingerprint)
     return xasprintf("%s/%s/%s", pool, volumes__folder(VOLUME_FOLDERS - 1), fingerprint);
 }
 
-int image_volumes__get(const struct pool *pool, const char *fingerprint,
-                       int (*fill)(void *ud, const char *folder, struct error *err), void *ud, char **path,
-                       struct error *err)
+static int get_volume(struct volume_plan plan, const char *fingerprint, char **path, struct error *err)
 {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* concurrent instances of a new image unpack it once */
-    const struct volume_content content = {NULL, fill, ud};
+    const struct pool *pool = plan.pool;
     bool there = false;
     *path = volume_path(pool->folder, fingerprint);
     int status = volume_exists(pool, *path, &there, err);
@@ -35,7 +33,7 @@ int image_volumes__get(const struct pool *pool, const char *fingerprint,
         pthread_mutex_lock(&lock);
         status = volume_exists(pool, *path, &there, err);
         if (!status && !there) {
-            struct volume_plan plan = {.pool = pool, .path = *path, .content = &content};
+            plan.path = *path;
             status = volumes__make(&plan, err);
         }
         pthread_mutex_unlock(&lock);
@@ -45,6 +43,20 @@ int image_volumes__get(const struct pool *pool, const char *fingerprint,
         *path = NULL;
     }
     return status;
+}
+
+int image_volumes__get(const struct pool *pool, const char *fingerprint,
+                       int (*fill)(void *ud, const char *folder, struct error *err), void *ud, char **path,
+                       struct error *err)
+{
+    const struct volume_content content = {NULL, fill, ud};
+    return get_volume((struct volume_plan){.pool = pool, .content = &content}, fingerprint, path, err);
+}
+
+int image_volumes__get_machine(const struct pool *pool, const char *fingerprint, const struct volume_content *content,
+                               char **path, struct error *err)
+{
+    return get_volume((struct volume_plan){.pool = pool, .content = content, .machine = true}, fingerprint, path, err);
 }
 
 void image_volumes__drop(struct host *host, const char *fingerprint)

@@ -6,6 +6,7 @@
 #include "idmaps.h"
 #include "quiesce.h"
 #include "server/agent/registry/registry.h"
+#include "server/model/instance_type.h"
 #include "shared_uses.h"
 #include "volume_ids.h"
 #include <stdlib.h>
@@ -19,12 +20,21 @@ bool volume__is_root(const VolumeSpec *spec)
     return spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_ROOT;
 }
 
-int64_t volume__quota(const struct pool *pool, const VolumeSpec *spec)
+/* Returns the limit for the file system. A block volume has its own size and needs some overhead. */
+static int64_t volume_quota(const struct pool *pool, const VolumeSpec *spec)
 {
     if (!spec->block || spec->size == 0) {
         return spec->size;
     }
     return pool->driver->sized ? spec->size + spec->size / DISK_OVERHEAD_DIVISOR + DISK_OVERHEAD_BYTES : 0;
+}
+
+struct volume_plan volume__plan(const struct opened_volume *volume)
+{
+    return (struct volume_plan){.pool = &volume->pool,
+                                .path = volume->path,
+                                .size = volume_quota(&volume->pool, volume->spec),
+                                .machine = volume->spec->machine};
 }
 
 static int open_pool(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err)
@@ -40,6 +50,7 @@ static int open_pool(struct host *host, const VolumeSpec *spec, struct opened_vo
     out->instance.name = spec->instance;
     out->instance.uuid = spec->uuid;
     out->instance.volume = spec->id;
+    out->instance.type = (char *)instance_type_name(spec->machine ? INSTANCE_TYPE_MACHINE : INSTANCE_TYPE_CONTAINER);
     return pool__open(host, spec->pool, &out->pool, err);
 }
 
@@ -184,10 +195,8 @@ static int create_if_missing(const struct opened_volume *volume, const struct vo
     if (access(volume->path, F_OK) == 0) {
         return STATUS_OK;
     }
-    const struct volume_plan plan = {.pool = &volume->pool,
-                                     .path = volume->path,
-                                     .size = volume__quota(&volume->pool, volume->spec),
-                                     .content = content};
+    struct volume_plan plan = volume__plan(volume);
+    plan.content = content;
     return volumes__make(&plan, err);
 }
 
@@ -246,7 +255,7 @@ static int resize_volume(struct host *host, const struct opened_volume *volume, 
     const bool needs_limit =
         !spec->block || (volume->pool.driver->sized && spec->size > disk__usage(&volume->pool, volume->path).total);
     if (needs_limit &&
-        volumes__limit(&volume->pool, volume->path, volume__quota(&volume->pool, spec), err) != STATUS_OK) {
+        volumes__limit(&volume->pool, volume->path, volume_quota(&volume->pool, spec), err) != STATUS_OK) {
         return (int)err->code;
     }
     if (spec->block && disk__resize(volume->path, spec->size, err) != STATUS_OK) {

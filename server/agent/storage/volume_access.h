@@ -14,8 +14,8 @@ struct opened_volume {
 };
 
 bool volume__is_root(const VolumeSpec *spec);
-/* Returns the limit for the file system. A block volume has its own size and needs some overhead. */
-int64_t volume__quota(const struct pool *pool, const VolumeSpec *spec);
+/* Returns the plan that creates the volume, without its content. */
+struct volume_plan volume__plan(const struct opened_volume *volume);
 
 /* Each of these needs volume__close(), after a failure too. This one only computes the path. */
 int volume__locate(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err);

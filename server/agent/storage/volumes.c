@@ -4,11 +4,11 @@
 #include "bases.h"
 #include "image_volumes.h"
 #include "links.h"
+#include "machine_volume.h"
 #include "removal.h"
-#include "server/agent/registry/registry.h"
 #include "server/agent/storage/drivers/path_lock.h"
 #include "server/agent/system/files.h"
-#include "server/model/device_rules.h"
+#include "server/model/instance_type.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -28,15 +28,12 @@ enum {
 
 /* ---- creating ---- */
 
-enum owner { OWNER_UNKNOWN, OWNER_SAME, OWNER_OTHER };
-
-/* Compares the volume's marker with `uuid`. The owner is unknown if the marker or the volume is missing. */
-static enum owner owner_of(const char *path, const char *uuid)
+enum volume_owner volumes__owner(const char *path, const char *uuid)
 {
     char *mark = xasprintf("%s/" VOLUME_MARK, path);
     struct buf text = {0};
     bool known = !str_empty(uuid) && file_read(mark, MARK_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK;
-    enum owner owner = !known ? OWNER_UNKNOWN : str_eq(text.data, uuid) ? OWNER_SAME : OWNER_OTHER;
+    enum volume_owner owner = !known ? OWNER_UNKNOWN : str_eq(text.data, uuid) ? OWNER_SAME : OWNER_OTHER;
     buf_free(&text);
     free(mark);
     return owner;
@@ -78,6 +75,9 @@ int volumes__limit(const struct pool *pool, const char *path, int64_t size, stru
 
 static int limit_new(const struct volume_plan *plan, const char *folder, struct error *err)
 {
+    if (plan->machine) {
+        return plan->grows_disk ? machine_volume__size_new(plan->pool, folder, plan->size, err) : STATUS_OK;
+    }
     return !plan->size                ? STATUS_OK
            : plan->content->is_volume ? set_limit(plan->pool, folder, plan->size, err) /* even if it is already full */
                                       : volumes__limit(plan->pool, folder, plan->size, err);
@@ -107,8 +107,32 @@ static int create_as_clone(const struct volume_plan *plan, const char *original,
     return plan->content->is_volume ? STATUS_OK : limit_new(plan, folder, err);
 }
 
+/* The file system must hold the source's disk, which may be larger than the plan says. */
+static int create_for_machine(const struct volume_plan *plan, const char *folder, struct error *err)
+{
+    const struct volume_content *content = plan->content;
+    const struct pool *pool = plan->pool;
+    int64_t bytes = 0;
+    if (pool->driver->sized && content->measure != NULL && content->measure(content->ud, &bytes, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    bytes = bytes > plan->size ? bytes : plan->size;
+    const int64_t capacity = machine_volume__capacity(pool, bytes > 0 ? bytes : MACHINE_DEFAULT_DISK_BYTES);
+    if (pool->driver->volume_make(pool, folder, capacity, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    machine_volume__prepare(folder);
+    if (content->fill(content->ud, folder, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return limit_new(plan, folder, err);
+}
+
 static int create_and_fill(const struct volume_plan *plan, const char *folder, struct error *err)
 {
+    if (plan->machine) {
+        return create_for_machine(plan, folder, err);
+    }
     if (plan->pool->driver->volume_make(plan->pool, folder, plan->size, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -136,7 +160,8 @@ static int fill_volume(const struct volume_plan *plan, const char *folder, struc
 /* A former leader and the current one may both create the volume. IDs are never reused, so it is the same volume. */
 static bool made_meanwhile(const struct volume_plan *plan, int why)
 {
-    return why == EEXIST && !plan->replace && (str_empty(plan->uuid) || owner_of(plan->path, plan->uuid) == OWNER_SAME);
+    return why == EEXIST && !plan->replace &&
+           (str_empty(plan->uuid) || volumes__owner(plan->path, plan->uuid) == OWNER_SAME);
 }
 
 /* For file systems that cannot exchange two names (ZFS before 2.2). finish_replacement() completes an interrupted
@@ -562,149 +587,4 @@ int volumes__find(const struct pool *pool, const char *path, enum volume_need ne
     }
     *err = why;
     return (int)err->code;
-}
-
-/* ---- roots of instances ---- */
-
-/* Renames a volume that an older version named after its container. */
-static int find_root_path(const struct pool *pool, const InstanceSpec *spec, enum volume_need need, char **path,
-                          struct error *err)
-{
-    char *id = instances__id(spec), *key = instances__key(spec->project, spec->name);
-    char *former = xasprintf("%s/containers/%s", pool->folder, key);
-    *path = xasprintf("%s/containers/%s", pool->folder, id);
-    int status = STATUS_OK;
-    if (!str_empty(spec->volume) && str_eq(spec->volume, spec->uuid) && access(*path, F_OK) < 0 &&
-        owner_of(former, spec->uuid) == OWNER_SAME && rename(former, *path) < 0)
-        status = error_errno(err, errno, "Failed to rename the volume");
-    else
-        status = volumes__find(pool, *path, need, err);
-    free(id);
-    free(key);
-    free(former);
-    if (status) {
-        free(*path);
-        *path = NULL;
-    }
-    return status;
-}
-
-/* Call pool__close() and free *path, after a failure too. */
-static int open_root(struct host *host, const InstanceSpec *spec, enum volume_need need, struct pool *pool, char **path,
-                     struct error *err)
-{
-    *path = NULL;
-    const int status = pool__open(host, spec->pool, pool, err);
-    if (status != STATUS_OK) {
-        return status;
-    }
-    return find_root_path(pool, spec, need, path, err);
-}
-
-int volumes__find_root(struct host *host, const InstanceSpec *spec, enum volume_need need, char **path,
-                       struct error *err)
-{
-    struct pool pool;
-    int status = open_root(host, spec, need, &pool, path, err);
-    pool__close(&pool);
-    return status;
-}
-
-int volumes__root(struct host *host, const InstanceSpec *spec, char **path, struct error *err)
-{
-    return volumes__find_root(host, spec, VOLUME_FILES, path, err);
-}
-
-/* Returns the limit of the root disk in bytes, 0 for none, or -1 if the request does not describe that disk. */
-static int64_t root_size(const InstanceSpec *spec)
-{
-    struct arena arena;
-    size_t count;
-    int64_t bytes = 0;
-    arena_init(&arena);
-    const struct device *devices = config__devices(spec, &arena, &count), *root = devices_root(devices, count);
-    const char *text = root ? device_get(root, "size") : NULL;
-    if (!text && spec->pool)
-        text = pools__key(spec->pool, "volume.size");
-    if (text && size_parse(text, &bytes))
-        bytes = 0;
-    arena_clear(&arena);
-    return root && spec->pool ? bytes : -1;
-}
-
-int volumes__root_make(struct host *host, const InstanceSpec *spec, const struct volume_content *content,
-                       struct error *err)
-{
-    struct pool pool;
-    char *path = NULL;
-    int status = open_root(host, spec, VOLUME_FILES, &pool, &path, err);
-    if (!status && access(path, F_OK) == 0) { /* from an earlier attempt, or another instance's */
-        status = owner_of(path, spec->uuid) == OWNER_SAME
-                     ? STATUS_OK
-                     : error_set(err, STATUS_ALREADY_EXISTS,
-                                 "A volume of instance \"%s\" already exists on this member", spec->name);
-    } else if (!status) {
-        int64_t size = root_size(spec);
-        struct volume_plan plan = {
-            .pool = &pool, .path = path, .uuid = spec->uuid, .size = size > 0 ? size : 0, .content = content};
-        status = volumes__make(&plan, err);
-    }
-    free(path);
-    pool__close(&pool);
-    return status;
-}
-
-int volumes__check_root_creation(struct host *host, const InstanceSpec *spec, struct error *err)
-{
-    struct pool pool;
-    char *path = NULL;
-    int status = open_root(host, spec, VOLUME_FILES, &pool, &path, err);
-    if (status == STATUS_OK) {
-        status = volumes__check_creation(&pool, path, err);
-    }
-    free(path);
-    pool__close(&pool);
-    return status;
-}
-
-int volumes__root_limit(struct host *host, const InstanceSpec *spec, struct error *err)
-{
-    struct pool pool;
-    char *path = NULL;
-    int64_t size = root_size(spec);
-    if (size < 0)
-        return STATUS_OK;
-    int status = open_root(host, spec, VOLUME_FILES, &pool, &path, err);
-    if (!status && access(path, F_OK) == 0)
-        status = volumes__limit(&pool, path, size, err);
-    free(path);
-    pool__close(&pool);
-    return status;
-}
-
-int64_t volumes__root_used(struct host *host, const InstanceSpec *spec)
-{
-    struct pool pool;
-    char *path = NULL;
-    int status = open_root(host, spec, VOLUME_DIRECTORY, &pool, &path, ERROR_IGNORED);
-    int64_t used = status || !pool.driver->volume_used ? -1 : pool.driver->volume_used(path);
-    free(path);
-    pool__close(&pool);
-    return used;
-}
-
-int volumes__root_delete(struct host *host, const InstanceSpec *spec, struct error *err)
-{
-    struct pool pool;
-    char *path = NULL;
-    int status = open_root(host, spec, VOLUME_DIRECTORY, &pool, &path, err);
-    if (status == STATUS_OK) {
-        status = volumes__check_mounted(&pool, path, err);
-    }
-    pool__close(&pool);
-    /* A volume named after its instance may belong to a later instance of that name. IDs are never reused. */
-    if (!status && (!str_empty(spec->volume) || owner_of(path, spec->uuid) != OWNER_OTHER))
-        status = (str_empty(spec->volume) ? volumes__drop : volumes__remove)(host, path, err);
-    free(path);
-    return status;
 }

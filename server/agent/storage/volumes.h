@@ -19,6 +19,9 @@ struct volume_content {
     void *ud;
     bool is_volume;   /* the source is a volume that may be full, so the size limit applies only after the copy */
     bool fills_clone; /* `fill` is called for a clone too, and updates it */
+    /* Returns the size of a machine's disk in the source, or 0 if it is unknown. Called only if the pool needs it
+     * before `fill`. May be NULL. */
+    int (*measure)(void *ud, int64_t *disk_bytes, struct error *err);
 };
 
 struct volume_plan {
@@ -28,6 +31,8 @@ struct volume_plan {
     int64_t size;     /* the limit in bytes, or 0; ignored if the driver has no quotas */
     bool replace;     /* replace the existing volume */
     const struct volume_content *content;
+    bool machine;    /* it holds a machine's disk (machine_volume.h), and `size` is that of the disk */
+    bool grows_disk; /* the disk is new, and gets `size` or the default */
 };
 int volumes__make(const struct volume_plan *plan, struct error *err);
 
@@ -71,8 +76,14 @@ int volumes__remove_folders(struct host *host, const char *pool, const char *nam
 /* Removes volumes whose creation or removal was interrupted. Nothing else may be using the pool. */
 void volumes__clean(struct host *host, const char *pool);
 
-/* ---- root volumes of instances ---- */
+enum volume_owner { OWNER_UNKNOWN, OWNER_SAME, OWNER_OTHER };
+/* Compares a root volume's marker with `uuid`. The owner is unknown if the marker or the volume is missing. */
+enum volume_owner volumes__owner(const char *path, const char *uuid);
 
+/* ---- root_volumes.c: root volumes of instances ---- */
+
+/* Returns the `size` of the root device or else the pool's default, or 0 if neither is set. */
+int64_t volumes__root_size(const InstanceSpec *spec);
 /* Returns the path of the root volume, which need not exist. The caller frees it. A volume that an older version named
  * after its container is renamed. */
 int volumes__find_root(struct host *host, const InstanceSpec *spec, enum volume_need need, char **path,
@@ -85,7 +96,8 @@ int volumes__root_make(struct host *host, const InstanceSpec *spec, const struct
                        struct error *err);
 /* A missing volume is not an error. A volume of another instance stays. */
 int volumes__root_delete(struct host *host, const InstanceSpec *spec, struct error *err);
-/* Applies the `size` of the root device, if the request names that device and its pool. */
+/* Applies the `size` of the root device, if the request names that device and its pool. A machine's disk only
+ * grows, and only if the device itself has a size. */
 int volumes__root_limit(struct host *host, const InstanceSpec *spec, struct error *err);
 /* Returns the bytes in use, or -1 if unknown. */
 int64_t volumes__root_used(struct host *host, const InstanceSpec *spec);

@@ -15,6 +15,7 @@
 #include "server/agent/storage/volume_ids.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/worker.h"
+#include "server/model/instance_type.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <malloc.h>
@@ -507,6 +508,7 @@ static Covey__Internal__V1__VolumeSpec root_of(const InstanceSpec *spec)
     out.project = spec->project;
     out.instance = spec->name;
     out.uuid = spec->uuid;
+    out.machine = instance_type_is_machine(spec->type);
     return out;
 }
 

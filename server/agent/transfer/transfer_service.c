@@ -2,11 +2,13 @@
  * threads and may block. */
 #include "backups.h"
 #include "covey/internal/v1/agent.rpc.h"
+#include "machine_roots.h"
 #include "migrate.h"
 #include "passes.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/idmaps.h"
+#include "server/model/instance_type.h"
 #include "sync.h"
 #include "transfer.h"
 #include "transfers.h"
@@ -20,6 +22,9 @@ static int create_root(struct host *host, const Covey__Internal__V1__CreateInsta
     }
     if (!str_empty(request->backup)) {
         return backups__restore_instance(host, request->backup, request->spec, err);
+    }
+    if (instance_type_is_machine(request->spec->type)) {
+        return machine_roots__create(host, request->spec, request->image, err);
     }
     return instances__create_from_image(host, request->spec, request->image, err);
 }

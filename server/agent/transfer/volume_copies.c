@@ -66,13 +66,19 @@ static int copy_files(void *ud, const char *folder, struct error *err)
     return status;
 }
 
+static int measure_disk(void *ud, int64_t *disk_bytes, struct error *err)
+{
+    *disk_bytes = disk__size(((const struct copy_source *)ud)->volume->path);
+    return STATUS_OK;
+}
+
 /* Calls `create` with the source as the content for a volume in `pool`, and keeps the source unchanged meanwhile. */
 static int create_from(struct copy_source *from, const struct pool *pool, create_function *create, void *ud,
                        struct error *err)
 {
     const struct opened_volume *source = from->volume;
     const struct storage_driver *driver = source->pool.driver;
-    const struct volume_content content = {offer_clone, copy_files, from, .is_volume = true};
+    const struct volume_content content = {offer_clone, copy_files, from, .is_volume = true, .measure = measure_disk};
     const bool cloned = pool__clones(&source->pool) && str_eq(source->pool.folder, pool->folder);
     const bool freeze = !cloned || (driver->volume_needs_freeze != NULL && driver->volume_needs_freeze(source->path));
     struct quiesce quiesce = {0};
@@ -128,7 +134,10 @@ int volumes__still(struct host *host, const VolumeSpec *spec, int (*use)(void *u
     random_hex(hex, 8);
     char *path = xasprintf("%s/%s/" VOLUME_UNFINISHED "still-%s", volume.pool.folder,
                            volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT), hex);
-    status = copy_to_plan(&volume, &(struct volume_plan){.pool = &volume.pool, .path = path}, err);
+    struct volume_plan plan = volume__plan(&volume);
+    plan.path = path;
+    plan.size = spec->block ? plan.size : 0; /* files need no limit, but a disk needs enough space */
+    status = copy_to_plan(&volume, &plan, err);
     if (status == STATUS_OK) {
         status = use(ud, path, err);
     }
@@ -159,8 +168,7 @@ static int copy_opened(const struct opened_volume *source, const struct opened_v
         volume__check_exists(source, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct volume_plan plan = {
-        .pool = &target->pool, .path = target->path, .size = volume__quota(&target->pool, target->spec)};
+    struct volume_plan plan = volume__plan(target);
     struct copy_source from = {.volume = source, .frozen = kind == COPY_SNAPSHOT_OF_FROZEN};
     return create_from(&from, plan.pool, create_planned, &plan, err);
 }
@@ -248,11 +256,9 @@ static int replace_with_snapshot(struct host *host, const struct opened_volume *
                                  const struct opened_volume *snapshot, struct error *err)
 {
     const VolumeSpec *spec = volume->spec;
-    struct volume_plan plan = {.pool = &volume->pool,
-                               .path = volume->path,
-                               .uuid = volume__is_root(spec) ? spec->uuid : NULL,
-                               .size = volume__quota(&volume->pool, spec),
-                               .replace = true};
+    struct volume_plan plan = volume__plan(volume);
+    plan.uuid = volume__is_root(spec) ? spec->uuid : NULL;
+    plan.replace = true;
     volumes__read_wait(volume->path);
     if (copy_to_plan(snapshot, &plan, err) != STATUS_OK) {
         return (int)err->code;

@@ -81,7 +81,7 @@ int volumes__usage(struct host *host, const VolumeSpec *spec, struct arena *aren
         volume__close(&volume);
         return (int)err->code;
     }
-    if (spec->block) {
+    if (spec->block || spec->machine) {
         const struct disk_usage usage = disk__usage(&volume.pool, volume.path);
         out->used = usage.used;
         out->total = usage.total;

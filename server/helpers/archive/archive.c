@@ -1,6 +1,7 @@
 /* Reading image archives: the filters and formats that images may have (spec/api.md 8.3), checked entry names, and finding
  * metadata.yaml. Runs on hostile input: in a confined child, never in the daemon. */
 #include "archive_io.h"
+#include "qcow2.h"
 #include "server/helpers/common/writeback.h"
 #include "server/lib/templates/metadata.h"
 #include <errno.h>
@@ -198,8 +199,17 @@ static int64_t stored_bytes(struct archive_entry *entry)
     return total;
 }
 
+static int read_disk_header(struct archive *a, int64_t *disk_bytes, struct error *err)
+{
+    uint8_t header[QCOW2_HEADER_BYTES];
+    const la_ssize_t length = archive_read_data(a, header, sizeof(header));
+    if (length < 0)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Failed to read " IMAGE_DISK ": %s", archive_error_string(a));
+    return qcow2__read_header(header, (size_t)length, disk_bytes, err);
+}
+
 /* Reads until all that must be there has come, but no further than `bytes_max`. */
-static int find_metadata(struct archive *a, int64_t bytes_max, bool whole, struct buf *text, struct error *err)
+static int find_metadata(struct archive *a, int64_t bytes_max, bool whole, struct buf *text, int64_t *disk_bytes, struct error *err)
 {
     struct archive_entry *entry;
     char path[HELPER_PATH_BYTES_MAX];
@@ -207,14 +217,16 @@ static int find_metadata(struct archive *a, int64_t bytes_max, bool whole, struc
     for (int64_t count = 0; !metadata || !rootfs; count++) {
         int rc = archive_read_next_header(a, &entry);
         if (rc == ARCHIVE_EOF)
-            return error_set(err, STATUS_INVALID_ARGUMENT, metadata ? "Image has no rootfs directory" : "Metadata tarball is missing metadata.yaml");
+            return error_set(err, STATUS_INVALID_ARGUMENT, metadata ? "Image has no rootfs directory and no " IMAGE_DISK : "Metadata tarball is missing metadata.yaml");
         if (rc < ARCHIVE_WARN)
             return error_set(err, STATUS_INVALID_ARGUMENT, "The file is not a readable archive: %s", archive_error_string(a));
         if (count >= METADATA_ENTRIES_MAX)
             return error_set(err, STATUS_INVALID_ARGUMENT, "Image has more than %d entries", METADATA_ENTRIES_MAX);
         if (!helper__entry_path(archive_entry_pathname(entry), path, sizeof(path), err))
             return err->code;
-        rootfs = rootfs || str_eq(path, "rootfs") || str_prefix(path, "rootfs/");
+        if (!rootfs && str_eq(path, IMAGE_DISK) && read_disk_header(a, disk_bytes, err))
+            return err->code;
+        rootfs = rootfs || *disk_bytes > 0 || str_eq(path, "rootfs") || str_prefix(path, "rootfs/");
         if (!metadata && str_eq(path, "metadata.yaml")) {
             metadata = true;
             if (helper__read_entry(a, entry, "metadata.yaml", METADATA_BYTES_MAX, text, err))
@@ -227,15 +239,16 @@ static int find_metadata(struct archive *a, int64_t bytes_max, bool whole, struc
     return STATUS_OK;
 }
 
-int helper__archive_metadata(int fd, int64_t file_bytes, bool whole, json_t **out, struct error *err)
+int helper__archive_metadata(int fd, int64_t file_bytes, bool whole, json_t **out, int64_t *disk_bytes, struct error *err)
 {
     struct buf text = {0};
     struct archive *a = helper__archive_open(fd, NULL, err);
     *out = NULL;
+    *disk_bytes = 0;
     if (!a)
         return err->code;
     const int64_t bytes_max = file_bytes > SEARCH_BYTES_MIN / SEARCH_RATIO_MAX ? file_bytes * SEARCH_RATIO_MAX : SEARCH_BYTES_MIN;
-    int status = find_metadata(a, bytes_max, whole, &text, err);
+    int status = find_metadata(a, bytes_max, whole, &text, disk_bytes, err);
     if (!status)
         status = metadata_read(text.data ? text.data : "", text.len, out, err);
     buf_free(&text);

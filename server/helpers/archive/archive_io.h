@@ -7,8 +7,10 @@
 #include <archive_entry.h>
 
 /* Reads an image's metadata.yaml in the API's form; the caller releases *out. `whole` means a unified image, which must
- * also have a root directory. `file_bytes` is the size of the file, and limits how far both are searched for. */
-int helper__archive_metadata(int fd, int64_t file_bytes, bool whole, json_t **out, struct error *err);
+ * also have a root directory or the disk of a machine. *disk_bytes is the size of that disk, or 0. `file_bytes` is the
+ * size of the file, and limits how far both are searched for. */
+int helper__archive_metadata(int fd, int64_t file_bytes, bool whole, json_t **out, int64_t *disk_bytes,
+                             struct error *err);
 /* Checks that the file begins like an archive. */
 int helper__archive_check(int fd, struct error *err);
 /* Opens an archive with the filters and formats that images may have. `gunzip` may be NULL if only the beginning is

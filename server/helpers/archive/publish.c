@@ -1,9 +1,10 @@
-/* `publish`: creates an image from a container's root volume or snapshot. It is one compressed tar archive of
- * metadata.yaml, templates/ and rootfs/, read with the privileges of the container's root. Equal files give equal
- * images. */
+/* `publish`: creates an image from an instance's root volume or snapshot. It is one compressed tar archive of
+ * metadata.yaml, templates/ and rootfs/ or a machine's rootfs.img, read with the privileges of the container's root.
+ * Equal files give equal images. */
 #include "backup_format.h"
 #include "commands.h"
 #include "compression.h"
+#include "image_disk.h"
 #include "instance_metadata.h"
 #include "server/lib/templates/metadata.h"
 #include <errno.h>
@@ -19,6 +20,7 @@ struct publish {
     const json_t *in;
     struct confined volume;
     int archive; /* the output */
+    int disk;    /* of a machine, in the format qcow2; -1 for a container */
 };
 
 /* Returns the instance's metadata with the request's changes. */
@@ -98,7 +100,7 @@ static int write_image(void *ud, struct confined_result *result, struct error *e
         status = helper__pack_folder(out, "templates", result, err);
     }
     if (status == STATUS_OK) {
-        status = helper__pack_folder(out, "rootfs", result, err);
+        status = in->disk >= 0 ? image_disk__pack(out, in->disk, err) : helper__pack_folder(out, "rootfs", result, err);
     }
     if (archive_write_close(out) != ARCHIVE_OK && status == STATUS_OK) {
         status = error_set(err, STATUS_UNAVAILABLE, "Failed to write the image: %s", archive_error_string(out));
@@ -107,12 +109,23 @@ static int write_image(void *ud, struct confined_result *result, struct error *e
     return status;
 }
 
+static int publish_volume(struct publish *publish, struct error *err)
+{
+    struct confined_result result = {0};
+    const char *scratch = helper__text(publish->in, "scratch");
+    if (*scratch != '\0' && image_disk__convert(publish->volume.folder, scratch, &publish->disk, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    publish->volume.attributes = true;
+    return helper__confined(&publish->volume, write_image, publish, &result, err);
+}
+
 /* Input: "volume", "size" (of its UID/GID map), "stream" (a pipe to write to), "compression" (compressor.c),
- * "architecture" (used if the metadata has none), "properties" and "expires_at". */
+ * "architecture" (used if the metadata has none), "properties", "expires_at" and, for a machine, "scratch"
+ * (image_disk.h). */
 int helper__publish(const json_t *in, json_t *out, struct error *err)
 {
     struct compressor compressor = {0};
-    struct confined_result result = {0};
     const int image = open(helper__text(in, "stream"), O_WRONLY | O_CLOEXEC);
     if (image < 0) {
         return error_errno(err, errno, "Failed to open the image");
@@ -122,11 +135,10 @@ int helper__publish(const json_t *in, json_t *out, struct error *err)
     if (status != STATUS_OK) {
         return status;
     }
-    struct publish publish = {.in = in, .archive = compressor.stream};
+    struct publish publish = {.in = in, .archive = compressor.stream, .disk = -1};
     status = helper__open_volume(helper__text(in, "volume"), helper__number(in, "size", 0), &publish.volume, err);
     if (status == STATUS_OK) {
-        publish.volume.attributes = true;
-        status = helper__confined(&publish.volume, write_image, &publish, &result, err);
+        status = publish_volume(&publish, err);
         helper__close_volume(&publish.volume);
     }
     return helper__compressor_end(&compressor, status, err);

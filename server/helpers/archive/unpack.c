@@ -4,6 +4,8 @@
 #include "backup_format.h"
 #include "commands.h"
 #include "entries.h"
+#include "image_disk.h"
+#include "qcow2.h"
 #include "server/helpers/common/writeback.h"
 #include "shifted_backup.h"
 #include <errno.h>
@@ -24,6 +26,8 @@ struct unpack {
     int64_t entries, entries_max, bytes, bytes_max, bytes_checked;
     bool whole; /* unified: only metadata.yaml, templates/ and rootfs/ count */
     bool rootfs_seen;
+    bool machine; /* rootfs.img counts instead of rootfs/ */
+    int disk;     /* receives rootfs.img; -1: that is skipped */
     int image;
     int parent; /* where the last link was made, -1: none was */
     char parent_path[HELPER_PATH_BYTES_MAX];
@@ -164,7 +168,12 @@ static int extract(struct unpack *u, struct error *err)
             if (archive_entry_filetype(entry) != AE_IFDIR)
                 continue;
         }
-        if (u->whole && !helper__belongs(path)) {
+        if (u->disk >= 0 && !u->rootfs_seen && str_eq(path, IMAGE_DISK)) {
+            u->rootfs_seen = true;
+            status = image_disk__extract(in, archive_entry_size(entry), u->disk, err);
+            continue;
+        }
+        if (u->whole && (!helper__belongs(path) || (u->machine && helper__in_rootfs(path)))) {
             status = ++u->entries > u->entries_max ? error_set(err, STATUS_INVALID_ARGUMENT, "Image has more than %lld entries",
                                                                (long long)u->entries_max) : STATUS_OK;
             continue;
@@ -227,13 +236,22 @@ static int make_rootfs(struct unpack *u, struct error *err)
     return STATUS_OK;
 }
 
-/* "image" (unified or metadata), "rootfs" (or ""), "target" (an existing empty folder), "ids" of the container. */
+static int unpack_disk(const struct unpack *u, const char *rootfs, int64_t bytes_max, struct error *err)
+{
+    const int qcow2 = *rootfs ? open(rootfs, O_RDONLY | O_CLOEXEC | O_NOFOLLOW) : u->disk; /* the exit closes it */
+    if (qcow2 < 0)
+        return error_errno(err, errno, "Failed to open the image");
+    return image_disk__unpack(qcow2, &u->to, bytes_max, err);
+}
+
+/* "image" (unified or metadata), "rootfs" (or ""), "target" (an existing empty folder), "ids" of the container.
+ * For a machine also "scratch" (image_disk.h) and "disk_bytes_max". */
 int helper__unpack(const json_t *in, json_t *out, struct error *err)
 {
     struct unpack u = {
         .to = helper__map(in, err),
         .entries_max = helper__number(in, "entries_max", UNPACK_ENTRIES_MAX), .bytes_max = helper__number(in, "bytes_max", UNPACK_BYTES_MAX),
-        .whole = true,
+        .whole = true, .machine = *helper__text(in, "scratch"), .disk = -1,
     };
     const char *image = helper__text(in, "image"), *rootfs = helper__text(in, "rootfs");
     if (err->code)
@@ -244,13 +262,17 @@ int helper__unpack(const json_t *in, json_t *out, struct error *err)
     u.to.folder = target;
     u.to.attributes = true;
     int status = helper__give_folder(&u.to, err);
+    if (!status && u.machine && !*rootfs)
+        status = image_disk__create_scratch(helper__text(in, "scratch"), &u.disk, err);
     if (!status)
         status = unpack_file(&u, image, err);
     if (!status && !*rootfs && !u.rootfs_seen)
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "Image has no rootfs directory");
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "Image has no %s", u.machine ? IMAGE_DISK : "rootfs directory");
     if (!status)
         status = make_rootfs(&u, err);
-    if (!status && *rootfs) {
+    if (!status && u.machine) {
+        status = unpack_disk(&u, rootfs, helper__number(in, "disk_bytes_max", 0), err);
+    } else if (!status && *rootfs) {
         u.whole = false;
         status = unpack_file(&u, rootfs, err);
     }

@@ -9,6 +9,7 @@
 #include "rsync.h"
 #include "confine.h"
 #include "portable_files.h"
+#include "sandbox.h"
 #include "writeback.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -26,7 +27,6 @@
 
 enum {
     MEMORY_BYTES_MAX = 2 << 29, /* address space of each process; enough for lists of millions of files */
-    SAID_BYTES_MAX = 400,       /* how much of the program's messages is kept */
     SOME_VANISHED =
         24,      /* exit code: files vanished during the transfer, as they do in a volume in use. Both ends report it */
     PIPE_IN = 3, /* for the shell that replaces the remote shell */
@@ -34,7 +34,7 @@ enum {
 };
 
 struct folders { /* open directories, or their cloned mount trees; -1 if absent */
-    int volume, other, usr, null;
+    int volume, other;
 };
 
 struct sandbox_job {
@@ -49,25 +49,6 @@ struct sandbox_job {
 };
 
 /* ---- the program's root directory ---- */
-
-static int attach_tree(int tree, const char *name, bool only_read, struct error *err)
-{
-    struct mount_attr attributes = {.attr_set = MOUNT_ATTR_NODEV | (only_read ? MOUNT_ATTR_RDONLY : 0)};
-    if (tree < 0 || mkdir(name, 0700) < 0 || move_mount(tree, "", AT_FDCWD, name, MOVE_MOUNT_F_EMPTY_PATH) < 0 ||
-        mount_setattr(AT_FDCWD, name, AT_RECURSIVE, &attributes, sizeof(attributes)) < 0)
-        return error_errno(err, errno, "Failed to mount %s for rsync", name);
-    return STATUS_OK;
-}
-
-/* The shell needs /dev/null. */
-static int attach_null(int tree, struct error *err)
-{
-    int fd =
-        mkdir("dev", 0755) < 0 || chmod("dev", 0755) < 0 ? -1 : open("dev/null", O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
-    if (fd < 0 || close(fd) < 0 || move_mount(tree, "", AT_FDCWD, "dev/null", MOVE_MOUNT_F_EMPTY_PATH) < 0)
-        return error_errno(err, errno, "Failed to mount /dev/null for rsync");
-    return STATUS_OK;
-}
 
 /* These marker files tell the host a volume's device, owner and UID/GID map. A sender must not create or change them.
  */
@@ -104,29 +85,10 @@ static void remove_foreign_marks(int volume)
     unlinkat(volume, BACKUP_CONFIG, 0);
 }
 
-/* A clone of a shared mount is a peer of the original, so what is mounted on it would appear on the host. Returns a
- * private clone, or -1. */
-static int clone_tree(int directory, const char *path)
-{
-    struct mount_attr private = {.propagation = MS_PRIVATE};
-    int tree = open_tree(directory, path, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_EMPTY_PATH | AT_RECURSIVE);
-    if (tree >= 0 && mount_setattr(tree, "", AT_EMPTY_PATH | AT_RECURSIVE, &private, sizeof(private)) < 0) {
-        close(tree);
-        return -1;
-    }
-    return tree;
-}
-
-static int clone_folder(int folder)
-{
-    return folder < 0 ? -1 : clone_tree(folder, "");
-}
-
 /* Trees must be cloned in the mount namespace in which the directories were opened. */
 static struct folders clone_folders(const struct folders *open)
 {
-    return (struct folders){clone_folder(open->volume), clone_folder(open->other), clone_tree(AT_FDCWD, "/usr"),
-                            clone_tree(AT_FDCWD, "/dev/null")};
+    return (struct folders){sandbox__clone(open->volume), sandbox__clone(open->other)};
 }
 
 /* Changing the user also clears the parent-death signal. */
@@ -138,22 +100,21 @@ static int enter_users(int users, struct error *err)
     return STATUS_OK;
 }
 
-static int enter_sandbox(const struct sandbox_job *job, struct error *err)
+static int attach_folders(const void *ud, struct error *err)
 {
-    static const char *const links[][2] = {{"usr/bin", "bin"}, {"usr/lib", "lib"}, {"usr/lib64", "lib64"}};
-    const struct folders *trees = &job->trees;
-    if (helper__make_root(MS_NOSUID | MS_NODEV, "size=64k,mode=0755", err))
-        return err->code;
-    if (attach_tree(trees->usr, "usr", true, err) || attach_null(trees->null, err) ||
-        attach_tree(trees->volume, "volume", !job->receives, err) ||
-        (job->open.other >= 0 && attach_tree(trees->other, "other", true, err)) ||
-        (guards_marks(job) && guard_marks(err)))
-        return err->code;
-    for (size_t i = 0; i < sizeof(links) / sizeof(links[0]); i++)
-        if (symlink(links[i][0], links[i][1]) < 0)
-            return error_errno(err, errno, "Failed to create a root directory for rsync");
-    if (helper__pivot_root(err) || (job->users >= 0 && enter_users(job->users, err)))
-        return err->code;
+    const struct sandbox_job *job = ud;
+    if (sandbox__attach(job->trees.volume, "volume", !job->receives, err) != STATUS_OK ||
+        (job->open.other >= 0 && sandbox__attach(job->trees.other, "other", true, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    return guards_marks(job) ? guard_marks(err) : STATUS_OK;
+}
+
+static int drop_privileges(const struct sandbox_job *job, struct error *err)
+{
+    if (job->users >= 0 && enter_users(job->users, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     /* A receiving rsync cannot be told to skip device nodes. It creates them, and unwanted ones are removed afterwards.
      */
     if (job->stream)
@@ -221,8 +182,12 @@ static void build_arguments(const struct sandbox_job *job, struct arguments *out
     add_arguments(out, local ? here : job->receives ? into : from);
 }
 
-static void run_program(const struct sandbox_job *job, int said)
+static int run_program(const void *ud, int said, struct error *err)
 {
+    const struct sandbox_job *job = ud;
+    if (drop_privileges(job, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     struct arguments arguments = {0};
     char *const environment[] = {"PATH=/usr/bin:/bin", "LC_ALL=C", NULL};
     build_arguments(job, &arguments);
@@ -239,28 +204,7 @@ static void run_program(const struct sandbox_job *job, int said)
     if (ready)
         execve(job->stream ? "/usr/bin/btrfs" : "/usr/bin/rsync", (char *const *)(uintptr_t)arguments.list,
                environment);
-    dprintf(said, "Failed to start %s: %s\n", arguments.list[0], strerror(errno));
-    _exit(127);
-}
-
-/* Reads the program's messages to their end, and drops what does not fit. */
-static void read_messages(int said, char text[SAID_BYTES_MAX + 1])
-{
-    char chunk[4096];
-    size_t len = 0;
-    for (ssize_t n = 1; n != 0;) {
-        n = read(said, chunk, sizeof(chunk));
-        if (n < 0 && errno != EINTR)
-            break;
-        size_t room = SAID_BYTES_MAX - len, take = n > 0 ? (size_t)n : 0;
-        take = take < room ? take : room;
-        memcpy(text + len, chunk, take);
-        len += take;
-    }
-    text[len] = '\0';
-    for (size_t i = 0; i < len; i++)
-        if (text[i] == '\n')
-            text[i] = i + 1 < len ? ' ' : '\0';
+    return error_errno(err, errno, "Failed to start %s", arguments.list[0]);
 }
 
 static int check_exit_status(int exit_status, const char *program, const char *said, struct error *err)
@@ -274,53 +218,22 @@ static int check_exit_status(int exit_status, const char *program, const char *s
                      "%s failed (%d): %s", program, code, said);
 }
 
-/* Runs in a child with its own namespaces. Its child is their first process and executes the program, so everything
- * that the program starts ends with it. */
-static void run_sandbox(const struct sandbox_job *job, int said)
-{
-    struct error err = ERROR_INIT;
-    if (helper__limit(MEMORY_BYTES_MAX, CLONE_NEWPID, &err)) {
-        dprintf(said, "%s\n", err.text);
-        _exit(127);
-    }
-    pid_t pid = fork();
-    if (pid == 0) {
-        if (prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 || enter_sandbox(job, &err)) {
-            dprintf(said, "%s\n", err.text);
-            _exit(127);
-        }
-        run_program(job, said);
-    }
-    int status = 0;
-    while (pid > 0 && waitpid(pid, &status, 0) < 0 && errno == EINTR)
-        ;
-    if (pid > 0 && WIFSIGNALED(status))
-        kill(getpid(), SIGKILL);
-    _exit(pid > 0 ? WEXITSTATUS(status) : 127);
-}
-
 static int run_job(const struct sandbox_job *job, struct error *err)
 {
-    int said[2], status = 0;
-    char text[SAID_BYTES_MAX + 1];
-    if (pipe2(said, O_CLOEXEC) < 0)
-        return error_errno(err, errno, "Failed to create a pipe");
-    pid_t pid = fork();
-    if (pid < 0)
-        return error_errno(err, errno, "Failed to fork");
-    if (pid == 0)
-        run_sandbox(job, said[1]);
-    close(said[1]);
+    struct sandbox sandbox = {
+        .memory_bytes = MEMORY_BYTES_MAX, .attach = attach_folders, .execute = run_program, .ud = job};
+    if (sandbox__start(&sandbox, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (job->from >= 0) { /* otherwise the other side would not see the pipe close */
         close(job->from);
         if (job->to >= 0)
             close(job->to);
     }
-    read_messages(said[0], text);
-    close(said[0]);
-    while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
-        ;
-    return check_exit_status(status, job->stream ? "btrfs receive" : "rsync", text, err);
+    if (sandbox__wait(&sandbox, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return check_exit_status(sandbox.wait_status, job->stream ? "btrfs receive" : "rsync", sandbox.message, err);
 }
 
 static int open_folder(const char *path, int *out, struct error *err)

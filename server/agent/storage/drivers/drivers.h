@@ -7,7 +7,7 @@
 #include "server/agent/system/specs.h"
 #include <jansson.h>
 
-#define VOLUME_DISK "rootfs/root.img" /* in the directory of a block volume */
+#define VOLUME_DISK "rootfs/root.img" /* in the directory of a block volume or of a machine */
 
 enum {
     POOL_ANSWER_KEYS = 4,

@@ -1,0 +1,172 @@
+/* The root volumes of instances; see volumes.h. */
+#include "volumes.h"
+
+#include "disk.h"
+#include "machine_volume.h"
+#include "server/agent/registry/registry.h"
+#include "server/model/device_rules.h"
+#include "server/model/instance_type.h"
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+/* Renames a volume that an older version named after its container. */
+static int find_root_path(const struct pool *pool, const InstanceSpec *spec, enum volume_need need, char **path,
+                          struct error *err)
+{
+    char *id = instances__id(spec), *key = instances__key(spec->project, spec->name);
+    char *former = xasprintf("%s/containers/%s", pool->folder, key);
+    *path = xasprintf("%s/containers/%s", pool->folder, id);
+    int status = STATUS_OK;
+    if (!str_empty(spec->volume) && str_eq(spec->volume, spec->uuid) && access(*path, F_OK) < 0 &&
+        volumes__owner(former, spec->uuid) == OWNER_SAME && rename(former, *path) < 0)
+        status = error_errno(err, errno, "Failed to rename the volume");
+    else
+        status = volumes__find(pool, *path, need, err);
+    free(id);
+    free(key);
+    free(former);
+    if (status) {
+        free(*path);
+        *path = NULL;
+    }
+    return status;
+}
+
+/* Call pool__close() and free *path, after a failure too. */
+static int open_root(struct host *host, const InstanceSpec *spec, enum volume_need need, struct pool *pool, char **path,
+                     struct error *err)
+{
+    *path = NULL;
+    const int status = pool__open(host, spec->pool, pool, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return find_root_path(pool, spec, need, path, err);
+}
+
+int volumes__find_root(struct host *host, const InstanceSpec *spec, enum volume_need need, char **path,
+                       struct error *err)
+{
+    struct pool pool;
+    int status = open_root(host, spec, need, &pool, path, err);
+    pool__close(&pool);
+    return status;
+}
+
+int volumes__root(struct host *host, const InstanceSpec *spec, char **path, struct error *err)
+{
+    return volumes__find_root(host, spec, VOLUME_FILES, path, err);
+}
+
+/* Returns the limit of the root disk in bytes, 0 for none, or -1 if the request does not describe that disk. */
+static int64_t root_size(const InstanceSpec *spec, bool with_default)
+{
+    struct arena arena;
+    size_t count;
+    int64_t bytes = 0;
+    arena_init(&arena);
+    const struct device *devices = config__devices(spec, &arena, &count), *root = devices_root(devices, count);
+    const char *text = root ? device_get(root, "size") : NULL;
+    if (!text && spec->pool && with_default)
+        text = pools__key(spec->pool, "volume.size");
+    if (text && size_parse(text, &bytes))
+        bytes = 0;
+    arena_clear(&arena);
+    return root && spec->pool ? bytes : -1;
+}
+
+int64_t volumes__root_size(const InstanceSpec *spec)
+{
+    const int64_t size = root_size(spec, true);
+    return size > 0 ? size : 0;
+}
+
+int volumes__root_make(struct host *host, const InstanceSpec *spec, const struct volume_content *content,
+                       struct error *err)
+{
+    struct pool pool;
+    char *path = NULL;
+    int status = open_root(host, spec, VOLUME_FILES, &pool, &path, err);
+    if (!status && access(path, F_OK) == 0) { /* from an earlier attempt, or another instance's */
+        status = volumes__owner(path, spec->uuid) == OWNER_SAME
+                     ? STATUS_OK
+                     : error_set(err, STATUS_ALREADY_EXISTS,
+                                 "A volume of instance \"%s\" already exists on this member", spec->name);
+    } else if (!status) {
+        const bool machine = instance_type_is_machine(spec->type);
+        const struct volume_plan plan = {.pool = &pool,
+                                         .path = path,
+                                         .uuid = spec->uuid,
+                                         .size = volumes__root_size(spec),
+                                         .content = content,
+                                         .machine = machine,
+                                         .grows_disk = machine && !content->is_volume};
+        status = volumes__make(&plan, err);
+    }
+    free(path);
+    pool__close(&pool);
+    return status;
+}
+
+int volumes__check_root_creation(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    struct pool pool;
+    char *path = NULL;
+    int status = open_root(host, spec, VOLUME_FILES, &pool, &path, err);
+    if (status == STATUS_OK) {
+        status = volumes__check_creation(&pool, path, err);
+    }
+    free(path);
+    pool__close(&pool);
+    return status;
+}
+
+int volumes__root_limit(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    struct pool pool;
+    char *path = NULL;
+    const bool machine = instance_type_is_machine(spec->type);
+    const int64_t size = root_size(spec, !machine);
+    if (size < 0)
+        return STATUS_OK;
+    int status = open_root(host, spec, VOLUME_FILES, &pool, &path, err);
+    if (!status && access(path, F_OK) == 0)
+        status = (machine ? machine_volume__grow : volumes__limit)(&pool, path, size, err);
+    free(path);
+    pool__close(&pool);
+    return status;
+}
+
+int64_t volumes__root_used(struct host *host, const InstanceSpec *spec)
+{
+    struct pool pool;
+    char *path = NULL;
+    int status = open_root(host, spec, VOLUME_DIRECTORY, &pool, &path, ERROR_IGNORED);
+    int64_t used = -1;
+    if (status == STATUS_OK && instance_type_is_machine(spec->type)) {
+        used = disk__usage(&pool, path).used;
+    } else if (status == STATUS_OK && pool.driver->volume_used != NULL) {
+        used = pool.driver->volume_used(path);
+    }
+    free(path);
+    pool__close(&pool);
+    return used;
+}
+
+int volumes__root_delete(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    struct pool pool;
+    char *path = NULL;
+    int status = open_root(host, spec, VOLUME_DIRECTORY, &pool, &path, err);
+    if (status == STATUS_OK) {
+        status = volumes__check_mounted(&pool, path, err);
+    }
+    pool__close(&pool);
+    /* A volume named after its instance may belong to a later instance of that name. IDs are never reused. */
+    if (!status && (!str_empty(spec->volume) || volumes__owner(path, spec->uuid) != OWNER_OTHER))
+        status = (str_empty(spec->volume) ? volumes__drop : volumes__remove)(host, path, err);
+    free(path);
+    return status;
+}

@@ -1,0 +1,151 @@
+/* See sandbox.h. A child creates the namespaces. Its own child is their first process and executes the program, so
+ * everything that the program starts ends with it. */
+#include "sandbox.h"
+
+#include "confine.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <sched.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/mount.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum { EXIT_NOT_STARTED = 127, WATCH_MS = 100 };
+
+/* A clone of a shared mount is a peer of the original, so what is mounted on it would appear on the host. */
+static int clone_tree(int directory, const char *path)
+{
+    struct mount_attr private = {.propagation = MS_PRIVATE};
+    const int tree = open_tree(directory, path, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_EMPTY_PATH | AT_RECURSIVE);
+    if (tree >= 0 && mount_setattr(tree, "", AT_EMPTY_PATH | AT_RECURSIVE, &private, sizeof private) < 0) {
+        close(tree);
+        return -1;
+    }
+    return tree;
+}
+
+int sandbox__clone(int file)
+{
+    return file < 0 ? -1 : clone_tree(file, "");
+}
+
+static bool mount_tree(int tree, const char *name)
+{
+    struct stat st;
+    return fstat(tree, &st) == 0 && (S_ISDIR(st.st_mode) ? mkdir(name, 0700) : mknod(name, S_IFREG | 0600, 0)) == 0 &&
+           move_mount(tree, "", AT_FDCWD, name, MOVE_MOUNT_F_EMPTY_PATH) == 0;
+}
+
+int sandbox__attach(int tree, const char *name, bool read_only, struct error *err)
+{
+    struct mount_attr attributes = {.attr_set = MOUNT_ATTR_NODEV | (read_only ? MOUNT_ATTR_RDONLY : 0)};
+    if (!mount_tree(tree, name) || mount_setattr(AT_FDCWD, name, AT_RECURSIVE, &attributes, sizeof attributes) < 0) {
+        return error_errno(err, errno, "Failed to mount %s in the sandbox", name);
+    }
+    return STATUS_OK;
+}
+
+static int enter_root(const struct sandbox *sandbox, struct error *err)
+{
+    static const char *const links[][2] = {{"usr/bin", "bin"}, {"usr/lib", "lib"}, {"usr/lib64", "lib64"}};
+    const int usr = clone_tree(AT_FDCWD, "/usr"), null = clone_tree(AT_FDCWD, "/dev/null");
+    if (helper__make_root(MS_NOSUID | MS_NODEV, "size=64k,mode=0755", err) != STATUS_OK ||
+        sandbox__attach(usr, "usr", true, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    bool created = mkdir("dev", 0755) == 0 && chmod("dev", 0755) == 0 && mount_tree(null, "dev/null");
+    for (size_t i = 0; i < sizeof links / sizeof *links && created; i++) {
+        created = symlink(links[i][0], links[i][1]) == 0;
+    }
+    if (!created) {
+        return error_errno(err, errno, "Failed to create the root directory of the sandbox");
+    }
+    if (sandbox->attach(sandbox->ud, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return helper__pivot_root(err);
+}
+
+static _Noreturn void exit_with(int messages, const struct error *err)
+{
+    dprintf(messages, "%s\n", err->text);
+    _exit(EXIT_NOT_STARTED);
+}
+
+static _Noreturn void run_child(const struct sandbox *sandbox, int messages)
+{
+    struct error err = ERROR_INIT;
+    if (helper__limit(sandbox->memory_bytes, CLONE_NEWPID, &err) != STATUS_OK) {
+        exit_with(messages, &err);
+    }
+    const pid_t pid = fork();
+    if (pid == 0) {
+        if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && enter_root(sandbox, &err) == STATUS_OK) {
+            sandbox->execute(sandbox->ud, messages, &err);
+        }
+        exit_with(messages, &err);
+    }
+    int status = 0;
+    while (pid > 0 && waitpid(pid, &status, 0) < 0 && errno == EINTR) {
+    }
+    if (pid > 0 && WIFSIGNALED(status)) {
+        kill(getpid(), SIGKILL);
+    }
+    _exit(pid > 0 ? WEXITSTATUS(status) : EXIT_NOT_STARTED);
+}
+
+int sandbox__start(struct sandbox *sandbox, struct error *err)
+{
+    int messages[2];
+    if (pipe2(messages, O_CLOEXEC) < 0) {
+        return error_errno(err, errno, "Failed to create a pipe");
+    }
+    sandbox->pid = fork();
+    if (sandbox->pid == 0) {
+        run_child(sandbox, messages[1]);
+    }
+    const int why = errno;
+    close(messages[1]);
+    sandbox->messages = messages[0];
+    if (sandbox->pid < 0) {
+        close(messages[0]);
+        return error_errno(err, why, "Failed to fork");
+    }
+    return STATUS_OK;
+}
+
+/* Returns false at the end of the messages. What does not fit is dropped. */
+static bool read_message(struct sandbox *sandbox, size_t *length)
+{
+    char chunk[4096];
+    if (poll(&(struct pollfd){.fd = sandbox->messages, .events = POLLIN}, 1, WATCH_MS) <= 0) {
+        return true;
+    }
+    const ssize_t n = read(sandbox->messages, chunk, sizeof chunk);
+    for (ssize_t i = 0; i < n && *length < SANDBOX_MESSAGE_BYTES_MAX; i++) {
+        sandbox->message[(*length)++] = (char)(chunk[i] == '\n' ? ' ' : chunk[i]);
+    }
+    return n > 0 || (n < 0 && errno == EINTR);
+}
+
+int sandbox__wait(struct sandbox *sandbox, struct error *err)
+{
+    size_t length = 0;
+    int status = STATUS_OK;
+    while (status == STATUS_OK && read_message(sandbox, &length)) {
+        status = sandbox->watch != NULL ? sandbox->watch(sandbox->ud, err) : STATUS_OK;
+    }
+    if (status != STATUS_OK) {
+        kill(sandbox->pid, SIGKILL);
+    }
+    sandbox->message[length > 0 && sandbox->message[length - 1] == ' ' ? length - 1 : length] = '\0';
+    close(sandbox->messages);
+    while (waitpid(sandbox->pid, &sandbox->wait_status, 0) < 0 && errno == EINTR) {
+    }
+    return status;
+}

@@ -1,0 +1,13 @@
+/* The files of a virtual machine in the directory `rootfs` of its volume. LXD and Incus use the same names, but keep
+ * the files beside the metadata. Pure. */
+#ifndef COVEY_SERVER_MODEL_MACHINE_FILES_H
+#define COVEY_SERVER_MODEL_MACHINE_FILES_H
+
+#define MACHINE_DISK_NAME "root.img"    /* a sparse raw disk; block volumes have one too */
+#define MACHINE_NVRAM_NAME "qemu.nvram" /* the firmware's variables; also the prefix of files that describe them */
+#define TPM_STATE_PREFIX "tpm."         /* with a device's name, the directory of its state; containers have it too */
+
+/* The format of an error, with the size of the image's disk and that of the root disk. */
+#define MACHINE_IMAGE_TOO_LARGE "The image's disk has %lld bytes, more than the root disk's size of %lld"
+
+#endif
