@@ -27,7 +27,7 @@ enum status { /* values are gRPC's: https://grpc.io/docs/guides/status-codes/ */
     STATUS_INTERNAL = 13,           /* HTTP 500 */
     STATUS_UNAVAILABLE = 14,        /* HTTP 503; nothing was done; may be retried */
     STATUS_DATA_LOSS = 15,          /* HTTP 500 */
-    STATUS_UNAUTHENTICATED = 16,    /* HTTP 403 (LXD never answers 401) */
+    STATUS_UNAUTHENTICATED = 16,    /* HTTP 403, or 401 with CAUSE_TOKEN */
 };
 
 /* What callers decide by when the code does not tell enough; texts are for people only (`tests/lint errors`). Sent between programs: numbers stay. */
@@ -44,6 +44,7 @@ enum error_cause {
     CAUSE_TOO_FEW_ARGUMENTS = 9,
     CAUSE_TOO_MANY_ARGUMENTS = 10,
     CAUSE_NO_FLAG_VALUE = 11, /* a command's last flag needs one */
+    CAUSE_TOKEN = 12,         /* the bearer token is bad, and a new login may help */
 };
 
 enum { ERROR_TEXT_MAX = 1024 }; /* bytes with the NUL; longer texts are cut */

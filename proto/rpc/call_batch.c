@@ -526,7 +526,9 @@ static void start_one(struct call_batch *batch, size_t index, const call_t *mess
         item->key = grpc_slice_from_static_string(message->metadata[i]);
         item->value = grpc_slice_from_static_string(message->metadata[i + 1]);
     }
-    if (caller__build(call, &err) != STATUS_OK || server__admit_caller(call, &err) != STATUS_OK) {
+    if (caller__build(call, &err) == STATUS_OK && bearer__take(call))
+        return;
+    if (err.code != STATUS_OK || server__admit_caller(call, &err) != STATUS_OK) {
         server__fail(call, err.code, &err);
         return;
     }

@@ -2,6 +2,8 @@
  * socket, members that forward); the access column; the same facts written as metadata for the next member.
  *
  * Thread: queue threads (build) and any (the rest); nothing blocks. What may fail: claims that make no sense are refused, never guessed. */
+#include "account.h"
+#include "name_list.h"
 #include "relay.h"
 #include "rpc_private.h"
 #include <grpc/support/alloc.h>
@@ -46,7 +48,7 @@ static void classify(struct rpc_call *call, struct caller *caller)
 {
     caller->arena = &call->arena;
     caller->class = CALLER_NONE;
-    if (caller->fingerprint[0] != '\0' && rpc__policy.classify != NULL)
+    if ((caller->fingerprint[0] != '\0' || caller->account != NULL) && rpc__policy.classify != NULL)
         rpc__policy.classify(rpc__policy.ud, caller);
 }
 
@@ -145,38 +147,11 @@ static int claim_fingerprint(struct rpc_call *call, struct caller *caller, struc
     return STATUS_OK;
 }
 
-/* Names separated by commas, each escaped by percent signs. */
-static char **parse_projects(struct arena *arena, char *text)
-{
-    size_t count = text[0] != '\0';
-    for (const char *p = text; *p != '\0'; p++)
-        count += *p == ',';
-    char **projects = arena_alloc(arena, (count + 1) * sizeof(*projects));
-    size_t n = 0;
-    for (char *save = NULL, *name = strtok_r(text, ",", &save); name != NULL; name = strtok_r(NULL, ",", &save)) {
-        char *out = arena_alloc(arena, strlen(name) + 1);
-        projects[n++] = out;
-        while (*name != '\0') {
-            uint8_t byte;
-            char pair[3] = "";
-            if (name[0] == '%' && name[1] != '\0' && name[2] != '\0')
-                memcpy(pair, name + 1, 2);
-            if (pair[0] != '\0' && hex_decode(pair, &byte, 1) == 0) {
-                *out++ = (char)byte;
-                name += 3;
-            } else {
-                *out++ = *name++;
-            }
-        }
-    }
-    return projects;
-}
-
 /* The list of projects was too long for a header, so it is read from this member's trust store. The caller stays restricted even if that
  * store is older or newer than the sender's. */
 static char **projects_from_trust_store(struct rpc_call *call, const struct caller *claimed)
 {
-    struct caller known = {.cert_pem = claimed->cert_pem};
+    struct caller known = {.cert_pem = claimed->cert_pem, .account = claimed->account};
     memcpy(known.fingerprint, claimed->fingerprint, sizeof(known.fingerprint));
     classify(call, &known);
     return known.restricted ? known.projects : arena_alloc(&call->arena, sizeof(*known.projects));
@@ -201,13 +176,17 @@ static int claim_all(struct rpc_call *call, struct error *err)
         char *projects = arena_alloc(&call->arena, PROJECTS_TEXT_MAX);
         if (!md_get(&call->metadata, "covey-caller-projects", projects, PROJECTS_TEXT_MAX))
             return error_set(err, STATUS_INVALID_ARGUMENT, "covey-caller-projects is larger than %d bytes", PROJECTS_TEXT_MAX);
-        claimed.projects = parse_projects(&call->arena, projects);
+        claimed.projects = name_list_parse(projects, &call->arena);
     }
     md_get(&call->metadata, "covey-caller-protocol", claimed.protocol, sizeof(claimed.protocol));
     md_get(&call->metadata, "covey-caller-user", claimed.username, sizeof(claimed.username));
     md_get(&call->metadata, "covey-caller-address", claimed.address, sizeof(claimed.address));
     if (claim_fingerprint(call, &claimed, err) != STATUS_OK || claim_cert(call, &claimed, err) != STATUS_OK)
         return STATUS_INVALID_ARGUMENT;
+    const char *account = rpc_metadata(call, "covey-caller-account");
+    claimed.account = account_parse(account, &call->arena);
+    if (account != NULL && claimed.account == NULL)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "invalid covey-caller-account");
     if (claimed.restricted && claimed.projects == NULL)
         claimed.projects = projects_from_trust_store(call, &claimed);
     call->caller = claimed;
@@ -324,20 +303,6 @@ bool caller__may(const struct rpc_call *call, const struct caller *caller)
 
 /* ---- the way out ---- */
 
-static void projects_text(char *const *projects, struct buf *out)
-{
-    for (size_t i = 0; projects[i] != NULL; i++) {
-        if (i > 0)
-            buf_puts(out, ",");
-        for (const char *p = projects[i]; *p != '\0'; p++) {
-            if (*p == '%' || *p == ',' || *p <= ' ' || *p >= 0x7f)
-                buf_printf(out, "%%%02x", (unsigned)(uint8_t)*p);
-            else
-                buf_add(out, p, 1);
-        }
-    }
-}
-
 /* Values that are no legal headers (user names may be anything) are left out: they only inform. */
 static void add_info(struct md_list *list, const char *key, const char *value)
 {
@@ -353,13 +318,15 @@ void caller__to_md(const struct rpc_call *call, struct md_list *list)
     covey_assert(md_add(list, "covey-caller-class", class_names[caller->class]));
     if (caller->restricted) {
         struct buf text = {0};
-        if (caller->projects != NULL)
-            projects_text(caller->projects, &text);
+        for (char **project = caller->projects; project != NULL && *project != NULL; project++)
+            name_list_add(&text, *project);
         covey_assert(md_add(list, "covey-caller-restricted", "1"));
         if (text.len < PROJECTS_TEXT_MAX) /* else the receiver looks the certificate up */
             covey_assert(md_add(list, "covey-caller-projects", text.data != NULL ? text.data : ""));
         buf_free(&text);
     }
+    if (caller->account != NULL)
+        covey_assert(md_add(list, "covey-caller-account", caller->account->text));
     add_info(list, "covey-caller-protocol", caller->protocol);
     add_info(list, "covey-caller-user", caller->username);
     add_info(list, "covey-caller-address", caller->address);

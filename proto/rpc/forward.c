@@ -17,7 +17,7 @@
 static bool key_is_ours(const char *key, size_t len)
 {
     static const char *const exact[] = {"user-agent", "content-type", "te", "host", "accept-encoding", "covey-forwarded", "covey-request-id",
-                                        SINGLE_MESSAGE_KEY};
+                                        SINGLE_MESSAGE_KEY, "authorization"};
     for (size_t i = 0; i < sizeof(exact) / sizeof(exact[0]); i++) {
         if (strlen(exact[i]) == len && memcmp(exact[i], key, len) == 0)
             return true;

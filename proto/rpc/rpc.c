@@ -359,6 +359,8 @@ void rpc__error_to_md(const struct error *err, struct md_list *list)
         snprintf(text, sizeof(text), "%d", (int)err->cause);
         md_add(list, "covey-cause", text);
     }
+    if (err->cause == CAUSE_TOKEN)
+        bearer__challenge_to_md(list);
 }
 
 void rpc__error_from_md(const grpc_metadata_array *array, struct error *err)

@@ -18,7 +18,7 @@ enum {
     RPC_QUEUED_CALLS_MAX = 4096,          /* waiting for a worker; beyond: RESOURCE_EXHAUSTED */
     RPC_DEADLINE_MS_DEFAULT = 60 * 1000,
     RPC_STREAM_QUEUE_BYTES_MAX = 8 << 20, /* unsent bytes of one stream; beyond: rpc_send blocks or, non-blocking, refuses */
-    RPC_METADATA_BYTES_MAX = 16 << 10,
+    RPC_METADATA_BYTES_MAX = 48 << 10,    /* enough for a bearer token, or for a forwarded account with its projects */
     RPC_STRANGERS_MAX = 256, /* connections given to a server on which no trusted caller has called yet; beyond: the oldest is closed */
     /* A request of an untrusted client, or the first message of its stream: enough for a certificate and a token. */
     RPC_UNTRUSTED_REQUEST_BYTES_MAX = 64 << 10,
@@ -36,9 +36,12 @@ void rpc_shutdown(void); /* all servers and channels must be destroyed before; j
 enum caller_class { /* how the call came in; the daemon decides rights from it (server/services/auth) */
     CALLER_NONE,        /* TLS, certificate absent or not trusted */
     CALLER_LOCAL_ADMIN, /* local socket, root or the socket's group */
-    CALLER_CLIENT,      /* trusted certificate of type client */
+    CALLER_CLIENT,      /* trusted certificate of type client, browser login, or OIDC account */
     CALLER_MEMBER,      /* certificate of a member of this cluster, speaking for itself */
 };
+
+struct account;     /* account.h */
+struct permissions; /* roles.h */
 
 struct caller {
     enum caller_class class;
@@ -46,11 +49,13 @@ struct caller {
     bool by_authority;           /* trusted for who signed its certificate, which travels with its calls therefore */
     char **projects;             /* NULL-terminated when restricted; lives as long as the call */
     struct arena *arena;         /* the call's: rpc_policy.classify allocates projects from it */
-    char protocol[16];           /* "unix", "tls", "cluster": for requestor fields */
-    char username[FINGERPRINT_SIZE]; /* system user, or certificate fingerprint */
+    char protocol[16];           /* "unix", "tls", "cluster", "login", "oidc": for requestor fields */
+    char username[FINGERPRINT_SIZE]; /* unique per identity: system user, certificate fingerprint, or account ID; see caller_name() */
     char address[64];            /* peer address, "@" for local sockets */
     char fingerprint[FINGERPRINT_SIZE]; /* "" without a certificate */
     const char *cert_pem;        /* the certificate presented, NULL if none; lives as long as the call */
+    const struct account *account;         /* of a bearer token or its browser login, else NULL; lives as long as the call */
+    const struct permissions *permissions; /* set by the dispatcher; NULL before */
 };
 /* Whether the caller (NULL: the daemon itself) may see what lies in the project. The dispatcher asks it for methods that name a project (covey.v1.Scope); handlers ask it only for the rows
  * of lists and streams over projects. */
@@ -147,7 +152,7 @@ void rpc_bind(const char *service, const struct rpc_binding *bindings, size_t co
 /* The dispatcher's policy, set once by the daemon; every hook may be called from any thread. */
 struct rpc_policy {
     void *ud;
-    /* Fills class/restricted/projects from fingerprint and cert_pem (TLS callers). */
+    /* Fills class/restricted/projects from fingerprint and cert_pem, or from the account (TLS callers). */
     void (*classify)(void *ud, struct caller *caller);
     /* Chooses where a call runs: 0 and *channel = NULL for here, or a channel (borrowed with a reference, see rpc_channel_ref) to forward to.
      * May wait for a leader, at most the call's deadline; runs on a worker thread. For ROUTE_LEADER after a not_leader answer it is asked again with

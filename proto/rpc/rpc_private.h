@@ -303,6 +303,12 @@ bool open_calls__stays_open(const struct method *method); /* a stream, or a read
 int open_calls__register(struct rpc_call *call, struct error *err); /* after server__admit_caller; fails at a limit */
 void open_calls__note_request(const struct rpc_call *call, const ProtobufCMessage *request);
 
+/* ---- bearer.c ---- */
+/* After caller__build: verifies the call's token, if it has one. True: it took the handler's reference, and has refused the call or will pass it to server__accept(). */
+bool bearer__take(struct rpc_call *call);
+void bearer__challenge_to_md(struct md_list *list);
+void server__accept(struct rpc_call *call); /* server.c: admits and starts an authenticated call; takes the handler's reference */
+
 /* ---- inflate.c ---- */
 /* Replaces a compressed message of the call's caller by its content; others, and NULL, stay as they are. */
 int server__inflate(const struct rpc_call *call, grpc_byte_buffer **buffer, struct error *err);

@@ -285,9 +285,17 @@ static void accept_call(struct rpc_call *call)
         call__watch_end(call);
     if (call->method == &unknown_method)
         error_set(&err, STATUS_UNIMPLEMENTED, "not implemented");
-    else if (caller__build(call, &err) == STATUS_OK && server__admit_caller(call, &err) == STATUS_OK)
-        open_calls__register(call, &err);
-    if (err.code != STATUS_OK)
+    if (err.code != STATUS_OK || caller__build(call, &err) != STATUS_OK)
+        server__fail(call, err.code, &err);
+    else if (!bearer__take(call))
+        server__accept(call);
+}
+
+void server__accept(struct rpc_call *call)
+{
+    struct error err = ERROR_INIT;
+
+    if (server__admit_caller(call, &err) != STATUS_OK || open_calls__register(call, &err) != STATUS_OK)
         server__fail(call, err.code, &err);
     else if (!turns__take(call))
         turns__wait(call);

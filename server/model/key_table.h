@@ -58,6 +58,7 @@ struct config_key {
     bool instance_only;    /* instances: profiles cannot have it */
     bool overrides_server; /* projects: replaces the server key of the same name */
     bool hidden;           /* server: stored hashed, and shown as true */
+    bool unhashed;         /* server: with `hidden`, stored as given; only the database has the value */
     bool later;            /* server: newer than LXD 5.0, so errors have the wording of later releases */
     int port;              /* server: the default port of an address; 0 means ADDRESS_PORT */
 };

@@ -3,6 +3,7 @@
  *
  * A view is immutable and counted; readers take a reference under a mutex. Thread: any. */
 #include "view.h"
+#include "proto/rpc/account.h"
 
 #include "authority.h"
 
@@ -515,11 +516,25 @@ static void classify_certificate(const struct view *view, struct caller *caller)
     }
 }
 
+/* An account of the configured provider is trusted, but has no project until its groups give it one. The expiry of
+ * its token is not checked here, because a call that has begun may go on. */
+static void classify_account(const struct view *view, struct caller *caller)
+{
+    if (str_eq(view_config(view, "oidc.issuer"), caller->account->issuer) && view_config(view, "oidc.client.id") != NULL) {
+        caller->class = CALLER_CLIENT;
+        caller->restricted = true;
+        caller->projects = arena_alloc(caller->arena, sizeof *caller->projects);
+    }
+}
+
 /* A login has the permissions that its owner has now, and none once the owner is no longer trusted. */
 static void classify_login(const struct view *view, const Covey__Internal__V1__ViewLogin *login, struct caller *caller)
 {
     struct caller owner = {.class = login->local ? CALLER_CLIENT : CALLER_NONE, .arena = caller->arena};
-    if (!login->local) {
+    owner.account = account_parse(login->account, caller->arena);
+    if (owner.account != NULL) {
+        classify_account(view, &owner);
+    } else if (!login->local) {
         snprintf(owner.fingerprint, sizeof owner.fingerprint, "%s", login->owner);
         owner.cert_pem = str_empty(login->certificate) ? NULL : login->certificate;
         classify_certificate(view, &owner);
@@ -528,6 +543,7 @@ static void classify_login(const struct view *view, const Covey__Internal__V1__V
         caller->class = CALLER_CLIENT;
         caller->restricted = owner.restricted;
         caller->projects = owner.projects;
+        caller->account = owner.account;
         snprintf(caller->protocol, sizeof caller->protocol, VIEW_LOGIN_PROTOCOL);
         snprintf(caller->username, sizeof caller->username, "%s", login->owner);
     }
@@ -536,12 +552,15 @@ static void classify_login(const struct view *view, const Covey__Internal__V1__V
 void view_classify(void *ud, struct caller *caller)
 {
     caller->class = CALLER_NONE;
-    if (caller->fingerprint[0] == '\0') {
+    const bool bearer = caller->fingerprint[0] == '\0';
+    if (bearer && caller->account == NULL) {
         return;
     }
     const struct view *view = view_get();
-    const Covey__Internal__V1__ViewLogin *login = view_login_find(view, caller->fingerprint);
-    if (login != NULL) {
+    const Covey__Internal__V1__ViewLogin *login = bearer ? NULL : view_login_find(view, caller->fingerprint);
+    if (bearer) {
+        classify_account(view, caller);
+    } else if (login != NULL) {
         classify_login(view, login, caller);
     } else {
         classify_certificate(view, caller);

@@ -134,7 +134,7 @@ static int check_request(Covey__Internal__V1__SetConfigRequest *request, struct 
         if ((!is_stored(entry) || activates) && config_key_check(key, entry->value, &reason) != STATUS_OK) {
             return config_key_refuse(key, entry->value, reason.text, err);
         }
-        if (key->hidden && entry->value[0] != '\0') {
+        if (key->hidden && !key->unhashed && entry->value[0] != '\0') {
             char *hash = password_hash(entry->value);
             entry->value = arena_strdup(arena, hash);
             free(hash);

@@ -65,7 +65,7 @@ static struct settings watched_values(const struct watch *watch, const struct co
     struct settings values = {0};
     for (size_t i = 0; i < server_keys.count; i++) {
         const struct config_key *key = &server_keys.keys[i];
-        if (str_prefix(key->name, watch->watcher->prefix)) {
+        if (str_prefix(key->name, watch->watcher->prefix) && !key->hidden) {
             const char *value = change != NULL ? value_after(key, change, arena) : config_effective(key->name, arena);
             settings_set(&values, key->name, value, arena);
         }

@@ -12,8 +12,9 @@
  * Never blocks on the cluster database, so it may be called inside a transaction. */
 const char *config_effective(const char *key, struct arena *arena);
 
-/* `values` has the watcher's keys as config_effective() gives them; settings_get() returns NULL instead of "". The two
- * hooks of a watcher never run concurrently. Both may block, but must not update the server's configuration. */
+/* `values` has the watcher's keys, except hidden ones, as config_effective() gives them; settings_get() returns NULL
+ * instead of "". The two hooks of a watcher never run concurrently. Both may block, but must not update the server's
+ * configuration. */
 struct config_watcher {
     const char *prefix; /* of the keys, such as "maas." or "core.bgp_" */
     /* Optional. Called on the member that serves an update, if the update changes one of the values, before anything
