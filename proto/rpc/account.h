@@ -15,7 +15,7 @@ struct account {
     const char *issuer, *subject;
     const char *label;   /* for people, usually an e-mail address; it may change, and need not be unique */
     char *const *groups; /* the provider's groups; NULL-terminated */
-    int64_t expires_at;  /* Unix seconds: the end of the token, tolerance included, or of the browser login */
+    int64_t expires_at;  /* Unix seconds: the end of the token, tolerance included */
     const char *text;    /* all of the above in printable ASCII, for metadata and rows */
 };
 

@@ -24,7 +24,7 @@ void bearer_set_verifier(const struct bearer_verifier *verifier);
 /* The verifier's challenge, or an empty list. */
 const char *const *bearer_challenge(struct arena *arena);
 
-/* The token in the value of an Authorization header, which may be "". NULL if `header` is NULL or has another scheme. */
+/* The token in the value of an Authorization header, which may be "". NULL for no header or another scheme. */
 const char *bearer_token(const char *header);
 
 #endif
