@@ -27,6 +27,7 @@ struct check {
 struct container {
     struct part_owner owner;
     const char *project, *name;
+    int64_t watched; /* its init, or the supervisor of a virtual machine */
     bool busy;
 };
 
@@ -51,14 +52,14 @@ static bool is_down(const char *interface)
 
 static bool has_host_end_down(const json_t *part)
 {
-    return parts__kind(part) == &nic_part && nic_is_pair(part_text(part, "type")) &&
-           is_down(part_text(part, "host_name"));
+    return parts__kind(part) == &nic_part && is_down(part_text(part, "host_name"));
 }
 
-/* A routed NIC can use other routes than its parent's, and a physical one has taken its parent along. */
+/* A routed NIC can use other routes than its parent's, and a container has taken a physical parent along. */
 static bool depends_on_parent(const json_t *nic)
 {
-    return str_eq(part_text(nic, "type"), "macvlan") || str_eq(part_text(nic, "type"), "ipvlan");
+    return str_eq(part_text(nic, "type"), "macvlan") || str_eq(part_text(nic, "type"), "ipvlan") ||
+           (str_eq(part_text(nic, "type"), "physical") && taps__is_tap(nic));
 }
 
 static const char *find_nic_fault(const json_t *nic, struct arena *arena)
@@ -67,7 +68,7 @@ static const char *find_nic_fault(const json_t *nic, struct arena *arena)
     if (depends_on_parent(nic) && is_down(parent)) {
         return arena_printf(arena, "its parent %s is down", parent);
     }
-    if (!nic_is_pair(part_text(nic, "type")) || str_empty(interface)) {
+    if (str_empty(interface)) {
         return NULL;
     }
     if (!tool__interface(interface)) {
@@ -93,9 +94,8 @@ static const char *find_nic_fault(const json_t *nic, struct arena *arena)
 static const char *find_fault(struct check *check, const struct part_owner *owner, const json_t *part)
 {
     const struct part_kind *kind = parts__kind(part);
-    if ((kind == &proxy_part && !proxies__process_runs(owner, part)) ||
-        (kind == &tpm_part && !tpms__process_runs(owner, part))) {
-        return "its process has exited";
+    if (kind != NULL && kind->find_fault != NULL) {
+        return kind->find_fault(owner, part, &check->arena);
     }
     if (kind == &nat_part && !has_nat_rules(part, &check->arena)) {
         return "its nftables rules have been deleted";
@@ -103,16 +103,21 @@ static const char *find_fault(struct check *check, const struct part_owner *owne
     return kind == &nic_part ? find_nic_fault(part, &check->arena) : NULL;
 }
 
-/* Whether the record describes the running init. Other code handles starts, reboots and exits. */
-static bool is_current(const json_t *record, const struct part_owner *owner, struct arena *arena)
+static bool is_alive(const struct container *container, struct arena *arena)
 {
-    return record != NULL && json_object_get(record, "starting") == NULL &&
-           json_integer_value(json_object_get(record, "pid")) == owner->pid &&
-           access(arena_printf(arena, "/proc/%lld/ns/net", (long long)owner->pid), F_OK) == 0;
+    return access(arena_printf(arena, "/proc/%lld/ns/net", (long long)container->watched), F_OK) == 0;
 }
 
-static bool looks_faulty(struct check *check, const struct part_owner *owner)
+/* Whether the record describes the running init. Other code handles starts, reboots and exits. */
+static bool is_current(const json_t *record, const struct container *container, struct arena *arena)
 {
+    return record != NULL && json_object_get(record, "starting") == NULL &&
+           json_integer_value(json_object_get(record, "pid")) == container->owner.pid && is_alive(container, arena);
+}
+
+static bool looks_faulty(struct check *check, const struct container *container)
+{
+    const struct part_owner *owner = &container->owner;
     json_t *record = device_record__read(check->host, owner->key);
     const json_t *now = json_object_get(record, "now");
     bool faulty =
@@ -121,7 +126,7 @@ static bool looks_faulty(struct check *check, const struct part_owner *owner)
         const json_t *part = json_array_get(now, i);
         faulty = has_host_end_down(part) || find_fault(check, owner, part) != NULL;
     }
-    faulty = faulty && is_current(record, owner, &check->arena);
+    faulty = faulty && is_current(record, container, &check->arena);
     json_decref(record);
     return faulty;
 }
@@ -142,8 +147,7 @@ static void report(struct check *check, const struct container *container, const
     json_t *fault =
         json_pack("{s:s, s:s, s:s}", "project", container->project, "name", container->name, "device", device);
     /* The parts of a container whose init has just exited are expected to be gone. */
-    if (!parts__have(check->faults, fault) &&
-        access(arena_printf(&check->arena, "/proc/%lld/ns/net", (long long)container->owner.pid), F_OK) == 0) {
+    if (!parts__have(check->faults, fault) && is_alive(container, &check->arena)) {
         struct condition condition = condition_of(fault);
         condition.cause = cause;
         condition_set(&condition);
@@ -268,14 +272,14 @@ static void check_container(struct check *check, const struct container *contain
         keep_reported(check, container);
         return;
     }
-    if (!looks_faulty(check, &container->owner) ||
+    if (!looks_faulty(check, container) ||
         instances__enter_key(check->host, container->owner.key, &one, ERROR_IGNORED) != STATUS_OK) {
         return;
     }
     json_t *record = device_record__read(check->host, container->owner.key);
     const int status = instances__look_init(check->host, one, &pid);
     if ((status == INSTANCE_RUNNING || status == INSTANCE_FROZEN) && pid == container->owner.pid &&
-        is_current(record, &container->owner, &check->arena)) {
+        is_current(record, container, &check->arena)) {
         repair(check, container, record);
     }
     json_decref(record);
@@ -293,6 +297,7 @@ static size_t list_running(struct check *check, struct container **out)
             (*out)[count++] = (struct container){{check->host, arena_strdup(arena, one->key), one->init_pid},
                                                  arena_strdup(arena, one->project),
                                                  arena_strdup(arena, one->name),
+                                                 one->pid,
                                                  one->busy};
         }
     }

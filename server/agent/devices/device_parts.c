@@ -5,6 +5,13 @@ enum { KINDS = 10 };
 static const struct part_kind *const kinds[KINDS] = {&mount_part,    &limit_part, &node_part, &tpm_part,
                                                      &function_part, &vlan_part,  &nic_part,  &ovn_port_part,
                                                      &proxy_part,    &nat_part};
+static const struct part_kind *const *runtime_kinds; /* constant after the daemon's start */
+
+void parts__register(const struct part_kind *const *list)
+{
+    covey_assert(runtime_kinds == NULL || runtime_kinds == list);
+    runtime_kinds = list;
+}
 
 const struct part_kind *parts__kind(const json_t *part)
 {
@@ -12,6 +19,11 @@ const struct part_kind *parts__kind(const json_t *part)
         covey_assert(kinds[i] != NULL);
         if (str_eq(kinds[i]->name, part_text(part, "kind"))) {
             return kinds[i];
+        }
+    }
+    for (size_t i = 0; runtime_kinds != NULL && runtime_kinds[i] != NULL; i++) {
+        if (str_eq(runtime_kinds[i]->name, part_text(part, "kind"))) {
+            return runtime_kinds[i];
         }
     }
     return NULL;

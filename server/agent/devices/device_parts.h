@@ -7,7 +7,6 @@
 #include <jansson.h>
 
 /* ---- device_parts.c ---- */
-const struct part_kind *parts__kind(const json_t *part); /* NULL for a kind of a later version */
 bool parts__have(const json_t *parts, const json_t *part);
 /* Whether a part of the list `from` is left alone by a change to the list `to`. */
 bool parts__stays(const json_t *part, const json_t *from, const json_t *to);
@@ -36,9 +35,5 @@ json_t *device_record__waiting(const struct device_view *view);
 void device_record__note_missing(json_t *record, const json_t *wanted);
 /* Starts watching for the record's hotplug devices. */
 void device_record__watch(struct host *host, const char *key, const json_t *record);
-
-/* ---- proxies.c, tpms.c: whether the process of a part runs ---- */
-bool proxies__process_runs(const struct part_owner *owner, const json_t *part);
-bool tpms__process_runs(const struct part_owner *owner, const json_t *part);
 
 #endif

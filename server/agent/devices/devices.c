@@ -55,6 +55,11 @@ const json_t *devices__now(const struct device_view *view, const char *device, c
     return NULL;
 }
 
+bool devices__is_machine(const struct device_view *view)
+{
+    return !view->runtime->watches_init;
+}
+
 static int describe_device(struct device_view *view, const struct device *device, struct error *err)
 {
     for (const struct runtime_device *one = view->runtime->devices; one->type != NULL; one++) {
@@ -73,7 +78,7 @@ int devices__describe(struct device_view *view, struct error *err)
             return (int)err->code;
         }
     }
-    return disk_limits__describe(view, err);
+    return devices__is_machine(view) ? STATUS_OK : disk_limits__describe(view, err); /* QEMU limits each drive */
 }
 
 /* ---- changes to a running container ---- */
@@ -106,7 +111,7 @@ static void build_response(const struct device_view *view, Covey__Internal__V1__
 static int apply_parts(struct device_view *view, const struct part_owner *owner, json_t *record, struct error *err)
 {
     const char *root = arena_printf(view->arena, "/proc/%lld/root", (long long)owner->pid);
-    if (mount_places__choose(view, root, err) != STATUS_OK) {
+    if (!devices__is_machine(view) && mount_places__choose(view, root, err) != STATUS_OK) {
         return (int)err->code;
     }
     const bool changed = parts__change(owner, record, view->parts, err) == STATUS_OK;
@@ -149,7 +154,7 @@ static int update_devices(struct device_view *view, const struct part_owner *own
 /* Clears the names of the NICs that are being removed. Their MAC addresses stay, because leases refer to them. */
 static void clear_removed_nics(struct device_view *view, const json_t *now)
 {
-    static const char *const keys[] = {"name", "host_name"};
+    static const char *const keys[] = {"name", "host_name", "bus"};
     const json_t *part = NULL;
     size_t i = 0;
     json_array_foreach(now, i, part)

@@ -1,7 +1,8 @@
-/* Container devices. Each device consists of one or more parts on this host, such as a mount, an interface or a process
- * that forwards connections. devices.json in the run-time directory records the parts that a container has, and a live
- * update applies the difference between two lists. devices.c and device_*.c handle the lists; the other files implement
- * the kinds of parts. All functions run on the calling thread and may block. */
+/* Devices of instances. Each device consists of one or more parts on this host, such as a mount, an interface or a
+ * process that forwards connections. devices.json in the run-time directory records the parts that an instance has, and
+ * a live update applies the difference between two lists. devices.c and device_*.c handle the lists; the other files
+ * implement the kinds of parts, except those inside QEMU (server/agent/qemu/hardware.h). All functions run on the
+ * calling thread and may block. */
 #ifndef COVEY_SERVER_AGENT_DEVICES_DEVICES_H
 #define COVEY_SERVER_AGENT_DEVICES_DEVICES_H
 
@@ -11,15 +12,15 @@
 
 /* ---- parts: JSON objects with at least "device" and "kind"; equal objects are the same part ---- */
 
-struct part_owner { /* a running container */
+struct part_owner { /* a running instance */
     struct host *host;
     const char *key;
-    int64_t pid; /* of its init process; 0 if it is not running */
+    int64_t pid; /* of its init process; 0 if it is not running, or is a virtual machine */
 };
 
 struct part_kind {
     const char *name;
-    bool by_start; /* liblxc attaches it at each start, including a reboot from inside */
+    bool by_start; /* the runtime attaches it at each start, including a reboot from inside */
     /* Both are atomic, and succeed if there is nothing to do. */
     int (*attach)(const struct part_owner *owner, const json_t *part, struct error *err);
     int (*detach)(const struct part_owner *owner, const json_t *part, struct error *err);
@@ -38,16 +39,25 @@ struct part_kind {
      * stop touches what another container may own by then. `successor` is the part that it was changed into in place,
      * or NULL. May be NULL. */
     void (*release)(const struct part_owner *owner, json_t *started, const json_t *successor);
+    /* Returns how an attached part was lost, or NULL. Called for every periodic check, so it must be quick. May be
+     * NULL. */
+    const char *(*find_fault)(const struct part_owner *owner, const json_t *part, struct arena *arena);
+    /* Tells the guest that the disk of the part's volume has grown. May be NULL. */
+    int (*grow)(const struct part_owner *owner, const json_t *part, struct error *err);
 };
-extern const struct part_kind mount_part;    /* disks.c */
-extern const struct part_kind limit_part;    /* disk_limits.c */
-extern const struct part_kind node_part;     /* nodes.c */
-extern const struct part_kind tpm_part;      /* tpms.c */
-extern const struct part_kind function_part; /* sriov.c */
-extern const struct part_kind vlan_part;     /* vlans.c */
-extern const struct part_kind nic_part;      /* nics.c */
-extern const struct part_kind ovn_port_part; /* nic_ovn.c */
-extern const struct part_kind proxy_part;    /* proxies.c */
+/* Adds the kinds that a runtime implements; the list ends with NULL. Call it at the daemon's start, before any thread
+ * uses parts. */
+void parts__register(const struct part_kind *const *kinds);
+const struct part_kind *parts__kind(const json_t *part); /* NULL for a kind of a later version */
+extern const struct part_kind mount_part;                /* disks.c */
+extern const struct part_kind limit_part;                /* disk_limits.c */
+extern const struct part_kind node_part;                 /* nodes.c */
+extern const struct part_kind tpm_part;                  /* tpms.c */
+extern const struct part_kind function_part;             /* sriov.c */
+extern const struct part_kind vlan_part;                 /* vlans.c */
+extern const struct part_kind nic_part;                  /* nics.c */
+extern const struct part_kind ovn_port_part;             /* nic_ovn.c */
+extern const struct part_kind proxy_part;                /* proxies.c */
 extern const struct part_kind nat_part;
 
 /* ---- from devices to parts ---- */
@@ -78,13 +88,28 @@ int tpms__describe(struct device_view *view, const struct device *device, struct
 int nics__describe(struct device_view *view, const struct device *device, struct error *err);
 int proxies__describe(struct device_view *view, const struct device *device, struct error *err);
 
+bool devices__is_machine(const struct device_view *view);
 /* Describes all devices of the view. */
 int devices__describe(struct device_view *view, struct error *err);
 /* Sets volatile.<device>.<key>. */
 void devices__decide(struct device_view *view, const char *device, const char *key, const char *value);
 int disks__validate(const struct device *device, struct error *err); /* checks that the source of a disk exists */
-/* Returns the name of a running container that has attached the custom volume at this path, or NULL. */
+/* Returns the name of a running instance that has attached the custom volume at this path, or NULL. */
 const char *disks__user(struct host *host, const char *volume, struct arena *arena);
+/* Call this after the disk of the root or block volume at this path may have grown. Tells the machines that have it. */
+int devices__disk_grown(struct host *host, const char *volume, struct error *err);
+/* Returns the name of another running instance that has a part with this "source", or NULL. */
+const char *disks__find_user(const struct device_view *view, const char *source);
+/* Returns the custom volume of a disk, or NULL. */
+const Covey__Internal__V1__DeviceVolume *disks__volume(const struct device_view *view, const struct device *device);
+/* Calls `use` with the directory of a disk's custom volume. A dry run skips a volume that another member holds. */
+int disks__use_volume(const struct device_view *view, const struct device *device,
+                      int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err);
+/* If the project restricts disk paths, refuses the part's "source" or sets "beneath" to the allowed directory. */
+int disks__restrict_source(const struct device_view *view, const struct device *device, json_t *part,
+                           struct error *err);
+/* Returns the limit of a disk in bytes or operations a second, or 0. `key` is limits.read or limits.write. */
+int64_t disk_limits__rate(const struct device *device, const char *key, bool operations);
 bool devices__flag(const struct device *device, const char *key, bool otherwise);
 /* Return an option's value or its default. The device's type must have the option. */
 const char *devices__option(const struct device *device, const char *key);
@@ -127,6 +152,8 @@ int sriov__choose(struct device_view *view, const struct device *device, struct 
 /* ---- nic_ovn.c ---- */
 /* Returns false unless the device is a NIC of an OVN network. */
 bool nic_ovn__find_network(const struct device_view *view, const struct device *device, struct network_nic *out);
+/* Whether the switch forwards packets whose checksums are left to the hardware. */
+bool nic_ovn__offloads(const struct device_view *view, const struct device *device);
 /* Adds the part that plugs in `pair`, the NIC's own part. */
 int nic_ovn__add_port(struct device_view *view, const struct device *device, json_t *pair, struct error *err);
 
@@ -135,11 +162,20 @@ const char *nics__random_address(struct arena *arena, const char *head);
 /* Returns the name under which liblxc creates the host's end of a pair. The NIC's script renames it to its host_name.
  */
 const char *nics__first_name(const json_t *nic);
+/* Returns a copy of the part without the fields that can change in place. */
+json_t *nics__identity(const json_t *nic);
 bool nics__has_script(const json_t *nic);                                             /* that liblxc runs */
 bool nic_is_pair(const char *type);                                                   /* one end stays on the host */
 char *nics__script_path(const struct host *host, const char *key, const json_t *nic); /* caller frees */
 /* After a failed start: extends the error if the script of a NIC caused it. */
 void nics__explain(const struct host *host, const char *key, const json_t *parts, struct error *err);
+
+/* ---- taps.c: the host's side of a virtual machine's NIC, which is a tap or a macvtap interface ---- */
+bool taps__is_tap(const json_t *nic);
+/* Creates the interface and brings it up. After a failure it does not exist. */
+int taps__create(const json_t *nic, struct error *err);
+/* Opens one queue of the interface. The caller closes *fd. With `offload`, packets have a virtio header. */
+int taps__open(const char *interface, bool offload, int *fd, struct error *err);
 
 /* ---- mounts, for disks and nodes ---- */
 /* Returns the numbered mounts that the helper binds on the host before a start. */
@@ -170,7 +206,9 @@ int nodes__late_rule(const json_t *part, struct arena *arena, const char **rule,
 /* The cgroup rules that every privileged container has, ending with NULL. It may create other device nodes, as package
  * scripts do, but cannot open them. */
 extern const char *const nodes__default_rules[];
-/* Removes the stored state of TPMs that the container no longer has. */
+/* Returns the directory with the state of a TPM, in the view's arena, or NULL with an error. */
+const char *tpms__state(const struct device_view *view, const struct device *device, struct error *err);
+/* Removes the stored state of TPMs that the instance no longer has. */
 void tpms__tidy(const struct device_view *view);
 
 /* ---- hotplug.c ---- */

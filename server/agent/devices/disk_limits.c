@@ -23,15 +23,15 @@ static const struct {
 
 /* ---- from devices to parts ---- */
 
-static int64_t rate_of(const struct device *device, size_t which)
+int64_t disk_limits__rate(const struct device *device, const char *key, bool operations)
 {
     struct io_rate rate;
     const char *text = device_get(device, "limits.max");
-    text = text != NULL ? text : device_get(device, rates[which].key);
+    text = text != NULL ? text : device_get(device, key);
     if (text == NULL || io_rate_parse(text, &rate) < 0) {
         return 0;
     }
-    return rates[which].operations ? rate.operations : rate.bytes;
+    return operations ? rate.operations : rate.bytes;
 }
 
 static bool is_limited(const struct device *device)
@@ -83,7 +83,7 @@ static json_t *find_or_add_part(json_t *parts, const char *block)
 static void add_rates(json_t *part, const struct device *device)
 {
     for (size_t i = 0; i < RATES; i++) {
-        int64_t rate = rate_of(device, i);
+        int64_t rate = disk_limits__rate(device, rates[i].key, rates[i].operations);
         if (rate > 0 && json_object_get(part, rates[i].v2) == NULL) {
             json_object_set_new(part, rates[i].v2, json_array());
         }

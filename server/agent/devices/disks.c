@@ -24,8 +24,7 @@ struct attached_volume {
     json_t *ids; /* the map of an idmapped mount, or NULL */
 };
 
-/* Returns the name of another running container that has this source, or NULL. */
-static const char *find_user(const struct device_view *view, const char *source)
+const char *disks__find_user(const struct device_view *view, const char *source)
 {
     InstanceStatus **list = NULL;
     size_t count = 0;
@@ -49,14 +48,53 @@ static const char *find_user(const struct device_view *view, const char *source)
 const char *disks__user(struct host *host, const char *volume, struct arena *arena)
 {
     const struct device_view view = {.host = host, .key = "", .arena = arena};
-    return find_user(&view, arena_printf(arena, "%s/rootfs", volume));
+    return disks__find_user(&view, arena_printf(arena, "%s/rootfs", volume));
+}
+
+static int grow_parts(const struct part_owner *owner, const char *source, struct error *err)
+{
+    json_t *parts = devices__recorded(owner->host, owner->key, "now");
+    int status = STATUS_OK;
+    for (size_t i = 0; i < json_array_size(parts) && status == STATUS_OK; i++) {
+        const json_t *part = json_array_get(parts, i);
+        const struct part_kind *kind = parts__kind(part);
+        if (kind != NULL && kind->grow != NULL && str_eq(part_text(part, "source"), source)) {
+            status = kind->grow(owner, part, err);
+        }
+    }
+    json_decref(parts);
+    return status;
+}
+
+int devices__disk_grown(struct host *host, const char *volume, struct error *err)
+{
+    struct arena arena;
+    InstanceStatus **list = NULL;
+    size_t count = 0;
+    int status = STATUS_OK;
+    arena_init(&arena);
+    host_instances(host, &arena, &list, &count);
+    const char *source = arena_printf(&arena, "%s/rootfs", volume);
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        char *key = instances__key(list[i]->project, list[i]->name);
+        const struct part_owner owner = {host, key, 0};
+        struct error why = ERROR_INIT;
+        if (instances__alive((int)list[i]->status_code) && list[i]->init_pid == 0 &&
+            grow_parts(&owner, source, &why) != STATUS_OK && why.cause != CAUSE_NOBODY_THERE) {
+            *err = why;
+            status = error_prefix(err, "Failed to tell instance \"%s\" about the new size", list[i]->name);
+        }
+        free(key);
+    }
+    arena_clear(&arena);
+    return status;
 }
 
 /* Shifts the volume's files to the container's ID map, unless another container is using them. */
 static int shift_volume(const struct attached_volume *found, const char *path, struct error *err)
 {
     const struct device_view *view = found->view;
-    const char *user = find_user(view, found->folder);
+    const char *user = disks__find_user(view, found->folder);
     if (user != NULL) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "it is in use by instance \"%s\", which has a different UID/GID map", user);
@@ -82,36 +120,51 @@ static int prepare_volume(void *ud, const char *path, struct error *err)
     return volume_ids__for_mount(found->view->host, found->volume, path, found->view->ids, &found->ids, err);
 }
 
+const Covey__Internal__V1__DeviceVolume *disks__volume(const struct device_view *view, const struct device *device)
+{
+    for (size_t i = 0; i < view->spec->n_volumes; i++) {
+        if (str_eq(view->spec->volumes[i]->device, device->name)) {
+            return view->spec->volumes[i];
+        }
+    }
+    return NULL;
+}
+
+int disks__use_volume(const struct device_view *view, const struct device *device,
+                      int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err)
+{
+    const Covey__Internal__V1__DeviceVolume *attached = disks__volume(view, device);
+    const char *name = device_get(device, "source");
+    if (attached == NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Failed to start device \"%s\": Storage volume \"%s\" is not on this cluster member",
+                         device->name, name);
+    }
+    if (!str_empty(attached->busy)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start device \"%s\": %s", device->name,
+                         attached->busy);
+    }
+    if (view->dry_run && volumes__is_elsewhere(view->host, attached->volume)) {
+        return STATUS_OK; /* attaching the device makes the volume available here */
+    }
+    if (volumes__read(view->host, attached->volume, use, ud, err) != STATUS_OK) {
+        return error_prefix(err, "Failed to start device \"%s\": Storage volume \"%s\"", device->name, name);
+    }
+    return STATUS_OK;
+}
+
 /* Finds the path of a disk's custom volume. The caller releases *ids, the map of a shifted volume. */
 static int find_volume(const struct device_view *view, const struct device *device, const char **out, json_t **ids,
                        struct error *err)
 {
-    const InstanceSpec *spec = view->spec;
-    struct attached_volume found = {.view = view};
-    const char *name = device_get(device, "source");
-    for (size_t i = 0; i < spec->n_volumes; i++) {
-        if (!str_eq(spec->volumes[i]->device, device->name)) {
-            continue;
-        }
-        if (!str_empty(spec->volumes[i]->busy)) {
-            return error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start device \"%s\": %s", device->name,
-                             spec->volumes[i]->busy);
-        }
-        if (view->dry_run && volumes__is_elsewhere(view->host, spec->volumes[i]->volume)) {
-            *out = NULL; /* attaching the device makes the volume available here */
-            return STATUS_OK;
-        }
-        found.volume = spec->volumes[i]->volume;
-        if (volumes__read(view->host, spec->volumes[i]->volume, prepare_volume, &found, err) != STATUS_OK) {
-            return error_prefix(err, "Failed to start device \"%s\": Storage volume \"%s\"", device->name, name);
-        }
-        *out = found.folder;
-        *ids = found.ids;
-        return STATUS_OK;
+    const Covey__Internal__V1__DeviceVolume *attached = disks__volume(view, device);
+    struct attached_volume found = {.view = view, .volume = attached != NULL ? attached->volume : NULL};
+    if (disks__use_volume(view, device, prepare_volume, &found, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return error_set(err, STATUS_FAILED_PRECONDITION,
-                     "Failed to start device \"%s\": Storage volume \"%s\" is not on this cluster member", device->name,
-                     name);
+    *out = found.folder;
+    *ids = found.ids;
+    return STATUS_OK;
 }
 
 /* ---- describing a disk ---- */
@@ -133,7 +186,7 @@ int disks__validate(const struct device *device, struct error *err)
     bool there = false;
     const char *source = device_get(device, "source");
     return str_eq(device_get(device, "type"), "disk") && source != NULL && device_get(device, "pool") == NULL &&
-                   !str_eq(source, DEVICE_TMPFS)
+                   !str_eq(source, DEVICE_TMPFS) && !str_prefix(source, "cloud-init:")
                ? check_source(device, source, &st, &there, err)
                : STATUS_OK;
 }
@@ -221,9 +274,8 @@ static json_t *tmpfs_part(const struct device_view *view, const struct device *d
     return part;
 }
 
-/* If the project restricts disk paths, the helper opens the source beneath an allowed directory, so that no link can
- * lead out of it. */
-static int restrict_source(const struct device_view *view, const struct device *device, json_t *part, struct error *err)
+/* The source is opened beneath the allowed directory, so that no link can lead out of it. */
+int disks__restrict_source(const struct device_view *view, const struct device *device, json_t *part, struct error *err)
 {
     const char *source = part_text(part, "source"), *at = view->spec != NULL ? view->spec->disk_paths : "";
     char folder[PATH_MAX];
@@ -285,7 +337,8 @@ static int add_source(struct device_view *view, const struct device *device, con
         json_object_set_new(part, "ids", id_ranges_json(view->ids));
     }
     json_array_append_new(view->parts, part);
-    return restrict_source(view, device, part, err) == STATUS_OK ? add_options(part, device, err) : (int)err->code;
+    return disks__restrict_source(view, device, part, err) == STATUS_OK ? add_options(part, device, err)
+                                                                        : (int)err->code;
 }
 
 int disks__describe(struct device_view *view, const struct device *device, struct error *err)

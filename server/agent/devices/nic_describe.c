@@ -98,7 +98,8 @@ static bool inherit_mtu(const struct device_view *view, const struct device *dev
 static void add_first_name(const struct device_view *view, const struct device *device, json_t *part)
 {
     char digest[65];
-    if (device_get(device, "host_name") == NULL || !nic_name_plain(part_text(part, "host_name"))) {
+    if (taps__is_tap(part) || device_get(device, "host_name") == NULL ||
+        !nic_name_plain(part_text(part, "host_name"))) {
         return;
     }
     const char *id = arena_printf(view->arena, "%s/%s/%s", view->host->state_dir, view->key, device->name);
@@ -308,6 +309,11 @@ static const struct device *with_addresses(const struct device_view *view, const
 static int complete_for_type(struct device_view *view, const struct device *device, const struct network_nic *at,
                              json_t *part, struct error *err)
 {
+    if (str_eq(at->kind, "ipvlan") && taps__is_tap(part)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Failed to start device \"%s\": Virtual machines do not support NICs of type ipvlan",
+                         device->name);
+    }
     if (str_eq(at->kind, "routed") || str_eq(at->kind, "ipvlan")) {
         add_inside(part, device, at->kind);
         json_object_set_new(part, "probed", list_probed(device, at->kind));
@@ -341,7 +347,8 @@ int nics__describe(struct device_view *view, const struct device *device, struct
     if (add_vlan(view, device, &at, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool pair = nic_is_pair(at.kind);
+    const bool machine = devices__is_machine(view);
+    const bool on_host = machine || nic_is_pair(at.kind); /* it has an interface of its own on the host */
     /* These keep the parent's MAC address. */
     const bool own = str_eq(at.kind, "physical") || str_eq(at.kind, "ipvlan");
     const char *name = configured_or_chosen(view, device, "name"), *hwaddr = device_get(device, "hwaddr"),
@@ -360,12 +367,12 @@ int nics__describe(struct device_view *view, const struct device *device, struct
         hwaddr = hwaddr != NULL && device_is_mac(hwaddr) ? hwaddr : nics__random_address(view->arena, "00:16:3e");
         devices__decide(view, device->name, "hwaddr", hwaddr);
     }
-    if (pair && host_name == NULL) {
+    if (on_host && host_name == NULL) {
         char hex[9];
         random_hex(hex, 4);
-        host_name = arena_printf(view->arena, "veth%s", hex);
+        host_name = arena_printf(view->arena, "%s%s", machine ? "tap" : "veth", hex);
     }
-    devices__decide(view, device->name, "host_name", pair ? host_name : at.parent);
+    devices__decide(view, device->name, "host_name", on_host ? host_name : at.parent);
     const bool bridged = str_eq(at.kind, "bridged"); /* A managed bridge may also be named as `parent`. */
     if (bridged && (device = with_addresses(view, device, at.parent, hwaddr, err)) == NULL) {
         return (int)err->code;
@@ -373,12 +380,15 @@ int nics__describe(struct device_view *view, const struct device *device, struct
     const char *ipv4 = device_get(device, "ipv4.address"), *ipv6 = device_get(device, "ipv6.address");
     json_t *part = json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s}", "device", device->name,
                              "kind", nic_part.name, "type", at.kind, "parent", at.parent, "name", name, "hwaddr",
-                             hwaddr != NULL ? hwaddr : "", "host_name", pair ? host_name : "", "mtu", at.mtu, "network",
-                             bridged ? at.parent : "", "instance", view->spec->name, "ipv4",
+                             hwaddr != NULL ? hwaddr : "", "host_name", on_host ? host_name : "", "mtu", at.mtu,
+                             "network", bridged ? at.parent : "", "instance", view->spec->name, "ipv4",
                              bridged && ipv4 != NULL && !str_eq(ipv4, "none") ? ipv4 : "", "ipv6",
                              bridged && ipv6 != NULL && !str_eq(ipv6, "none") ? ipv6 : "");
     if (json_array_append_new(view->parts, part) < 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "A name of device \"%s\" is not UTF-8", device->name);
+    }
+    if (machine) {
+        json_object_set_new(part, "tap", json_true());
     }
     if (mtu_inherited) {
         json_object_set_new(part, "mtu_inherited", json_true());

@@ -1,6 +1,6 @@
-/* NICs of OVN networks. Such a NIC is a veth pair like any other, and a second part plugs the host's end into Open
- * vSwitch. That part is first plugged in before the pair exists, so that OVN is ready for the first DHCP request. It is
- * attached again after each start, reboot from inside and restart of the daemon. */
+/* NICs of OVN networks. Such a NIC is a veth pair or a tap like any other, and a second part plugs the host's end into
+ * Open vSwitch. That part is first plugged in before the pair exists, so that OVN is ready for the first DHCP request.
+ * It is attached again after each start, reboot from inside and restart of the daemon. */
 #include "devices.h"
 #include "server/agent/network/networks.h"
 #include "server/agent/network/ovn.h"
@@ -36,6 +36,12 @@ bool nic_ovn__find_network(const struct device_view *view, const struct device *
     return true;
 }
 
+bool nic_ovn__offloads(const struct device_view *view, const struct device *device)
+{
+    const Covey__Internal__V1__OvnNic *nic = find_nic(view, device);
+    return nic == NULL || !ovn__is_userspace(nic->integration_bridge);
+}
+
 int nic_ovn__add_port(struct device_view *view, const struct device *device, json_t *pair, struct error *err)
 {
     const Covey__Internal__V1__OvnNic *nic = find_nic(view, device);
@@ -53,6 +59,9 @@ int nic_ovn__add_port(struct device_view *view, const struct device *device, jso
     if (json_array_append_new(view->parts, port) < 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "A name of device \"%s\" is not UTF-8", device->name);
     }
+    if (taps__is_tap(pair)) {
+        json_object_set_new(port, "tap", json_true());
+    }
     json_object_set_new(pair, "ovn_network", json_string(nic->network_prefix));
     if (!json_equal(port, devices__now(view, device->name, ovn_port_part.name)) &&
         ovn__check_host(nic->integration_bridge, err) != STATUS_OK) {
@@ -66,7 +75,8 @@ static struct ovn_port port_of(const struct part_owner *owner, const json_t *par
     return (struct ovn_port){.instance = owner->key,
                              .interface = part_text(part, "interface"),
                              .logical_port = part_text(part, "port"),
-                             .integration_bridge = part_text(part, "bridge")};
+                             .integration_bridge = part_text(part, "bridge"),
+                             .is_tap = taps__is_tap(part)};
 }
 
 static int plug_port(const struct part_owner *owner, const json_t *part, struct error *err)

@@ -1,5 +1,6 @@
 /* The NICs of containers. At a start, liblxc creates them and runs our script (nic_script.h) on the host's end. This
- * file creates those that are added to a running container, with the same script. */
+ * file creates those that are added to a running container, with the same script. It also sets up the host's
+ * side of a virtual machine's NICs (taps.c), at the start too. */
 #include "devices.h"
 #include "nic_script.h"
 #include "server/agent/network/networks.h"
@@ -68,7 +69,7 @@ static int check_unused(const json_t *nic, struct error *err)
     const char *parent = part_text(nic, "parent"), *host_name = part_text(nic, "host_name");
     const json_t *address = NULL;
     size_t i = 0;
-    if (nic_is_pair(part_text(nic, "type")) && tool__interface(host_name)) {
+    if (*host_name != '\0' && tool__interface(host_name)) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "The host already has an interface \"%s\": choose another \"host_name\"", host_name);
     }
@@ -91,7 +92,7 @@ const char *nics__first_name(const json_t *nic)
 
 bool nics__has_script(const json_t *nic)
 {
-    return *part_text(nic, "up") != '\0' || json_object_get(nic, "first_name") != NULL;
+    return !taps__is_tap(nic) && (*part_text(nic, "up") != '\0' || json_object_get(nic, "first_name") != NULL);
 }
 
 char *nics__script_path(const struct host *host, const char *key, const json_t *nic)
@@ -449,8 +450,31 @@ static int register_with_dhcp(const struct part_owner *owner, const json_t *nic,
     return networks__remember_nic(owner->host, owner->key, &entry, err);
 }
 
+static void remove_tap(const struct part_owner *owner, const json_t *nic)
+{
+    run_down(nic);
+    link__delete(part_text(nic, "host_name"), ERROR_IGNORED); /* it may have been deleted by hand */
+    restore_link(owner, nic);
+}
+
+static int create_tap(const struct part_owner *owner, const json_t *nic, struct error *err)
+{
+    if (remember_link(owner, nic, err) != STATUS_OK || taps__create(nic, err) != STATUS_OK) {
+        restore_link(owner, nic);
+        return (int)err->code;
+    }
+    if (run_script(part_text(nic, "up"), err) != STATUS_OK || register_with_dhcp(owner, nic, err) != STATUS_OK) {
+        remove_tap(owner, nic);
+        return (int)err->code;
+    }
+    return STATUS_OK;
+}
+
 static int prepare_nic(const struct part_owner *owner, const json_t *nic, struct error *err)
 {
+    if (taps__is_tap(nic)) {
+        return create_tap(owner, nic, err);
+    }
     if (remember_link(owner, nic, err) != STATUS_OK || register_with_dhcp(owner, nic, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -464,6 +488,9 @@ static int attach_nic(const struct part_owner *owner, const json_t *nic, struct 
 {
     char network[64];
     int fd = -1;
+    if (taps__is_tap(nic)) {
+        return check_unused(nic, err) == STATUS_OK ? create_tap(owner, nic, err) : (int)err->code;
+    }
     if (check_live(nic, err) != STATUS_OK || check_unused(nic, err) != STATUS_OK ||
         open_network(owner, &fd, network, err) != STATUS_OK) {
         return (int)err->code;
@@ -497,6 +524,11 @@ static int detach_nic(const struct part_owner *owner, const json_t *nic, struct 
 {
     char network[64];
     int fd = -1;
+    if (taps__is_tap(nic)) {
+        remove_tap(owner, nic);
+        networks__forget_nic(owner->host, owner->key, part_text(nic, "device"));
+        return STATUS_OK;
+    }
     if (check_live(nic, err) != STATUS_OK || open_network(owner, &fd, network, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -510,17 +542,22 @@ static int detach_nic(const struct part_owner *owner, const json_t *nic, struct 
     return status;
 }
 
+json_t *nics__identity(const json_t *nic)
+{
+    static const char *const free_keys[] = {"up",     "down",          "ipv4",       "ipv6",
+                                            "probed", "mtu_inherited", "first_name", "released"};
+    json_t *copy = json_copy((json_t *)nic);
+    for (size_t i = 0; i < sizeof free_keys / sizeof *free_keys; i++) {
+        json_object_del(copy, free_keys[i]);
+    }
+    return copy;
+}
+
 /* Changes the limits, filters and routes of the host's end in place, so that connections survive. */
 static int change_nic(const struct part_owner *owner, const json_t *from, const json_t *to, bool *done,
                       struct error *err)
 {
-    static const char *const free_keys[] = {"up",     "down",          "ipv4",       "ipv6",
-                                            "probed", "mtu_inherited", "first_name", "released"};
-    json_t *old = json_copy((json_t *)from), *new = json_copy((json_t *)to);
-    for (size_t i = 0; i < sizeof free_keys / sizeof *free_keys; i++) {
-        json_object_del(old, free_keys[i]);
-        json_object_del(new, free_keys[i]);
-    }
+    json_t *old = nics__identity(from), *new = nics__identity(to);
     *done = json_equal(old, new) != 0;
     json_decref(old);
     json_decref(new);
@@ -542,6 +579,12 @@ static int change_nic(const struct part_owner *owner, const json_t *from, const 
 
 static void clean_up_nic(const struct part_owner *owner, const json_t *nic)
 {
+    if (taps__is_tap(nic)) {
+        if (json_object_get(nic, "released") == NULL) { /* otherwise its name may be another instance's by now */
+            remove_tap(owner, nic);
+        }
+        return;
+    }
     char *path = nics__script_path(owner->host, owner->key, nic), *log = xasprintf("%s.log", path);
     /* An open connection may keep the namespace and its pair alive, but the name must be free again. */
     if (nic_is_pair(part_text(nic, "type")) && tool__interface(part_text(nic, "host_name"))) {

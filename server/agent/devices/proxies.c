@@ -60,6 +60,12 @@ static int describe_nat(struct device_view *view, const struct device *device, s
                          "Failed to start device \"%s\": Connect IP \"%s\" must be one of the instance's static IPs",
                          device->name, connect.host);
     }
+    if (proxy_address_loopback(&listen) && devices__is_machine(view)) {
+        return error_set(
+            err, STATUS_INVALID_ARGUMENT,
+            "Failed to start device \"%s\": A proxy of a virtual machine cannot listen on a loopback address",
+            device->name);
+    }
     if (proxy_address_loopback(&listen)) {
         return describe_process(
             view, device,
@@ -145,6 +151,10 @@ static int describe_process(struct device_view *view, const struct device *devic
 
 int proxies__describe(struct device_view *view, const struct device *device, struct error *err)
 {
+    if (devices__is_machine(view) && !devices__flag(device, "nat", false)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Failed to start device \"%s\": A proxy of a virtual machine needs nat=true", device->name);
+    }
     return devices__flag(device, "nat", false) ? describe_nat(view, device, err)
                                                : describe_process(view, device, device_get(device, "connect"), err);
 }
@@ -157,12 +167,12 @@ static char *lock_path(const struct part_owner *owner, const json_t *part)
     return path;
 }
 
-bool proxies__process_runs(const struct part_owner *owner, const json_t *part)
+static const char *find_proxy_fault(const struct part_owner *owner, const json_t *part, struct arena *arena)
 {
     char *path = lock_path(owner, part);
     const bool runs = device_process_runs(path);
     free(path);
-    return runs;
+    return runs ? NULL : "its process has exited";
 }
 
 /* Removes the socket file on the host, which the process has no permission to do. */
@@ -212,5 +222,8 @@ static int start_proxy(const struct part_owner *owner, const json_t *part, struc
     return status;
 }
 
-const struct part_kind proxy_part = {
-    .name = "proxy", .attach = start_proxy, .detach = detach_proxy, .ended = stop_proxy};
+const struct part_kind proxy_part = {.name = "proxy",
+                                     .attach = start_proxy,
+                                     .detach = detach_proxy,
+                                     .ended = stop_proxy,
+                                     .find_fault = find_proxy_fault};

@@ -20,12 +20,37 @@
 #define STATE_MARK "tpm." /* the prefix of those directories */
 #define MODULE "tpm_vtpm_proxy"
 
-static int check_host(const struct device *device, struct error *err)
+/* Returns the directory that contains the states, or NULL. Only rootfs/ of a machine's volume travels with it. */
+static const char *find_states(const struct device_view *view, struct error *err)
+{
+    char *volume = NULL;
+    if (volumes__root(view->host, view->spec, &volume, err) != STATUS_OK) {
+        return NULL;
+    }
+    const char *path = arena_printf(view->arena, "%s%s", volume, devices__is_machine(view) ? "/rootfs" : "");
+    free(volume);
+    return path;
+}
+
+const char *tpms__state(const struct device_view *view, const struct device *device, struct error *err)
 {
     if (!host__has_tool("swtpm")) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Failed to start device \"%s\": Required tool \"swtpm\" is missing", device->name);
+        error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start device \"%s\": Required tool \"swtpm\" is missing",
+                  device->name);
+        return NULL;
     }
+    const char *states = find_states(view, err);
+    if (states == NULL) {
+        return NULL;
+    }
+    char *name = device_file_name(device->name, "");
+    const char *state = arena_printf(view->arena, "%s/" STATE_MARK "%s", states, name);
+    free(name);
+    return state;
+}
+
+static int check_host(const struct device *device, struct error *err)
+{
     return access("/dev/vtpmx", F_OK) == 0 || kernel_modules_need(MODULE, false, err) == STATUS_OK
                ? STATUS_OK
                : error_prefix(err, "Failed to start device \"%s\"", device->name);
@@ -40,22 +65,20 @@ static char *lock_path(const struct host *host, const char *key, const char *dev
 
 int tpms__describe(struct device_view *view, const struct device *device, struct error *err)
 {
-    char *volume = NULL;
-    if (check_host(device, err) != STATUS_OK || volumes__root(view->host, view->spec, &volume, err) != STATUS_OK) {
+    const char *state = tpms__state(view, device, err);
+    if (state == NULL || check_host(device, err) != STATUS_OK) {
         return (int)err->code;
     }
-    char *name = device_file_name(device->name, ""), *lock = lock_path(view->host, view->key, device->name);
-    json_array_append_new(view->parts, json_pack("{s:s, s:s, s:s++, s:I, s:I}", "device", device->name, "kind",
-                                                 tpm_part.name, "state", volume, "/" STATE_MARK, name, "uid",
-                                                 (json_int_t)id_ranges_outside(view->ids, false, 0), "gid",
-                                                 (json_int_t)id_ranges_outside(view->ids, true, 0)));
+    char *lock = lock_path(view->host, view->key, device->name);
+    json_array_append_new(view->parts,
+                          json_pack("{s:s, s:s, s:s, s:I, s:I}", "device", device->name, "kind", tpm_part.name, "state",
+                                    state, "uid", (json_int_t)id_ranges_outside(view->ids, false, 0), "gid",
+                                    (json_int_t)id_ranges_outside(view->ids, true, 0)));
     const char *path = device_get(device, "path"), *shared = device_get(device, "pathrm");
     int status = nodes__add_tpm(view, device, path, lock, false, err);
     if (status == STATUS_OK && shared != NULL) {
         status = nodes__add_tpm(view, device, shared, lock, true, err);
     }
-    free(volume);
-    free(name);
     free(lock);
     return status;
 }
@@ -91,8 +114,8 @@ static bool is_wanted(const struct device_view *view, const char *folder)
 
 void tpms__tidy(const struct device_view *view)
 {
-    char *path = NULL;
-    DIR *volume = volumes__root(view->host, view->spec, &path, ERROR_IGNORED) == STATUS_OK ? opendir(path) : NULL;
+    const char *path = find_states(view, ERROR_IGNORED);
+    DIR *volume = path != NULL ? opendir(path) : NULL;
     for (const struct dirent *entry; volume != NULL && (entry = readdir(volume)) != NULL;) {
         if (str_prefix(entry->d_name, STATE_MARK) && !is_wanted(view, entry->d_name)) {
             remove_state(dirfd(volume), entry->d_name);
@@ -101,7 +124,6 @@ void tpms__tidy(const struct device_view *view)
     if (volume != NULL) {
         closedir(volume);
     }
-    free(path);
 }
 
 static int start_tpm(const struct part_owner *owner, const json_t *part, struct error *err)
@@ -125,12 +147,12 @@ static int start_tpm(const struct part_owner *owner, const json_t *part, struct 
     return status;
 }
 
-bool tpms__process_runs(const struct part_owner *owner, const json_t *part)
+static const char *find_tpm_fault(const struct part_owner *owner, const json_t *part, struct arena *arena)
 {
     char *lock = lock_path(owner->host, owner->key, part_text(part, "device"));
     const bool runs = device_process_runs(lock);
     free(lock);
-    return runs;
+    return runs ? NULL : "its process has exited";
 }
 
 static void stop_tpm(const struct part_owner *owner, const json_t *part)
@@ -154,4 +176,5 @@ const struct part_kind tpm_part = {.name = "tpm",
                                    .attach = start_tpm,
                                    .detach = detach_tpm,
                                    .ended = stop_tpm,
-                                   .prepare = start_tpm};
+                                   .prepare = start_tpm,
+                                   .find_fault = find_tpm_fault};

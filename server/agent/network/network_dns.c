@@ -55,6 +55,7 @@ static void add_ipv4(const struct network *network, struct arguments *list)
     const char *ranges = network__get(network, "ipv4.dhcp.ranges"), *expiry = network__get(network, "ipv4.dhcp.expiry"), *gateway = network__get(network, "ipv4.dhcp.gateway");
     add(list, "--dhcp-no-override");
     add(list, "--dhcp-authoritative");
+    add(list, "--dhcp-ignore-clid"); /* copies of a guest, and its NICs, may send the same client ID */
     if (gateway)
         add(list, "--dhcp-option-force=3,%s", gateway);
     if (network->own_ipv4[0]) { /* dnsmasq would name the bridge's first address, which is the member's own */

@@ -55,6 +55,12 @@ static int by_name(const void *a, const void *b)
     return strcmp(((const struct host_interface *)a)->name, ((const struct host_interface *)b)->name);
 }
 
+/* The name that a virtual machine's NIC gets on the host. */
+static bool is_own_tap(const char *name)
+{
+    return str_prefix(name, "tap") && strlen(name + 3) == 8 && strspn(name + 3, "0123456789abcdef") == 8;
+}
+
 int host_interfaces(struct arena *arena, struct host_interface **out, size_t *count, struct error *err)
 {
     *count = 0;
@@ -66,7 +72,7 @@ int host_interfaces(struct arena *arena, struct host_interface **out, size_t *co
         total++;
     *out = arena_alloc(arena, (total + 1) * sizeof(**out));
     for (size_t i = 0; i < total; i++)
-        if (!str_prefix(all[i].if_name, "veth"))
+        if (!str_prefix(all[i].if_name, "veth") && !is_own_tap(all[i].if_name))
             (*out)[(*count)++] = (struct host_interface){arena_strdup(arena, all[i].if_name), kind_of(all[i].if_name)};
     if_freenameindex(all);
     qsort(*out, *count, sizeof(**out), by_name);

@@ -13,6 +13,8 @@
 
 /* FAILED_PRECONDITION with what is missing, unless Open vSwitch and ovn-controller run and use this bridge. */
 int ovn__check_host(const char *integration_bridge, struct error *err);
+/* Whether the bridge has the userspace datapath, which does not complete checksums. False if that is unknown. */
+bool ovn__is_userspace(const char *integration_bridge);
 
 /* ---- ovn_ports.c ---- */
 
@@ -20,6 +22,7 @@ struct ovn_port {
     const char *instance;  /* the key of its owner */
     const char *interface; /* the host's end of the veth pair */
     const char *logical_port, *integration_bridge;
+    bool is_tap; /* the interface of a virtual machine, which exists already and has no peer */
 };
 
 /* Plugs the interface in; may be repeated. With a `pid` of 0 the interface need not exist yet, and Open vSwitch takes

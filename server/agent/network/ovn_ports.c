@@ -148,7 +148,7 @@ static int plug(struct local_switch *sw, struct host *host, const struct ovn_por
         (!exists && insert_port(sw, host, port, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    return pid != 0 ? ovs__confirm_interface(sw, bridge, port->interface, err) : STATUS_OK;
+    return pid != 0 || port->is_tap ? ovs__confirm_interface(sw, bridge, port->interface, err) : STATUS_OK;
 }
 
 int ovn__plug(struct host *host, const struct ovn_port *port, int64_t pid, struct error *err)

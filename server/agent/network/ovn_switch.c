@@ -157,6 +157,16 @@ int ovn__check_host(const char *integration_bridge, struct error *err)
     return ovs__as_host_problem(status, err);
 }
 
+bool ovn__is_userspace(const char *integration_bridge)
+{
+    struct local_switch sw;
+    const json_t *bridge =
+        ovs__open(&sw, ERROR_IGNORED) == STATUS_OK ? ovs__find_bridge(&sw, integration_bridge) : NULL;
+    const bool userspace = bridge != NULL && ovs__is_userspace(bridge);
+    ovs__close(&sw);
+    return userspace;
+}
+
 int ovs__commit(struct local_switch *sw, json_t *operations, struct error *err)
 {
     json_t *results = NULL;
