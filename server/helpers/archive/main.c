@@ -1,5 +1,6 @@
 /* covey-archive: the commands that read or write archives and image metadata. */
 #include "commands.h"
+#include "iso.h"
 
 static const struct helper_entry commands[] = {
     {"unpack", helper__unpack, true},
@@ -10,6 +11,7 @@ static const struct helper_entry commands[] = {
     {"receive", helper__receive, true},
     {"publish", helper__publish, true},
     {"backup", helper__backup, true},
+    {"write-iso", helper__write_iso, true},
     {"backup-index", helper__backup_index, true},
     {"backup-stream", helper__backup_stream, true},
     {"templates", helper__templates, true},

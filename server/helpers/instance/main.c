@@ -2,6 +2,7 @@
  * (../archive/main.c), for a program takes as long to start as its libraries take to load. */
 #include "server/helpers/common/rsync.h"
 #include "server/helpers/instance/container/commands.h"
+#include "server/helpers/instance/container/machine_servers.h"
 #include "server/helpers/instance/container/monitor.h"
 #include "server/helpers/instance/files/commands.h"
 #include "server/helpers/instance/syscalls/interception.h"
@@ -42,6 +43,8 @@ static const struct helper_entry commands[] = {
     {"places", helper__places, true},
     {"proxy", helper__proxy, false},
     {"tpm", helper__tpm, false},
+    {"serve-share", helper__serve_share, false},
+    {"serve-tpm", helper__serve_tpm, false},
     {"rsync", helper__rsync, true},
     {"remove-tree", helper__remove_tree, true},
     {"version", version, true},
