@@ -9,6 +9,7 @@
 #include "server/agent/instance/watcher.h"
 #include "server/agent/lxc/lxc_runtime.h"
 #include "server/agent/network/networks.h"
+#include "server/agent/qemu/qemu_runtime.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/drivers/drivers.h"
 #include "server/agent/storage/own_folders.h"
@@ -29,7 +30,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-static const struct runtime *const runtimes[] = {&runtime_lxc, NULL};
+static const struct runtime *const runtimes[] = {&runtime_lxc, &runtime_qemu, NULL};
 
 static void tick(struct host *host)
 {
@@ -122,7 +123,9 @@ static int start_parts(struct host *host, struct error *err)
     pools__clean(host);
     backups__clean(host, false);
     for (size_t i = 0; runtimes[i] != NULL; i++) {
-        runtimes[i]->clean(host);
+        if (runtimes[i]->clean != NULL) {
+            runtimes[i]->clean(host);
+        }
     }
     /* Networks come before the containers that are attached to them. */
     if (networks__start(host, err) != STATUS_OK || instances__load(host, err) != STATUS_OK) {

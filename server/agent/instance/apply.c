@@ -6,7 +6,6 @@
 #include "server/agent/devices/devices.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/volumes.h"
-#include "server/agent/system/group_limits.h"
 #include "server/agent/system/kernel_modules.h"
 #include "server/model/device_rules.h"
 #include <errno.h>
@@ -19,25 +18,13 @@ enum { LIMITS_FILE_BYTES_MAX = 64 << 10 };
 
 static char *record_path(const struct host *host, const char *key)
 {
-    return runtime_file(host, key, "limits.json");
+    return runtime_file(host, key, RUNTIME_LIMITS_FILE);
 }
 
-/* Returns the cgroup values, or NULL with an error. Leaves out the files that raw.lxc sets. */
 static json_t *compute_limits(const struct host *host, const InstanceSpec *spec, struct error *err)
 {
-    const struct host_groups groups = {GROUPS_ROOT, host->kernel.cgroup2};
-    const char *raw = config__get(spec, "raw.lxc");
-    struct group_value values[GROUP_VALUES_MAX];
-    struct arena arena;
-    size_t count;
-    arena_init(&arena);
-    json_t *list = group_limits(&groups, spec, &arena, values, &count, err) ? NULL : json_array();
-    for (size_t i = 0; list && i < count; i++)
-        if (!raw || !strstr(raw, values[i].file))
-            json_array_append_new(list, json_pack("{s:s, s:s, s:b}", "file", values[i].file, "value", values[i].value,
-                                                  "usual", values[i].usual));
-    arena_clear(&arena);
-    return list;
+    const struct runtime *runtime = runtime_find(host, spec->type, err);
+    return runtime != NULL ? runtime->describe_limits(host, spec, err) : NULL;
 }
 
 static json_t *read_limits(const struct host *host, const char *key)
@@ -84,11 +71,8 @@ int instances__validate(struct host *host, const InstanceSpec *spec, struct erro
     size_t count;
     arena_init(&arena);
     const struct device *devices = config__devices(spec, &arena, &count);
-    const struct host_groups groups = {GROUPS_ROOT, host->kernel.cgroup2};
     *err = (struct error)ERROR_INIT;
-    int status = group_limits_check(&groups, spec, &arena, err);
-    if (!status)
-        status = runtime->validate(host, spec, err);
+    int status = runtime->validate(host, spec, err);
     if (!status)
         status = devices__validate(host, spec, err);
     for (size_t i = 0; i < count && !status; i++)

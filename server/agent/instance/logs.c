@@ -21,7 +21,7 @@ static bool recorded(const char *name)
 /* Only what is meant for users; "lxc.log.old" is the previous start's. */
 bool logs__known(const char *name)
 {
-    static const char *const names[] = {"lxc.log", "lxc.log.old", "lxc.conf", "console.log", "console.log.1"};
+    static const char *const names[] = {"lxc.log", "lxc.log.old", "lxc.conf", "console.log", "console.log.1", "qemu.log", "qemu.log.1", "qemu.log.old", "qemu.conf"};
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         if (str_eq(name, names[i]))
             return true;

@@ -48,8 +48,8 @@ static char *read_version(struct host *host, json_t **features, struct error *er
 
 static int validate(struct host *host, const InstanceSpec *spec, struct error *err)
 {
-    if (idmap__validate(host, spec, err) != STATUS_OK || seccomp__validate(host, spec, err) != STATUS_OK ||
-        apparmor__validate(host, spec, err) != STATUS_OK ||
+    if (container__check_limits(host, spec, err) != STATUS_OK || idmap__validate(host, spec, err) != STATUS_OK ||
+        seccomp__validate(host, spec, err) != STATUS_OK || apparmor__validate(host, spec, err) != STATUS_OK ||
         kernel_modules_need(config__get(spec, "linux.kernel_modules"), false, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -260,6 +260,7 @@ const struct runtime runtime_lxc = {
     .list_cgroups = own_groups__find,
     .cgroups_remain = cgroups_remain,
     .remove_cgroups = own_groups__remove,
+    .describe_limits = container__describe_limits,
     .set_limits = set_limits,
     .set_mount = set_mount,
     .start_proxy = start_proxy,

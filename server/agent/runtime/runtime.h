@@ -8,6 +8,9 @@
 #include <jansson.h>
 #include <sys/types.h>
 
+/* In the run-time directory: the result of `describe_limits` that the running instance has. */
+#define RUNTIME_LIMITS_FILE "limits.json"
+
 struct device_view;
 struct metrics;
 struct mounts;
@@ -44,13 +47,14 @@ struct runtime {
     bool watches_init; /* the watched process is the guest's init, so its namespaces are the guest's */
     const struct runtime_device *devices; /* ends with a NULL type */
 
-    /* At the daemon's start: removes what stopped instances have left. */
+    /* At the daemon's start: removes what stopped instances have left. May be NULL. */
     void (*clean)(const struct host *host);
     /* Returns the runtime's version, or NULL with an error. The caller frees it and releases *features. */
     char *(*version)(struct host *host, json_t **features, struct error *err);
     /* Checks that this host can apply the configuration. */
     int (*validate)(struct host *host, const InstanceSpec *spec, struct error *err);
-    /* Checks the value of the key that holds the runtime's own configuration syntax. Accepts NULL. */
+    /* Checks the value of the key that holds the runtime's own configuration syntax. Accepts NULL. Only the default
+     * runtime has this. */
     int (*validate_raw)(struct host *host, const char *text, struct error *err);
 
     /* The steps of a start. If `prepare_root` sets *progress, the caller frees it and tries again later. */
@@ -84,7 +88,11 @@ struct runtime {
     bool (*cgroups_remain)(const json_t *cgroups);
     void (*remove_cgroups)(const json_t *cgroups);
 
-    /* Changes to a running instance. `values` is a borrowed array of objects with "file" and "value". */
+    /* Returns the limits of this configuration in the form that `set_limits` takes, or NULL with an error. */
+    json_t *(*describe_limits)(const struct host *host, const InstanceSpec *spec, struct error *err);
+
+    /* Changes to a running instance. `values` is borrowed. A runtime has `set_mount` and `start_proxy` if its devices
+     * have such parts. */
     int (*set_limits)(struct host *host, const char *key, json_t *values, struct error *err);
     int (*set_mount)(struct host *host, const char *key, const json_t *part, bool attach, struct error *err);
     int (*start_proxy)(struct host *host, const char *key, const json_t *part, const char *lock, const char *log,
@@ -98,6 +106,9 @@ struct runtime {
     int (*spawn_exec)(struct host *host, const int fds[4], pid_t *pid);
     /* Opens the guest's root directory with O_PATH, or returns -1. */
     int (*open_root)(int64_t pid);
+    /* If only the guest can access its files: starts a file command there. NULL if `open_root` works. */
+    int (*begin_file)(struct host *host, const char *key, const json_t *request, const int fds[2], int *result_fd,
+                      struct error *err);
 };
 
 /* Returns the runtime of this type, or NULL with an error. An empty type means "container". */

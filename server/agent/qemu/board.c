@@ -1,0 +1,110 @@
+/* The hardware that every machine has. Where LXD has the same section, it has LXD's name, for raw.qemu.conf. Pure. */
+#include "machine.h"
+#include "server/helpers/machine/description.h"
+#include "server/model/raw_qemu.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { MIB = 1 << 20, FUNCTIONS_PER_SLOT = 8 };
+
+/* `options` is "KEY=VALUE" pairs, separated by semicolons. */
+static void __attribute__((format(printf, 3, 4))) add(json_t *sections, const char *header, const char *options, ...)
+{
+    char *text = NULL;
+    va_list arguments;
+    va_start(arguments, options);
+    const int length = vasprintf(&text, options, arguments);
+    va_end(arguments);
+    if (length < 0) {
+        core_oom();
+    }
+    json_t *entries = raw_qemu_add_section(sections, header);
+    for (char *rest = text; rest != NULL;) {
+        char *value = strsep(&rest, ";");
+        const char *key = strsep(&value, "=");
+        json_object_set_new(entries, key, json_string(value));
+    }
+    free(text);
+}
+
+static long long number(const json_t *object, const char *key)
+{
+    return json_integer_value(json_object_get(object, key));
+}
+
+static void add_core(json_t *sections, const struct board *board)
+{
+    const bool smm = board->firmware->needs_smm;
+    const long long memory_mib = number(board->limits, "memory") / MIB, cpus = number(board->bounds, "max_cpus");
+    add(sections, "machine", "type=q35;graphics=off;usb=off;smm=%s;memory-backend=mem0;dump-guest-core=off",
+        smm ? "on" : "off");
+    /* The machine starts with one CPU and gets the others before it runs, so that each of those can be removed. */
+    add(sections, "smp-opts", "cpus=1;sockets=1;cores=%lld;threads=1;maxcpus=%lld", cpus, cpus);
+    add(sections, "memory", "size=%lldM;slots=%lld;maxmem=%lldM", memory_mib, number(board->bounds, "memory_slots"),
+        number(board->bounds, "max_memory") / MIB);
+    /* virtiofsd needs shared memory. */
+    add(sections, "object \"mem0\"", "qom-type=memory-backend-memfd;size=%lldM;share=on%s", memory_mib,
+        json_is_true(json_object_get(board->limits, "hugepages")) ? ";hugetlb=on;prealloc=on" : "");
+    add(sections, "global", "driver=ICH9-LPC;property=disable_s3;value=1");
+    add(sections, "global", "driver=ICH9-LPC;property=disable_s4;value=1");
+    if (smm) {
+        add(sections, "global", "driver=cfi.pflash01;property=secure;value=on");
+    }
+    add(sections, "boot-opts", "strict=on");
+}
+
+static void add_ports(json_t *sections)
+{
+    for (int i = 0; i < QEMU_PORT_COUNT; i++) {
+        char *header = xasprintf("device \"port%d\"", i);
+        /* The I/O space has room for only about ten bridges. Virtio devices on PCIe need none. */
+        add(sections, header, "driver=pcie-root-port;bus=pcie.0;addr=%x.%d;chassis=%d;io-reserve=0%s",
+            1 + i / FUNCTIONS_PER_SLOT, i % FUNCTIONS_PER_SLOT, i,
+            i % FUNCTIONS_PER_SLOT == 0 ? ";multifunction=on" : "");
+        free(header);
+    }
+}
+
+/* The images' loaders look for one of the first three ports, which lead nowhere. */
+static void add_serial_ports(json_t *sections)
+{
+    static const char *const names[] = {"org.linuxcontainers.lxd", "com.canonical.lxd", "org.linuxcontainers.incus"};
+    add(sections, "device \"serial0\"", "driver=virtio-serial-pci;bus=port0;addr=0.3;max_ports=16");
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        char *header = xasprintf("device \"loader%zu\"", i);
+        add(sections, header, "driver=virtserialport;bus=serial0.0;name=%s", names[i]);
+        free(header);
+    }
+    add(sections, "chardev \"agent-port\"", "backend=socket;fd=%d", DESCRIPTION_AGENT_FD);
+    add(sections, "device \"" DESCRIPTION_AGENT_PORT_ID "\"",
+        "driver=virtserialport;bus=serial0.0;name=" DESCRIPTION_AGENT_PORT ";chardev=agent-port");
+}
+
+static void add_devices(json_t *sections, const struct board *board)
+{
+    add(sections, "device \"qemu_balloon\"", "driver=virtio-balloon-pci;bus=port0;addr=0.0;multifunction=on");
+    add(sections, "object \"qemu_rng\"", "qom-type=rng-builtin");
+    add(sections, "device \"dev-qemu_rng\"", "driver=virtio-rng-pci;rng=qemu_rng;bus=port0;addr=0.1");
+    add(sections, "device \"usb0\"", "driver=qemu-xhci;bus=port0;addr=0.2;p2=8;p3=8");
+    add(sections, "device \"qemu_tablet\"", "driver=usb-tablet;bus=usb0.0");
+    add_serial_ports(sections);
+    add(sections, "device \"scsi0\"", "driver=virtio-scsi-pci;bus=port1;addr=0.0");
+    add(sections, "fsdev \"qemu_config\"", "fsdriver=local;security_model=none;readonly=on;path=/" QEMU_CONFIG_SHARE);
+    add(sections, "device \"dev-qemu_config-drive-9p\"",
+        "driver=virtio-9p-pci;bus=port2;addr=0.0;fsdev=qemu_config;mount_tag=config");
+    add(sections, "device \"qemu_gpu\"", "driver=%s;bus=port3;addr=0.0", board->has_virtio_vga ? "virtio-vga" : "VGA");
+    if (board->has_spice) { /* without a listener: clients are added through QMP */
+        add(sections, "spice", "port=0;disable-ticketing=on");
+    }
+}
+
+json_t *board__describe(const struct board *board)
+{
+    json_t *sections = json_array();
+    add_core(sections, board);
+    add_ports(sections);
+    add_devices(sections, board);
+    add(sections, "chardev \"console\"", "backend=socket;fd=%d", DESCRIPTION_SERIAL_FD);
+    return sections;
+}

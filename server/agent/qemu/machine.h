@@ -1,0 +1,68 @@
+/* The functions from which qemu_runtime.c and start.c build the operations of struct runtime. */
+#ifndef COVEY_SERVER_AGENT_QEMU_MACHINE_H
+#define COVEY_SERVER_AGENT_QEMU_MACHINE_H
+
+#include "qemu.h"
+
+/* ---- start.c ---- */
+int machine__validate(struct host *host, const InstanceSpec *spec, struct error *err);
+int machine__configure(struct runtime_start *start, struct error *err);
+int machine__start(struct runtime_start *start, struct error *err);
+
+/* ---- power.c ---- */
+int machine__shutdown(struct host *host, const char *key, int64_t pid, struct runtime_shutdown *out, struct error *err);
+int machine__kill(struct host *host, const char *key, struct error *err);
+int machine__freeze(struct host *host, const char *key, struct error *err);
+int machine__thaw(struct host *host, const char *key, struct error *err);
+int machine__list(struct host *host, json_t *keys, struct runtime_status *out, struct error *err);
+int machine__probe(struct host *host, const char *key, int64_t pid, struct runtime_status *out, struct error *err);
+/* Returns the supervisor's "pid", "state" and "machine". */
+int machine__status(const struct host *host, const char *key, json_t **out, struct error *err);
+
+/* ---- support.c ---- */
+/* Returns the path of QEMU, or NULL with an error. */
+const char *machine__find_qemu(struct error *err);
+/* Whether the distribution has installed this module of QEMU, such as "ui-spice-core", or QEMU has no modules. */
+bool machine__has_module(const char *name);
+char *machine__version(struct host *host, json_t **features, struct error *err);
+
+/* ---- firmware.c ---- */
+struct firmware {
+    const char *code, *variables; /* the paths of the program and of the template of its variables; NULL for BIOS */
+    bool secure_boot, needs_smm;
+};
+/* `root` is "" except in tests. */
+int firmware__find(const char *root, bool secure_boot, struct arena *arena, struct firmware *out, struct error *err);
+/* Replaces the variables in this file with the template, unless they suit the firmware. */
+int firmware__prepare_variables(const struct firmware *firmware, int fd, struct error *err);
+
+/* ---- size.c: limits.cpu and limits.memory ---- */
+/* Returns "cpus", "pinned" (an array of the host's CPUs, or an empty one), "memory" in bytes, and "hugepages". */
+json_t *machine__describe_limits(const struct host *host, const InstanceSpec *spec, struct error *err);
+/* Returns the bounds within which a machine that starts with these limits can change: "max_cpus", "max_memory" and
+ * "memory_slots". */
+json_t *machine__size_bounds(const json_t *limits);
+int machine__set_limits(struct host *host, const char *key, json_t *values, struct error *err);
+/* For a machine that has not run yet, and has one CPU. */
+int machine__add_cpus(const struct host *host, const char *key, const json_t *limits, struct error *err);
+
+/* ---- board.c ---- */
+struct board {
+    const json_t *limits, *bounds; /* from size.c */
+    const struct firmware *firmware;
+    bool has_spice, has_virtio_vga;
+};
+/* Returns the hardware that every machine has, as sections of QEMU's configuration file (server/model/raw_qemu.h). */
+json_t *board__describe(const struct board *board);
+
+/* ---- apparmor.c ---- */
+/* Returns the text of the profile with this name. `extra` is the value of raw.apparmor, or NULL. */
+char *machine_apparmor__profile(const char *name, const char *extra);
+/* On a host with AppArmor: loads the machine's profile, and names it in the plan. */
+int machine_apparmor__load(const struct runtime_start *start, struct qemu_plan *plan, struct error *err);
+int machine_apparmor__validate(const struct host *host, const InstanceSpec *spec, struct error *err);
+
+/* ---- usage.c: what the host sees of a machine ---- */
+int machine__host_state(struct host *host, const char *key, json_t **out, struct error *err);
+
+#endif

@@ -1,0 +1,422 @@
+/* The CPUs and memory of a machine. While it runs, CPUs are plugged and unplugged, memory grows by plugged modules, and
+ * the balloon takes back what exceeds the limit. QEMU is asked for the current size, so each change can be repeated. */
+#include "machine.h"
+#include "proto/core/proc.h"
+#include "server/agent/system/host_context.h"
+#include "server/agent/system/step.h"
+#include "server/model/device_rules.h"
+#include "server/model/instance_type.h"
+#include "server/model/key_rules.h"
+#include <dirent.h>
+#include <errno.h>
+#include <poll.h>
+#include <sched.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/sysinfo.h>
+
+enum {
+    MIB = 1 << 20,
+    CPUS_MAX = 255, /* more would need an IOMMU in the guest */
+    SPARE_CPUS_MIN = 4,
+    SPARE_CPUS_MAX = 64,         /* a machine can grow to the host's CPUs, within these bounds */
+    MEMORY_BYTES_MIN = 64 * MIB, /* the firmware does not start with less */
+    HUGE_PAGE_BYTES = 2 * MIB,
+    MODULE_STEP_BYTES = 128 * MIB, /* Linux adds memory in blocks of this size */
+    MEMORY_SLOTS = 16,
+    GUEST_MS_MAX = 20 * 1000, /* for the guest to give up a CPU, or any further memory */
+    GUEST_POLL_MS = 100,
+};
+
+static int64_t number(const json_t *object, const char *key)
+{
+    return json_integer_value(json_object_get(object, key));
+}
+
+static int64_t host_memory(void)
+{
+    struct sysinfo info;
+    return sysinfo(&info) == 0 ? (int64_t)info.totalram * info.mem_unit : 0;
+}
+
+/* ---- from the configuration ---- */
+
+/* `list` is valid, such as "0-3,5". */
+static int add_pinned(const char *list, json_t *pinned, struct error *err)
+{
+    cpu_set_t available, seen;
+    CPU_ZERO(&seen);
+    if (sched_getaffinity(0, sizeof available, &available) < 0) {
+        return error_errno(err, errno, "Failed to list the host's CPUs");
+    }
+    for (char *end = NULL; *list != '\0'; list = *end != '\0' ? end + 1 : end) {
+        const long first = strtol(list, &end, 10), last = *end == '-' ? strtol(end + 1, &end, 10) : first;
+        for (long cpu = first; cpu <= last; cpu++) {
+            if (cpu >= CPU_SETSIZE || !CPU_ISSET((size_t)cpu, &available)) {
+                return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot apply limits.cpu: this host has no CPU %ld",
+                                 cpu);
+            }
+            if (!CPU_ISSET((size_t)cpu, &seen)) {
+                json_array_append_new(pinned, json_integer(cpu));
+            }
+            CPU_SET((size_t)cpu, &seen);
+        }
+    }
+    return STATUS_OK;
+}
+
+static int describe_cpus(const InstanceSpec *spec, json_t *limits, struct error *err)
+{
+    const char *text = config__get(spec, "limits.cpu");
+    json_t *pinned = json_array();
+    json_object_set_new(limits, "pinned", pinned);
+    int64_t count = MACHINE_DEFAULT_CPUS;
+    if (text != NULL && (cpu_limit_parse(text, &count, err) != STATUS_OK ||
+                         (count == 0 && add_pinned(text, pinned, err) != STATUS_OK))) {
+        return (int)err->code;
+    }
+    count = count > 0 ? count : (int64_t)json_array_size(pinned);
+    if (count < 1 || count > CPUS_MAX) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid limits.cpu: a virtual machine has 1 to %d CPUs",
+                         CPUS_MAX);
+    }
+    json_object_set_new(limits, "cpus", json_integer(count));
+    return STATUS_OK;
+}
+
+static int describe_memory(const InstanceSpec *spec, json_t *limits, struct error *err)
+{
+    const char *text = config__get(spec, "limits.memory");
+    const bool hugepages = config__bool(spec, "limits.memory.hugepages");
+    int64_t bytes = MACHINE_DEFAULT_MEMORY_BYTES;
+    if (text != NULL && (memory_limit_parse(text, host_memory(), &bytes) != 0 || bytes < MEMORY_BYTES_MIN)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid limits.memory: a virtual machine needs at least %d MiB",
+                         MEMORY_BYTES_MIN / MIB);
+    }
+    if (bytes > host_memory()) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot apply limits.memory: this host has only %lld MiB",
+                         (long long)(host_memory() / MIB));
+    }
+    json_object_set_new(limits, "memory", json_integer(bytes - bytes % (hugepages ? HUGE_PAGE_BYTES : MIB)));
+    json_object_set_new(limits, "hugepages", json_boolean(hugepages));
+    return STATUS_OK;
+}
+
+json_t *machine__describe_limits(const struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    json_t *limits = json_object();
+    if (describe_cpus(spec, limits, err) != STATUS_OK || describe_memory(spec, limits, err) != STATUS_OK) {
+        json_decref(limits);
+        return NULL;
+    }
+    return limits;
+}
+
+static int64_t round_up(int64_t value, int64_t step)
+{
+    return (value + step - 1) / step * step;
+}
+
+json_t *machine__size_bounds(const json_t *limits)
+{
+    int64_t cpus = get_nprocs();
+    cpus = cpus < SPARE_CPUS_MIN ? SPARE_CPUS_MIN : cpus;
+    cpus = cpus > SPARE_CPUS_MAX ? SPARE_CPUS_MAX : cpus;
+    cpus = cpus < number(limits, "cpus") ? number(limits, "cpus") : cpus;
+    const int64_t memory = round_up(host_memory(), MODULE_STEP_BYTES) + MODULE_STEP_BYTES;
+    return json_pack("{s:I, s:I, s:i}", "max_cpus", (json_int_t)cpus, "max_memory", (json_int_t)memory, "memory_slots",
+                     MEMORY_SLOTS);
+}
+
+/* ---- a running machine ---- */
+
+struct machine {
+    const struct host *host;
+    const char *key;
+    const json_t *status; /* from machine__status() */
+};
+
+static bool has_fact(const struct machine *machine, const char *name)
+{
+    return json_is_true(json_object_get(json_object_get(machine->status, "machine"), name));
+}
+
+static bool is_paused(const struct machine *machine)
+{
+    return str_eq(json_string_value(json_object_get(machine->status, "state")), "paused");
+}
+
+static int run(const struct machine *machine, const char *command, json_t *arguments, json_t **result,
+               struct error *err)
+{
+    return qemu__qmp(machine->host, machine->key, command, arguments, -1, result, err);
+}
+
+static int count_cpus(const struct machine *machine, int64_t *count, struct error *err)
+{
+    json_t *cpus = NULL;
+    const int status = run(machine, "query-cpus-fast", NULL, &cpus, err);
+    *count = (int64_t)json_array_size(cpus);
+    json_decref(cpus);
+    return status;
+}
+
+/* QEMU lists the slots from the last to the first. */
+static int plug_cpus(const struct machine *machine, int64_t missing, struct error *err)
+{
+    json_t *slots = NULL;
+    int status = run(machine, "query-hotpluggable-cpus", NULL, &slots, err);
+    if (status == STATUS_OK) {
+        int64_t empty = 0;
+        for (size_t i = 0; i < json_array_size(slots); i++) {
+            empty += json_object_get(json_array_get(slots, i), "qom-path") == NULL;
+        }
+        if (missing > empty) {
+            status = error_set(err, STATUS_FAILED_PRECONDITION,
+                               "Until its next start, the virtual machine can have at most %zu CPUs",
+                               json_array_size(slots));
+        }
+    }
+    for (size_t i = json_array_size(slots); i > 0 && missing > 0 && status == STATUS_OK; i--) {
+        const json_t *slot = json_array_get(slots, i - 1);
+        if (json_object_get(slot, "qom-path") == NULL) {
+            json_t *device = json_copy(json_object_get(slot, "props"));
+            json_object_set(device, "driver", json_object_get(slot, "type"));
+            json_object_set_new(device, "id", json_sprintf("cpu%zu", json_array_size(slots) - i));
+            status = run(machine, "device_add", device, NULL, err);
+            missing--;
+        }
+    }
+    json_decref(slots);
+    return status;
+}
+
+static int unplug_last_cpu(const struct machine *machine, int64_t count, struct error *err)
+{
+    json_t *slots = NULL, *path = NULL;
+    int status = run(machine, "query-hotpluggable-cpus", NULL, &slots, err);
+    for (size_t i = 0; i < json_array_size(slots) && path == NULL; i++) {
+        path = json_object_get(json_array_get(slots, i), "qom-path");
+    }
+    if (status == STATUS_OK) {
+        status = run(machine, "device_del", json_pack("{s:O*}", "id", path), NULL, err);
+    }
+    json_decref(slots);
+    const int64_t until = time_mono_ms() + (int64_t)GUEST_MS_MAX * host_patience;
+    for (int64_t now = count; status == STATUS_OK && now >= count;) {
+        if (time_mono_ms() > until || machine->host->stopping) {
+            return error_set(err, STATUS_FAILED_PRECONDITION, "The guest did not give up a CPU");
+        }
+        poll(NULL, 0, GUEST_POLL_MS);
+        status = count_cpus(machine, &now, err);
+    }
+    return status;
+}
+
+static int set_cpu_count(const struct machine *machine, int64_t wanted, struct error *err)
+{
+    int64_t count = 0;
+    if (count_cpus(machine, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (wanted > count) {
+        return plug_cpus(machine, wanted - count, err);
+    }
+    /* QEMU's emulator never reuses the resources of a removed CPU, and aborts when they run out. */
+    if (wanted < count && (has_fact(machine, "emulated") || is_paused(machine))) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "CPUs cannot be removed from a virtual machine that is %s",
+                         is_paused(machine) ? "frozen" : "running under emulation");
+    }
+    for (; count > wanted; count--) {
+        if (unplug_last_cpu(machine, count, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* Returns an object that maps the IDs of QEMU's threads in its own PID namespace to those on the host. */
+static json_t *list_threads(int64_t pid)
+{
+    json_t *threads = json_object();
+    char *path = xasprintf("/proc/%lld/task", (long long)pid);
+    DIR *all = opendir(path);
+    for (const struct dirent *entry; all != NULL && (entry = readdir(all)) != NULL;) {
+        char *name = xasprintf("task/%s/status", entry->d_name), *status = proc_read(pid, name);
+        char *ids = status != NULL && entry->d_name[0] != '.' ? (char *)proc_status_field(status, "NSpid") : NULL;
+        const char *line = ids != NULL && *ids != '\0' ? strsep(&ids, "\n") : "", *last = strrchr(line, '\t');
+        if (last != NULL) {
+            json_object_set_new(threads, last + 1, json_integer(strtol(entry->d_name, NULL, 10)));
+        }
+        free(status);
+        free(name);
+    }
+    if (all != NULL) {
+        closedir(all);
+    }
+    free(path);
+    return threads;
+}
+
+/* Gives each virtual CPU its CPU of the host or, without a list, those of QEMU's main thread. */
+static int pin_cpus(const struct machine *machine, const json_t *pinned, struct error *err)
+{
+    const int64_t pid = number(machine->status, "pid");
+    json_t *cpus = NULL, *threads = list_threads(pid);
+    int status = run(machine, "query-cpus-fast", NULL, &cpus, err);
+    for (size_t i = 0; i < json_array_size(cpus) && status == STATUS_OK; i++) {
+        char id[32];
+        snprintf(id, sizeof id, "%lld", (long long)number(json_array_get(cpus, i), "thread-id"));
+        cpu_set_t set;
+        CPU_ZERO(&set);
+        if (i < json_array_size(pinned)) {
+            CPU_SET((size_t)json_integer_value(json_array_get(pinned, i)), &set);
+        } else {
+            sched_getaffinity((pid_t)pid, sizeof set, &set); /* an empty set fails below */
+        }
+        errno = ESRCH;
+        if (number(threads, id) <= 0 || sched_setaffinity((pid_t)number(threads, id), sizeof set, &set) < 0) {
+            status = error_errno(err, errno, "Failed to pin the virtual CPU %zu", i);
+        }
+    }
+    json_decref(cpus);
+    json_decref(threads);
+    return status;
+}
+
+static int query_number(const struct machine *machine, const char *command, const char *field, int64_t *out,
+                        struct error *err)
+{
+    json_t *result = NULL;
+    const int status = run(machine, command, NULL, &result, err);
+    *out = number(result, field);
+    json_decref(result);
+    return status;
+}
+
+static int plug_memory(const struct machine *machine, int64_t wanted, struct error *err)
+{
+    json_t *summary = NULL, *modules = NULL;
+    if (run(machine, "query-memory-size-summary", NULL, &summary, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int64_t missing = wanted - number(summary, "base-memory") - number(summary, "plugged-memory");
+    json_decref(summary);
+    if (missing <= 0) {
+        return STATUS_OK;
+    }
+    if (run(machine, "query-memory-devices", NULL, &modules, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const size_t count = json_array_size(modules);
+    json_decref(modules);
+    if (count >= MEMORY_SLOTS) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "The memory has grown %d times: restart the virtual machine to add more", MEMORY_SLOTS);
+    }
+    char id[32];
+    snprintf(id, sizeof id, "module%zu", count);
+    const bool huge = has_fact(machine, "hugepages");
+    run(machine, "object-del", json_pack("{s:s}", "id", id), NULL, ERROR_IGNORED); /* left by a failed attempt */
+    json_t *memory =
+        json_pack("{s:s, s:s, s:I, s:b, s:b, s:b}", "qom-type", "memory-backend-memfd", "id", id, "size",
+                  (json_int_t)round_up(missing, MODULE_STEP_BYTES), "share", 1, "hugetlb", huge, "prealloc", huge);
+    if (run(machine, "object-add", memory, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *module = json_pack("{s:s, s:s+, s:s}", "driver", "pc-dimm", "id", "dev-", id, "memdev", id);
+    return run(machine, "device_add", module, NULL, err);
+}
+
+static int set_balloon(const struct machine *machine, int64_t bytes, struct error *err)
+{
+    return run(machine, "balloon", json_pack("{s:I}", "value", (json_int_t)bytes), NULL, err);
+}
+
+/* Waits as long as the guest makes progress. */
+static int await_shrinking(const struct machine *machine, int64_t from, int64_t wanted, struct error *err)
+{
+    int64_t until = time_mono_ms() + (int64_t)GUEST_MS_MAX * host_patience;
+    for (int64_t lowest = from, now = from; now > wanted;) {
+        if (time_mono_ms() > until || machine->host->stopping) {
+            return error_set(
+                err, STATUS_FAILED_PRECONDITION,
+                "The guest did not go below %lld MiB of memory: it needs the rest, or has no balloon driver",
+                (long long)(lowest / MIB));
+        }
+        poll(NULL, 0, GUEST_POLL_MS);
+        if (query_number(machine, "query-balloon", "actual", &now, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (now <= lowest - MIB) {
+            lowest = now;
+            until = time_mono_ms() + (int64_t)GUEST_MS_MAX * host_patience;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int set_memory(const struct machine *machine, int64_t from, int64_t wanted, struct error *err)
+{
+    if (wanted < from && (has_fact(machine, "hugepages") || is_paused(machine))) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Memory cannot be removed from a virtual machine that %s",
+                         is_paused(machine) ? "is frozen" : "runs on huge pages");
+    }
+    if (plug_memory(machine, wanted, err) != STATUS_OK || set_balloon(machine, wanted, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return await_shrinking(machine, from, wanted, err);
+}
+
+/* `before` is the last limits that were applied completely. */
+static int resize(const struct machine *machine, const json_t *before, const json_t *limits, struct error *err)
+{
+    const int64_t from = number(before, "memory"), to = number(limits, "memory");
+    if ((from == to || set_memory(machine, from, to, err) == STATUS_OK) &&
+        set_cpu_count(machine, number(limits, "cpus"), err) == STATUS_OK &&
+        pin_cpus(machine, json_object_get(limits, "pinned"), err) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    if (from != to) {
+        set_balloon(machine, from, ERROR_IGNORED);
+    }
+    set_cpu_count(machine, number(before, "cpus"), ERROR_IGNORED);
+    pin_cpus(machine, json_object_get(before, "pinned"), ERROR_IGNORED);
+    return (int)err->code;
+}
+
+int machine__set_limits(struct host *host, const char *key, json_t *values, struct error *err)
+{
+    json_t *status = NULL;
+    if (machine__status(host, key, &status, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    char *path = runtime_file(host, key, RUNTIME_LIMITS_FILE);
+    json_t *before = json_load_file(path, 0, NULL);
+    const int result = before != NULL ? resize(&(struct machine){host, key, status}, before, values, err)
+                                      : error_set(err, STATUS_INTERNAL, "Failed to read %s", path);
+    json_decref(before);
+    json_decref(status);
+    free(path);
+    return result;
+}
+
+int machine__add_cpus(const struct host *host, const char *key, const json_t *limits, struct error *err)
+{
+    json_t *status = NULL;
+    int64_t count = 0;
+    int result = machine__status(host, key, &status, err);
+    const struct machine machine = {host, key, status};
+    if (result == STATUS_OK) {
+        result = count_cpus(&machine, &count, err);
+    }
+    if (result == STATUS_OK && count < number(limits, "cpus")) { /* raw.qemu may have given it more */
+        result = plug_cpus(&machine, number(limits, "cpus") - count, err);
+    }
+    if (result == STATUS_OK && json_array_size(json_object_get(limits, "pinned")) > 0) {
+        result = pin_cpus(&machine, json_object_get(limits, "pinned"), err);
+    }
+    json_decref(status);
+    return result;
+}

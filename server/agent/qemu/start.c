@@ -1,0 +1,283 @@
+/* Starts a machine: describes it, lets covey-machine start QEMU paused, adds its CPUs and devices, and resumes it. */
+#include "machine.h"
+#include "proto/core/passing.h"
+#include "server/agent/devices/devices.h"
+#include "server/agent/storage/machine_volume.h"
+#include "server/agent/system/acceleration.h"
+#include "server/agent/system/helper.h"
+#include "server/agent/system/limits.h"
+#include "server/agent/system/tools.h"
+#include "server/helpers/machine/description.h"
+#include "server/model/raw_qemu.h"
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define VARIABLES_FILE "qemu.nvram"
+
+enum { LOG_BYTES_MAX = 1 << 20, QUOTED_LOG_BYTES = 600 };
+
+static const char *path_in(const struct runtime_start *start, const char *directory, const char *name)
+{
+    return arena_printf(start->view->arena, "%s/%s", directory, name);
+}
+
+int machine__validate(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    json_t *limits = machine__describe_limits(host, spec, err);
+    if (limits == NULL) {
+        return (int)err->code;
+    }
+    json_decref(limits);
+    json_t *words = raw_qemu_arguments(config__get(spec, "raw.qemu"), err);
+    if (words == NULL) {
+        return error_prefix(err, "Invalid raw.qemu");
+    }
+    json_decref(words);
+    json_t *sections = json_array();
+    const int status = raw_qemu_override(sections, config__get(spec, "raw.qemu.conf"), err);
+    json_decref(sections);
+    return status != STATUS_OK ? error_prefix(err, "Invalid raw.qemu.conf")
+                               : machine_apparmor__validate(host, spec, err);
+}
+
+/* ---- the description ---- */
+
+static void add_basics(const struct runtime_start *start, struct qemu_plan *plan)
+{
+    const InstanceSpec *spec = start->view->spec;
+    const char *uuid = config__get(spec, "volatile.uuid");
+    qemu__add_option(plan, "-name", "guest=%s,debug-threads=on", spec->name);
+    qemu__add_option(plan, "-S", NULL);
+    qemu__add_option(plan, "-nodefaults", NULL);
+    qemu__add_option(plan, "-no-user-config", NULL);
+    qemu__add_option(plan, "-display", "none");
+    qemu__add_option(plan, "-sandbox", "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny");
+    qemu__add_option(plan, "-accel", "%s", plan->emulated ? "tcg,tb-size=256" : "kvm");
+    /* Five-level paging makes emulation much slower. */
+    qemu__add_option(plan, "-cpu", "%s", plan->emulated ? "max,la57=off" : "host");
+    if (!plan->emulated) {
+        qemu__add_device_node(plan, "/dev/kvm");
+    }
+    if (uuid != NULL && uuid_valid(uuid)) {
+        qemu__add_option(plan, "-uuid", "%s", uuid);
+    }
+    /* Loaders and cloud-init recognize LXD by the board's name. */
+    qemu__add_option(plan, "-smbios", "type=2,manufacturer=covey,product=LXD");
+    qemu__add_option(plan, "-chardev", "socket,id=monitor,fd=%d", DESCRIPTION_MONITOR_FD);
+    qemu__add_option(plan, "-mon", "chardev=monitor,mode=control");
+    qemu__add_option(plan, "-serial", "chardev:console");
+    qemu__add_mount(plan, path_in(start, start->directory, QEMU_CONFIG_SHARE), "/" QEMU_CONFIG_SHARE);
+}
+
+/* Without flash drives, QEMU runs its BIOS. */
+static int add_firmware(const struct runtime_start *start, struct qemu_plan *plan, struct firmware *firmware,
+                        struct error *err)
+{
+    const InstanceSpec *spec = start->view->spec;
+    const char *text = config__get(spec, "security.secureboot");
+    const bool secure_boot = text == NULL || config__bool(spec, "security.secureboot");
+    *firmware = (struct firmware){0};
+    if (config__bool(spec, "security.csm")) {
+        return secure_boot ? error_set(err, STATUS_INVALID_ARGUMENT, "security.csm needs security.secureboot=false")
+                           : STATUS_OK;
+    }
+    int fd = -1;
+    if (firmware__find("", secure_boot, start->view->arena, firmware, err) != STATUS_OK ||
+        machine_volume__open_file(start->volume, VARIABLES_FILE, &fd, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = firmware__prepare_variables(firmware, fd, err);
+    close(fd);
+    const int code = qemu__add_file(plan, firmware->code, false);
+    const int variables = qemu__add_file(plan, path_in(start, start->volume, "rootfs/" VARIABLES_FILE), true);
+    qemu__add_option(plan, "-drive", "if=pflash,unit=0,format=raw,readonly=on,file=/dev/fdset/%d,file.locking=off",
+                     code);
+    qemu__add_option(plan, "-drive", "if=pflash,unit=1,format=raw,file=/dev/fdset/%d", variables);
+    return status;
+}
+
+/* Writes qemu.conf among the logs, where users can read it. */
+static int write_board(const struct runtime_start *start, struct qemu_plan *plan, const struct board *board,
+                       struct error *err)
+{
+    json_t *sections = board__describe(board);
+    if (raw_qemu_override(sections, config__get(start->view->spec, "raw.qemu.conf"), err) != STATUS_OK) {
+        json_decref(sections);
+        return error_prefix(err, "Invalid raw.qemu.conf");
+    }
+    const char *path = path_in(start, start->logs, "qemu.conf");
+    char *text = raw_qemu_format(sections);
+    int status = file_write_passing(path, text, strlen(text), 0644, err);
+    if (status == STATUS_OK && chmod(path, 0644) < 0) {
+        status = error_errno(err, errno, "Failed to set the mode of %s", path);
+    }
+    free(text);
+    json_decref(sections);
+    qemu__add_mount(plan, path, "/qemu.conf");
+    qemu__add_option(plan, "-readconfig", "/qemu.conf");
+    return status;
+}
+
+static int add_board(const struct runtime_start *start, struct qemu_plan *plan, struct error *err)
+{
+    struct firmware firmware;
+    if (add_firmware(start, plan, &firmware, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *limits = machine__describe_limits(start->view->host, start->view->spec, err);
+    if (limits == NULL) {
+        return (int)err->code;
+    }
+    json_t *bounds = machine__size_bounds(limits);
+    const struct board board = {limits, bounds, &firmware, machine__has_module("ui-spice-core"),
+                                machine__has_module("hw-display-virtio-vga")};
+    const int status = write_board(start, plan, &board, err);
+    json_object_set_new(
+        plan->description, "machine",
+        json_pack("{s:b, s:O}", "emulated", plan->emulated, "hugepages", json_object_get(limits, "hugepages")));
+    json_decref(bounds);
+    json_decref(limits);
+    return status;
+}
+
+static int add_raw_arguments(const struct runtime_start *start, struct qemu_plan *plan, struct error *err)
+{
+    json_t *words = raw_qemu_arguments(config__get(start->view->spec, "raw.qemu"), err);
+    if (words == NULL) {
+        return error_prefix(err, "Invalid raw.qemu");
+    }
+    json_array_extend(json_object_get(plan->description, "arguments"), words);
+    json_decref(words);
+    return STATUS_OK;
+}
+
+static int make_directories(const struct runtime_start *start, struct error *err)
+{
+    const char *share = path_in(start, start->directory, QEMU_CONFIG_SHARE);
+    if (dir_make(start->directory, 0700, err) != STATUS_OK || dir_make(start->logs, 0700, err) != STATUS_OK ||
+        dir_remove_all(share, err) != STATUS_OK || dir_make(share, 0755, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* The share is readable for QEMU's user, and may have secrets of the guest. */
+    if (chmod(start->directory, 0700) < 0 || chmod(share, 0755) < 0) {
+        return error_errno(err, errno, "Failed to set the mode of %s", start->directory);
+    }
+    return STATUS_OK;
+}
+
+static int fill_plan(struct runtime_start *start, struct qemu_plan *plan, struct error *err)
+{
+    const char *qemu = machine__find_qemu(err);
+    if (qemu == NULL || acceleration_choose(&plan->emulated, err) != STATUS_OK ||
+        make_directories(start, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    qemu__add_option(plan, qemu, NULL);
+    add_basics(start, plan);
+    if (add_board(start, plan, err) != STATUS_OK || machine_apparmor__load(start, plan, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return add_raw_arguments(start, plan, err);
+}
+
+int machine__configure(struct runtime_start *start, struct error *err)
+{
+    struct qemu_plan plan = {.description = json_object()};
+    json_object_set_new(plan.description, "directory", json_string(start->directory));
+    json_object_set_new(plan.description, "logs", json_string(start->logs));
+    int status = fill_plan(start, &plan, err);
+    char *text = status == STATUS_OK ? json_dumps(plan.description, JSON_COMPACT) : NULL;
+    if (text != NULL) {
+        buf_puts(&start->config, text);
+    } else if (status == STATUS_OK) {
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "The machine's description contains text that is not UTF-8");
+    }
+    free(text);
+    json_decref(plan.description);
+    return status;
+}
+
+/* ---- the start ---- */
+
+static int start_supervisor(struct runtime_start *start, struct error *err)
+{
+    static const char *const env[] = {HOST_TOOLS_ENV, "LC_ALL=C.UTF-8", NULL};
+    const char *log = path_in(start, start->logs, DESCRIPTION_LOG);
+    unlink(path_in(start, start->logs, DESCRIPTION_LOG ".1"));
+    if (rename(log, path_in(start, start->logs, DESCRIPTION_LOG ".old")) < 0 && errno != ENOENT) {
+        return error_errno(err, errno, "Failed to rotate " DESCRIPTION_LOG);
+    }
+    char *helper = qemu__helper(err);
+    if (helper == NULL) {
+        return (int)err->code;
+    }
+    const char *const argv[] = {helper, "start", NULL};
+    json_t *answer = NULL;
+    const int status = host__program("covey-machine", argv, env, json_loads(start->config.data, 0, NULL),
+                                     (struct process_limit){.timeout_ms = HELPER_START_MS_MAX}, &answer, err);
+    start->pid = json_integer_value(json_object_get(answer, "pid"));
+    json_decref(answer);
+    free(helper);
+    return status;
+}
+
+/* The reset makes QEMU build the boot order and the ACPI tables again, with the CPUs and devices that were added. */
+static int complete_and_run(struct runtime_start *start, struct error *err)
+{
+    struct host *host = start->view->host;
+    const char *key = start->view->key;
+    json_t *limits = machine__describe_limits(host, start->view->spec, err);
+    const int status = limits != NULL ? machine__add_cpus(host, key, limits, err) : (int)err->code;
+    json_decref(limits);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    crash_point("start:machine-paused");
+    if (qemu__qmp(host, key, "system_reset", NULL, -1, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return qemu__qmp(host, key, "cont", NULL, -1, NULL, err);
+}
+
+/* Replaces the error with the last lines that QEMU has printed before it exited. */
+static void explain_exit(const struct runtime_start *start, struct error *err)
+{
+    struct buf log = {0};
+    file_read(path_in(start, start->logs, DESCRIPTION_LOG), LOG_BYTES_MAX, &log, ERROR_IGNORED);
+    while (log.len > 0 && log.data[log.len - 1] == '\n') {
+        log.data[--log.len] = '\0';
+    }
+    for (size_t i = 0; i < log.len; i++) {
+        log.data[i] = (char)(log.data[i] >= ' ' && log.data[i] <= '~' ? log.data[i] : ' ');
+    }
+    error_set(err, STATUS_FAILED_PRECONDITION, "QEMU failed to start: %s",
+              log.len == 0 ? "it gave no reason"
+                           : log.data + (log.len > QUOTED_LOG_BYTES ? log.len - QUOTED_LOG_BYTES : 0));
+    buf_free(&log);
+}
+
+int machine__start(struct runtime_start *start, struct error *err)
+{
+    struct host *host = start->view->host;
+    const int status = start_supervisor(start, err);
+    if (status == STATUS_ALREADY_EXISTS) { /* an earlier daemon has started it */
+        start->may_run = true;
+        err->code = STATUS_FAILED_PRECONDITION;
+        return (int)err->code;
+    }
+    if (status == STATUS_OK && complete_and_run(start, err) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    const bool exited =
+        status == STATUS_OK && machine__status(host, start->view->key, NULL, ERROR_IGNORED) != STATUS_OK;
+    start->pid = 0;
+    start->may_run = machine__kill(host, start->view->key, ERROR_IGNORED) != STATUS_OK;
+    if (exited) {
+        explain_exit(start, err);
+    }
+    return (int)err->code;
+}

@@ -1,0 +1,47 @@
+/* Logs whose content a guest controls. They are opened for appending, so that the daemon can empty them. */
+#include "parts.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { LOG_BYTES_MAX = 128 << 10 }; /* as for the console of a container */
+
+static int open_file(const char *path)
+{
+    return open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0600);
+}
+
+int bounded_log__open(struct bounded_log *log, const char *directory, const char *name, struct error *err)
+{
+    log->path = xasprintf("%s/%s", directory, name);
+    log->fd = open_file(log->path);
+    return log->fd >= 0 ? STATUS_OK : error_errno(err, errno, "Failed to open %s", log->path);
+}
+
+static void rotate(struct bounded_log *log)
+{
+    char *older = xasprintf("%s.1", log->path);
+    if (rename(log->path, older) < 0) {
+        unlink(log->path);
+    }
+    free(older);
+    close(log->fd);
+    log->fd = -1;
+}
+
+void bounded_log__write(struct bounded_log *log, const char *data, size_t size)
+{
+    struct stat st;
+    if (log->fd >= 0 && fstat(log->fd, &st) == 0 && (st.st_nlink == 0 || (size_t)st.st_size + size > LOG_BYTES_MAX)) {
+        rotate(log);
+    }
+    if (log->fd < 0) {
+        log->fd = open_file(log->path);
+    }
+    if (log->fd >= 0 && write(log->fd, data, size) < 0) {
+        return; /* The machine must run on a full disk too. */
+    }
+}

@@ -1,0 +1,174 @@
+/* Confines QEMU. Its root directory is an empty file system with the host's programs and libraries, a few device nodes,
+ * and the mounts of the description. Runs in the child that becomes QEMU. */
+#include "parts.h"
+#include "server/helpers/common/command.h"
+#include "server/helpers/common/confine.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <grp.h>
+#include <limits.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mount.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+enum { NOBODY = 65534, OPEN_FILES_MAX = 16384 };
+
+/* Creates the directory that will contain `target`, a relative path. */
+static int make_parent(const char *target, struct error *err)
+{
+    const char *slash = strrchr(target, '/');
+    if (slash == NULL) {
+        return STATUS_OK;
+    }
+    char *parent = xasprintf("%.*s", (int)(slash - target), target);
+    const int status = dir_make(parent, 0755, err);
+    free(parent);
+    return status;
+}
+
+/* `target` is absolute, and means a path below the working directory. */
+static int bind_read_only(const char *source, const char *target, struct error *err)
+{
+    struct stat st;
+    struct statvfs fs;
+    const char *inside = target + 1;
+    if (stat(source, &st) < 0 || statvfs(source, &fs) < 0) {
+        return error_errno(err, errno, "Failed to find %s", source);
+    }
+    if (make_parent(inside, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const unsigned long flags = MS_RDONLY | MS_NOSUID | MS_NODEV | ((fs.f_flag & ST_NOEXEC) != 0 ? MS_NOEXEC : 0);
+    if ((S_ISDIR(st.st_mode) ? mkdir(inside, 0755) : mknod(inside, S_IFREG | 0644, 0)) < 0 ||
+        mount(source, inside, NULL, MS_BIND | MS_REC, NULL) < 0 ||
+        mount(NULL, inside, NULL, MS_BIND | MS_REMOUNT | flags, NULL) < 0) {
+        return error_errno(err, errno, "Failed to mount %s for QEMU", source);
+    }
+    return STATUS_OK;
+}
+
+static int add_system(struct error *err)
+{
+    static const char *const paths[] = {"/usr", "/bin", "/lib", "/lib64", "/etc/ld.so.cache", "/etc/alternatives",
+                                        "/sys"};
+    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
+        if (access(paths[i], F_OK) == 0 && bind_read_only(paths[i], paths[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (mkdir("proc", 0755) < 0 || mount("proc", "proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, NULL) < 0) {
+        return error_errno(err, errno, "Failed to mount /proc for QEMU");
+    }
+    return STATUS_OK;
+}
+
+/* A host that is itself a container cannot create nodes, so its own node is mounted instead. */
+static int add_node(const char *path, uid_t user, struct error *err)
+{
+    struct stat st;
+    const char *inside = path + 1;
+    if (stat(path, &st) < 0) {
+        return error_errno(err, errno, "Failed to find %s", path);
+    }
+    if (make_parent(inside, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    bool added = false;
+    if (mknod(inside, (st.st_mode & S_IFMT) | 0600, st.st_rdev) == 0 || errno == EEXIST) {
+        added = chown(inside, user, user) == 0;
+    } else if (errno == EPERM) {
+        added = mknod(inside, S_IFREG | 0600, 0) == 0 && mount(path, inside, NULL, MS_BIND, NULL) == 0;
+    }
+    return added ? STATUS_OK : error_errno(err, errno, "Failed to create %s for QEMU", path);
+}
+
+static int add_nodes(const json_t *description, uid_t user, struct error *err)
+{
+    static const char *const always[] = {"/dev/null", "/dev/zero", "/dev/urandom"};
+    if (mkdir("dev", 0555) < 0 || chown("dev", user, user) < 0) { /* the owner of nodes that the daemon adds later */
+        return error_errno(err, errno, "Failed to create /dev for QEMU");
+    }
+    for (size_t i = 0; i < sizeof always / sizeof *always; i++) {
+        if (add_node(always[i], user, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    const json_t *devices = json_object_get(description, "devices");
+    for (size_t i = 0; i < json_array_size(devices); i++) {
+        if (add_node(json_string_value(json_array_get(devices, i)), user, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int build_root(const json_t *description, uid_t user, struct error *err)
+{
+    if (helper__make_root(MS_NOSUID | MS_NOEXEC, "size=64k,nr_inodes=1024,mode=755", err) != STATUS_OK ||
+        add_system(err) != STATUS_OK || add_nodes(description, user, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const json_t *mounts = json_object_get(description, "mounts");
+    for (size_t i = 0; i < json_array_size(mounts); i++) {
+        const json_t *one = json_array_get(mounts, i);
+        if (bind_read_only(helper__text(one, "source"), helper__text(one, "target"), err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return helper__pivot_root(err);
+}
+
+static int request_profile(const char *profile, struct error *err)
+{
+    int fd = open("/proc/self/attr/apparmor/exec", O_WRONLY | O_CLOEXEC);
+    if (fd < 0) {
+        fd = open("/proc/self/attr/exec", O_WRONLY | O_CLOEXEC);
+    }
+    char *line = xasprintf("exec %s", profile);
+    const bool written = fd >= 0 && write(fd, line, strlen(line)) >= 0;
+    const int status = written ? STATUS_OK : error_errno(err, errno, "Failed to select QEMU's AppArmor profile");
+    free(line);
+    if (fd >= 0) {
+        close(fd);
+    }
+    return status;
+}
+
+static int set_resource_limits(const json_t *description, struct error *err)
+{
+    const struct rlimit none = {0, 0}, any = {RLIM_INFINITY, RLIM_INFINITY};
+    struct rlimit files;
+    if (getrlimit(RLIMIT_NOFILE, &files) < 0) {
+        return error_errno(err, errno, "Failed to read the limit of open files");
+    }
+    files.rlim_cur = files.rlim_max = files.rlim_max < OPEN_FILES_MAX ? files.rlim_max : OPEN_FILES_MAX;
+    if (setrlimit(RLIMIT_CORE, &none) < 0 || setrlimit(RLIMIT_NOFILE, &files) < 0 ||
+        (json_is_true(json_object_get(description, "lock_memory")) && setrlimit(RLIMIT_MEMLOCK, &any) < 0)) {
+        return error_errno(err, errno, "Failed to set QEMU's resource limits");
+    }
+    return STATUS_OK;
+}
+
+int jail__enter(const json_t *description, uid_t user, struct error *err)
+{
+    if (setresgid(user, user, user) < 0 && errno == EINVAL) { /* the host is a container that lacks this ID */
+        user = NOBODY;
+    }
+    const char *profile = helper__text(description, "apparmor");
+    if (build_root(description, user, err) != STATUS_OK || set_resource_limits(description, err) != STATUS_OK ||
+        (*profile != '\0' && request_profile(profile, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    /* The watchdog finds QEMU as a child of the supervisor, so QEMU must not outlive that. */
+    if (setgroups(0, NULL) < 0 || setresgid(user, user, user) < 0 || setresuid(user, user, user) < 0 ||
+        prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) < 0) {
+        return error_errno(err, errno, "Failed to drop root privileges");
+    }
+    return STATUS_OK;
+}

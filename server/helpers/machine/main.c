@@ -1,0 +1,13 @@
+/* covey-machine: see README.md. */
+#include "parts.h"
+#include "server/helpers/common/command.h"
+
+int main(int argc, char **argv)
+{
+    static const struct helper_entry commands[] = {{"start", supervisor__start, false}};
+    helper__prepare("covey-machine");
+    if (argc == 2 && str_eq(argv[1], "exec")) {
+        return session__run();
+    }
+    return helper__main("covey-machine", argc, argv, commands, sizeof commands / sizeof *commands);
+}

@@ -1,0 +1,58 @@
+/* The functions that supervisor.c and main.c call in the other files of this directory. */
+#ifndef COVEY_SERVER_HELPERS_MACHINE_PARTS_H
+#define COVEY_SERVER_HELPERS_MACHINE_PARTS_H
+
+#include "supervisor.h"
+
+/* ---- supervisor.c ---- */
+/* The command `start`: leaves a detached supervisor behind, and returns QEMU's "pid". */
+int supervisor__start(const json_t *in, json_t *out, struct error *err);
+/* Passes a QMP event to all modules. */
+void supervisor__emit(struct supervisor *supervisor, const char *name, const json_t *data);
+/* Kills QEMU, and logs the reason. */
+void supervisor__abort(struct supervisor *supervisor, const char *reason);
+/* Returns NULL for an unknown command. */
+const struct supervisor_command *supervisor__command(const char *name);
+
+/* ---- requests.c: serves the control socket ---- */
+extern const struct supervisor_module requests_module;
+
+/* ---- monitor.c: QMP ---- */
+extern const struct supervisor_module monitor_module;
+/* Queues a command of the supervisor itself. `done` may be NULL; it borrows the result, which is NULL on failure. */
+void monitor__run(const char *execute, void (*done)(struct supervisor *supervisor, const json_t *result));
+
+/* ---- power.c: follows the machine's run state ---- */
+extern const struct supervisor_module power_module;
+
+/* ---- console.c: the serial line ---- */
+extern const struct supervisor_module console_module;
+
+/* ---- session.c ---- */
+/* The command `exec`. Returns the exit code. */
+int session__run(void);
+/* Reads one line of JSON from descriptor 3, and nothing after it. Returns NULL if there is none. */
+json_t *session__read_line(size_t size_max);
+
+/* ---- console_session.c ---- */
+/* Serves a console session of the daemon on descriptor 3, and returns the exit code. */
+int console_session__run(const json_t *in);
+
+/* ---- launch.c ---- */
+/* Starts QEMU, and sets the descriptors and the PID in `supervisor`. *output receives a pipe with what QEMU prints. */
+int launch__qemu(struct supervisor *supervisor, int *output, struct error *err);
+
+/* ---- jail.c ---- */
+/* In a child with new namespaces: enters QEMU's root directory, and becomes `user` without any privileges. */
+int jail__enter(const json_t *description, uid_t user, struct error *err);
+
+/* ---- bounded_log.c: a log that is rotated to NAME.1 when it is full ---- */
+struct bounded_log {
+    char *path;
+    int fd;
+};
+int bounded_log__open(struct bounded_log *log, const char *directory, const char *name, struct error *err);
+/* Drops what the disk does not take. */
+void bounded_log__write(struct bounded_log *log, const char *data, size_t size);
+
+#endif
