@@ -1,0 +1,232 @@
+/* The NICs of a virtual machine. server/agent/devices creates the host's side, and a part of the kind "adapter"
+ * connects a virtio network card to it. */
+#include "hardware_parts.h"
+#include "server/agent/system/sysfs.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+enum { QUEUES_MAX = 8, NAME_BYTES = HARDWARE_ID_BYTES + 24 };
+
+/* ---- describing a NIC ---- */
+
+static const json_t *find_host_side(const struct device_view *view, const struct device *device)
+{
+    const json_t *part = NULL;
+    size_t i = 0;
+    json_array_foreach(view->parts, i, part)
+    {
+        if (parts__kind(part) == &nic_part && str_eq(part_text(part, "device"), device->name)) {
+            break;
+        }
+    }
+    covey_assert(i < json_array_size(view->parts));
+    return part;
+}
+
+/* One for each CPU. */
+static int64_t count_queues(const struct device_view *view)
+{
+    const char *limit = config__get(view->spec, "limits.cpu");
+    int64_t count = 1;
+    if (limit == NULL || cpu_limit_parse(limit, &count, ERROR_IGNORED) != STATUS_OK || count < 1) {
+        return 1;
+    }
+    return count < QUEUES_MAX ? count : QUEUES_MAX;
+}
+
+/* Adds what is chosen when the card is plugged in, and must not replace it later. */
+static void add_choices(const struct device_view *view, const struct device *device, const json_t *nic, json_t *part)
+{
+    static const char *const kept[] = {"hwaddr", "queues", "offload", "rom"};
+    const json_t *now = devices__now(view, device->name, adapter_part.name);
+    if (json_equal(json_object_get(now, "nic"), json_object_get(part, "nic"))) {
+        for (size_t i = 0; i < sizeof kept / sizeof *kept; i++) {
+            json_object_set(part, kept[i], json_object_get(now, kept[i]));
+        }
+        return;
+    }
+    char *parents = sysfs_text("", "/sys/class/net/%s/address", part_text(nic, "parent"));
+    const char *hwaddr = *part_text(nic, "hwaddr") != '\0' ? part_text(nic, "hwaddr") : parents;
+    json_object_set_new(part, "hwaddr", json_string(hwaddr)); /* "" if the parent is a VLAN that does not exist yet */
+    json_object_set_new(part, "queues", json_integer(count_queues(view)));
+    json_object_set_new(part, "offload", json_boolean(nic_ovn__offloads(view, device)));
+    json_object_set_new(part, "rom", json_boolean(config__bool(view->spec, "security.csm"))); /* UEFI has a driver */
+    free(parents);
+}
+
+int adapters__describe(struct device_view *view, const struct device *device, struct error *err)
+{
+    if (nics__describe(view, device, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const json_t *nic = find_host_side(view, device);
+    /* With "nic", the card is replaced whenever the host's side is. */
+    json_t *part = json_pack("{s:s, s:s, s:o, s:I}", "device", device->name, "kind", adapter_part.name, "nic",
+                             nics__identity(nic), "priority", (json_int_t)hardware__priority(device, BOOT_NIC));
+    add_choices(view, device, nic, part);
+    json_array_append_new(view->parts, part);
+    return hardware__choose_port(view, part, true, err);
+}
+
+/* ---- the back end ---- */
+
+static const char *interface_of(const json_t *part)
+{
+    return part_text(json_object_get(part, "nic"), "host_name");
+}
+
+/* The kernel then forwards packets without QEMU, which it can do only for a KVM guest. */
+static bool has_vhost(const struct part_owner *owner)
+{
+    json_t *kvm = NULL;
+    const int fd = open("/dev/vhost-net", O_RDWR | O_CLOEXEC);
+    if (fd < 0) {
+        return false;
+    }
+    close(fd);
+    qemu__qmp(owner->host, owner->key, "query-kvm", NULL, -1, &kvm, ERROR_IGNORED); /* the next command reports it */
+    const bool enabled = hardware__flag(kvm, "enabled");
+    json_decref(kvm);
+    return enabled;
+}
+
+static void name_queue(const char *id, bool vhost, int64_t queue, char out[NAME_BYTES])
+{
+    snprintf(out, NAME_BYTES, "%s.%s%d", id, vhost ? "vhost" : "tap", (int)queue);
+}
+
+/* Passes one descriptor for each queue, and lists their names as QEMU expects them. */
+static int pass_queues(const struct part_owner *owner, const json_t *part, bool vhost, struct buf *names,
+                       struct error *err)
+{
+    char id[HARDWARE_ID_BYTES], name[NAME_BYTES];
+    hardware__id(part, id);
+    for (int64_t i = 0; i < hardware__number(part, "queues"); i++) {
+        int fd = -1;
+        if (vhost && (fd = open("/dev/vhost-net", O_RDWR | O_CLOEXEC)) < 0) {
+            return error_errno(err, errno, "Failed to open /dev/vhost-net");
+        }
+        name_queue(id, vhost, i, name);
+        if ((!vhost && taps__open(interface_of(part), hardware__flag(part, "offload"), &fd, err) != STATUS_OK) ||
+            hardware__pass_named(owner, name, fd, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        buf_printf(names, "%s%s", i > 0 ? ":" : "", name);
+    }
+    return STATUS_OK;
+}
+
+/* Closes the descriptors that a failed command has not consumed. */
+static void drop_queues(const struct part_owner *owner, const json_t *part, const char *id)
+{
+    char name[NAME_BYTES];
+    for (int64_t i = 0; i < 2 * hardware__number(part, "queues"); i++) {
+        name_queue(id, i % 2 != 0, i / 2, name);
+        hardware__run(owner, "closefd", json_pack("{s:s}", "fdname", name), ERROR_IGNORED);
+    }
+}
+
+static int add_back_end(const struct part_owner *owner, const json_t *part, const char *id, struct error *err)
+{
+    struct buf taps = {0}, vhosts = {0};
+    const bool vhost = has_vhost(owner);
+    int status = pass_queues(owner, part, false, &taps, err);
+    if (status == STATUS_OK && vhost) {
+        status = pass_queues(owner, part, true, &vhosts, err);
+    }
+    if (status == STATUS_OK) {
+        status = hardware__run(owner, "netdev_add",
+                               json_pack("{s:s, s:s, s:s, s:b, s:s*}", "type", "tap", "id", id, "fds", taps.data,
+                                         "vhost", vhost, "vhostfds", vhosts.data),
+                               err);
+    }
+    if (status != STATUS_OK) {
+        drop_queues(owner, part, id);
+    }
+    buf_free(&taps);
+    buf_free(&vhosts);
+    return status;
+}
+
+/* QEMU may not have it. */
+static void remove_back_end(const struct part_owner *owner, const char *id)
+{
+    hardware__run(owner, "netdev_del", json_pack("{s:s}", "id", id), ERROR_IGNORED);
+}
+
+/* ---- the part ---- */
+
+static json_t *describe_card(const json_t *part, const char *id)
+{
+    const json_int_t queues = hardware__number(part, "queues");
+    char *address = *part_text(part, "hwaddr") != '\0'
+                        ? xstrdup(part_text(part, "hwaddr"))
+                        : sysfs_text("", "/sys/class/net/%s/address", interface_of(part));
+    json_t *card = json_pack("{s:s, s:s, s:s}", "driver", "virtio-net-pci", "netdev", id, "mac", address);
+    int64_t mtu = 0;
+    free(address);
+    if (queues > 1) { /* an interrupt for each direction of each queue, for the control queue, and for changes */
+        json_object_set_new(card, "mq", json_true());
+        json_object_set_new(card, "vectors", json_integer(2 * queues + 2));
+    }
+    if (parse_i64(part_text(json_object_get(part, "nic"), "mtu"), 1, UINT16_MAX, &mtu) == 0) {
+        json_object_set_new(card, "host_mtu", json_integer(mtu));
+    }
+    if (!hardware__flag(part, "rom")) {
+        json_object_set_new(card, "romfile", json_string(""));
+    }
+    return card;
+}
+
+static int attach_adapter(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    char id[HARDWARE_ID_BYTES];
+    bool plugged = false;
+    hardware__id(part, id);
+    if (hardware__is_plugged(owner, part, &plugged, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (plugged) {
+        return STATUS_OK;
+    }
+    if (!hardware__flag(part, "at_start")) {
+        remove_back_end(owner, id); /* of an interrupted attempt */
+    }
+    if (add_back_end(owner, part, id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (hardware__add_device(owner, part, describe_card(part, id), err) != STATUS_OK) {
+        remove_back_end(owner, id);
+        return (int)err->code;
+    }
+    return STATUS_OK;
+}
+
+static int detach_adapter(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    char id[HARDWARE_ID_BYTES];
+    if (hardware__remove_device(owner, part, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    hardware__id(part, id);
+    remove_back_end(owner, id);
+    return STATUS_OK;
+}
+
+/* The boot order changes at the next start. */
+static int change_adapter(const struct part_owner *owner, const json_t *from, const json_t *to, bool *done,
+                          struct error *err)
+{
+    *done = hardware__differ_only_in(from, to, (const char *const[]){"priority", NULL});
+    return STATUS_OK;
+}
+
+const struct part_kind adapter_part = {.name = "adapter",
+                                       .by_start = true,
+                                       .attach = attach_adapter,
+                                       .detach = detach_adapter,
+                                       .change = change_adapter,
+                                       .find_fault = hardware__find_fault};

@@ -1,0 +1,202 @@
+/* Directories that a virtual machine shares with the host, over virtiofs. Each has a virtiofsd, which sees only that
+ * directory and exits with QEMU. The guest agent mounts the share. */
+#include "hardware_parts.h"
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#define CONFIG_DEVICE ".config" /* no device can have this name */
+enum { LOG_BYTES_MAX = 64 << 10 };
+
+/* ---- describing a share ---- */
+
+static const char *find_program(void)
+{
+    static const char *const paths[] = {"/usr/libexec/virtiofsd", "/usr/lib/qemu/virtiofsd", "/usr/lib/virtiofsd"};
+    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
+        if (access(paths[i], X_OK) == 0) {
+            return paths[i];
+        }
+    }
+    return NULL;
+}
+
+void shares__describe_config(struct device_view *view)
+{
+    if (view->now != NULL) {
+        json_array_append(view->parts, (json_t *)devices__now(view, CONFIG_DEVICE, config_share_part.name));
+    } else if (find_program() != NULL) {
+        char *source = runtime_file(view->host, view->key, QEMU_CONFIG_SHARE);
+        json_array_append_new(view->parts,
+                              json_pack("{s:s, s:s, s:s, s:s, s:b, s:i, s:o}", "device", CONFIG_DEVICE, "kind",
+                                        config_share_part.name, "source", source, "tag", "config", "readonly", true,
+                                        "port", HARDWARE_CONFIG_PORT, "users", id_ranges_json(view->ids)));
+        free(source);
+    }
+}
+
+/* The mount options are for the guest. */
+static struct device without_mount_options(const struct device *device, struct arena *arena)
+{
+    struct device_option *options = arena_alloc(arena, device->option_count * sizeof *options);
+    struct device copy = {device->name, options, 0};
+    for (size_t i = 0; i < device->option_count; i++) {
+        if (!str_eq(device->options[i].key, "raw.mount.options")) {
+            options[copy.option_count++] = device->options[i];
+        }
+    }
+    return copy;
+}
+
+int shares__describe(struct device_view *view, const struct device *device, struct error *err)
+{
+    const struct device mount = without_mount_options(device, view->arena);
+    const char *options = device_get(device, "raw.mount.options");
+    const size_t index = json_array_size(view->parts);
+    char tag[HARDWARE_LABEL_BYTES];
+    if (device_get(device, "path") == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Failed to start device \"%s\": A shared directory needs the option \"path\"", device->name);
+    }
+    if (find_program() == NULL && devices__now(view, device->name, share_part.name) == NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Failed to start device \"%s\": Required tool \"virtiofsd\" is missing", device->name);
+    }
+    if (disks__describe(view, &mount, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *part = json_array_get(view->parts, index); /* the mount that a container would get */
+    if (part == NULL) {
+        return STATUS_OK;
+    }
+    hardware__label(device->name, tag, sizeof tag);
+    json_object_update_new(part, json_pack("{s:s, s:s, s:s+, s:s}", "kind", share_part.name, "tag", tag, "path", "/",
+                                           part_text(part, "path"), "options", options != NULL ? options : ""));
+    /* Only an administrator can let the guest's root create files that belong to the host's root. */
+    if (json_object_get(part, "volume") != NULL || json_object_get(part, "beneath") != NULL) {
+        json_object_set_new(part, "users", id_ranges_json(view->ids));
+    }
+    return hardware__choose_port(view, part, false, err);
+}
+
+/* ---- the part ---- */
+
+static void remove_back_end(const struct part_owner *owner, const json_t *part, const char *id)
+{
+    hardware__run(owner, "chardev-remove", json_pack("{s:s}", "id", id), ERROR_IGNORED); /* QEMU may not have it */
+    hardware__stop_server(owner, part);
+}
+
+static int start_server(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    const char *program = find_program();
+    if (program == NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Required tool \"virtiofsd\" is missing");
+    }
+    json_t *request = json_copy((json_t *)part);
+    json_object_set_new(request, "program", json_string(program));
+    const int status = hardware__start_server(owner, request, "serve-share", err);
+    json_decref(request);
+    return status;
+}
+
+static int connect_server(const struct part_owner *owner, const json_t *part, const char *id, struct error *err)
+{
+    char *path = hardware__file(owner, part, "sock"), *name = strrchr(path, '/');
+    *name++ = '\0';
+    const int fd = control_connect(path, name, SOCK_STREAM, err);
+    free(path);
+    if (fd < 0 || hardware__pass_named(owner, id, fd, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return hardware__run(owner, "chardev-add",
+                         json_pack("{s:s, s:{s:s, s:{s:{s:s, s:{s:s}}, s:b}}}", "id", id, "backend", "type", "socket",
+                                   "data", "addr", "type", "fd", "data", "str", id, "server", false),
+                         err);
+}
+
+/* QEMU sees only that the server has gone. */
+static void explain_failure(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    char *path = hardware__file(owner, part, "log");
+    struct buf log = {0};
+    if (file_read(path, LOG_BYTES_MAX, &log, ERROR_IGNORED) == STATUS_OK && log.len > 1) {
+        log.data[log.len - 1] = '\0';
+        const char *line = strrchr(log.data, '\n');
+        error_prefix(err, "virtiofsd (%.200s)", line != NULL ? line + 1 : log.data);
+    }
+    buf_free(&log);
+    free(path);
+}
+
+static int plug_share(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    char id[HARDWARE_ID_BYTES];
+    bool plugged = false;
+    hardware__id(part, id);
+    if (hardware__is_plugged(owner, part, &plugged, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (plugged) {
+        return STATUS_OK;
+    }
+    if (!hardware__flag(part, "at_start")) {
+        remove_back_end(owner, part, id); /* of an interrupted attempt */
+    }
+    if (start_server(owner, part, err) != STATUS_OK || connect_server(owner, part, id, err) != STATUS_OK ||
+        hardware__add_device(
+            owner, part,
+            json_pack("{s:s, s:s, s:s}", "driver", "vhost-user-fs-pci", "chardev", id, "tag", part_text(part, "tag")),
+            err) != STATUS_OK) {
+        explain_failure(owner, part, err);
+        remove_back_end(owner, part, id);
+        return (int)err->code;
+    }
+    return STATUS_OK;
+}
+
+static int unplug_share(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    char id[HARDWARE_ID_BYTES];
+    if (hardware__remove_device(owner, part, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    hardware__id(part, id);
+    remove_back_end(owner, part, id);
+    return STATUS_OK;
+}
+
+static int attach_share(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    if (plug_share(owner, part, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!hardware__flag(part, "at_start") && mounts__set(owner, part, true, err) != STATUS_OK) {
+        unplug_share(owner, part, ERROR_IGNORED);
+        return (int)err->code;
+    }
+    return STATUS_OK;
+}
+
+static int detach_share(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    if (mounts__set(owner, part, false, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (unplug_share(owner, part, err) != STATUS_OK) {
+        mounts__set(owner, part, true, ERROR_IGNORED);
+        return (int)err->code;
+    }
+    return STATUS_OK;
+}
+
+const struct part_kind share_part = {.name = "share",
+                                     .by_start = true,
+                                     .attach = attach_share,
+                                     .detach = detach_share,
+                                     .ended = hardware__stop_server,
+                                     .find_fault = hardware__find_server_fault};
+
+const struct part_kind config_share_part = {
+    .name = "config", .by_start = true, .attach = plug_share, .detach = unplug_share, .ended = hardware__stop_server};

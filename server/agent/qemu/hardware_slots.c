@@ -1,0 +1,181 @@
+/* Chooses the addresses and names of a machine's devices, and their boot order. See hardware_parts.h. */
+#include "hardware_parts.h"
+#include <stdio.h>
+#include <string.h>
+
+static bool has_address(const json_t *part, const char *key, int64_t address)
+{
+    return json_is_integer(json_object_get(part, key)) && hardware__number(part, key) == address;
+}
+
+static bool is_configured(const struct device_view *view, const char *name)
+{
+    for (size_t i = 0; i < view->count; i++) {
+        if (str_eq(view->devices[i].name, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A device that is being removed frees its address, because removals come first. */
+static bool is_taken(const struct device_view *view, const char *device, const char *key, int64_t address)
+{
+    const json_t *part = NULL;
+    size_t i = 0;
+    json_array_foreach(view->parts, i, part)
+    {
+        if (has_address(part, key, address)) {
+            return true;
+        }
+    }
+    json_array_foreach(view->now, i, part)
+    {
+        const char *name = part_text(part, "device");
+        if (has_address(part, key, address) && !str_eq(name, device) && is_configured(view, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns the address that the running machine has for this part, or -1. */
+static int64_t current_address(const struct device_view *view, const json_t *part, const char *key)
+{
+    const json_t *now = devices__now(view, part_text(part, "device"), part_text(part, "kind"));
+    return json_is_integer(json_object_get(now, key)) ? hardware__number(now, key) : -1;
+}
+
+/* Returns the port that a NIC had at an earlier start, or -1. The key holds the bus number that the guest sees. */
+static int64_t remembered_port(const struct device_view *view, const char *device)
+{
+    const char *text = config__get(view->spec, arena_printf(view->arena, "volatile.%s.bus", device));
+    int64_t bus = 0;
+    return text != NULL && parse_i64(text, QEMU_FIRST_FREE_PORT + 1, HARDWARE_CONFIG_PORT, &bus) == 0 ? bus - 1 : -1;
+}
+
+static bool is_reserved(const struct device_view *view, int64_t port)
+{
+    for (size_t i = 0; i < view->count; i++) {
+        if (str_eq(device_get(&view->devices[i], "type"), "nic") &&
+            remembered_port(view, view->devices[i].name) == port) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* NICs fill the ports from the first one, and other devices from the last, so that those do not rename interfaces. */
+static int64_t find_free_port(const struct device_view *view, const char *device, bool is_nic)
+{
+    for (int64_t i = 0; i < HARDWARE_CONFIG_PORT - QEMU_FIRST_FREE_PORT; i++) {
+        const int64_t port = is_nic ? QEMU_FIRST_FREE_PORT + i : HARDWARE_CONFIG_PORT - 1 - i;
+        if (!is_taken(view, device, "port", port) && !is_reserved(view, port)) {
+            return port;
+        }
+    }
+    return -1;
+}
+
+int hardware__choose_port(struct device_view *view, json_t *part, bool is_nic, struct error *err)
+{
+    const char *device = part_text(part, "device");
+    int64_t port = current_address(view, part, "port");
+    if (port < 0 && is_nic) {
+        port = remembered_port(view, device);
+    }
+    if (port < 0 || is_taken(view, device, "port", port)) {
+        port = find_free_port(view, device, is_nic);
+    }
+    if (port < 0) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Failed to start device \"%s\": A virtual machine can have at most %d PCI devices", device,
+                         HARDWARE_CONFIG_PORT - QEMU_FIRST_FREE_PORT);
+    }
+    json_object_set_new(part, "port", json_integer(port));
+    if (is_nic) {
+        devices__decide(view, device, "bus", arena_printf(view->arena, "%d", (int)port + 1));
+    }
+    return STATUS_OK;
+}
+
+int hardware__choose_slot(const struct device_view *view, json_t *part, bool is_root, struct error *err)
+{
+    const char *device = part_text(part, "device");
+    int64_t slot = is_root ? 0 : current_address(view, part, "slot");
+    for (int64_t i = 1; i < HARDWARE_SCSI_SLOTS && slot < 0; i++) {
+        slot = is_taken(view, device, "slot", i) ? -1 : i;
+    }
+    if (slot < 0) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Failed to start device \"%s\": A virtual machine can have at most %d SCSI disks", device,
+                         HARDWARE_SCSI_SLOTS);
+    }
+    json_object_set_new(part, "slot", json_integer(slot));
+    return STATUS_OK;
+}
+
+/* ---- the boot order ---- */
+
+int64_t hardware__priority(const struct device *device, int64_t otherwise)
+{
+    const char *text = device_get(device, "boot.priority");
+    int64_t priority = 0;
+    return text != NULL && parse_i64(text, 1, INT64_MAX, &priority) == 0 ? priority : otherwise;
+}
+
+int hardware__boot_index(const json_t *parts, size_t index)
+{
+    const json_t *own = json_object_get(json_array_get(parts, index), "priority");
+    int position = 0;
+    if (own == NULL) {
+        return -1;
+    }
+    for (size_t i = 0; i < json_array_size(parts); i++) {
+        const json_t *other = json_object_get(json_array_get(parts, i), "priority");
+        const json_int_t theirs = json_integer_value(other), ours = json_integer_value(own);
+        if (other != NULL && (theirs > ours || (theirs == ours && i < index))) {
+            position++;
+        }
+    }
+    return position;
+}
+
+/* ---- names ---- */
+
+void hardware__id(const json_t *part, char out[HARDWARE_ID_BYTES])
+{
+    struct buf name = {0};
+    char digest[65];
+    buf_printf(&name, "%s %s %s", part_text(part, "kind"), part_text(part, "device"), part_text(part, "unit"));
+    sha256_hex(name.data, name.len, digest);
+    snprintf(out, HARDWARE_ID_BYTES, "%.7s-%.12s", part_text(part, "kind"), digest);
+    buf_free(&name);
+}
+
+/* LXD doubles a dash and replaces a slash by a dash, and guests' fstab files have those names. A name that is too long
+ * or not ASCII ends with a hash, so that two devices never have the same label. */
+void hardware__label(const char *device, char *out, size_t size)
+{
+    enum { HASH_BYTES = 7 }; /* with its dash */
+    struct buf label = {0};
+    char digest[65];
+    bool plain = true;
+    buf_puts(&label, "lxd_");
+    for (const char *c = device; *c != '\0'; c++) {
+        if ((unsigned char)*c > '~') {
+            plain = false;
+        } else if (*c == '-' || *c == '/') {
+            buf_puts(&label, *c == '-' ? "--" : "-");
+        } else {
+            buf_add(&label, c, 1);
+        }
+    }
+    sha256_hex(device, strlen(device), digest);
+    if (plain && label.len < size) {
+        snprintf(out, size, "%s", label.data);
+    } else {
+        snprintf(out, size, "%.*s-%.6s", (int)size - 1 - HASH_BYTES, label.data, digest);
+    }
+    buf_free(&label);
+}
