@@ -104,6 +104,8 @@ struct runtime {
      * errno value. `describe_exec` adds the runtime's fields to the first JSON line for that process. */
     void (*describe_exec)(struct host *host, const char *key, const InstanceSpec *spec, json_t *request);
     int (*spawn_exec)(struct host *host, const int fds[4], pid_t *pid);
+    /* Returns a new connection to the guest's SPICE server, which the caller closes. NULL if guests have no screen. */
+    int (*connect_screen)(struct host *host, const char *key, int *fd, struct error *err);
     /* Opens the guest's root directory with O_PATH, or returns -1. */
     int (*open_root)(int64_t pid);
     /* If only the guest can access its files: starts a file command there. NULL if `open_root` works. */
