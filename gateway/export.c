@@ -49,11 +49,17 @@ static void export_unref(struct export *e)
     free(e);
 }
 
+/* Stock clients take the name of the second part for the image's type. */
+static const char *image_root_part(const char *file_name)
+{
+    return str_eq(strrchr(file_name, '.'), ".qcow2") ? "rootfs.img" : "rootfs";
+}
+
 static void part_head(const struct export *e, size_t file, struct buf *out)
 {
     if (e->file_count != 2)
         return;
-    buf_printf(out, "%s--%s\r\nContent-Disposition: form-data; name=\"%s\"; ", file > 0 ? "\r\n" : "", e->boundary, file == 0 ? "metadata" : "rootfs");
+    buf_printf(out, "%s--%s\r\nContent-Disposition: form-data; name=\"%s\"; ", file > 0 ? "\r\n" : "", e->boundary, file == 0 ? "metadata" : image_root_part(e->names[1]));
     header_file_name(out, e->names[file], true);
     buf_puts(out, "\r\nContent-Type: application/octet-stream\r\n\r\n");
 }

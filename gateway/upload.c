@@ -402,6 +402,8 @@ static enum MHD_Result on_form(void *cls, enum MHD_ValueKind kind, const char *k
     (void)encoding;
     if (key == NULL) /* without quotes around its name: its place tells which one it is */
         key = part_names[off == 0 && (u->part_bytes > 0 || u->part == 0) && u->part < 2 ? u->part + 1 : u->part];
+    if (str_eq(key, "rootfs.img")) /* a virtual machine's disk; the daemon recognizes it by its content */
+        key = part_names[2];
     if (off == 0 && (u->part_bytes > 0 || !str_eq(key, part_names[u->part]))) {
         u->part++;
         u->part_bytes = 0;

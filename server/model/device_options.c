@@ -184,6 +184,8 @@ static const struct value_type disk_rate = {VALUE_STRING, "a rate like 30MB or 1
 static const struct value_type propagation = {
     VALUE_STRING, "one of private, shared, slave, unbindable, optionally prefixed with r",
     .choices = "private shared slave unbindable rprivate rshared rslave runbindable"};
+static const struct value_type disk_bus = {VALUE_STRING, "virtio-scsi, virtio-blk or nvme", .choices = "virtio-scsi virtio-blk nvme"};
+static const struct value_type disk_cache = {VALUE_STRING, "none, writeback or unsafe", .choices = "none writeback unsafe"};
 static const struct value_type mount_options = {VALUE_STRING, "options as for mount -o, without spaces", is_options};
 static const struct value_type port_vlan = {VALUE_STRING, "none or a number from 1 to 4094", is_port_vlan};
 static const struct value_type vlan_list = {VALUE_STRING, "numbers from 1 to 4094, like 5,10-20", is_vlans};
@@ -198,6 +200,7 @@ static const struct value_type acceleration = {VALUE_STRING, "none, because hard
     {                                                                                                                  \
         "type", &any_string, NULL, KEY_LIVE, "The device type.", .required = true                                      \
     }
+#define BOOT_PRIORITY {"boot.priority", &number, NULL, KEY_NEXT_START, "A virtual machine tries devices with a higher value first when it boots."}
 #define OPTION_ROWS(rows) KEY_ROWS(rows), .value_bytes_max = DEVICE_VALUE_MAX, .empty_wildcard = true
 
 static const struct config_key none_rows[] = {TYPE_OPTION, USER_KEYS};
@@ -205,21 +208,25 @@ static const struct key_table none_options = {OPTION_ROWS(none_rows)};
 
 static const struct config_key disk_rows[] = {
     {"path", &inner_path, NULL, KEY_LIVE,
-     "Mount point in the instance; `/` for the root disk. While the instance runs, only the size and the limits of its "
-     "root disk can change.",
-     .required = true},
+     "Mount point in the instance; `/` for the root disk. It is required, except for the drives of a virtual machine. "
+     "While the instance runs, only the size and the limits of its root disk can change."},
     {"source", &inner_path, NULL, KEY_LIVE,
-     "A file or directory of the host (bind mount), a custom volume of `pool`, or `tmpfs:`."},
+     "A file or directory of the host (bind mount), a custom volume of `pool`, `tmpfs:` (containers) or "
+     "`cloud-init:config` (virtual machines)."},
     {"pool", &any_string, NULL, KEY_LIVE,
      "Storage pool of the root disk or of the custom volume. To change the pool of a root disk, move the instance."},
-    {"size", &byte_size, NULL, KEY_LIVE, "Size limit of the root disk or of a tmpfs."},
-    {"size.state", &byte_size, NULL, KEY_IGNORED, "Accepted but ignored (virtual machines)."},
+    {"size", &byte_size, NULL, KEY_LIVE, "Size limit of the root disk or of a tmpfs. The root disk of a virtual machine has 10GiB by default."},
+    {"size.state", &byte_size, NULL, KEY_IGNORED, "Accepted but ignored (saved state)."},
     {"limits.read", &disk_rate, NULL, KEY_LIVE,
      "Read limit, in bytes a second (`30MB`) or operations a second (`100iops`)."},
     {"limits.write", &disk_rate, NULL, KEY_LIVE,
      "Write limit, in bytes a second (`30MB`) or operations a second (`100iops`)."},
     {"limits.max", &disk_rate, NULL, KEY_LIVE, "Sets and overrides both `limits.read` and `limits.write`."},
-    {"boot.priority", &number, NULL, KEY_IGNORED, "Accepted but ignored (virtual machines)."},
+    BOOT_PRIORITY,
+    {"io.bus", &disk_bus, "virtio-scsi", KEY_NEXT_START,
+     "Bus of a virtual machine's drive: `virtio-scsi`, `virtio-blk` or `nvme`."},
+    {"io.cache", &disk_cache, "none", KEY_NEXT_START,
+     "Host cache of a virtual machine's drive: `none`, `writeback`, or `unsafe`, which ignores the guest's flushes."},
     {"readonly", &boolean, "false", KEY_LIVE, "Mount read-only."},
     {"required", &boolean, "true", KEY_LIVE, "Refuse to start if the source is missing."},
     {"optional", &boolean, "false", KEY_LIVE, "Deprecated opposite of `required`."},
@@ -245,7 +252,7 @@ static const struct config_key nic_rows[] = {
     {"hwaddr", &mac_address, NULL, KEY_LIVE, "MAC address."},
     {"host_name", &interface_name, NULL, KEY_LIVE, "Name of the host's end of the veth pair."},
     {"mtu", &mtu, NULL, KEY_LIVE, "MTU of the interface."},
-    {"boot.priority", &number, NULL, KEY_IGNORED, "Accepted but ignored (virtual machines)."},
+    BOOT_PRIORITY,
     {"queue.tx.length", &number, NULL, KEY_LIVE, "Length of the transmit queue.", .only = "bridged p2p routed"},
     {"ipv4.address", &ipv4_addresses, NULL, KEY_LIVE,
      "Static IPv4 lease (bridged, ovn), or comma-separated addresses (routed, ipvlan). With ipvlan mode `l2`, each may "
@@ -396,12 +403,19 @@ static const struct config_key infiniband_rows[] = {
 const struct key_table infiniband_options = {OPTION_ROWS(infiniband_rows)};
 
 static const struct config_key tpm_rows[] = {
-    {"path", &inner_path, NULL, KEY_LIVE, "Path of the TPM device in the instance.", .required = true},
+    {"path", &inner_path, NULL, KEY_LIVE, "Path of the TPM device in a container, which requires it."},
     {"pathrm", &inner_path, NULL, KEY_LIVE, "Path of the TPM resource manager in the instance."},
     TYPE_OPTION,
     USER_KEYS,
 };
 const struct key_table tpm_options = {OPTION_ROWS(tpm_rows)};
+
+static const struct config_key pci_rows[] = {
+    {"address", &pci_address, NULL, KEY_NEXT_START, "PCI address of the host's device that a virtual machine gets.", .required = true},
+    TYPE_OPTION,
+    USER_KEYS,
+};
+const struct key_table pci_options = {OPTION_ROWS(pci_rows)};
 
 static const struct device_type device_types[] = {
     {"none", &none_options},
@@ -415,7 +429,7 @@ static const struct device_type device_types[] = {
     {"gpu", &gpu_options},
     {"infiniband", &infiniband_options},
     {"tpm", &tpm_options},
-    {"pci", NULL},
+    {"pci", &pci_options},
 };
 
 const struct device_type *device_type_find(const char *name)
@@ -430,8 +444,7 @@ int device_type_hint(struct error *err)
 {
     struct buf names = {0};
     for (size_t i = 0; i < sizeof device_types / sizeof *device_types; i++)
-        if (device_types[i].options != NULL)
-            buf_printf(&names, "%s ", device_types[i].name);
+        buf_printf(&names, "%s ", device_types[i].name);
     error_hint_choices(err, names.data);
     buf_free(&names);
     return (int)err->code;

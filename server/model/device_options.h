@@ -7,12 +7,12 @@
 
 struct device_type {
     const char *name;
-    const struct key_table *options; /* NULL for a type that only virtual machines can use */
+    const struct key_table *options;
 };
 
 /* unix_options is for unix-char and unix-block; hotplug_options is for unix-hotplug and usb. */
 extern const struct key_table disk_options, nic_options, proxy_options, unix_options, hotplug_options, gpu_options,
-    infiniband_options, tpm_options;
+    infiniband_options, pci_options, tpm_options;
 
 const struct device_type *device_type_find(const char *name); /* NULL for an unknown type */
 int device_type_hint(struct error *err);                      /* lists the types as the choices */

@@ -36,7 +36,7 @@ static int check_disk(const struct device *device, struct error *err)
             return device__invalid(device, err, "Root disk entry may not have a \"source\" property set%s", "");
         return pool ? STATUS_OK : device__invalid(device, err, "Root disk entry must have a \"pool\" property set%s", "");
     }
-    if (!path || !source)
+    if (!source)
         return device__invalid(device, err, "Disk entry is missing the required \"source\" or \"path\" property%s", "");
     const bool memory = !pool && str_eq(source, DEVICE_TMPFS);
     if ((device_get(device, "size") && !memory) || device_get(device, "size.state"))
@@ -45,7 +45,7 @@ static int check_disk(const struct device *device, struct error *err)
         return device__invalid(device, err, "Cannot use both \"required\" and deprecated \"optional\" properties at the same time%s", "");
     if (pool && device_get(device, "shift"))
         return device__invalid(device, err, "The \"shift\" property cannot be used with custom storage volumes%s", "");
-    if (!pool && !memory && !is_ceph(source) && source[0] != '/')
+    if (!pool && !memory && !is_ceph(source) && !str_eq(source, DEVICE_CLOUD_INIT) && source[0] != '/')
         return device__invalid(device, err, "Invalid value for device option \"source\": %s", "Must be an absolute path");
     return STATUS_OK;
 }
@@ -119,9 +119,9 @@ static int check_proxy(const struct device *device, struct error *err)
     return proxy_check(device, err) ? error_prefix(err, "Device validation failed for \"%.64s\"", device->name) : STATUS_OK;
 }
 
-static int check_tpm(const struct device *device, struct error *err)
+static int check_pci(const struct device *device, struct error *err)
 {
-    return device_get(device, "path") ? STATUS_OK : device__invalid(device, err, "Invalid value for device option \"path\": %s", "Required value");
+    return device_get(device, "address") ? STATUS_OK : device__invalid(device, err, "Invalid value for device option \"address\": %s", "Required value");
 }
 
 static const struct {
@@ -130,7 +130,7 @@ static const struct {
 } checks[] = {
     {"disk", check_disk}, {"nic", check_nic}, {"nic", check_nic_options}, {"proxy", check_proxy}, {"unix-char", check_unix}, {"unix-block", check_unix},
     {"unix-hotplug", check_hotplug},
-    {"tpm", check_tpm}, {"infiniband", check_nic},
+    {"pci", check_pci}, {"infiniband", check_nic},
 };
 
 char *device_file_name(const char *name, const char *special)
@@ -158,7 +158,7 @@ int device_check(const struct device *device, struct error *err)
         error_set(err, STATUS_INVALID_ARGUMENT, "Invalid device type %.64s", type_name);
         return device_type_hint(err);
     }
-    for (size_t i = 0; type->options && i < device->option_count; i++)
+    for (size_t i = 0; i < device->option_count; i++)
         if (device_option_check(type->options, device->options[i].key, device->options[i].value, err))
             return error_prefix(err, "Device validation failed for \"%.64s\"", device->name);
     for (size_t i = 0; i < sizeof(checks) / sizeof(checks[0]); i++)
@@ -214,8 +214,6 @@ int device_supported(const struct device *device, struct error *err)
 {
     const struct device_type *type = device_type_find(device_get(device, "type"));
     const char *nictype = device_get(device, "nictype"), *gputype = device_get(device, "gputype");
-    if (type && str_eq(type->name, "pci"))
-        return device__invalid(device, err, "Unsupported device type%s", ": devices of type pci are for virtual machines");
     if (!type)
         return device__invalid(device, err, "not implemented: device type \"%s\"", "");
     if (str_eq(type->name, "disk") && device_get(device, "source") && !device_get(device, "pool") && is_ceph(device_get(device, "source")))

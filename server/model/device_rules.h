@@ -1,4 +1,4 @@
-/* Rules for devices of containers (spec/api.md 7.14): pure, no I/O; controllers use them before they store, the agent before it starts.
+/* Rules for devices of all instances (type_rules.h has the rest): pure, no I/O; controllers use them before they store, the agent before it starts.
  * Texts are those of the spec, without the prefix `Invalid devices: `, which the caller adds. Thread: any. */
 #ifndef COVEY_SERVER_DEVICE_RULES_H
 #define COVEY_SERVER_DEVICE_RULES_H
@@ -21,6 +21,7 @@ struct device { /* borrowed */
 enum { DEVICE_NAME_MAX = 64, DEVICE_OPTIONS_MAX = 64, DEVICES_MAX = 128, DEVICE_VALUE_MAX = 4096 };
 
 #define DEVICE_TMPFS "tmpfs:" /* source of a disk: memory */
+#define DEVICE_CLOUD_INIT "cloud-init:config" /* source of a disk: a generated CD with cloud-init's data */
 
 /* The value, or NULL. An empty value counts as absent. */
 const char *device_get(const struct device *device, const char *key);

@@ -119,7 +119,7 @@ static const struct config_key rows[] = {
     {"limits.networks", &uint32, NULL, KEY_LIVE, "Maximum number of the project's own networks."},
     {"limits.processes", &uint32, NULL, KEY_LIVE,
      "Maximum sum of the instances' `limits.processes`, which each must then have."},
-    {"limits.virtual-machines", &uint32, NULL, KEY_IGNORED, "Accepted but ignored."},
+    {"limits.virtual-machines", &uint32, NULL, KEY_LIVE, "Maximum number of virtual machines."},
     {"restricted", &boolean, "false", KEY_LIVE,
      "Block access to the host, except as the `restricted.*` keys allow it."},
     {"restricted.backups", &allow_or_block, "block", KEY_LIVE, "Whether to `allow` or `block` creating backups."},
@@ -174,7 +174,7 @@ static const struct config_key rows[] = {
      "Comma-separated DNS zones that the project may create, each with its subdomains. Default: none."},
     {"restricted.snapshots", &allow_or_block, "block", KEY_LIVE, "Whether to `allow` or `block` creating snapshots."},
     {"restricted.virtual-machines.lowlevel", &allow_or_block, "block", KEY_LIVE,
-     "Whether to `allow` or `block` `raw.qemu` and similar keys in profiles."},
+     "Whether to `allow` or `block` `raw.qemu` and similar keys."},
     USER_KEYS,
 };
 const struct key_table project_keys = {KEY_ROWS(rows)};

@@ -356,6 +356,10 @@ static const struct config_key server_rows[] = {
     {"storage.images_volume", &any_string, NULL, KEY_LIVE,
      "Custom volume that holds the member's image files, as POOL/VOLUME.", .local = true},
     USER_KEYS,
+    {"vm.emulation", &server_boolean, "false", KEY_NEXT_START,
+     "Run this member's virtual machines under software emulation instead of KVM. It is many times slower, and QEMU "
+     "does not promise to isolate an emulated guest.",
+     .local = true},
 };
 const struct key_table server_keys = {KEY_ROWS(server_rows)};
 
@@ -445,6 +449,9 @@ int member_key_check(const char *name, const char *value, struct error *err)
     }
     error_set(err, STATUS_INVALID_ARGUMENT, "Invalid cluster configuration key \"%s\"%s", name,
               verdict == KEY_UNKNOWN ? "" : " value");
+    if (verdict == KEY_UNKNOWN && key_is_local(&server_keys, name)) {
+        return error_hint(err, "it is a server key: use \"config set %s=VALUE --target MEMBER\"", name);
+    }
     return verdict == KEY_UNKNOWN ? key_hint_name(&member_keys, NULL, name, err)
                                   : key_hint_value(&member_keys, key, value, err);
 }

@@ -65,16 +65,22 @@ static char *project_name(struct sql *sql, int64_t project)
                : xstrdup("");
 }
 
+/* The type of instances that a quota does not apply to, or -1. */
+static int64_t exempt_type(enum quota quota)
+{
+    if (quota == QUOTA_VIRTUAL_MACHINES) {
+        return INSTANCE_TYPE_CONTAINER;
+    }
+    return quota == QUOTA_CONTAINERS || quota == QUOTA_PROCESSES ? INSTANCE_TYPE_MACHINE : -1;
+}
+
 static int count_objects(struct sql *sql, int64_t project, enum quota quota, int64_t *used, struct error *err)
 {
     *used = 0;
-    if (quota == QUOTA_VIRTUAL_MACHINES) {
-        return STATUS_OK; /* all instances are containers */
-    }
     return quota == QUOTA_NETWORKS
                ? sql_get_int(sql, used, err, "SELECT count(*) FROM networks WHERE project_id = ?1", "i", project)
-               : sql_get_int(sql, used, err, "SELECT count(*) FROM instances i WHERE i.project_id = ?1 AND " COUNTS,
-                             "i", project);
+               : sql_get_int(sql, used, err, "SELECT count(*) FROM instances i WHERE i.project_id = ?1 AND i.type <> ?2 AND " COUNTS,
+                             "ii", project, exempt_type(quota));
 }
 
 /* Each query returns rows of an object's name and its limit, which is NULL if it has none. */
@@ -82,7 +88,7 @@ static const char settings_query[] =
     "SELECT i.name, coalesce((SELECT value FROM instances_config WHERE instance_id = i.id AND key = ?2),"
     " (SELECT c.value FROM instances_profiles p JOIN profiles_config c ON c.profile_id = p.profile_id AND c.key = ?2"
     " WHERE p.instance_id = i.id ORDER BY p.apply_order DESC LIMIT 1))"
-    " FROM instances i WHERE i.project_id = ?1 AND " COUNTS " ORDER BY i.name";
+    " FROM instances i WHERE i.project_id = ?1 AND i.type <> ?3 AND " COUNTS " ORDER BY i.name";
 
 #define OPTION(key)                                                                                                    \
     "CASE own WHEN 1 THEN (SELECT value FROM instances_devices_config WHERE instance_device_id = device AND key = "    \
@@ -177,8 +183,8 @@ static int sum_limits(struct sql *sql, int64_t project, const char *query, enum 
                       int64_t *used, struct error *err)
 {
     int status = STATUS_OK;
-    struct sql_stmt *s = query == settings_query ? sql_query(sql, query, "is", project, names[quota])
-                                                 : sql_query(sql, query, "i", project);
+    struct sql_stmt *s = query == settings_query ? sql_query(sql, query, "isi", project, names[quota], exempt_type(quota))
+ : sql_query(sql, query, "i", project);
     while (status == STATUS_OK && sql_next(s)) {
         const char *value = sql_null(s, 1) ? NULL : sql_text(s, 1);
         const int64_t amount = amount_of(quota, value);
@@ -222,9 +228,9 @@ static int refuse_exceeded(struct sql *sql, int64_t project, enum quota quota, c
     char *in = project_name(sql, project);
     if (quota == QUOTA_INSTANCES) {
         error_set(err, STATUS_FAILED_PRECONDITION, "Reached maximum number of instances in project \"%s\"", in);
-    } else if (quota == QUOTA_CONTAINERS) {
+    } else if (quota == QUOTA_CONTAINERS || quota == QUOTA_VIRTUAL_MACHINES) {
         error_set(err, STATUS_FAILED_PRECONDITION,
-                  "Reached maximum number of instances of type \"container\" in project \"%s\"", in);
+                  "Reached maximum number of instances of type \"%s\" in project \"%s\"", instance_type_name(quota == QUOTA_CONTAINERS ? INSTANCE_TYPE_CONTAINER : INSTANCE_TYPE_MACHINE), in);
     } else {
         error_set(err, STATUS_FAILED_PRECONDITION,
                   "Reached maximum aggregate value \"%s\" for \"%s\" in project \"%s\"", limit, names[quota], in);
@@ -250,7 +256,7 @@ static int each_limit(struct sql *sql, int64_t project, limit_fn *check, const v
         project);
     while (status == STATUS_OK && sql_next(s)) {
         struct limit limit = {.quota = quota_of(sql_text(s, 0)), .text = sql_text(s, 1)};
-        if (limit.quota == QUOTAS || limit.quota == QUOTA_NETWORKS || limit.quota == QUOTA_VIRTUAL_MACHINES ||
+        if (limit.quota == QUOTAS || limit.quota == QUOTA_NETWORKS ||
             quota_parse(limit.quota, limit.text, &limit.amount) != 0) {
             continue;
         }
@@ -389,7 +395,7 @@ static int check_claims(struct sql *sql, int64_t project, const struct limit *li
     for (size_t i = 0; i < claims->count; i++) {
         const struct quota_claim *claim = &claims->items[i];
         const char *before = instance_value(claim->before, quota), *after = instance_value(claim->after, quota);
-        if (claim->before != NULL && str_eq(before, after)) {
+        if (claim->type == exempt_type(quota) || (claim->before != NULL && str_eq(before, after))) {
             continue;
         }
         if (amount_of(quota, after) == 0 && !is_accepted_zero(claim, quota, after)) {
@@ -425,16 +431,16 @@ static int check_instance_limit(struct sql *sql, int64_t project, const struct l
 {
     const struct quota_claim *claim = ud;
     const char *value = instance_value(claim->after, limit->quota);
-    if (amount_of(limit->quota, value) == 0) {
+    if (claim->type != exempt_type(limit->quota) && amount_of(limit->quota, value) == 0) {
         return refuse_unlimited(sql, project, false, limit->quota, claim->name, value, err);
     }
     return STATUS_OK;
 }
 
-int quota_check_instance_limits(struct sql *sql, int64_t project, const char *name, const struct spec *expanded,
+int quota_check_instance_limits(struct sql *sql, int64_t project, const char *name, enum instance_type type, const struct spec *expanded,
                                 struct error *err)
 {
-    const struct quota_claim claim = {.name = name, .after = expanded};
+    const struct quota_claim claim = {.name = name, .type = type, .after = expanded};
     return each_limit(sql, project, check_instance_limit, &claim, NULL, err);
 }
 

@@ -3,6 +3,7 @@
 #ifndef COVEY_SERVER_BASE_QUOTA_H
 #define COVEY_SERVER_BASE_QUOTA_H
 
+#include "server/model/instance_type.h"
 #include "settings.h"
 
 enum quota {
@@ -37,6 +38,7 @@ int quota_used(struct sql *sql, int64_t project, enum quota quota, bool complete
 /* One instance that enters a project or changes in it. The settings are expanded. */
 struct quota_claim {
     const char *name;
+    enum instance_type type;
     const struct spec *before; /* NULL: the project does not count it yet */
     const struct spec *after;
     const struct spec *accepted; /* a limit of 0 is accepted if this has it too; may be NULL */
@@ -52,7 +54,7 @@ int quota_check_volume(struct sql *sql, int64_t project, const char *name, bool 
 /* Checks that every total of the project is within its limit. Runs after a change, in its transaction. */
 int quota_check(struct sql *sql, int64_t project, const char *change, struct error *err);
 /* INVALID_ARGUMENT when the instance lacks a limit that its project requires. Totals are not compared. */
-int quota_check_instance_limits(struct sql *sql, int64_t project, const char *name, const struct spec *expanded,
+int quota_check_instance_limits(struct sql *sql, int64_t project, const char *name, enum instance_type type, const struct spec *expanded,
                                 struct error *err);
 /* Returns how many bytes of limits.disk are left for another image, or QUOTA_NONE without a limit. */
 int quota_left(struct sql *sql, int64_t project, int64_t *bytes, struct error *err);

@@ -1,6 +1,7 @@
 /* Image aliases: names (with "/" if wanted) of images of a project. All handlers run on the leader. */
 #include "images.h"
 
+#include "proto/core/hint.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
@@ -30,7 +31,7 @@ static int read_aliases(struct sql *sql, void *ud, struct error *err)
     in->count = 0;
     in->aliases = arena_alloc(in->arena, ((size_t)count + 1) * sizeof *in->aliases);
     struct sql_stmt *s = sql_query(sql,
-        "SELECT images_aliases.name, description, fingerprint FROM images_aliases JOIN images ON images.id = image_id"
+        "SELECT images_aliases.name, description, fingerprint, type FROM images_aliases JOIN images ON images.id = image_id"
         " WHERE images_aliases.project_id = ?1 AND (?2 IS NULL OR images_aliases.name = ?2) AND (?3 = 0 OR public = 1) ORDER BY 1",
         "iso", project, in->name, in->public_only);
     while (sql_next(s) && in->count < (size_t)count) {
@@ -39,7 +40,7 @@ static int read_aliases(struct sql *sql, void *ud, struct error *err)
         alias->name = arena_strdup(in->arena, sql_text(s, 0));
         alias->description = arena_strdup(in->arena, sql_text(s, 1));
         alias->target = arena_strdup(in->arena, sql_text(s, 2));
-        alias->type = arena_strdup(in->arena, "container");
+        alias->type = arena_strdup(in->arena, instance_type_name((enum instance_type)sql_int(s, 3)));
         alias->etag = etag_make(in->arena, &alias->base, "description,target");
         in->aliases[in->count++] = alias;
     }
@@ -127,8 +128,8 @@ int alias_create(struct rpc_call *call, const Covey__V1__CreateImageAliasRequest
     if (str_empty(in.target)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "No target provided");
     }
-    if (!str_empty(request->type) && strcmp(request->type, "container") != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid image type \"%.32s\": only \"container\" is supported", request->type);
+    if (!instance_type_valid(request->type)) {
+        return error_choice(err, INSTANCE_TYPE_NAMES, "Invalid image type \"%.32s\"", request->type);
     }
     static const struct change_kind creation = {.step = "create", .write = create_write, .tell = created};
     return change_start(call, &creation, &in, sizeof in, err);

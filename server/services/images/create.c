@@ -198,6 +198,7 @@ static int register_request(struct op *op, const Covey__V1__CreateImageRequest *
     out->member = member;
     out->fingerprint = facts->fingerprint;
     out->size = facts->size;
+    out->type = facts->type;
     out->architecture = facts->architecture;
     out->filename = str_empty(request->filename) ? facts->filename : request->filename;
     out->public_ = request->public_;

@@ -195,6 +195,7 @@ static int load_source(struct sql *sql, int64_t id, Covey__V1__Image *image, str
         source->protocol = arena_strdup(arena, sql_text(s, 1));
         source->certificate = arena_strdup(arena, sql_text(s, 2));
         source->alias = arena_strdup(arena, sql_text(s, 3));
+        source->image_type = instance_type_is_machine(image->type) ? image->type : source->image_type;
         image->update_source = source;
     }
     return sql_done(s, err);
@@ -217,7 +218,7 @@ int image_load(struct sql *sql, int64_t id, const char *project, Covey__V1__Imag
     Covey__V1__Image *image = arena_alloc(arena, sizeof *image);
     covey__v1__image__init(image);
     struct sql_stmt *s = sql_query(sql,
-        "SELECT fingerprint, filename, size, public, auto_update, cached, architecture, creation_date, expiry_date, upload_date, last_use_date FROM images WHERE id = ?1", "i", id);
+        "SELECT fingerprint, filename, size, public, auto_update, cached, architecture, creation_date, expiry_date, upload_date, last_use_date, type FROM images WHERE id = ?1", "i", id);
     bool found = sql_next(s);
     if (found) {
         image->fingerprint = arena_strdup(arena, sql_text(s, 0));
@@ -227,7 +228,7 @@ int image_load(struct sql *sql, int64_t id, const char *project, Covey__V1__Imag
         image->auto_update = sql_int(s, 4) != 0;
         image->cached = sql_int(s, 5) != 0;
         image->architecture = arena_strdup(arena, sql_text(s, 6));
-        image->type = arena_strdup(arena, "container");
+        image->type = arena_strdup(arena, instance_type_name((enum instance_type)sql_int(s, 11)));
         image->created_at = expiry_make(sql_int(s, 7), arena);
         image->expires_at = expiry_make(sql_int(s, 8), arena);
         image->uploaded_at = timestamp_make(sql_int(s, 9), arena);

@@ -145,6 +145,7 @@ static Covey__V1__ImageSource *source_of(const Covey__V1__ImageUpdateSource *fro
 {
     Covey__V1__ImageSource *out = arena_alloc(arena, sizeof *out);
     covey__v1__image_source__init(out);
+    out->image_type = from->image_type;
     out->type = arena_strdup(arena, "image");
     out->server = from->server;
     out->protocol = from->protocol;

@@ -30,8 +30,8 @@ int image_source_check(const Covey__V1__ImageSource *source, struct error *err)
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "Invalid mode \"%.64s\": an image from another server needs \"pull\"", source->mode);
     }
-    if (!str_empty(source->image_type) && strcmp(source->image_type, "container") != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid image type \"%.32s\": only \"container\" is supported",
+    if (!instance_type_valid(source->image_type)) {
+        return error_choice(err, INSTANCE_TYPE_NAMES, "Invalid image type \"%.32s\"",
                          source->image_type);
     }
     if (!str_prefix(server, "https://")) {
@@ -85,6 +85,7 @@ int image_resolve(struct op *op, const char *project, const Covey__V1__ImageSour
     request.project = source->remote_project;
     request.secret = source->secret;
     request.architecture = architecture;
+    request.type = source->image_type;
     int status = project_setting(project, "images.default_architecture", architecture, sizeof architecture, err);
     if (status != STATUS_OK) {
         return status;
@@ -116,8 +117,8 @@ static int read_cached(struct sql *sql, int64_t project, struct local_lookup *in
         sql_query(sql,
                   "SELECT fingerprint FROM images JOIN images_source ON image_id = images.id WHERE project_id = ?1 AND "
                   "auto_update = 1 AND server = ?2"
-                  " AND protocol = ?3 AND alias = ?4 ORDER BY creation_date DESC, images.id DESC LIMIT 1",
-                  "isss", project, source->server, protocol_of(source), name_of(source));
+                  " AND protocol = ?3 AND alias = ?4 AND type = ?5 ORDER BY creation_date DESC, images.id DESC LIMIT 1",
+                  "isssi", project, source->server, protocol_of(source), name_of(source), (int64_t)instance_type_of(source->image_type));
     while (sql_next(s)) {
         snprintf(in->found, sizeof in->found, "%s", sql_text(s, 0));
     }
@@ -240,6 +241,7 @@ static int build_record(struct op *op, const struct image_wish *wish, const Cove
     out->project = (char *)(uintptr_t)wish->project;
     out->fingerprint = made->fingerprint;
     out->size = made->size;
+    out->type = made->type;
     out->architecture = made->architecture;
     out->filename = !str_empty(told->filename) ? told->filename : made->filename;
     if ((told->created_at <= 0 || image_expiry(told->created_at, &out->created_at, ERROR_IGNORED) != STATUS_OK) &&

@@ -52,6 +52,7 @@ struct listing {
     bool settings, full; /* what is read besides the summary; full: state and snapshots */
     const struct caller *caller;
     const char *project; /* NULL = all */
+    const char *type; /* empty = all */
     const char *filter_text;
     const struct filter *filter; /* that of the first share */
     struct instance_selection selection;
@@ -259,6 +260,7 @@ static int add_instance(struct share *in, const struct instance *instance, struc
 {
     struct listed *one = arena_alloc(&in->arena, sizeof *one);
     one->summary = (struct instance_summary){.name = arena_strdup(&in->arena, instance->name),
+                                             .type = instance->type,
                                              .project = arena_strdup(&in->arena, instance->project),
                                              .location = arena_strdup(&in->arena, instance->member_name),
                                              .used_ns = instance->used_ns};
@@ -291,7 +293,8 @@ static int add_to_list(void *ud, const struct instance *instance, struct error *
 {
     struct share *in = ud;
     const bool leftover = instance->phase == PHASE_DELETING && instance->operation[0] == '\0'; /* the sweep removes it */
-    if (leftover || match_summary(in->filter, instance->project, instance->name, instance->member_name) == FILTER_EXCLUDES) {
+    const bool other_type = !str_empty(in->listing->type) && instance->type != instance_type_of(in->listing->type);
+    if (leftover || other_type || match_summary(in->filter, instance->project, instance->name, instance->member_name) == FILTER_EXCLUDES) {
         return STATUS_OK;
     }
     return add_instance(in, instance, err);
@@ -507,19 +510,16 @@ static int make_list(struct rpc_call *call, const Covey__V1__ListInstancesReques
 int list_instances(struct rpc_call *call, const Covey__V1__ListInstancesRequest *request,
                    Covey__V1__ListInstancesResponse **response, struct error *err, void *ud)
 {
-    if (!str_empty(request->instance_type) && strcmp(request->instance_type, "container") != 0 &&
-        strcmp(request->instance_type, "virtual-machine") != 0) {
-        return error_choice(err, "container virtual-machine", "Invalid instance type");
+    if (!instance_type_valid(request->instance_type)) {
+        return error_choice(err, INSTANCE_TYPE_NAMES, "Invalid instance type");
     }
     *response = arena_alloc(rpc_arena(call), sizeof **response);
     covey__v1__list_instances_response__init(*response);
-    if (str_eq(request->instance_type, "virtual-machine")) {
-        return STATUS_OK; /* there are none */
-    }
     struct listing in = {.settings = request->recursion != 0 || !str_empty(request->filter),
                          .full = request->recursion > 1,
                          .caller = rpc_caller(call),
                          .project = request->all_projects ? NULL : project_or_default(request->project),
+                         .type = request->instance_type,
                          .filter_text = request->filter};
     listing_init(&in);
     const int status = make_list(call, request, &in, response, err);

@@ -6,6 +6,7 @@
 #include "server/core/base/restrictions.h"
 #include "server/core/base/project.h"
 #include "server/cluster/cluster.h"
+#include "server/model/type_rules.h"
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/pools/pools.h"
 #include "server/services/volumes/devices.h"
@@ -88,7 +89,14 @@ int instance_agent_spec(struct sql *sql, const struct instance *instance, struct
     spec->project = (char *)instance->project;
     spec->name = (char *)instance->name;
     spec->config = settings_to_map(&instance->expanded.config, &covey__internal__v1__instance_spec__config_entry__descriptor, &spec->n_config, arena);
-    spec->devices = devices_to_map(&instance->expanded.devices, &covey__internal__v1__instance_spec__devices_entry__descriptor, &spec->n_devices, arena);
+    struct device_set devices = {0};
+    for (size_t i = 0; i < instance->expanded.devices.count; i++) {
+        const struct device_settings *device = &instance->expanded.devices.items[i];
+        if (device_type_applies(settings_get(&device->options, "type"), instance->type)) {
+            devices_add(&devices, device->name, arena)->options = device->options;
+        }
+    }
+    spec->devices = devices_to_map(&devices, &covey__internal__v1__instance_spec__devices_entry__descriptor, &spec->n_devices, arena);
     for (size_t i = 0; i < spec->n_config; i++) {
         if (strcmp(spec->config[i]->key, TEMPLATE_TRIGGER) == 0 && template_is_stale(spec->config[i]->value, instance->used_ns)) {
             spec->config[i--] = spec->config[--spec->n_config];

@@ -80,17 +80,13 @@ static int read_profiles(struct sql *sql, int64_t id, int64_t project, struct ar
 
 static int read_record(struct sql *sql, int64_t id, struct arena *arena, struct image_record *out, struct error *err)
 {
-    int64_t type = 0;
     struct sql_stmt *s = sql_query(sql, "SELECT fingerprint, architecture, type FROM images WHERE id = ?1", "i", id);
     while (sql_next(s)) {
         snprintf(out->fingerprint, sizeof out->fingerprint, "%s", sql_text(s, 0));
         out->architecture = arena_strdup(arena, sql_text(s, 1));
-        type = sql_int(s, 2);
+        out->type = (enum instance_type)sql_int(s, 2);
     }
     int status = sql_done(s, err);
-    if (status == STATUS_OK && type != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Requested image's type \"virtual-machine\" doesn't match instance type \"container\"");
-    }
     if (status != STATUS_OK) {
         return status;
     }
@@ -118,6 +114,13 @@ int image_find(struct sql *sql, int64_t project, const Covey__V1__InstanceSource
     }
     status = status == STATUS_OK ? read_record(sql, out->id, arena, out, err) : status;
     return status == STATUS_OK ? read_profiles(sql, out->id, profiles, arena, out, err) : status;
+}
+
+int source_check_type(const char *what, enum instance_type source, enum instance_type instance, struct error *err)
+{
+    return source == instance ? STATUS_OK
+                              : error_set(err, STATUS_INVALID_ARGUMENT, "Requested %s's type \"%s\" doesn't match instance type \"%s\"", what,
+                                          instance_type_name(source), instance_type_name(instance));
 }
 
 void name_make(char *out, size_t size)

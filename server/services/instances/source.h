@@ -7,6 +7,7 @@
 struct image_record {
     int64_t id;
     char fingerprint[65];
+    enum instance_type type;
     const char *architecture;
     struct settings properties;
     int64_t *profile_ids;
@@ -15,6 +16,8 @@ struct image_record {
 };
 /* By alias, fingerprint (prefix) or properties; texts of spec/api.md 7.4. `project` is the instance's. */
 int image_find(struct sql *sql, int64_t project, const Covey__V1__InstanceSource *source, struct arena *arena, struct image_record *out, struct error *err);
+/* Refuses an image or an original, named by `what`, whose type is not the instance's. */
+int source_check_type(const char *what, enum instance_type source, enum instance_type instance, struct error *err);
 /* A made-up name: two words and "-". */
 void name_make(char *out, size_t size);
 

@@ -3,6 +3,7 @@
 #include "admission.h"
 
 #include "admission_audit.h"
+#include "by_type.h"
 #include "nics.h"
 #include "server/core/base/quota.h"
 #include "server/services/instances/policy/restricted.h"
@@ -63,7 +64,7 @@ static int check_keys_known(struct sql *sql, const struct settings *before, cons
     static const struct {
         const char *key;
         int64_t level;
-    } newer[] = {{"backups.target", COVEY_API_BUCKETS}, {VOLUMES_FOLLOW, COVEY_API_BUCKETS}};
+    } newer[] = {{"backups.target", COVEY_API_BUCKETS}, {VOLUMES_FOLLOW, COVEY_API_BUCKETS}, {"security.csm", COVEY_API_MACHINES}};
     for (size_t i = 0; i < sizeof newer / sizeof *newer; i++) {
         if (settings_get(after, newer[i].key) != NULL && settings_get(before, newer[i].key) == NULL &&
             volume_require_level(sql, newer[i].level, err) != STATUS_OK) {
@@ -130,13 +131,25 @@ static int check_references(struct sql *sql, const struct check *check, struct e
     return volumes_check_devices(sql, next->project_id, next->member, &attached, err);
 }
 
+/* An older member ignores the type, and would start a container. */
+static int check_type(struct sql *sql, const struct check *check, struct error *err)
+{
+    const struct admission *admission = check->admission;
+    if (admission->now == NULL && admission->next->type == INSTANCE_TYPE_MACHINE &&
+        volume_require_level(sql, COVEY_API_MACHINES, err) != STATUS_OK) {
+        return error_prefix(err, "Cannot create virtual machines yet");
+    }
+    const struct spec accepted = {.config = check->accepted->config, .devices = check->expanded->devices};
+    return admission_check_type(admission->next, &accepted, check->arena, err);
+}
+
 static int check_validity(struct sql *sql, const struct check *check, struct error *err)
 {
     const struct admission *admission = check->admission;
     const struct instance *next = admission->next;
     if (check_own_values(check->own, &next->own, false, check->arena, err) != STATUS_OK ||
         check_keys_known(sql, &check->own->config, &next->own.config, err) != STATUS_OK ||
-        check_device_set(check, err) != STATUS_OK ||
+        check_device_set(check, err) != STATUS_OK || check_type(sql, check, err) != STATUS_OK ||
         config_check_new(&check->accepted->config, &next->expanded.config, err) != STATUS_OK ||
         device_set_supported(&check->accepted->devices, &next->expanded.devices, err) != STATUS_OK ||
         check_references(sql, check, err) != STATUS_OK) {
@@ -186,7 +199,7 @@ static int check_begin(struct sql *sql, const struct admission *admission, struc
                             .own = now != NULL ? &now->own : &no_settings,
                             .expanded = now != NULL ? &now->expanded : &no_settings,
                             .enters_project = now == NULL || now->project_id != next->project_id,
-                            .subject = {.name = next->name, .project = next->project, .rules = &check->rules}};
+                            .subject = {.name = next->name, .project = next->project, .type = next->type, .rules = &check->rules}};
     check->accepted = check->expanded;
     return restrictions_load(sql, next->project_id, &check->rules, arena, err);
 }
@@ -199,7 +212,7 @@ static int compose_settings(struct sql *sql, const struct check *check, struct e
     struct spec own = {0};
     spec_overlay(&own, &next->own, check->arena);
     if (admission->drops_volatile || !admission->admin) {
-        restricted_keep_volatile(&check->rules, &check->own->config, &own.config, check->arena);
+        restricted_keep_volatile(&check->subject, &check->own->config, &own.config, check->arena);
     }
     instance_keep_volatile(&check->own->config, &own.config, check->arena);
     if (check_growth(check->own, &own, err) != STATUS_OK) {
@@ -233,7 +246,7 @@ int admission_check(struct sql *sql, const struct admission *admission, struct a
         restricted_check_volatile(&check.subject, &check.own->config, &requested, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const struct quota_claim claim = {.name = next->name,
+    const struct quota_claim claim = {.name = next->name, .type = next->type,
                                       .before = check.enters_project ? NULL : check.expanded,
                                       .after = &next->expanded,
                                       .accepted = inherited};
@@ -310,7 +323,7 @@ static int check_user_quotas(struct sql *sql, const struct instance *before, con
         for (size_t i = first; i < count; i++) {
             const int64_t project = before[i].project_id;
             const struct quota_claim claim = {
-                .name = before[i].name, .before = &before[i].expanded, .after = &after[i].expanded};
+                .name = before[i].name, .type = before[i].type, .before = &before[i].expanded, .after = &after[i].expanded};
             if (project != before[first].project_id) {
                 continue;
             }
@@ -438,7 +451,7 @@ int admission_check_project(struct sql *sql, const char *project, const struct s
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
-        const struct restricted_subject subject = {.name = instances[i].name, .project = project, .rules = &rules};
+        const struct restricted_subject subject = {.name = instances[i].name, .project = project, .type = instances[i].type, .rules = &rules};
         if (check_new_rules(&subject, &former, &instances[i].expanded, err) != STATUS_OK) {
             return (int)err->code;
         }

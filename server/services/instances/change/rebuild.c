@@ -207,7 +207,8 @@ static int check_rebuild(struct sql *sql, void *ud, struct error *err)
     }
     in->image = "";
     if (str_eq(in->source->type, "image")) {
-        if (image_find(sql, in->instance->project_id, in->source, in->arena, &image, err) != STATUS_OK) {
+        if (image_find(sql, in->instance->project_id, in->source, in->arena, &image, err) != STATUS_OK ||
+            source_check_type("image", image.type, in->instance->type, err) != STATUS_OK) {
             return (int)err->code;
         }
         in->image = arena_strdup(in->arena, image.fingerprint);

@@ -122,6 +122,9 @@ static int resolve_copy(struct sql *sql, struct creation *creation, struct error
         return (int)err->code;
     }
     covey_assert(from->instance != NULL);
+    if (creation_take_type(creation, from->instance->type, "source", err) != STATUS_OK) {
+        return (int)err->code;
+    }
     struct spec source = from->instance->own;
     creation->profiles = from->instance->profiles;
     creation->profile_count = from->instance->profile_count;

@@ -62,6 +62,7 @@ static int run_scriptlet(struct rpc_call *call, struct creation *work, struct er
     }
     struct placement_ask ask = {.project = work->project,
                                 .name = work->name,
+                                .type = work->type,
                                 .architecture = work->architecture,
                                 .description = request->description,
                                 .ephemeral = request->ephemeral,
@@ -130,11 +131,8 @@ static int check_request(const Covey__V1__CreateInstanceRequest *request, struct
                              request->profiles != NULL ? request->profiles->n_values : 0, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!str_empty(request->type) && strcmp(request->type, "virtual-machine") == 0) {
-        return error_set(err, STATUS_UNIMPLEMENTED, "not implemented: virtual machines");
-    }
-    if (!str_empty(request->type) && strcmp(request->type, "container") != 0) {
-        return error_choice(err, "container", "Invalid instance type");
+    if (!instance_type_valid(request->type)) {
+        return error_choice(err, INSTANCE_TYPE_NAMES, "Invalid instance type");
     }
     if (request->stateful) {
         return error_set(err, STATUS_UNIMPLEMENTED, "not implemented: stateful");

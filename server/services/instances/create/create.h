@@ -25,6 +25,7 @@ struct creation {
 
     /* The transaction sets the rest. The source may change the defaults. */
     int64_t project_id, pool_id, created_ns;
+    enum instance_type type;
     const char *architecture; /* empty: that of the member */
     const char *base_image;
     char **profiles;      /* names; ignored if the source sets `profile_ids` */
@@ -42,6 +43,8 @@ struct creation {
 int creation_set_target(struct creation *work, struct error *err);
 /* Before the transaction: reads the members' states from the view. */
 void creation_note_members(struct creation *work);
+/* For a source that has a type. Refuses a request for the other type; `what` names the source in the error. */
+int creation_take_type(struct creation *work, enum instance_type type, const char *what, struct error *err);
 /* Inside a transaction: admits and places the instance without writing. place.member is 0 if no member is suitable. */
 int creation_plan(struct sql *sql, struct creation *work, struct error *err);
 /* An op_spec.prepare function whose `ud` is a struct creation: plans the instance and inserts its row. */

@@ -60,6 +60,7 @@ static int choose_member(struct sql *sql, struct creation *work, struct error *e
 {
     struct placement_query *query = &work->place;
     query->project = work->project_id;
+    query->type = work->type;
     query->architecture = work->architecture;
     if (str_empty(query->architecture)) {
         const char *preferred = project_own_setting(sql, work->project_id, "images.default_architecture", work->arena);
@@ -86,12 +87,22 @@ static int choose_member(struct sql *sql, struct creation *work, struct error *e
 
 /* ---- the settings ---- */
 
+int creation_take_type(struct creation *work, enum instance_type type, const char *what, struct error *err)
+{
+    if (!str_empty(work->request->type) && source_check_type(what, type, work->type, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    work->type = type;
+    return STATUS_OK;
+}
+
 /* Starts from the source's defaults, and finds the profiles. A transaction may repeat this. */
 static int resolve_source(struct sql *sql, struct creation *work, struct error *err)
 {
     static char *default_profiles[] = {"default"};
     const Covey__V1__StringList *requested = work->request->profiles;
     work->own = work->expanded = (struct spec){0};
+    work->type = instance_type_of(work->request->type);
     work->architecture = work->request->architecture;
     work->base_image = "";
     work->created_ns = time_unix_ns();
@@ -151,6 +162,7 @@ static int admit_settings(struct sql *sql, struct creation *work, struct error *
     struct instance next = {.project = work->project,
                             .project_id = work->project_id,
                             .name = work->name,
+                            .type = work->type,
                             .profile_ids = work->profile_ids,
                             .profile_count = work->profile_count,
                             .own = work->own};
@@ -179,6 +191,11 @@ static int apply_request(struct sql *sql, struct creation *work, struct error *e
     config_text("instances.types", types, INSTANCE_TYPES_BYTES_MAX);
     if (instance_type_limits(request->instance_type, types, &limits, arena, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (work->type == INSTANCE_TYPE_MACHINE && settings_get(&limits, "limits.cpu.allowance") != NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Instance type \"%.64s\" has a fraction of a CPU, but a virtual machine needs whole CPUs",
+                         request->instance_type);
     }
     for (size_t i = 0; i < limits.count; i++) {
         settings_set(&work->own.config, limits.items[i].key, limits.items[i].value, arena);
@@ -222,11 +239,11 @@ static int insert_instance(struct sql *sql, struct creation *work, const char *u
     int64_t architecture = architecture_id(!str_empty(work->architecture) ? work->architecture : member->architecture);
     if (sql_exec(sql, err,
                  "INSERT INTO instances (node_id, project_id, name, architecture, ephemeral, creation_date, "
-                 "description, storage_pool_id, phase, operation)"
-                 " VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)",
-                 "iisiiisiis", (int64_t)member->id, work->project_id, work->name, architecture,
+                 "description, storage_pool_id, phase, operation, type)"
+                 " VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)",
+                 "iisiiisiisi", (int64_t)member->id, work->project_id, work->name, architecture,
                  (int64_t)work->request->ephemeral, work->created_ns, work->request->description, work->pool_id,
-                 (int64_t)PHASE_CREATING, uuid) != STATUS_OK) {
+                 (int64_t)PHASE_CREATING, uuid, (int64_t)work->type) != STATUS_OK) {
         return (int)err->code;
     }
     const int64_t id = sql_last_id(sql);

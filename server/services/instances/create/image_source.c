@@ -81,7 +81,8 @@ int instance_fetch_image(struct op *op, const struct instance *instance, const c
 static int resolve_image(struct sql *sql, struct creation *creation, struct error *err)
 {
     struct image_record image;
-    if (image_find(sql, creation->project_id, creation->request->source, creation->arena, &image, err) != STATUS_OK) {
+    if (image_find(sql, creation->project_id, creation->request->source, creation->arena, &image, err) != STATUS_OK ||
+ creation_take_type(creation, image.type, "image", err) != STATUS_OK) {
         return (int)err->code;
     }
     creation->architecture = image.architecture;
@@ -182,6 +183,7 @@ static int download_image(struct op *op, const Covey__V1__CreateInstanceRequest 
         return status;
     }
     to_image_source(request->source, &image);
+    image.image_type = request->type;
     struct image_wish wish = {
         .project = request->project, .source = &image, .member = image_member(op_member(op)), .cached = true};
     if (image_bring(op, &wish, fingerprint, err) != STATUS_OK) {

@@ -4,6 +4,7 @@
  * Thread: an operation's. */
 #include "refresh.h"
 #include "server/cluster/agents.h"
+#include "server/services/instances/source.h"
 #include "server/services/instances/run/halted.h"
 
 #include "copy_source.h"
@@ -225,7 +226,7 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
         return error_set(err, STATUS_FAILED_PRECONDITION, "The instance is being created or deleted");
     }
     if (source_is_migration(in->request->source)) {
-        return STATUS_OK;
+        return source_check_type("source", instance_type_of(in->request->type), in->target->type, err);
     }
     if (strchr(in->request->source->source, '/') != NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
@@ -237,7 +238,7 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
     if (from.instance->id == in->target->id) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "refresh: source and target are the same instance");
     }
-    return STATUS_OK;
+    return source_check_type("source", from.instance->type, in->target->type, err);
 }
 
 int instance_refresh(struct rpc_call *call, const Covey__V1__CreateInstanceRequest *request, bool *done,

@@ -10,7 +10,18 @@
 
 static const char *kind_of(const struct restricted_subject *subject)
 {
-    return subject->profile ? "profile" : "container";
+    return subject->profile ? "profile" : instance_type_name(subject->type);
+}
+
+/* A profile may be used by instances of both types. */
+static bool may_be(const struct restricted_subject *subject, enum instance_type type)
+{
+    return subject->profile || subject->type == type;
+}
+
+static const char *low_level_rule(const struct restricted_subject *subject)
+{
+    return may_be(subject, INSTANCE_TYPE_CONTAINER) ? "restricted.containers.lowlevel" : "restricted.virtual-machines.lowlevel";
 }
 
 static bool rule_is(const struct restricted_subject *subject, const char *key, const char *value)
@@ -44,7 +55,6 @@ static bool is_low_level(const char *key)
     return AMONG(keys, key) || (str_prefix(key, INTERCEPT) && !AMONG(calls, key));
 }
 
-/* Profiles may be used by virtual machines, too. */
 static bool is_low_level_of_machines(const char *key)
 {
     static const char *const keys[] = {"boot.host_shutdown_timeout", "limits.memory.hugepages", "raw.qemu",
@@ -91,20 +101,35 @@ static int check_ids(const struct restricted_subject *subject, const char *lines
     return status;
 }
 
+static int forbid_low_level(const struct restricted_subject *subject, const char *key, struct error *err)
+{
+    return error_set(err, STATUS_PERMISSION_DENIED,
+                     "Use of low-level config \"%s\" on %s \"%s\" of project \"%s\" is forbidden", key,
+                     kind_of(subject), subject->name, subject->project);
+}
+
+/* The keys of containers have no effect on a machine, except for the two that both types have. */
+static int check_machine_setting(const struct restricted_subject *subject, const char *key, struct error *err)
+{
+    const bool low_level = is_low_level_of_machines(key) || str_eq(key, "raw.apparmor") || str_eq(key, "security.devlxd.images");
+    return low_level && !rule_is(subject, low_level_rule(subject), "allow") ? forbid_low_level(subject, key, err) : STATUS_OK;
+}
+
 static int check_setting(const struct restricted_subject *subject, const struct setting *setting, struct error *err)
 {
     const char *key = setting->key;
     const bool low_level = !rule_is(subject, "restricted.containers.lowlevel", "allow");
     bool on = false;
     on = parse_bool(setting->value, &on) == 0 && on;
+    if (!may_be(subject, INSTANCE_TYPE_CONTAINER)) {
+        return check_machine_setting(subject, key, err);
+    }
     if (low_level && strcmp(key, "raw.idmap") == 0) {
         return check_ids(subject, setting->value, err);
     }
     if ((low_level && is_low_level(key)) || (subject->profile && is_low_level_of_machines(key) &&
                                              !rule_is(subject, "restricted.virtual-machines.lowlevel", "allow"))) {
-        return error_set(err, STATUS_PERMISSION_DENIED,
-                         "Use of low-level config \"%s\" on %s \"%s\" of project \"%s\" is forbidden", key,
-                         kind_of(subject), subject->name, subject->project);
+        return forbid_low_level(subject, key, err);
     }
     if (on && strcmp(key, "security.privileged") == 0 &&
         !rule_is(subject, "restricted.containers.privilege", "allow")) {
@@ -125,7 +150,7 @@ static int check_isolation(const struct restricted_subject *subject, const struc
     const char *value = settings_get(config, "security.idmap.isolated");
     const struct setting shown = {"security.idmap.isolated", value != NULL ? value : "false"};
     bool on = false;
-    if (!rule_is(subject, "restricted.containers.privilege", "isolated") || (value == NULL && subject->profile) ||
+    if (!may_be(subject, INSTANCE_TYPE_CONTAINER) || !rule_is(subject, "restricted.containers.privilege", "isolated") || (value == NULL && subject->profile) ||
         (parse_bool(shown.value, &on) == 0 && on)) {
         return STATUS_OK;
     }
@@ -254,7 +279,6 @@ int restricted_check(const struct restricted_subject *subject, const struct spec
 /* ---- rules that released versions did not have ---- */
 
 static const char routes_rule[] = "restricted.devices.nic.routes";
-static const char low_level_rule[] = "restricted.containers.lowlevel";
 
 static bool same_option(const struct device_settings *a, const struct device_settings *b, const char *key)
 {
@@ -278,21 +302,23 @@ int restricted_check_new(const struct restricted_subject *subject, const struct 
                          const struct spec *accepted, const struct spec *spec, struct error *err)
 {
     static const struct setting soft = {"limits.memory.enforce", "soft"};
+    const char *low_level = low_level_rule(subject);
     const bool was_soft =
-        restriction_blocks(former, low_level_rule) && str_eq(settings_get(&accepted->config, soft.key), soft.value);
-    if (restriction_blocks(subject->rules, low_level_rule) && !was_soft &&
+        restriction_blocks(former, low_level) && str_eq(settings_get(&accepted->config, soft.key), soft.value);
+    if (may_be(subject, INSTANCE_TYPE_CONTAINER) && restriction_blocks(subject->rules, low_level) && !was_soft &&
         str_eq(settings_get(&spec->config, soft.key), soft.value)) {
         return forbid_setting(subject, &soft, "Soft memory limits need restricted.containers.lowlevel=allow", err);
     }
-    for (size_t i = 0; i < spec->devices.count && restriction_blocks(subject->rules, low_level_rule); i++) {
+    for (size_t i = 0; i < spec->devices.count && restriction_blocks(subject->rules, low_level); i++) {
         const struct device_settings *device = &spec->devices.items[i];
         const struct device_settings *old =
-            restriction_blocks(former, low_level_rule) ? devices_find(&accepted->devices, device->name) : NULL;
+            restriction_blocks(former, low_level) ? devices_find(&accepted->devices, device->name) : NULL;
         /* All projects share the names of the host's interfaces. */
         if (settings_get(&device->options, "host_name") != NULL &&
             (old == NULL || !same_option(old, device, "host_name"))) {
-            return forbid_device(subject, device->name,
-                                 "Option \"host_name\" needs restricted.containers.lowlevel=allow", err);
+            char why[96];
+            snprintf(why, sizeof why, "Option \"host_name\" needs %s=allow", low_level);
+            return forbid_device(subject, device->name, why, err);
         }
     }
     for (size_t i = 0; i < spec->devices.count && restriction_blocks(subject->rules, routes_rule); i++) {
@@ -321,21 +347,21 @@ static bool is_protected(const char *key)
 int restricted_check_volatile(const struct restricted_subject *subject, const struct settings *now,
                               const struct settings *next, struct error *err)
 {
-    for (size_t i = 0; i < next->count && restriction_blocks(subject->rules, low_level_rule); i++) {
+    for (size_t i = 0; i < next->count && restriction_blocks(subject->rules, low_level_rule(subject)); i++) {
         const char *key = next->items[i].key, *stored = settings_get(now, key);
         if (is_protected(key) && !str_eq(stored, next->items[i].value)) {
             return error_set(err, STATUS_PERMISSION_DENIED,
-                             "%s \"%s\" on container \"%s\" in project \"%s\" is forbidden",
-                             stored != NULL ? "Changing" : "Setting", key, subject->name, subject->project);
+                             "%s \"%s\" on %s \"%s\" in project \"%s\" is forbidden",
+                             stored != NULL ? "Changing" : "Setting", key, kind_of(subject), subject->name, subject->project);
         }
     }
     return STATUS_OK;
 }
 
-void restricted_keep_volatile(const struct restrictions *rules, const struct settings *now, struct settings *next,
+void restricted_keep_volatile(const struct restricted_subject *subject, const struct settings *now, struct settings *next,
                               struct arena *arena)
 {
-    if (!restriction_blocks(rules, low_level_rule)) {
+    if (!restriction_blocks(subject->rules, low_level_rule(subject))) {
         return;
     }
     for (size_t i = next->count; i-- > 0;) {

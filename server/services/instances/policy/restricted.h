@@ -3,10 +3,12 @@
 #define COVEY_SERVER_SERVICES_INSTANCES_POLICY_RESTRICTED_H
 
 #include "server/core/base/restrictions.h"
+#include "server/model/instance_type.h"
 
 struct restricted_subject {
     const char *name, *project;
     bool profile; /* else an instance, with its expanded settings */
+    enum instance_type type; /* of an instance */
     const struct restrictions *rules;
 };
 
@@ -20,7 +22,7 @@ int restricted_check_new(const struct restricted_subject *subject, const struct 
 int restricted_check_volatile(const struct restricted_subject *subject, const struct settings *now,
                               const struct settings *next, struct error *err);
 /* Makes the protected volatile.* keys of `next` those of `now`. */
-void restricted_keep_volatile(const struct restrictions *rules, const struct settings *now, struct settings *next,
+void restricted_keep_volatile(const struct restricted_subject *subject, const struct settings *now, struct settings *next,
                               struct arena *arena);
 
 #endif

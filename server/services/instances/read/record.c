@@ -233,7 +233,7 @@ void record_add_summary(struct buf *out, const struct instance_summary *summary)
         add_time(out, FIELD_LAST_USED_AT, summary->used_ns > 0 ? summary->used_ns : 0);
     }
     add_text(out, FIELD_LOCATION, summary->location);
-    add_text(out, FIELD_TYPE, summary->unreachable ? "" : "container");
+    add_text(out, FIELD_TYPE, summary->unreachable ? "" : instance_type_name(summary->type));
     add_text(out, FIELD_PROJECT, summary->project);
 }
 

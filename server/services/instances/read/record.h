@@ -9,6 +9,7 @@
 struct instance_summary {
     const char *name, *project, *location;
     int64_t code, used_ns;
+    enum instance_type type;
     bool unreachable;
 };
 

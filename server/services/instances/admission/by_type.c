@@ -1,0 +1,65 @@
+/* See by_type.h. */
+#include "by_type.h"
+
+#include "server/model/type_rules.h"
+
+static int check_keys(const struct instance *next, const struct settings *accepted, struct arena *arena,
+                      struct error *err)
+{
+    const struct settings own = settings_changed(accepted, &next->own.config, arena);
+    for (size_t i = 0; i < own.count; i++) {
+        if (instance_key_check_type(own.items[i].key, next->type, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (next->type != INSTANCE_TYPE_MACHINE) {
+        return STATUS_OK;
+    }
+    const struct settings *all = &next->expanded.config;
+    const struct settings changed = settings_changed(accepted, all, arena);
+    if (machine_check_memory(settings_get(&changed, "limits.memory"), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (settings_get(&changed, "security.csm") == NULL && settings_get(&changed, "security.secureboot") == NULL) {
+        return STATUS_OK;
+    }
+    return machine_check_firmware(settings_get(all, "security.csm"), settings_get(all, "security.secureboot"), err);
+}
+
+static size_t count_tpms(const struct device_set *devices)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < devices->count; i++) {
+        count += str_eq(settings_get(&devices->items[i].options, "type"), "tpm");
+    }
+    return count;
+}
+
+static int check_devices(const struct instance *next, const struct device_set *accepted, struct arena *arena,
+                         struct error *err)
+{
+    const struct device_set changed = devices_changed(accepted, &next->expanded.devices, arena);
+    for (size_t i = 0; i < changed.count; i++) {
+        const struct device_settings *one = &changed.items[i];
+        const struct device device = {one->name, (const struct device_option *)one->options.items, one->options.count};
+        const bool ignored = devices_find(&next->own.devices, one->name) == NULL &&
+                             !device_type_applies(device_get(&device, "type"), next->type);
+        if (!ignored && device_check_type(&device, next->type, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (next->type == INSTANCE_TYPE_MACHINE && count_tpms(&changed) > 0 && count_tpms(&next->expanded.devices) > 1) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "A virtual machine can have only one device of type tpm");
+    }
+    return STATUS_OK;
+}
+
+int admission_check_type(const struct instance *next, const struct spec *accepted, struct arena *arena,
+                         struct error *err)
+{
+    if (check_keys(next, &accepted->config, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return check_devices(next, &accepted->devices, arena, err) == STATUS_OK ? STATUS_OK
+                                                                            : error_prefix(err, "Invalid devices");
+}
