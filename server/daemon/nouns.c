@@ -17,6 +17,7 @@
     X(ovn)                                                                                                             \
     X(zones)                                                                                                           \
     X(nameserver)                                                                                                      \
+    X(machines)                                                                                                        \
     X(images)                                                                                                          \
     X(instances)                                                                                                       \
     X(backups)                                                                                                         \

@@ -384,7 +384,7 @@ static const struct config_key rows[] = {
     {"replica.schedule", &replica_schedule, "*/15 * * * *", KEY_LIVE,
      "When to update replicas: an alias such as `@hourly`, or a five-field cron expression."},
     {"security.agent.metrics", &boolean, "true", KEY_NEXT_START, "Collect metrics from the guest agent.", MACHINES},
-    {"security.csm", &boolean, "false", KEY_NEXT_START, "Boot with a BIOS instead of UEFI, and so without Secure Boot.", MACHINES},
+    {"security.csm", &boolean, "false", KEY_NEXT_START, "Boot with a BIOS instead of UEFI. It needs `security.secureboot=false`.", MACHINES},
     {"security.devlxd", &boolean, "true", KEY_LIVE, "Serve the guest API at `/dev/lxd/sock`."},
     {"security.devlxd.images", &boolean, "false", KEY_LIVE,
      "Allow public images to be downloaded through the guest API."},

@@ -4,7 +4,9 @@
 #include "key_rules.h"
 #include "proto/core/hint.h"
 
-enum { MACHINE_MEMORY_MIB_MIN = 32 }; /* the firmware alone needs about that much */
+enum { MACHINE_MEMORY_MIB_MIN = 64, /* the firmware alone needs about that much */
+ MACHINE_CPUS_MAX = 255,
+};
 
 /* ---- keys ---- */
 
@@ -37,6 +39,15 @@ int machine_check_memory(const char *limit, struct error *err)
                      MACHINE_MEMORY_MIB_MIN, limit);
 }
 
+int machine_check_cpus(const char *limit, struct error *err)
+{
+    int64_t count = 0;
+    if (str_empty(limit) || cpu_limit_parse(limit, &count, ERROR_IGNORED) != STATUS_OK || count <= MACHINE_CPUS_MAX) {
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid config: limits.cpu: a virtual machine can have at most %d CPUs", MACHINE_CPUS_MAX);
+}
+
 static bool is_true(const char *value)
 {
     bool flag = false;
@@ -45,7 +56,7 @@ static bool is_true(const char *value)
 
 int machine_check_firmware(const char *csm, const char *secureboot, struct error *err)
 {
-    if (!is_true(csm) || !is_true(secureboot)) {
+    if (!is_true(csm) || !key_bool(&instance_keys, "security.secureboot", secureboot)) {
         return STATUS_OK;
     }
     error_set(err, STATUS_INVALID_ARGUMENT, "Invalid config: security.csm: a BIOS has no Secure Boot");

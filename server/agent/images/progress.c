@@ -1,6 +1,7 @@
 /* Reports the progress of an image that a helper is publishing or downloading. */
 #include "images.h"
 #include "server/agent/system/limits.h"
+#include "server/model/instance_type.h"
 #include <errno.h>
 #include <poll.h>
 #include <unistd.h>
@@ -49,6 +50,7 @@ int images__tell_made(struct rpc_call *call, const struct host_image_info *info,
     Facts facts = COVEY__INTERNAL__V1__IMAGE_FACTS__INIT;
     facts.fingerprint = (char *)(uintptr_t)info->fingerprint;
     facts.size = info->size;
+    facts.type = (char *)instance_type_name(info->machine ? INSTANCE_TYPE_MACHINE : INSTANCE_TYPE_CONTAINER);
     facts.architecture = info->architecture;
     facts.filename = info->filename;
     facts.created_at = info->creation_date;

@@ -183,6 +183,7 @@ static int build_request(struct rpc_call *call, const Covey__V1__UploadImageHead
     out->member = daemon_id(the_daemon);
     out->fingerprint = arena_strdup(arena, info->fingerprint);
     out->size = info->size;
+    out->type = (char *)instance_type_name(info->machine ? INSTANCE_TYPE_MACHINE : INSTANCE_TYPE_CONTAINER);
     out->architecture = arena_strdup(arena, info->architecture);
     out->filename = arena_strdup(arena, str_empty(header->filename) ? info->filename : header->filename);
     out->public_ = header->public_;
