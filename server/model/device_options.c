@@ -184,8 +184,10 @@ static const struct value_type disk_rate = {VALUE_STRING, "a rate like 30MB or 1
 static const struct value_type propagation = {
     VALUE_STRING, "one of private, shared, slave, unbindable, optionally prefixed with r",
     .choices = "private shared slave unbindable rprivate rshared rslave runbindable"};
-static const struct value_type disk_bus = {VALUE_STRING, "virtio-scsi, virtio-blk or nvme", .choices = "virtio-scsi virtio-blk nvme"};
-static const struct value_type disk_cache = {VALUE_STRING, "none, writeback or unsafe", .choices = "none writeback unsafe"};
+static const struct value_type disk_bus = {VALUE_STRING, "virtio-scsi, virtio-blk or nvme",
+                                           .choices = "virtio-scsi virtio-blk nvme"};
+static const struct value_type disk_cache = {VALUE_STRING, "none, writeback or unsafe",
+                                             .choices = "none writeback unsafe"};
 static const struct value_type mount_options = {VALUE_STRING, "options as for mount -o, without spaces", is_options};
 static const struct value_type port_vlan = {VALUE_STRING, "none or a number from 1 to 4094", is_port_vlan};
 static const struct value_type vlan_list = {VALUE_STRING, "numbers from 1 to 4094, like 5,10-20", is_vlans};
@@ -200,7 +202,11 @@ static const struct value_type acceleration = {VALUE_STRING, "none, because hard
     {                                                                                                                  \
         "type", &any_string, NULL, KEY_LIVE, "The device type.", .required = true                                      \
     }
-#define BOOT_PRIORITY {"boot.priority", &number, NULL, KEY_NEXT_START, "A virtual machine tries devices with a higher value first when it boots."}
+#define BOOT_PRIORITY                                                                                                  \
+    {                                                                                                                  \
+        "boot.priority", &number, NULL, KEY_NEXT_START,                                                                \
+            "A virtual machine tries devices with a higher value first when it boots."                                 \
+    }
 #define OPTION_ROWS(rows) KEY_ROWS(rows), .value_bytes_max = DEVICE_VALUE_MAX, .empty_wildcard = true
 
 static const struct config_key none_rows[] = {TYPE_OPTION, USER_KEYS};
@@ -215,7 +221,8 @@ static const struct config_key disk_rows[] = {
      "`cloud-init:config` (virtual machines)."},
     {"pool", &any_string, NULL, KEY_LIVE,
      "Storage pool of the root disk or of the custom volume. To change the pool of a root disk, move the instance."},
-    {"size", &byte_size, NULL, KEY_LIVE, "Size limit of the root disk or of a tmpfs. The root disk of a virtual machine has 10GiB by default."},
+    {"size", &byte_size, NULL, KEY_LIVE,
+     "Size limit of the root disk or of a tmpfs. The root disk of a virtual machine has 10GiB by default."},
     {"size.state", &byte_size, NULL, KEY_IGNORED, "Accepted but ignored (saved state)."},
     {"limits.read", &disk_rate, NULL, KEY_LIVE,
      "Read limit, in bytes a second (`30MB`) or operations a second (`100iops`)."},
@@ -411,7 +418,8 @@ static const struct config_key tpm_rows[] = {
 const struct key_table tpm_options = {OPTION_ROWS(tpm_rows)};
 
 static const struct config_key pci_rows[] = {
-    {"address", &pci_address, NULL, KEY_NEXT_START, "PCI address of the host's device that a virtual machine gets.", .required = true},
+    {"address", &pci_address, NULL, KEY_NEXT_START, "PCI address of the host's device that a virtual machine gets.",
+     .required = true},
     TYPE_OPTION,
     USER_KEYS,
 };

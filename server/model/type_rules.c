@@ -4,8 +4,9 @@
 #include "key_rules.h"
 #include "proto/core/hint.h"
 
-enum { MACHINE_MEMORY_MIB_MIN = 64, /* the firmware alone needs about that much */
- MACHINE_CPUS_MAX = 255,
+enum {
+    MACHINE_MEMORY_MIB_MIN = 64, /* the firmware alone needs about that much */
+    MACHINE_CPUS_MAX = 255,
 };
 
 /* ---- keys ---- */
@@ -45,7 +46,8 @@ int machine_check_cpus(const char *limit, struct error *err)
     if (str_empty(limit) || cpu_limit_parse(limit, &count, ERROR_IGNORED) != STATUS_OK || count <= MACHINE_CPUS_MAX) {
         return STATUS_OK;
     }
-    return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid config: limits.cpu: a virtual machine can have at most %d CPUs", MACHINE_CPUS_MAX);
+    return error_set(err, STATUS_INVALID_ARGUMENT,
+                     "Invalid config: limits.cpu: a virtual machine can have at most %d CPUs", MACHINE_CPUS_MAX);
 }
 
 static bool is_true(const char *value)

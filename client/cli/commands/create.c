@@ -142,10 +142,9 @@ static int request_from_flags(struct cli *cli, const char *name, json_t **reques
     json_t *config = cli_pairs((char **)values, (int)count, err);
     if (!config)
         return (int)err->code;
-    json_t *made =
-        json_pack("{s:s,s:o,s:{},s:b,s:s,s:s,s:s}", "name", name, "config", config, "devices", "ephemeral",
-                  cli_switch(cli, "ephemeral"), "description", description ? description : "", "instance_type",
-                  type ? type : "", "type", cli_switch(cli, "vm") ? "virtual-machine" : "");
+    json_t *made = json_pack("{s:s,s:o,s:{},s:b,s:s,s:s,s:s}", "name", name, "config", config, "devices", "ephemeral",
+                             cli_switch(cli, "ephemeral"), "description", description ? description : "",
+                             "instance_type", type ? type : "", "type", cli_switch(cli, "vm") ? "virtual-machine" : "");
     count = cli_flag_list(cli, "profile", values, CLI_FLAGS_MAX);
     if (count || cli_switch(cli, "no-profiles")) {
         json_t *profiles = json_array();

@@ -79,7 +79,8 @@ static int count_objects(struct sql *sql, int64_t project, enum quota quota, int
     *used = 0;
     return quota == QUOTA_NETWORKS
                ? sql_get_int(sql, used, err, "SELECT count(*) FROM networks WHERE project_id = ?1", "i", project)
-               : sql_get_int(sql, used, err, "SELECT count(*) FROM instances i WHERE i.project_id = ?1 AND i.type <> ?2 AND " COUNTS,
+               : sql_get_int(sql, used, err,
+                             "SELECT count(*) FROM instances i WHERE i.project_id = ?1 AND i.type <> ?2 AND " COUNTS,
                              "ii", project, exempt_type(quota));
 }
 
@@ -183,8 +184,9 @@ static int sum_limits(struct sql *sql, int64_t project, const char *query, enum 
                       int64_t *used, struct error *err)
 {
     int status = STATUS_OK;
-    struct sql_stmt *s = query == settings_query ? sql_query(sql, query, "isi", project, names[quota], exempt_type(quota))
- : sql_query(sql, query, "i", project);
+    struct sql_stmt *s = query == settings_query
+                             ? sql_query(sql, query, "isi", project, names[quota], exempt_type(quota))
+                             : sql_query(sql, query, "i", project);
     while (status == STATUS_OK && sql_next(s)) {
         const char *value = sql_null(s, 1) ? NULL : sql_text(s, 1);
         const int64_t amount = amount_of(quota, value);
@@ -230,7 +232,8 @@ static int refuse_exceeded(struct sql *sql, int64_t project, enum quota quota, c
         error_set(err, STATUS_FAILED_PRECONDITION, "Reached maximum number of instances in project \"%s\"", in);
     } else if (quota == QUOTA_CONTAINERS || quota == QUOTA_VIRTUAL_MACHINES) {
         error_set(err, STATUS_FAILED_PRECONDITION,
-                  "Reached maximum number of instances of type \"%s\" in project \"%s\"", instance_type_name(quota == QUOTA_CONTAINERS ? INSTANCE_TYPE_CONTAINER : INSTANCE_TYPE_MACHINE), in);
+                  "Reached maximum number of instances of type \"%s\" in project \"%s\"",
+                  instance_type_name(quota == QUOTA_CONTAINERS ? INSTANCE_TYPE_CONTAINER : INSTANCE_TYPE_MACHINE), in);
     } else {
         error_set(err, STATUS_FAILED_PRECONDITION,
                   "Reached maximum aggregate value \"%s\" for \"%s\" in project \"%s\"", limit, names[quota], in);
@@ -437,8 +440,8 @@ static int check_instance_limit(struct sql *sql, int64_t project, const struct l
     return STATUS_OK;
 }
 
-int quota_check_instance_limits(struct sql *sql, int64_t project, const char *name, enum instance_type type, const struct spec *expanded,
-                                struct error *err)
+int quota_check_instance_limits(struct sql *sql, int64_t project, const char *name, enum instance_type type,
+                                const struct spec *expanded, struct error *err)
 {
     const struct quota_claim claim = {.name = name, .type = type, .after = expanded};
     return each_limit(sql, project, check_instance_limit, &claim, NULL, err);

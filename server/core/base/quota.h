@@ -54,8 +54,8 @@ int quota_check_volume(struct sql *sql, int64_t project, const char *name, bool 
 /* Checks that every total of the project is within its limit. Runs after a change, in its transaction. */
 int quota_check(struct sql *sql, int64_t project, const char *change, struct error *err);
 /* INVALID_ARGUMENT when the instance lacks a limit that its project requires. Totals are not compared. */
-int quota_check_instance_limits(struct sql *sql, int64_t project, const char *name, enum instance_type type, const struct spec *expanded,
-                                struct error *err);
+int quota_check_instance_limits(struct sql *sql, int64_t project, const char *name, enum instance_type type,
+                                const struct spec *expanded, struct error *err);
 /* Returns how many bytes of limits.disk are left for another image, or QUOTA_NONE without a limit. */
 int quota_left(struct sql *sql, int64_t project, int64_t *bytes, struct error *err);
 

@@ -71,13 +71,13 @@ static int record_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (image_admit(sql, &admission, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (sql_exec(
-            sql, err,
-            "INSERT INTO images (project_id, fingerprint, filename, size, public, auto_update, architecture,"
-            " creation_date, expiry_date, upload_date, cached, type) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12)",
-            "issioosiiioi", project, request->fingerprint, request->filename, request->size, request->public_,
-            request->auto_update, request->architecture, request->created_at, request->expires_at, in->now,
-            request->cached, (int64_t)instance_type_of(request->type)) != STATUS_OK ||
+    if (sql_exec(sql, err,
+                 "INSERT INTO images (project_id, fingerprint, filename, size, public, auto_update, architecture,"
+                 " creation_date, expiry_date, upload_date, cached, type) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, "
+                 "?10, ?11, ?12)",
+                 "issioosiiioi", project, request->fingerprint, request->filename, request->size, request->public_,
+                 request->auto_update, request->architecture, request->created_at, request->expires_at, in->now,
+                 request->cached, (int64_t)instance_type_of(request->type)) != STATUS_OK ||
         insert_parts(sql, request, project, sql_last_id(sql), err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -31,8 +31,7 @@ int image_source_check(const Covey__V1__ImageSource *source, struct error *err)
                          "Invalid mode \"%.64s\": an image from another server needs \"pull\"", source->mode);
     }
     if (!instance_type_valid(source->image_type)) {
-        return error_choice(err, INSTANCE_TYPE_NAMES, "Invalid image type \"%.32s\"",
-                         source->image_type);
+        return error_choice(err, INSTANCE_TYPE_NAMES, "Invalid image type \"%.32s\"", source->image_type);
     }
     if (!str_prefix(server, "https://")) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
@@ -118,7 +117,8 @@ static int read_cached(struct sql *sql, int64_t project, struct local_lookup *in
                   "SELECT fingerprint FROM images JOIN images_source ON image_id = images.id WHERE project_id = ?1 AND "
                   "auto_update = 1 AND server = ?2"
                   " AND protocol = ?3 AND alias = ?4 AND type = ?5 ORDER BY creation_date DESC, images.id DESC LIMIT 1",
-                  "isssi", project, source->server, protocol_of(source), name_of(source), (int64_t)instance_type_of(source->image_type));
+                  "isssi", project, source->server, protocol_of(source), name_of(source),
+                  (int64_t)instance_type_of(source->image_type));
     while (sql_next(s)) {
         snprintf(in->found, sizeof in->found, "%s", sql_text(s, 0));
     }

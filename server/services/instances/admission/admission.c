@@ -64,7 +64,9 @@ static int check_keys_known(struct sql *sql, const struct settings *before, cons
     static const struct {
         const char *key;
         int64_t level;
-    } newer[] = {{"backups.target", COVEY_API_BUCKETS}, {VOLUMES_FOLLOW, COVEY_API_BUCKETS}, {"security.csm", COVEY_API_MACHINES}};
+    } newer[] = {{"backups.target", COVEY_API_BUCKETS},
+                 {VOLUMES_FOLLOW, COVEY_API_BUCKETS},
+                 {"security.csm", COVEY_API_MACHINES}};
     for (size_t i = 0; i < sizeof newer / sizeof *newer; i++) {
         if (settings_get(after, newer[i].key) != NULL && settings_get(before, newer[i].key) == NULL &&
             volume_require_level(sql, newer[i].level, err) != STATUS_OK) {
@@ -194,12 +196,13 @@ static int check_begin(struct sql *sql, const struct admission *admission, struc
                        struct error *err)
 {
     const struct instance *now = admission->now, *next = admission->next;
-    *check = (struct check){.admission = admission,
-                            .arena = arena,
-                            .own = now != NULL ? &now->own : &no_settings,
-                            .expanded = now != NULL ? &now->expanded : &no_settings,
-                            .enters_project = now == NULL || now->project_id != next->project_id,
-                            .subject = {.name = next->name, .project = next->project, .type = next->type, .rules = &check->rules}};
+    *check = (struct check){
+        .admission = admission,
+        .arena = arena,
+        .own = now != NULL ? &now->own : &no_settings,
+        .expanded = now != NULL ? &now->expanded : &no_settings,
+        .enters_project = now == NULL || now->project_id != next->project_id,
+        .subject = {.name = next->name, .project = next->project, .type = next->type, .rules = &check->rules}};
     check->accepted = check->expanded;
     return restrictions_load(sql, next->project_id, &check->rules, arena, err);
 }
@@ -246,7 +249,8 @@ int admission_check(struct sql *sql, const struct admission *admission, struct a
         restricted_check_volatile(&check.subject, &check.own->config, &requested, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const struct quota_claim claim = {.name = next->name, .type = next->type,
+    const struct quota_claim claim = {.name = next->name,
+                                      .type = next->type,
                                       .before = check.enters_project ? NULL : check.expanded,
                                       .after = &next->expanded,
                                       .accepted = inherited};
@@ -322,8 +326,10 @@ static int check_user_quotas(struct sql *sql, const struct instance *before, con
         size_t claim_count = 0;
         for (size_t i = first; i < count; i++) {
             const int64_t project = before[i].project_id;
-            const struct quota_claim claim = {
-                .name = before[i].name, .type = before[i].type, .before = &before[i].expanded, .after = &after[i].expanded};
+            const struct quota_claim claim = {.name = before[i].name,
+                                              .type = before[i].type,
+                                              .before = &before[i].expanded,
+                                              .after = &after[i].expanded};
             if (project != before[first].project_id) {
                 continue;
             }
@@ -451,7 +457,8 @@ int admission_check_project(struct sql *sql, const char *project, const struct s
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
-        const struct restricted_subject subject = {.name = instances[i].name, .project = project, .type = instances[i].type, .rules = &rules};
+        const struct restricted_subject subject = {
+            .name = instances[i].name, .project = project, .type = instances[i].type, .rules = &rules};
         if (check_new_rules(&subject, &former, &instances[i].expanded, err) != STATUS_OK) {
             return (int)err->code;
         }

@@ -49,12 +49,14 @@ static int check_values(const struct restricted_subject *subject, const struct s
 static int check_instance(struct sql *sql, const struct instance *instance, struct arena *arena, struct error *err)
 {
     struct restrictions rules;
-    const struct restricted_subject subject = {.name = instance->name, .project = instance->project, .type = instance->type, .rules = &rules};
+    const struct restricted_subject subject = {
+        .name = instance->name, .project = instance->project, .type = instance->type, .rules = &rules};
     if (restrictions_load(sql, instance->project_id, &rules, arena, err) != STATUS_OK ||
         check_values(&subject, &instance->own, &instance->expanded, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return quota_check_instance_limits(sql, instance->project_id, instance->name, instance->type, &instance->expanded, err);
+    return quota_check_instance_limits(sql, instance->project_id, instance->name, instance->type, &instance->expanded,
+                                       err);
 }
 
 /* Checks the keys that override server keys (such as compression settings), the sizes of disks, and the totals. */

@@ -17,10 +17,12 @@ static int check_keys(const struct instance *next, const struct settings *accept
     }
     const struct settings *all = &next->expanded.config;
     const struct settings changed = settings_changed(accepted, all, arena);
-    if (machine_check_memory(settings_get(&changed, "limits.memory"), err) != STATUS_OK || machine_check_cpus(settings_get(&changed, "limits.cpu"), err) != STATUS_OK) {
+    if (machine_check_memory(settings_get(&changed, "limits.memory"), err) != STATUS_OK ||
+        machine_check_cpus(settings_get(&changed, "limits.cpu"), err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (settings_get(&changed, "security.csm") == NULL && str_eq(settings_get(accepted, "security.secureboot"), settings_get(all, "security.secureboot"))) {
+    if (settings_get(&changed, "security.csm") == NULL &&
+        str_eq(settings_get(accepted, "security.secureboot"), settings_get(all, "security.secureboot"))) {
         return STATUS_OK;
     }
     return machine_check_firmware(settings_get(all, "security.csm"), settings_get(all, "security.secureboot"), err);

@@ -117,7 +117,8 @@ static int fill_locked(struct op *op, const Covey__V1__InstanceSource *from, con
     if (source->links_snapshots) {
         instance_names_follow(instance->id);
     }
-    instance_event("instance-created", instance, op_requestor(op), arena_printf(op_arena(op), "{\"type\":\"%s\"}", instance_type_name(instance->type)));
+    instance_event("instance-created", instance, op_requestor(op),
+                   arena_printf(op_arena(op), "{\"type\":\"%s\"}", instance_type_name(instance->type)));
     return STATUS_OK;
 }
 

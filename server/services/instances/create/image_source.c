@@ -82,7 +82,7 @@ static int resolve_image(struct sql *sql, struct creation *creation, struct erro
 {
     struct image_record image;
     if (image_find(sql, creation->project_id, creation->request->source, creation->arena, &image, err) != STATUS_OK ||
- creation_take_type(creation, image.type, "image", err) != STATUS_OK) {
+        creation_take_type(creation, image.type, "image", err) != STATUS_OK) {
         return (int)err->code;
     }
     creation->architecture = image.architecture;

@@ -4,8 +4,8 @@
  * Thread: an operation's. */
 #include "refresh.h"
 #include "server/cluster/agents.h"
-#include "server/services/instances/source.h"
 #include "server/services/instances/run/halted.h"
+#include "server/services/instances/source.h"
 
 #include "copy_source.h"
 #include "server/cluster/members.h"

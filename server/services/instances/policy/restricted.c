@@ -21,7 +21,8 @@ static bool may_be(const struct restricted_subject *subject, enum instance_type 
 
 static const char *low_level_rule(const struct restricted_subject *subject)
 {
-    return may_be(subject, INSTANCE_TYPE_CONTAINER) ? "restricted.containers.lowlevel" : "restricted.virtual-machines.lowlevel";
+    return may_be(subject, INSTANCE_TYPE_CONTAINER) ? "restricted.containers.lowlevel"
+                                                    : "restricted.virtual-machines.lowlevel";
 }
 
 static bool rule_is(const struct restricted_subject *subject, const char *key, const char *value)
@@ -111,8 +112,10 @@ static int forbid_low_level(const struct restricted_subject *subject, const char
 /* The keys of containers have no effect on a machine, except for the two that both types have. */
 static int check_machine_setting(const struct restricted_subject *subject, const char *key, struct error *err)
 {
-    const bool low_level = is_low_level_of_machines(key) || str_eq(key, "raw.apparmor") || str_eq(key, "security.devlxd.images");
-    return low_level && !rule_is(subject, low_level_rule(subject), "allow") ? forbid_low_level(subject, key, err) : STATUS_OK;
+    const bool low_level =
+        is_low_level_of_machines(key) || str_eq(key, "raw.apparmor") || str_eq(key, "security.devlxd.images");
+    return low_level && !rule_is(subject, low_level_rule(subject), "allow") ? forbid_low_level(subject, key, err)
+                                                                            : STATUS_OK;
 }
 
 static int check_setting(const struct restricted_subject *subject, const struct setting *setting, struct error *err)
@@ -150,8 +153,8 @@ static int check_isolation(const struct restricted_subject *subject, const struc
     const char *value = settings_get(config, "security.idmap.isolated");
     const struct setting shown = {"security.idmap.isolated", value != NULL ? value : "false"};
     bool on = false;
-    if (!may_be(subject, INSTANCE_TYPE_CONTAINER) || !rule_is(subject, "restricted.containers.privilege", "isolated") || (value == NULL && subject->profile) ||
-        (parse_bool(shown.value, &on) == 0 && on)) {
+    if (!may_be(subject, INSTANCE_TYPE_CONTAINER) || !rule_is(subject, "restricted.containers.privilege", "isolated") ||
+        (value == NULL && subject->profile) || (parse_bool(shown.value, &on) == 0 && on)) {
         return STATUS_OK;
     }
     return forbid_setting(subject, &shown, "Non-isolated containers are forbidden", err);
@@ -350,16 +353,16 @@ int restricted_check_volatile(const struct restricted_subject *subject, const st
     for (size_t i = 0; i < next->count && restriction_blocks(subject->rules, low_level_rule(subject)); i++) {
         const char *key = next->items[i].key, *stored = settings_get(now, key);
         if (is_protected(key) && !str_eq(stored, next->items[i].value)) {
-            return error_set(err, STATUS_PERMISSION_DENIED,
-                             "%s \"%s\" on %s \"%s\" in project \"%s\" is forbidden",
-                             stored != NULL ? "Changing" : "Setting", key, kind_of(subject), subject->name, subject->project);
+            return error_set(err, STATUS_PERMISSION_DENIED, "%s \"%s\" on %s \"%s\" in project \"%s\" is forbidden",
+                             stored != NULL ? "Changing" : "Setting", key, kind_of(subject), subject->name,
+                             subject->project);
         }
     }
     return STATUS_OK;
 }
 
-void restricted_keep_volatile(const struct restricted_subject *subject, const struct settings *now, struct settings *next,
-                              struct arena *arena)
+void restricted_keep_volatile(const struct restricted_subject *subject, const struct settings *now,
+                              struct settings *next, struct arena *arena)
 {
     if (!restriction_blocks(subject->rules, low_level_rule(subject))) {
         return;

@@ -7,7 +7,7 @@
 
 struct restricted_subject {
     const char *name, *project;
-    bool profile; /* else an instance, with its expanded settings */
+    bool profile;            /* else an instance, with its expanded settings */
     enum instance_type type; /* of an instance */
     const struct restrictions *rules;
 };
@@ -22,7 +22,7 @@ int restricted_check_new(const struct restricted_subject *subject, const struct 
 int restricted_check_volatile(const struct restricted_subject *subject, const struct settings *now,
                               const struct settings *next, struct error *err);
 /* Makes the protected volatile.* keys of `next` those of `now`. */
-void restricted_keep_volatile(const struct restricted_subject *subject, const struct settings *now, struct settings *next,
-                              struct arena *arena);
+void restricted_keep_volatile(const struct restricted_subject *subject, const struct settings *now,
+                              struct settings *next, struct arena *arena);
 
 #endif
