@@ -33,8 +33,8 @@ def _directory(kernel):
 
 
 def image_file(name, kernel="cloud"):
-    """The path of a shared file that must not be changed: unified.tar.gz, metadata.tar.gz, disk.qcow2, disk.raw, vmlinuz
-    or initrd. `kernel` is "cloud", or "generic" for 9p, USB and graphics."""
+    """The path of a shared file that must not be changed: unified.tar.gz, metadata.tar.gz, disk.qcow2, disk.raw,
+    vmlinuz or initrd. `kernel` is "cloud", or "generic" for 9p, USB and graphics."""
     need_machines()
     return os.path.join(_directory(kernel), name)
 
@@ -48,7 +48,8 @@ def allow_emulation(*members):
 
 def import_image(member, alias="machine", kernel="cloud"):
     """Imports the split image, and returns its fingerprint."""
-    member.lxc("image", "import", image_file("metadata.tar.gz", kernel), image_file("disk.qcow2", kernel), "--alias", alias)
+    files = [image_file(name, kernel) for name in ("metadata.tar.gz", "disk.qcow2")]
+    member.lxc("image", "import", *files, "--alias", alias)
     return member.rest.get(f"/1.0/images/aliases/{alias}")["target"]
 
 
